@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::cluster::{Cluster, Settings};
+use crate::cluster::{Cluster, Region, Settings, State};
 use crate::decide::operators::running;
 use crate::operator::{Operator, Progress, Step};
 use crate::plan::plan;
@@ -68,6 +68,10 @@ impl Agenda {
             self.end.insert(id, "the region is gone".into());
             return false;
         };
+        if let Some(why) = in_vain(cluster, region, operator, now) {
+            self.end.insert(id, why);
+            return false;
+        }
         match operator.advance(region, now) {
             Progress::Continue(step) => {
                 if let Some(leader) = region.leader_store() {
@@ -109,4 +113,21 @@ impl Agenda {
             self.waiting.entry(region).or_insert(why);
         }
     }
+}
+
+/// Why an operator would wait for its deadline in vain, if so: a store that it needs is silent, or
+/// the replica there has failed. The rules then find another way.
+fn in_vain(
+    cluster: &Cluster,
+    region: &Region,
+    operator: &Operator,
+    now: Duration,
+) -> Option<String> {
+    operator.steps.iter().filter_map(Step::gives_work_to).find_map(|store| {
+        if matches!(cluster.state(store, now), State::Disconnected | State::Down) {
+            return Some(cluster.describe(store, now));
+        }
+        let has_failed = cluster.failed.contains(&region.on(store)?.id);
+        has_failed.then(|| format!("the replica on store {store} has failed"))
+    })
 }

@@ -40,6 +40,8 @@ pub struct Cluster {
     pub regions: BTreeMap<u64, Region>,
     /// Regions that an operator works on: no rule proposes anything for them.
     pub busy: BTreeSet<u64>,
+    /// Peers that have stopped for good, on stores that run.
+    pub failed: BTreeSet<u64>,
     /// What is wanted.
     pub settings: Settings,
 }
@@ -57,7 +59,7 @@ pub struct Store {
     pub heartbeat: Duration,
     /// What people want of it.
     pub wish: Wish,
-    /// Whether it shall lead no Region; it keeps its replicas.
+    /// Whether it shall lead no Region, by a wish or for a full disk; it keeps its replicas.
     pub evict_leaders: bool,
 }
 

@@ -15,17 +15,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use neokv_encoding::meta::proto;
+use neokv_encoding::raft::PeerRole;
 
 use crate::cluster::{Cluster, Region, Settings, Store, Wish};
 use crate::records::Records;
 
 /// What a store says of itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct StoreReport {
     /// Size of its disk in bytes.
     pub capacity: u64,
     /// Bytes of it that are used.
     pub used: u64,
+    /// Whether it refuses writes for want of space.
+    pub is_full: bool,
+    /// Its peers that have stopped for good.
+    pub failed: BTreeSet<u64>,
 }
 
 /// What a Region's leader says of it, beside its descriptor.
@@ -108,7 +113,7 @@ impl Reports {
     /// The cluster as of now: what is recorded, what was reported, and what is wanted.
     pub fn cluster(&self, records: &Records, settings: Settings) -> Cluster {
         let present = records.stores().filter(|(_, store)| !store.left);
-        let stores = present.map(|(id, store)| (id, self.store_of(id, store)));
+        let stores = present.map(|(id, store)| (id, self.store_of(id, store, records)));
         let regions = records.regions().map(|descriptor| {
             let report = self.regions.get(&descriptor.id).cloned().unwrap_or_default();
             // The peer may have gone since it reported.
@@ -121,12 +126,25 @@ impl Reports {
             stores: stores.collect(),
             regions: regions.collect(),
             busy: records.operators().map(|(region, _)| region).collect(),
+            failed: self.stores.values().flat_map(|(_, report)| &report.failed).copied().collect(),
             settings,
         }
     }
 
-    fn store_of(&self, id: u64, recorded: &proto::Store) -> Store {
-        let report = self.stores.get(&id).map(|(_, report)| *report).unwrap_or_default();
+    /// Whether each Region of a store has a majority with space. Otherwise a full store keeps its
+    /// leaders, which refuse writes: other leaders would use up what a majority has in reserve.
+    fn can_spare(&self, store: u64, records: &Records) -> bool {
+        let is_full = |store| self.stores.get(&store).is_some_and(|(_, report)| report.is_full);
+        records.regions().all(|region| {
+            let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+            let stores: Vec<u64> = voters.map(|peer| peer.store).collect();
+            let full = stores.iter().filter(|store| is_full(**store)).count();
+            !stores.contains(&store) || full * 2 < stores.len()
+        })
+    }
+
+    fn store_of(&self, id: u64, recorded: &proto::Store, records: &Records) -> Store {
+        let report = self.stores.get(&id).map(|(_, report)| report.clone()).unwrap_or_default();
         let labels = recorded.labels.iter();
         Store {
             labels: labels.map(|label| (label.name.clone(), label.value.clone())).collect(),
@@ -134,7 +152,8 @@ impl Reports {
             used: report.used,
             heartbeat: self.heard(id),
             wish: if recorded.drain { Wish::Drain } else { Wish::Serve },
-            evict_leaders: recorded.evict_leaders,
+            evict_leaders: recorded.evict_leaders
+                || (report.is_full && self.can_spare(id, records)),
         }
     }
 }

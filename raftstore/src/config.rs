@@ -112,9 +112,12 @@ pub struct Config {
     /// Applied entries to keep per Region.
     pub log_entries: u64,
 
-    /// How long followers may have to wait for the news that an entry is committed. The next
-    /// entries bring it, if there are any by then: a message less for each entry and follower.
-    pub commit_pause: Duration,
+    /// How long a follower may have to wait for what no client waits for: the news that entries are
+    /// committed, and entries for which others make the majority. Zero: everything is sent at once.
+    pub follower_pause: Duration,
+    /// The Regions of a store propose their entries together, in rounds. How long the next round
+    /// waits for an entry of the last one. Zero: each Region proposes when it can.
+    pub round_timeout: Duration,
     /// Interval of a leader's heartbeats.
     pub heartbeat: Duration,
     /// Shortest election timeout.
@@ -185,7 +188,8 @@ impl Config {
             tails_bytes: 64 << 20,
             log_bytes: 64 << 20,
             log_entries: 100_000,
-            commit_pause: Duration::from_millis(50),
+            follower_pause: Duration::from_millis(25),
+            round_timeout: Duration::from_millis(10),
             heartbeat: Duration::from_millis(500),
             election_min: Duration::from_millis(1500),
             election_max: Duration::from_millis(2000),

@@ -195,6 +195,11 @@ impl Published {
         });
     }
 
+    /// The group has not come up again after a panic: it counts as dead because of that one.
+    pub(crate) fn restart_failed(&self) {
+        self.inputs.lock().panicked = true;
+    }
+
     /// Whether the group is dead because of a panic.
     pub(crate) fn has_panicked(&self) -> bool {
         self.inputs.lock().panicked

@@ -53,6 +53,12 @@ impl SplitMix64 {
     }
 }
 
+/// One of so many places for an id, always the same one. A remainder would not do: ids come in
+/// steps, such as four for a Region and its three peers, and all would get the same place.
+pub(crate) fn place_of(id: u64, places: usize) -> usize {
+    usize::try_from(SplitMix64::new(id).below(places as u64)).unwrap_or(0)
+}
+
 /// The upper and the lower half of a 128-bit number.
 fn halves(wide: u128) -> (u64, u64) {
     let [a, b, c, d, e, f, g, h, rest @ ..] = wide.to_be_bytes();

@@ -52,9 +52,9 @@ use crate::group::Raft;
 use crate::machine::StateMachine;
 use crate::published::Published;
 use crate::region_clock::RegionClock;
-use crate::transport::link::{Ends, Link};
+use crate::transport::link::Sender;
 use crate::transport::wire::{self, Confirmed};
-use crate::transport::{MessageKind, Transport, TransportError};
+use crate::transport::{MessageKind, TransportError};
 use crate::types::TypeConfig;
 
 /// Reads that may wait for a round.
@@ -151,11 +151,10 @@ fn answer(round: &mut Vec<Asker>, outcome: &Result<Confirmed, ReadError>) {
 pub(crate) struct Confirmer<M: StateMachine> {
     pub(crate) raft: Raft<M>,
     pub(crate) region: u64,
-    pub(crate) peer: u64,
     pub(crate) clock: RegionClock,
     pub(crate) published: Arc<Published>,
     pub(crate) config: Arc<Config>,
-    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) sender: Sender,
 }
 
 impl<M: StateMachine> Confirmer<M> {
@@ -219,13 +218,12 @@ impl<M: StateMachine> Confirmer<M> {
     /// The leader says how far we must have applied the log, and we have.
     async fn ask_leader(&self) -> Result<Confirmed, ReadError> {
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let leader = metrics.current_leader.filter(|leader| *leader != self.peer);
+        let leader = metrics.current_leader.filter(|leader| *leader != self.sender.peer);
         let node = leader.and_then(|leader| metrics.membership_config.get_node(&leader).copied());
         let (Some(to), Some(node)) = (leader, node) else {
             return Err(self.not_ready("its leader is not known"));
         };
-        let ends = Ends { region: self.region, from: self.peer, to, store: node.store };
-        let link = Link::new(Arc::clone(&self.transport), Arc::clone(&self.config), ends);
+        let link = self.sender.link(to, node.store);
         let limit = self.config.read_timeout;
         let answer = link.ask_within(MessageKind::ReadIndex, wire::read_index_out(), limit).await;
         let answer = answer.and_then(wire::read_index_answer_in);

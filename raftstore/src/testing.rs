@@ -94,6 +94,11 @@ pub(crate) fn member(peer: u64) -> Replica {
     Replica { peer, state: ReplicaState::Member, epoch }
 }
 
+/// The shape of a member of this Region.
+pub(crate) fn shape(descriptor: Descriptor, peer: u64) -> Arc<Shape> {
+    Arc::new(Shape::new(descriptor, member(peer), Arc::new(NoRoutes)))
+}
+
 /// An applier of Region 1, going on from what the engine holds.
 pub(crate) fn applier(engine: &Engine, peer: u64) -> Arc<Applier<Nothing>> {
     applier_with(engine, peer, SpaceAlarm::new(|_| {}))
@@ -118,7 +123,6 @@ pub(crate) fn applier_by(
     let applied: Applied = records::applied(engine, 1).unwrap().unwrap_or_default();
     let id = applied.log_id.unwrap_or_default();
     let start = StartPoint { term: id.term, index: id.index, clock: applied.clock, sole: true };
-    let shape = Shape::new(descriptor(1, SlotRange::ALL), member(peer), Arc::new(NoRoutes));
     let parts = ApplierParts {
         region: 1,
         peer,
@@ -126,7 +130,7 @@ pub(crate) fn applier_by(
         engine: engine.clone(),
         machine: Arc::new(Nothing),
         published: Arc::new(Published::new(start, |_| {})),
-        shape: Arc::new(shape),
+        shape: shape(descriptor(1, SlotRange::ALL), peer),
         clock: RegionClock::new(clock, applied.clock),
         space,
         operations: Dispatch::<Nothing>::of(Weak::new()),

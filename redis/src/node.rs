@@ -340,6 +340,9 @@ fn store_config(config: &Config, store_id: u64) -> neokv_raftstore::Config {
         entry_commands: config.proposer_commands,
         window: config.proposer_window,
         lease_reads: config.lease_reads,
+        follower_pause: config.follower_pause,
+        snapshot_bytes_per_second: std::num::NonZeroU64::new(config.snapshot_io_limit),
+        consistency_interval: Some(config.consistency_interval).filter(|time| !time.is_zero()),
         log_bytes: config.raft_log_bytes,
         log_entries: config.raft_log_entries,
         ..neokv_raftstore::Config::new(store_id, config.dir.join("snapshots"))

@@ -18,6 +18,7 @@ use std::sync::Arc;
 use neokv_encoding::raft::PeerRole;
 use neokv_encoding::region::{Descriptor, Epoch};
 use neokv_encoding::slot::SlotRange;
+use neokv_raftstore::transport::Connected;
 use neokv_raftstore::{Region, StateMachine, Store};
 
 /// Which Regions and nodes there are.
@@ -34,6 +35,11 @@ pub trait Topology: Send + Sync {
 
     /// The Redis address of a store as `host:port`, if it is known: for MOVED.
     fn address(&self, store: u64) -> Option<String>;
+
+    /// The connections between this node and others.
+    fn connections(&self) -> Vec<Connected> {
+        Vec::new()
+    }
 }
 
 /// One Region.

@@ -52,12 +52,25 @@ Examples:
 }
 
 /// Commands about the meta servers.
-#[derive(Clone, Copy, Debug, Subcommand)]
+#[derive(Clone, Debug, Subcommand)]
 pub enum Meta {
     /// Ask every meta server that --meta names how it is
     Members,
     /// List the changes of Regions that are under way, with their steps and reasons
     Operators,
+    /// Show how replicas are placed, or change that
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 meta settings
+  neoctl --meta 10.0.0.1:8010 meta settings --replicas 3 --labels zone,rack")]
+    Settings {
+        /// Replicas that every Region shall have
+        #[arg(long, value_name = "N")]
+        replicas: Option<u32>,
+        /// Labels of stores that keep replicas apart, the strongest first; none without NAMES
+        #[arg(long, value_name = "NAMES", value_delimiter = ',', num_args = 0..=1)]
+        labels: Option<Vec<String>>,
+    },
     /// Give up the change of a Region; if it is still needed, another one will begin
     Cancel {
         /// Id of the Region

@@ -76,7 +76,7 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
             answer(args, environment, |source| Ok(store::store(source)))
         }
         Command::Store(store) => live::store(args, store, environment),
-        Command::Meta(meta) => live::meta(args, *meta, environment),
+        Command::Meta(meta) => live::meta(args, meta, environment),
         Command::Namespace(namespace) => live::namespace(args, namespace, environment),
     }
 }

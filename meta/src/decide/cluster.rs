@@ -38,15 +38,43 @@ pub fn make(draft: &mut Draft<'_>, cluster: proto::Cluster) -> Result<(), Refusa
     if cluster.id == 0 {
         return Err("a cluster needs an id other than 0".into());
     }
-    if !(1..=MOST_REPLICAS).contains(&cluster.replicas) {
-        let asked = cluster.replicas;
-        return Err(format!("a region has 1 to {MOST_REPLICAS} replicas, not {asked}"));
-    }
+    check_replicas(cluster.replicas)?;
     if !(1..=u32::from(SLOTS)).contains(&cluster.initial_regions) {
         let asked = cluster.initial_regions;
         return Err(format!("{SLOTS} slots make 1 to {SLOTS} regions, not {asked}"));
     }
     draft.put(Name::Cluster, Kind::Cluster(cluster));
+    Ok(())
+}
+
+fn check_replicas(asked: u32) -> Result<(), Refusal> {
+    match asked {
+        1..=MOST_REPLICAS => Ok(()),
+        _ => Err(format!("a region has 1 to {MOST_REPLICAS} replicas, not {asked}")),
+    }
+}
+
+/// Changes how many replicas every Region has, or which labels keep them apart. The rules then
+/// bring the Regions there.
+///
+/// # Errors
+///
+/// The cluster is not made, or its stores are too few for more replicas.
+pub fn change(
+    draft: &mut Draft<'_>,
+    replicas: Option<u32>,
+    labels: Option<&[String]>,
+) -> Result<(), Refusal> {
+    let records = draft.records();
+    let known = records.cluster().ok_or("make the cluster first")?;
+    let replicas = replicas.unwrap_or(known.replicas);
+    check_replicas(replicas)?;
+    let stores = records.stores().filter(|(_, store)| !store.left && !store.drain).count();
+    if replicas > known.replicas && u32::try_from(stores).is_ok_and(|stores| stores < replicas) {
+        return Err(format!("there are {stores} stores for {replicas} replicas; add stores first"));
+    }
+    let labels = labels.unwrap_or(&known.labels).to_vec();
+    draft.put(Name::Cluster, Kind::Cluster(proto::Cluster { replicas, labels, ..known.clone() }));
     Ok(())
 }
 

@@ -4,10 +4,12 @@
 //!   1 2 3     store 3 is down for 31 s        add 5, promote 5, remove 3
 //!   1 2       2 voters of 3                   add 5, promote 5
 //!   1 2 3 5   5 was added for 3               remove 3, or whichever is the worst
+//!   1 2 3     the replica on 3 has failed     remove 3; then 2 voters of 3
 //!   1 2 3 4l  a learner that nobody needs     remove 4
 //! ```
 //!
 //! The lost replica goes last: until its replacement votes it still counts, and it may come back.
+//! One that has failed goes first: it will never vote again, and its store can take the new one.
 //! Regions with the fewest voters left come first.
 
 use std::{cmp::Reverse, time::Duration};
@@ -58,6 +60,11 @@ fn repair(
 ) -> Option<Result<Proposal, String>> {
     let wanted = cluster.settings.replicas;
     let kept = kept(cluster, region, now).count();
+    if let Some(failed) =
+        region.descriptor.peers.iter().find(|peer| cluster.failed.contains(&peer.id))
+    {
+        return Some(remove_failed(cluster, region, failed, now));
+    }
     if let Some(lost) = region.voters().find(|peer| is_lost(cluster, peer, now)) {
         return Some(replace_lost(cluster, region, lost, kept, now));
     }
@@ -85,6 +92,23 @@ fn repair(
     let why = format!("the learner on store {} is not needed", learner.store);
     let steps = vec![Step::Remove { peer: learner.id, store: learner.store }];
     Some(Ok(Proposal::new(region, steps, &why)))
+}
+
+/// Removes a replica that has failed. A voter stays while no store could take a new one: a restart
+/// of its store may still bring it back.
+fn remove_failed(
+    cluster: &Counted<'_>,
+    region: &Region,
+    failed: &Peer,
+    now: Duration,
+) -> Result<Proposal, String> {
+    let wrong = format!("the replica on store {} has failed", failed.store);
+    let mut rest = region.clone();
+    rest.descriptor.peers.retain(|peer| peer.id != failed.id);
+    if rest.voters().count() < cluster.settings.replicas {
+        destination(cluster, &rest, None, now).map_err(|none| format!("{wrong}, and {none}"))?;
+    }
+    Ok(Proposal::new(region, remove(cluster, region, failed, now)?, &format!("{wrong}; it goes")))
 }
 
 /// Replaces a voter that is lost.

@@ -12,7 +12,7 @@ use crate::api::change_request::Change;
 use crate::api::store_wish::Wish;
 use crate::api::{self, meta_server::Meta};
 use crate::decide::stores::Wish as Wished;
-use crate::decide::{namespaces, operators, regions, servers, stores};
+use crate::decide::{cluster, namespaces, operators, regions, servers, stores};
 use crate::records::{Draft, Records};
 use crate::registry::MetaError;
 use crate::reports::{RegionReport, StoreReport};
@@ -138,8 +138,9 @@ impl MetaService {
         let records = self.confirmed().await?;
         let (now, settings) = (self.now(), self.settings(&records));
         let mut lead = self.lead.lock();
-        let (capacity, used) = (request.capacity, request.used);
-        lead.reports.store(id, StoreReport { capacity, used }, now);
+        let api::HeartbeatRequest { capacity, used, is_full, .. } = request;
+        let failed = request.failed_peers.iter().copied().collect();
+        lead.reports.store(id, StoreReport { capacity, used, is_full, failed }, now);
         for (descriptor, report) in led {
             lead.reports.region(descriptor.id, report);
         }
@@ -195,6 +196,11 @@ impl MetaService {
                 };
                 stores::wish(draft, wish.store, wished)
             }
+            Change::Settings(asked) => {
+                let labels = asked.labels.as_ref().map(|labels| labels.names.as_slice());
+                labels.map_or(Ok(()), check_label_names)?;
+                cluster::change(draft, asked.replicas, labels)
+            }
             Change::Leave(store) => stores::leave(draft, *store),
             Change::PutNamespace(put) => {
                 let namespace = put.namespace.clone().ok_or("the namespace is missing")?;
@@ -220,6 +226,15 @@ fn check_address(address: &str) -> Result<(), MetaError> {
     let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
     if address.len() > LONGEST_TEXT || port.is_none_or(|port| port == 0) {
         return Err(refuse(format!("{address:?} is not an address as host:port")));
+    }
+    Ok(())
+}
+
+/// Whether stores could have labels of these names.
+fn check_label_names(names: &[String]) -> Result<(), String> {
+    let fits = |name: &String| (1..=LONGEST_TEXT).contains(&name.len()) && !name.contains('=');
+    if names.len() > MOST_LABELS || !names.iter().all(fits) {
+        return Err(format!("give up to {MOST_LABELS} names of labels, as zone,rack"));
     }
     Ok(())
 }

@@ -30,7 +30,7 @@ impl MetaService {
             match step {
                 Step::Add(id) => {
                     let peer = Peer { id, store: id, role: PeerRole::Learner };
-                    region.add_learner(epoch, peer).await
+                    region.admit_learner(epoch, peer).await.map(drop)
                 }
                 Step::Swap { new, old } => {
                     let voters = descriptor

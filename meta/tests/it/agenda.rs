@@ -24,6 +24,8 @@ struct Simulated {
     regions: BTreeMap<u64, Descriptor>,
     leaders: BTreeMap<u64, u64>,
     silent: BTreeSet<u64>,
+    /// What stores say beside the size of their disks.
+    said: BTreeMap<u64, StoreReport>,
     /// Whether no leader does what it is told.
     is_stuck: bool,
     revision: u64,
@@ -41,6 +43,7 @@ impl Simulated {
             regions: BTreeMap::new(),
             leaders: BTreeMap::new(),
             silent: BTreeSet::new(),
+            said: BTreeMap::new(),
             is_stuck: false,
             revision: 0,
             next_peer: 900,
@@ -89,7 +92,8 @@ impl Simulated {
     /// Every store that is not silent reports, and so do the leaders on it.
     fn report(&mut self) {
         for store in (1..=4).filter(|id| !self.silent.contains(id)).collect::<Vec<_>>() {
-            let report = StoreReport { capacity: 1 << 40, used: 1 << 20 };
+            let said = self.said.get(&store).cloned().unwrap_or_default();
+            let report = StoreReport { capacity: 1 << 40, used: said.used.max(1 << 20), ..said };
             self.reports.store(store, report, self.now);
         }
         for region in self.regions.clone().into_values() {
@@ -272,4 +276,56 @@ fn an_operator_that_cannot_be_read_ends() {
     let agenda = simulated.tick();
     assert_eq!(agenda.end[&7], "it is not understood by this release");
     assert!(simulated.records.operator(7).is_none());
+}
+
+#[test]
+fn a_replica_that_has_failed_is_replaced_although_its_store_runs() {
+    let mut simulated = Simulated::new();
+    simulated.said.entry(3).or_default().failed.insert(73);
+    let begun = simulated.tick().begin;
+    assert_eq!(begun[0].reason, "region 7: the replica on store 3 has failed; it goes");
+    (0..10).for_each(|_| drop(simulated.tick()));
+    let peers = simulated.regions[&7].peers.iter().map(|peer| (peer.id, peer.role));
+    assert_eq!(peers.collect::<Vec<_>>(), [71, 72, 900].map(|id| (id, PeerRole::Voter)));
+}
+
+#[test]
+fn a_replica_that_has_failed_stays_while_no_store_can_take_a_new_one() {
+    let mut simulated = Simulated::new();
+    simulated.said.entry(3).or_default().failed.insert(73);
+    for store in [3, 4] {
+        simulated.said.entry(store).or_default().used = 1 << 40;
+    }
+    (0..10).for_each(|_| drop(simulated.tick()));
+    assert!(simulated.regions[&7].peers.iter().any(|peer| peer.id == 73));
+}
+
+#[test]
+fn full_stores_keep_their_leaders_if_they_are_a_majority() {
+    let mut simulated = Simulated::new();
+    for store in [1, 2] {
+        simulated.said.entry(store).or_default().is_full = true;
+    }
+    simulated.report();
+    let cluster = simulated.reports.cluster(&simulated.records, Default::default());
+    assert!(cluster.stores.values().all(|store| !store.evict_leaders));
+}
+
+#[test]
+fn a_store_whose_disk_is_full_leads_nothing() {
+    let mut simulated = Simulated::new();
+    simulated.said.entry(1).or_default().is_full = true;
+    (0..5).for_each(|_| drop(simulated.tick()));
+    assert!(simulated.leaders.values().all(|peer| peer % 10 != 1), "{:?}", simulated.leaders);
+}
+
+#[test]
+fn an_operator_ends_when_the_store_that_it_needs_is_silent() {
+    let mut simulated = Simulated::new();
+    simulated.is_stuck = true;
+    simulated.edit(|draft| stores::wish(draft, 2, stores::Wish::Drain)).unwrap();
+    assert_eq!(simulated.tick().begin[0].steps[0], Step::AddLearner { store: 4 });
+    simulated.silent.insert(4);
+    let ended = (0..30).find_map(|_| simulated.tick().end.remove(&7));
+    assert_eq!(ended.unwrap(), "store 4 is disconnected for 20 s");
 }

@@ -37,6 +37,7 @@ use crate::error::StoreError;
 use crate::mailbox::{Closed, Inbox, Mailbox, Taken, mailbox};
 use crate::metrics;
 use crate::panics::catch;
+use crate::random::place_of;
 use crate::space::MayBeFull;
 
 /// One Region's work for its apply thread: a number of writes, one after the other.
@@ -127,9 +128,7 @@ impl ApplyPool {
 
     /// A Region's way to its thread.
     pub(crate) fn lane(&self, region: u64) -> Lane {
-        let threads = u64::try_from(self.queues.len()).unwrap_or(u64::MAX).max(1);
-        let number = usize::try_from(region % threads).unwrap_or(0);
-        let queue = self.queues.get(number).cloned();
+        let queue = self.queues.get(place_of(region, self.queues.len())).cloned();
         let lanes = Arc::clone(&self.lanes);
         Lane { queue, writer: self.writer.clone(), is_short_here: false, lanes }
     }
@@ -173,11 +172,26 @@ impl Lane {
             self.run(job);
             return Ok(());
         }
+        self.leave(queue, job, StandIn::work)
+    }
+
+    /// Hands a job in, and wakes the thread when the tasks that are ready now have run: one frame
+    /// of answers commits entries of many Regions. [`Closed`]: as for [`send`](Self::send).
+    pub(crate) fn send_with_others(&self, job: Box<dyn Job>) -> Result<(), Closed> {
+        match &self.queue {
+            Some(queue) => self.leave(queue, job, |_| {}),
+            None => self.send(job),
+        }
+    }
+
+    /// Queues a job. If the thread sleeps, `then` runs behind the tasks that are ready now, and the
+    /// thread is woken for what is left.
+    fn leave(&self, queue: &Queue, job: Box<dyn Job>, then: fn(&StandIn)) -> Result<(), Closed> {
         if queue.leave(job)? {
             let stand_in = StandIn { queue: queue.clone(), writer: self.writer.clone() };
             tokio::spawn(async move {
                 tokio::task::yield_now().await;
-                stand_in.work();
+                then(&stand_in);
             });
         }
         Ok(())

@@ -12,6 +12,7 @@
 
 mod log_store;
 mod network;
+mod pace;
 mod state_machine;
 #[cfg(test)]
 mod suite;
@@ -21,6 +22,7 @@ use std::time::Duration;
 pub(crate) use log_store::LogStore;
 pub(crate) use network::{PeerConnections, Unlisted};
 use openraft::SnapshotPolicy;
+pub(crate) use pace::{Pace, Periods};
 pub(crate) use state_machine::Adapter;
 
 use crate::config::{Config, Execution};

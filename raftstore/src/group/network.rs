@@ -3,7 +3,7 @@
 //! Every failure to reach a peer is told to Raft as *unreachable*, which makes it back off at once;
 //! its other category would be retried ten times in a row.
 //!
-//! A request may take as long as its size requires ([`Config::answer_timeout`]): an append of
+//! A request may take as long as its size requires (`Config::answer_timeout`): an append of
 //! several megabytes over a slow link is no reason to send it again from the start.
 //!
 //! # Appends in flight
@@ -17,7 +17,8 @@
 //! disk does not wait for the network. They arrive in order, because appends have a lane of their
 //! own and the other end hands them to Raft as they come ([`crate::store`]). Answers are told to
 //! Raft in the same order; the first one that is no success ends the stream, and Raft begins
-//! another. Two answers are not told as they are: see [`Answers`].
+//! another. Two answers are not told as they are: see [`Answers`]. When an append leaves is up to
+//! [`super::pace`].
 
 use std::collections::VecDeque;
 use std::future::{Future, ready};
@@ -26,7 +27,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use futures_util::stream::{BoxStream, Stream, StreamExt};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
@@ -35,11 +36,10 @@ use openraft::raft::{
 };
 use parking_lot::Mutex;
 
-use crate::config::{Config, Execution};
-use crate::log::GroupLog;
+use super::pace::Pace;
 use crate::snapshot::{self, SendLimits, SnapshotData};
-use crate::transport::link::{Ends, Link};
-use crate::transport::{MessageKind, Transport, TransportError, wire};
+use crate::transport::link::{Link, Sender};
+use crate::transport::{MessageKind, TransportError, wire};
 use crate::types::{StoreNode, TypeConfig, Vote};
 
 /// Pauses before an unreachable peer is tried again, in milliseconds; the last one repeats.
@@ -51,12 +51,9 @@ const IN_FLIGHT: usize = 2;
 
 /// Makes links for one replica.
 pub(crate) struct PeerConnections {
-    pub(crate) transport: Arc<dyn Transport>,
-    pub(crate) config: Arc<Config>,
+    pub(crate) sender: Sender,
     pub(crate) sending: Arc<SendLimits>,
-    pub(crate) region: u64,
-    pub(crate) peer: u64,
-    pub(crate) log: Arc<GroupLog>,
+    pub(crate) pace: Arc<Pace>,
     /// Told when another member does not know this peer.
     pub(crate) unlisted: Unlisted,
 }
@@ -68,28 +65,21 @@ impl RaftNetworkFactory<TypeConfig> for PeerConnections {
     type Network = PeerConnection;
 
     async fn new_client(&mut self, target: u64, node: &StoreNode) -> PeerConnection {
-        let ends = Ends { region: self.region, from: self.peer, to: target, store: node.store };
-        let link = Link::new(Arc::clone(&self.transport), Arc::clone(&self.config), ends);
+        let link = self.sender.link(target, node.store);
         PeerConnection {
             link,
             appends: MessageKind::Append,
-            log: Arc::clone(&self.log),
-            commit_pause: match self.config.execution {
-                Execution::Threads => self.config.commit_pause,
-                Execution::Stepped => Duration::ZERO,
-            },
+            peer: target,
+            pace: Arc::clone(&self.pace),
             sending: Arc::clone(&self.sending),
             unlisted: Arc::clone(&self.unlisted),
         }
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &StoreNode) -> PeerConnection {
-        let (appends, commit_pause) = (MessageKind::Heartbeat, Duration::ZERO);
-        PeerConnection { appends, commit_pause, ..self.new_client(target, node).await }
+        PeerConnection { appends: MessageKind::Heartbeat, ..self.new_client(target, node).await }
     }
 }
-
-type Append = AppendEntriesRequest<TypeConfig>;
 
 /// What has become of one append of a stream.
 type AppendOutcome = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
@@ -137,36 +127,13 @@ pub(crate) struct PeerConnection {
     link: Link,
     /// What its appends are.
     appends: MessageKind,
-    log: Arc<GroupLog>,
-    /// See [`Config::commit_pause`].
-    commit_pause: Duration,
+    peer: u64,
+    pace: Arc<Pace>,
     sending: Arc<SendLimits>,
     unlisted: Unlisted,
 }
 
 impl PeerConnection {
-    /// The appends that Raft makes. One without entries only says how far the log is committed. So
-    /// when all entries are sent, the next append is not asked for until there are more of them,
-    /// or until the pause is over.
-    fn unhurried<S>(&self, requests: S) -> impl Stream<Item = Append> + Send + 'static
-    where
-        S: Stream<Item = Append> + Send + Unpin + 'static,
-    {
-        let (log, pause) = (Arc::clone(&self.log), self.commit_pause);
-        stream::unfold((requests, None), move |(mut requests, sent)| {
-            let log = Arc::clone(&log);
-            async move {
-                if let Some(sent) = sent.filter(|_| !pause.is_zero()) {
-                    let _ = tokio::time::timeout(pause, log.has_more_than(sent)).await;
-                }
-                let request = requests.next().await?;
-                let last = request.entries.last().map(|entry| entry.log_id);
-                let sent = last.or(request.prev_log_id).map_or(0, |id| id.index);
-                Some((request, (requests, Some(sent))))
-            }
-        })
-    }
-
     async fn ask(&self, kind: MessageKind, body: Bytes) -> Result<Bytes, RPCError<TypeConfig>> {
         self.link.ask(kind, body).await.map_err(rpc_error)
     }
@@ -216,14 +183,24 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         let connection = &*self;
         let answers = Answers::default();
         let unanswered = Arc::clone(&answers.unanswered);
-        let sent = self.unhurried(requests).map(move |request| {
+        let requests = match self.appends {
+            MessageKind::Append => {
+                Arc::clone(&self.pace).appends(self.peer, requests).left_stream()
+            }
+            _ => requests.right_stream(),
+        };
+        let sent = requests.map(move |request| {
             unanswered.lock().push_back(!request.entries.is_empty());
             async move {
                 let before = request.prev_log_id;
                 let last = request.entries.last().map(|entry| entry.log_id).or(before);
                 let answer = connection.ask(connection.appends, wire::append_out(&request)).await?;
                 let answer = wire::append_answer_in(answer).map_err(rpc_error)?;
-                Ok(answer.into_stream_result(before, last))
+                let result = answer.into_stream_result(before, last);
+                if let (MessageKind::Append, Ok(Some(matched))) = (connection.appends, &result) {
+                    connection.pace.acknowledged(connection.peer, matched.index);
+                }
+                Ok(result)
             }
         });
         let told = sent.buffered(IN_FLIGHT).scan(answers, |answers, answer: AppendOutcome| {

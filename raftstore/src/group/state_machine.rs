@@ -77,13 +77,15 @@ impl<M: StateMachine> Adapter<M> {
         bytes: usize,
         responders: Vec<Option<ApplyResponder<TypeConfig>>>,
     ) -> Result<(), io::Error> {
-        let is_short = entries.len() <= SHORT_ENTRIES
-            && bytes <= SHORT_BYTES
-            && self.applier.parts().published.sole();
+        let is_short = entries.len() <= SHORT_ENTRIES && bytes <= SHORT_BYTES;
         let (chunk, end) = Chunk::new(Arc::clone(&self.applier), entries, responders);
         let ending = || io::Error::other("the apply thread has ended");
         let job = Box::new(chunk);
-        let sent = if is_short { self.lane.send_short(job) } else { self.lane.send(job) };
+        let sent = match self.applier.parts().published.sole() {
+            true if is_short => self.lane.send_short(job),
+            true => self.lane.send(job),
+            false => self.lane.send_with_others(job),
+        };
         sent.map_err(|_| ending())?;
         end.await.map_err(|_| ending())?
     }

@@ -230,10 +230,10 @@ impl GroupLog {
         AppendTicket { generation: state.generation, committed }
     }
 
-    /// Returns when there are entries behind this index.
-    pub(crate) async fn has_more_than(&self, index: u64) {
+    /// Waits until there are entries behind this index; returns the index of the last one.
+    pub(crate) async fn more_than(&self, index: u64) -> u64 {
         // The sending end lives as long as the log.
-        let _ = self.appended.subscribe().wait_for(|last| *last > index).await;
+        self.appended.subscribe().wait_for(|last| *last > index).await.map_or(index, |last| *last)
     }
 
     /// Entries below `end` have reached the engine, if nothing was truncated since `generation`.

@@ -605,7 +605,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_vote_is_on_disk_before_it_is_answered_and_truncation_keeps_its_place() {
-        let fixture = Fixture::new(SyncMode::Never);
+        let (fixture, faults, _) = faulty(SyncMode::Never);
         let log = &fixture.logs[0];
         for index in 0..10 {
             drop(fixture.append(0, index));
@@ -617,6 +617,7 @@ mod tests {
         let (done, wait) = oneshot::channel();
         fixture.writer.submit(Op::Vote { log: Arc::clone(log), vote, done }).unwrap();
         wait.await.unwrap().unwrap();
+        assert_eq!(faults.syncs.load(Ordering::SeqCst), 1, "for the vote alone");
         assert!(last.now_or_never().is_some());
         let reopened = open(&fixture.engine, 1);
         assert_eq!((reopened.vote(), reopened.ends().1), (Some(vote), Some(log_id(1, 5))));

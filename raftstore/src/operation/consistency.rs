@@ -35,7 +35,6 @@ use crate::metrics;
 use crate::region::Region;
 use crate::store::Inner;
 use crate::transport::comparison::{Consistency, ReplicaDigest};
-use crate::transport::link::{Ends, Link};
 use crate::transport::{MessageKind, TransportError};
 
 /// Pause before a peer is asked again, at first. It doubles.
@@ -108,8 +107,7 @@ impl<M: StateMachine> Region<M> {
         if peer.id == self.peer {
             return Ok(self.digests.answer(index, self.published.applied_index()));
         }
-        let ends = Ends { region: self.id, from: self.peer, to: peer.id, store: peer.store };
-        let link = Link::new(Arc::clone(&self.transport), Arc::clone(&self.config), ends);
+        let link = self.sender.link(peer.id, peer.store);
         digest::answer_in(link.ask(MessageKind::Digest, digest::question_out(index)).await?)
     }
 }

@@ -68,6 +68,17 @@ impl<M: StateMachine> Region<M> {
     /// Region's already, or another change is under way. [`StoreError::Unknown`] if the peer was
     /// added, or may have been, and did not catch up in time.
     pub async fn add_learner(&self, epoch: Epoch, peer: Peer) -> Result<(), StoreError> {
+        let joined = self.admit_learner(epoch, peer).await?;
+        self.wait_for_learner(peer.id, joined).await
+    }
+
+    /// The same without waiting for the learner, which may take long or never come. Returns the
+    /// index of the entry that added it.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`add_learner`](Self::add_learner).
+    pub async fn admit_learner(&self, epoch: Epoch, peer: Peer) -> Result<u64, StoreError> {
         let descriptor = self.descriptor();
         if descriptor.epoch.conf_ver != epoch.conf_ver {
             return Err(StoreError::StaleEpoch { descriptor });
@@ -83,8 +94,7 @@ impl<M: StateMachine> Region<M> {
         }
         let node = StoreNode { store: peer.store };
         let nodes = BTreeMap::from([(peer.id, node)]);
-        let joined = self.change_peers(epoch, ChangeMembers::AddNodes(nodes)).await?;
-        self.wait_for_learner(peer.id, joined).await
+        self.change_peers(epoch, ChangeMembers::AddNodes(nodes)).await
     }
 
     /// Waits until a learner has the log up to `index`.
@@ -109,14 +119,22 @@ impl<M: StateMachine> Region<M> {
     /// # Errors
     ///
     /// [`StoreError::StaleEpoch`] if the peers have changed since, [`StoreError::NotLeader`] if
-    /// this replica does not lead, [`StoreError::Refused`] if a peer is unknown, or another change
-    /// is under way. [`StoreError::Unknown`] if the change was begun and did not come to its end:
-    /// look at the descriptor, and ask for the same voters again.
+    /// this replica does not lead, [`StoreError::Refused`] if a peer is unknown, no majority of
+    /// them answers, or another change is under way. [`StoreError::Unknown`] if the change was
+    /// begun and did not come to its end: look at the descriptor, and ask for the same voters
+    /// again.
     pub async fn change_voters(
         &self,
         epoch: Epoch,
         voters: BTreeSet<u64>,
     ) -> Result<(), StoreError> {
+        // The new voters count as soon as the entry is appended, and there is no way back without
+        // their majority.
+        let silent = &self.status().silent & &voters;
+        if !silent.is_empty() && silent.len() * 2 >= voters.len() {
+            let why = format!("the voters would have no majority: {silent:?} do not answer");
+            return Err(StoreError::Refused { region: self.id, why });
+        }
         self.change_peers(epoch, ChangeMembers::ReplaceAllVoters(voters)).await.map(drop)
     }
 

@@ -64,10 +64,15 @@ impl<M: StateMachine> Inner<M> {
         written.map_err(|error| failed.group_error(&error))?;
         let store = Arc::clone(self);
         let recorded = blocking(move || store.recorded(region)).await;
-        match recorded.map_err(|error| failed.group_error(&error))?? {
-            Some(recorded) => self.start_region(recorded, true).await.map(drop),
-            None => Ok(()),
+        let Some(recorded) = recorded.map_err(|error| failed.group_error(&error))?? else {
+            return Ok(());
+        };
+        let started = self.start_region(recorded, true).await;
+        // The cause may pass, so the janitor has it tried again.
+        if let (Err(_), Some(stopped)) = (&started, self.directory.living(region)) {
+            stopped.published.restart_failed();
         }
+        started.map(drop)
     }
 
     /// A replica that lives here and can start, as it is recorded. Blocks on disk.

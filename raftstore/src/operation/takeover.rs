@@ -41,6 +41,7 @@ use tokio::task::JoinHandle;
 use crate::group::Raft;
 use crate::machine::StateMachine;
 use crate::metrics;
+use crate::random::place_of;
 use crate::region::Region;
 use crate::store::Inner;
 use crate::types::Vote;
@@ -196,8 +197,7 @@ pub(super) async fn campaign_at_once<M: StateMachine>(
 
 /// The place in the succession of the `own`th of so many voters.
 fn place(own: usize, voters: usize, region: u64) -> u32 {
-    let voters = voters.max(1) as u64;
-    u32::try_from((own as u64 + region % voters) % voters).unwrap_or(u32::MAX)
+    u32::try_from((own + place_of(region, voters)) % voters.max(1)).unwrap_or(u32::MAX)
 }
 
 #[cfg(test)]
@@ -208,7 +208,8 @@ mod tests {
     fn every_voter_has_a_place_of_its_own_and_comes_first_somewhere() {
         for voters in 1..=5 {
             let mut first = BTreeSet::new();
-            for region in 0..10 {
+            // Ids as a cluster gives them out: one for the Region, then one for each of its peers.
+            for region in (4..200).step_by(voters + 2) {
                 let places: Vec<u32> = (0..voters).map(|own| place(own, voters, region)).collect();
                 first.insert(places.iter().position(|place| *place == 0).unwrap());
                 let places: BTreeSet<u32> = places.into_iter().collect();

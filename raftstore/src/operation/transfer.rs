@@ -31,6 +31,7 @@ use super::takeover::campaign_at_once;
 use crate::error::StoreError;
 use crate::group::Raft;
 use crate::machine::StateMachine;
+use crate::random::place_of;
 use crate::region::Region;
 use crate::store::Store;
 use crate::types::{TypeConfig, Vote};
@@ -74,6 +75,7 @@ impl<M: StateMachine> Region<M> {
         if !has_log(&metrics, to, BEHIND) {
             return refused(format!("peer {to} does not have the whole log yet; try again"));
         }
+        self.pace.hurry(to);
         if !self.answers(raft, to).await? {
             return refused(format!("peer {to} does not answer"));
         }
@@ -137,8 +139,8 @@ impl<M: StateMachine> Region<M> {
         let voters = metrics.membership_config.voter_ids().filter(|voter| *voter != self.peer);
         let mut voters: Vec<u64> = voters.collect();
         // Not all to the same store; and those last who have not answered for the longest time.
-        let places = voters.len().max(1) as u64;
-        voters.rotate_left(usize::try_from(self.id % places).unwrap_or(0));
+        let first = place_of(self.id, voters.len());
+        voters.rotate_left(first);
         let answered = |voter: &u64| metrics.heartbeat.as_ref().and_then(|all| *all.get(voter)?);
         voters.sort_by_key(|voter| answered(voter).is_none_or(|last| last.elapsed() > STEP));
         for to in voters {

@@ -46,8 +46,8 @@
 //! refused.
 //!
 //! Modules: [`queue`] the submissions and how entries are cut from them, [`quota`] how much may
-//! wait in the whole store, [`window`] when the next entry may leave, [`in_flight`] entries on
-//! their way, [`proposer`] the task.
+//! wait in the whole store, [`window`] when the next entry may leave, [`round`] with which entries
+//! of other Regions, [`in_flight`] entries on their way, [`proposer`] the task.
 //!
 //! [`ProposeError::Unknown`]: crate::ProposeError::Unknown
 
@@ -55,6 +55,7 @@ mod in_flight;
 mod proposer;
 mod queue;
 mod quota;
+mod round;
 mod window;
 
 use std::sync::Arc;
@@ -62,6 +63,7 @@ use std::sync::Arc;
 use neokv_encoding::region::Descriptor;
 pub(crate) use proposer::{Proposer, ProposerParts, SubmissionResult};
 pub(crate) use quota::QueueQuota;
+pub(crate) use round::Rounds;
 
 /// What has become of one command.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -4,25 +4,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_encoding::hlc;
 use neokv_encoding::region::{Epoch, RegionState};
-use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
+use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use self::stamps::Stamps;
 use super::in_flight::{AllInFlight, EntryEvents, InFlight};
 use super::queue::{AnswerSender, CommandTraits, Draft, Queue, Returned, Submission};
 use super::quota::QueueQuota;
+use super::round::{Round, Rounds};
 use super::window::Window;
 use super::{Done, Progress};
 use crate::config::Config;
 use crate::error::ProposeError;
 use crate::group::Raft;
-use crate::machine::{ApplyError, Outcome, Stamp, StateMachine};
+use crate::machine::{ApplyError, Outcome, StateMachine};
 use crate::metrics;
 use crate::published::Published;
-use crate::random::SplitMix64;
 use crate::region_clock::RegionClock;
 use crate::shape::Shape;
 use crate::types::{Completion, Data, Responder, TypeConfig, WriteResult};
@@ -172,46 +172,54 @@ impl<M: StateMachine> Proposer<M> {
     }
 
     /// The task. Ends when the queue is closed.
-    pub(crate) async fn run(self: Arc<Self>, raft: Raft<M>) {
+    pub(crate) async fn run(self: Arc<Self>, raft: Raft<M>, rounds: Rounds) {
         let mut stamps = Stamps::new();
-        while let Some((epoch, draft)) = self.next().await {
+        while let Some(bytes) = self.ready().await {
+            // An entry that is large is worth a frame and a sync of its own.
+            let round = if self.window.is_large(bytes) { None } else { rounds.next().await };
+            let Some((epoch, draft)) = self.cut() else { continue };
             let (now_ms, applied) = (self.parts.clock.now_ms(), self.parts.published.clock());
             let stamp = stamps.next(draft.commands.len(), now_ms, applied);
             let command = self.parts.machine.encode(stamp, &draft.commands);
             metrics::proposed(draft.commands.len(), self.parts.quota.used());
             let Some(entry) = self.begin(epoch.version, draft) else { continue };
-            let offer = Offer { epoch, command, retries: self.lease_retries };
+            let offer = Offer { epoch, command, retries: self.lease_retries, round };
             Arc::clone(&self).offer_to_raft(raft.clone(), entry, offer).await;
         }
     }
 
-    /// Waits until there is something to propose and the window has room. Submissions that were
-    /// made for another shape of the Region go back to their callers on the way.
-    async fn next(&self) -> Option<(Epoch, DraftOf<M>)> {
+    /// Waits until there is something to propose and the window has room; returns how many bytes
+    /// wait. `None`: the queue is closed.
+    async fn ready(&self) -> Option<usize> {
         loop {
-            let stale = {
-                let mut queue = self.queue.lock();
-                let mut stale = Vec::new();
-                if self.window.is_open(queue.bytes()) {
-                    // The epoch is read once: the entry carries the one that its commands fit.
-                    let epoch = self.parts.shape.descriptor().epoch;
-                    let cut = queue.cut(epoch.version, &self.limits, &*self.parts.machine);
-                    if let Some(draft) = cut.draft {
-                        self.window.proposed(draft.bytes);
-                        self.misrouted(cut.stale);
-                        return Some((epoch, draft));
-                    }
-                    stale = cut.stale;
-                }
+            {
+                let queue = self.queue.lock();
                 if queue.is_closed() {
                     return None;
                 }
-                stale
-            };
-            // Outside the lock: callers that are told may submit again.
-            self.misrouted(stale);
+                if !queue.is_empty() && self.window.is_open(queue.bytes()) {
+                    return Some(queue.bytes());
+                }
+            }
             self.wake.notified().await;
         }
+    }
+
+    /// The next entry, if the window still has room. Submissions that were made for another shape
+    /// of the Region go back to their callers.
+    fn cut(&self) -> Option<(Epoch, DraftOf<M>)> {
+        let mut queue = self.queue.lock();
+        if !self.window.is_open(queue.bytes()) {
+            return None;
+        }
+        // The epoch is read once: the entry carries the one that its commands fit.
+        let epoch = self.parts.shape.descriptor().epoch;
+        let cut = queue.cut(epoch.version, &self.limits, &*self.parts.machine);
+        let draft = cut.draft.inspect(|draft| self.window.proposed(draft.bytes));
+        // Outside the lock: callers that are told may submit again.
+        drop(queue);
+        self.misrouted(cut.stale);
+        Some((epoch, draft?))
     }
 
     /// An entry that is about to be handed to Raft; `None` if the disk is full by now, and nothing
@@ -244,8 +252,10 @@ impl<M: StateMachine> Proposer<M> {
             raft: raft.clone(),
             runtime: tokio::runtime::Handle::current(),
         });
-        if let Err(fatal) = raft.client_write_ff(data, Some(responder)).await {
-            self.parts.published.stop(&fatal.to_string());
+        match raft.client_write_ff(data, Some(responder)).await {
+            // A panic is told by whoever watches the group, so that the replica starts again.
+            Ok(()) | Err(Fatal::Panicked) => {}
+            Err(fatal) => self.parts.published.stop(&fatal.to_string()),
         }
     }
 
@@ -383,6 +393,8 @@ struct Offer {
     epoch: Epoch,
     command: Bytes,
     retries: u32,
+    /// The round that waits for it.
+    round: Option<Round>,
 }
 
 /// Reports an entry's outcome to the proposer.
@@ -418,6 +430,7 @@ impl<M: StateMachine> Completion<WriteResult> for EntryResponder<M> {
                     return entry.fail(&ProposeError::NotReady { region, why });
                 }
                 offer.retries -= 1;
+                offer.round = None;
                 runtime.spawn(async move {
                     tokio::time::sleep(LEASE_RETRY).await;
                     proposer.offer_to_raft(raft, entry, offer).await;
@@ -471,49 +484,8 @@ fn undecodable(error: &ApplyError) -> ProposeError {
     ProposeError::Unknown { why: Arc::from(error.to_string()) }
 }
 
-/// The stamps of one proposer: strictly growing clock values, and seeds.
-struct Stamps {
-    next: u64,
-    seeds: SplitMix64,
-}
-
-impl Stamps {
-    fn new() -> Stamps {
-        Stamps { next: 0, seeds: SplitMix64::from_entropy() }
-    }
-
-    /// The stamp of an entry with so many commands. Each command owns one value of the clock.
-    fn next(&mut self, commands: usize, now_ms: u64, applied: u64) -> Stamp {
-        let hlc = self.next.max(applied).max(hlc::from_ms(now_ms));
-        self.next = hlc + commands as u64;
-        Stamp { hlc, seed: self.seeds.next_u64() }
-    }
-}
-
 mod hold;
+mod stamps;
 
 #[cfg(test)]
 mod waiting_tests;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stamps_grow_by_the_number_of_commands_even_when_the_clock_stands_still_or_goes_back() {
-        let mut stamps = Stamps::new();
-        let first = stamps.next(3, 1000, 0);
-        let second = stamps.next(2, 1000, 0);
-        let third = stamps.next(1, 10, 0);
-        assert_eq!(first.hlc, 1000 << 16);
-        assert_eq!((second.hlc, third.hlc), (first.hlc + 3, first.hlc + 5));
-        assert_ne!(first.seed, second.seed);
-        assert_eq!(stamps.next(1, 1001, 0).hlc, 1001 << 16);
-    }
-
-    #[test]
-    fn stamps_continue_where_an_earlier_leader_stopped() {
-        let mut stamps = Stamps::new();
-        assert_eq!(stamps.next(1, 1000, 77 << 32).hlc, 77 << 32);
-    }
-}

@@ -66,6 +66,11 @@ impl Window {
         }
     }
 
+    /// Whether so many bytes are worth an entry, however busy the log is.
+    pub(super) fn is_large(&self, bytes: usize) -> bool {
+        bytes >= self.eager_bytes
+    }
+
     /// An entry leaves.
     pub(super) fn proposed(&self, bytes: usize) {
         self.newest.store(bytes, Ordering::Release);

@@ -23,7 +23,7 @@ use crate::apply::Applier;
 use crate::config::Config;
 use crate::digest::Digests;
 use crate::error::{ProposeError, ReadError, StoreError};
-use crate::group::Raft;
+use crate::group::{Pace, Raft};
 use crate::log::GroupLog;
 use crate::machine::StateMachine;
 use crate::metrics;
@@ -33,7 +33,7 @@ use crate::read::ReadRounds;
 use crate::region_clock::RegionClock;
 use crate::shape::Shape;
 use crate::snapshot::Snapshots;
-use crate::transport::Transport;
+use crate::transport::link::Sender;
 use crate::types::TypeConfig;
 
 /// A replica of a Region. Shared by `Arc`; every method may be called from any number of tasks at
@@ -60,7 +60,9 @@ pub struct Region<M: StateMachine> {
     /// What the replica has told, or will tell, about its data.
     pub(crate) digests: Digests,
     /// The way to the other replicas.
-    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) sender: Sender,
+    /// When they get entries, if this one leads.
+    pub(crate) pace: Arc<Pace>,
     pub(crate) config: Arc<Config>,
     /// Whether time moves the group by itself.
     pub(crate) ticks: bool,
@@ -203,6 +205,18 @@ impl<M: StateMachine> Region<M> {
         self.published.stopped()
     }
 
+    /// Whether the replica has stopped and will not start again by itself: its log or its data are
+    /// damaged, or an entry cannot be applied.
+    pub(crate) fn has_failed(&self) -> bool {
+        self.stopped().is_some() && !self.published.has_panicked() && !self.shape.is_removed()
+    }
+
+    /// Whether the replica learns of new leaders and shapes. One that has stopped does not, nor
+    /// does a follower on a full disk: it cannot write their votes and entries down.
+    pub fn is_informed(&self) -> bool {
+        self.is_serving() || (self.stopped().is_none() && !self.applier.parts().space.is_raised())
+    }
+
     /// Waits until the Region has stopped after a failure, or with its store; returns the cause.
     pub async fn wait_stopped(&self) -> Arc<str> {
         self.published.wait_stopped().await
@@ -263,6 +277,12 @@ impl<M: StateMachine> Region<M> {
         let listed = descriptor.peers.iter().any(|one| one.id == peer);
         let knows = self.shape.replica().state == ReplicaState::Member;
         (knows && !listed).then_some(descriptor.epoch.conf_ver)
+    }
+
+    /// Whether a peer that has applied this epoch was removed since. One that is not listed here
+    /// and knows as much or more is new: this replica has not heard of it yet.
+    pub(crate) fn has_removed(&self, peer: u64, theirs: Epoch) -> bool {
+        self.unlisted(peer).is_some_and(|conf_ver| (1..conf_ver).contains(&theirs.conf_ver))
     }
 
     /// Whether this replica leads a group with two sets of voters, and nobody here is about to end

@@ -1,12 +1,12 @@
 //! What a Region tells about itself, for operators, INFO and tools.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use neokv_encoding::raft::LogId;
 use neokv_encoding::region::{Descriptor, Replica};
 use openraft::async_runtime::WatchReceiver;
-use openraft::{RaftMetrics, ServerState};
+use openraft::{Instant as _, RaftMetrics, ServerState};
 
 use super::Region;
 use crate::machine::StateMachine;
@@ -78,6 +78,8 @@ pub struct Status {
     pub peers: BTreeMap<u64, u64>,
     /// On the leader: the last index every other peer is known to hold.
     pub matched: BTreeMap<u64, Option<u64>>,
+    /// On the leader: the peers that have not answered within the longest election timeout.
+    pub silent: BTreeSet<u64>,
     /// Bytes of log held.
     pub log_bytes: u64,
     /// Entries of log held.
@@ -101,6 +103,10 @@ impl<M: StateMachine> Region<M> {
         let leader_node = leader.and_then(|peer| membership.get_node(&peer));
         let voters = membership.get_joint_config().iter();
         let matched = metrics.replication.iter().flatten();
+        let silent = metrics.heartbeat.iter().flatten().filter(|(peer, answered)| {
+            **peer != self.peer
+                && answered.is_none_or(|at| at.elapsed() >= self.config.election_max)
+        });
         Status {
             descriptor: self.descriptor(),
             replica: self.shape.replica(),
@@ -118,6 +124,7 @@ impl<M: StateMachine> Region<M> {
             voters: voters.map(|voters| voters.iter().copied().collect()).collect(),
             peers: membership.nodes().map(|(peer, node)| (*peer, node.store)).collect(),
             matched: matched.map(|(peer, id)| (*peer, id.as_ref().map(|id| id.index))).collect(),
+            silent: silent.map(|(peer, _)| *peer).collect(),
             log_bytes,
             log_entries,
             in_flight: self.proposer.in_flight(),

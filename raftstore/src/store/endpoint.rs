@@ -5,6 +5,12 @@
 //! Peer ids are never used again, so a message for another peer than the one that lives here is for
 //! one that was removed, or for one that is to come. Neither is answered by the one that is here.
 //!
+//! # Peers that were removed
+//!
+//! A peer that has missed its own removal goes on to campaign. Its epoch shows what it is: older
+//! than ours, and ours does not list it. It gets no vote and does not raise our term, so it deposes
+//! nobody. The answer tells it that it was removed.
+//!
 //! # Messages that come early
 //!
 //! The child of a split campaigns as soon as its parent's leader has applied the split, and the
@@ -156,6 +162,7 @@ impl Handler {
             // From a follower that wants to read.
             MessageKind::ReadIndex => {
                 wire::read_index_in(message.body)?;
+                region.pace.hurry(message.from);
                 let confirmed = region.confirm_for_follower().await;
                 let confirmed = confirmed.map_err(|error| self.refused(&error))?;
                 Ok(wire::read_index_answer_out(&confirmed))
@@ -198,11 +205,14 @@ impl Handler {
             let why = "it has just restarted and keeps an older promise";
             return Err(self.refused(&why));
         }
-        let answer = match message.kind {
-            MessageKind::PreVote => raft.pre_vote(request).await,
-            _ => raft.vote(request).await,
+        let is_removed = region.has_removed(message.from, message.epoch);
+        // A pre-vote changes nothing here.
+        let answer = match is_removed || message.kind == MessageKind::PreVote {
+            true => raft.pre_vote(request).await,
+            false => raft.vote(request).await,
         };
-        let vote = answer.map_err(|error| self.refused(&error))?;
+        let mut vote = answer.map_err(|error| self.refused(&error))?;
+        vote.vote_granted &= !is_removed;
         let unlisted = region.unlisted(message.from);
         Ok(wire::vote_answer_out(&VoteAnswer { vote, unlisted }))
     }

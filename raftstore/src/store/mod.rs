@@ -28,17 +28,18 @@ use crate::apply::{ApplyPool, Operations};
 use crate::config::{Config, Execution};
 use crate::digest::DigestLimits;
 use crate::error::StoreError;
+use crate::group::Periods;
 use crate::log::writer::WriterParts;
 use crate::log::{LogWriter, TailBudget};
 use crate::machine::StateMachine;
 use crate::metrics;
 use crate::ownership::Ownership;
-use crate::propose::QueueQuota;
+use crate::propose::{QueueQuota, Rounds};
 use crate::region::Region;
 use crate::snapshot::{Receiver, SendLimits};
 use crate::space::SpaceAlarm;
 use crate::transport::callers::Callers;
-use crate::transport::{Endpoint, Transport};
+use crate::transport::{Connected, Endpoint, Transport};
 
 /// Why a healthy Region has stopped.
 pub(crate) const SHUT_DOWN: &str = "the store has shut down";
@@ -82,6 +83,8 @@ pub(crate) struct Inner<M: StateMachine> {
     pub(crate) digesting: DigestLimits,
     tails: Arc<TailBudget>,
     quota: QueueQuota,
+    rounds: Rounds,
+    periods: Periods,
     operations: Arc<dyn Operations>,
     /// `None`: the groups run on the caller's runtime.
     runtime: Mutex<Option<Runtime>>,
@@ -104,6 +107,15 @@ impl<M: StateMachine> Store<M> {
     /// Every Region with a replica here, by id.
     pub fn regions(&self) -> Vec<Arc<Region<M>>> {
         self.0.directory.all_living()
+    }
+
+    /// The peers here that need to be replaced: they are damaged, or panic at every start.
+    pub fn failed_peers(&self) -> Vec<u64> {
+        let keeps_panicking = |region: &Region<M>| {
+            region.published.has_panicked() && self.0.restarts.are_in_vain(region.id())
+        };
+        let failed = self.regions().into_iter().filter(|it| it.has_failed() || keeps_panicking(it));
+        failed.map(|region| region.peer()).collect()
     }
 
     /// The engine.
@@ -129,6 +141,11 @@ impl<M: StateMachine> Store<M> {
     /// The receiving end for messages of other stores.
     pub fn endpoint(&self) -> Arc<dyn Endpoint> {
         Arc::clone(&self.0) as Arc<dyn Endpoint>
+    }
+
+    /// The connections to other stores, then those from them.
+    pub fn connections(&self) -> Vec<Connected> {
+        [self.0.transport.connections(), self.0.callers.connections()].concat()
     }
 
     /// The runtime of the groups. A transport does best to receive here: then no message has to
@@ -212,6 +229,12 @@ impl<M: StateMachine> Inner<M> {
             Execution::Stepped => ApplyPool::inline(&engine, config.apply_bytes),
         };
         let sending = SendLimits::new(&config);
+        // Both save messages between stores, and both need time to pass by itself.
+        let (rounds, periods) = if config.stands_alone || config.execution == Execution::Stepped {
+            (Rounds::default(), Periods::new(Duration::ZERO))
+        } else {
+            (Rounds::start(&handle, config.round_timeout), Periods::new(config.follower_pause))
+        };
         Ok(Arc::new_cyclic(|inner| Inner {
             operations: operations(Weak::clone(inner)),
             receiver: Arc::new(Receiver::new(&config)),
@@ -236,6 +259,8 @@ impl<M: StateMachine> Inner<M> {
             transport,
             space,
             pool,
+            rounds,
+            periods,
         }))
     }
 }

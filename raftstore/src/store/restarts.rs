@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A defect that comes once costs a moment. One that comes with every start must not keep the
-//! threads from the other Regions of the store.
+//! threads from the other Regions of the store. At the longest pause the replica is reported as
+//! failed, and the meta servers replace it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -76,6 +77,12 @@ impl Restarts {
         }
     }
 
+    /// Whether the replica of a Region waits for the longest pause: starting again does not help.
+    pub(crate) fn are_in_vain(&self, region: u64) -> bool {
+        let failed = self.failed.lock();
+        matches!(failed.get(&region), Some(Failed::Waiting { tries, .. }) if *tries > DOUBLINGS)
+    }
+
     /// The pause after so many tries.
     fn pause_before(&self, tries: u32) -> Duration {
         self.pause * (1 << tries.saturating_sub(1).min(DOUBLINGS))
@@ -106,5 +113,16 @@ mod tests {
         assert_eq!(restarts.begin(2, now), Some(1), "each for itself");
         now += 65 * SECOND;
         assert_eq!(restarts.begin(1, now), Some(1));
+    }
+
+    #[test]
+    fn starts_are_in_vain_after_seven_in_a_row() {
+        let (restarts, mut now, mut tries) = (Restarts::new(SECOND), Instant::now(), 0);
+        while !restarts.are_in_vain(1) && tries < 10 {
+            tries = restarts.begin(1, now).unwrap_or(tries);
+            restarts.started(1, now);
+            now += SECOND;
+        }
+        assert_eq!(tries, 7);
     }
 }

@@ -15,7 +15,7 @@ use crate::blocking::blocking;
 use crate::config::Execution;
 use crate::digest::Digests;
 use crate::error::StoreError;
-use crate::group::{self, Adapter, LogStore, PeerConnections, Raft, Unlisted};
+use crate::group::{self, Adapter, LogStore, Pace, PeerConnections, Raft, Unlisted};
 use crate::log::{GroupLog, TailLimits};
 use crate::machine::{Leadership, StateMachine};
 use crate::panics;
@@ -27,6 +27,7 @@ use crate::region::{OperationTimeouts, Region};
 use crate::region_clock::RegionClock;
 use crate::shape::{Routes, Shape};
 use crate::snapshot::Snapshots;
+use crate::transport::link::Sender;
 use crate::types::is_sole_voter;
 
 /// What a group is built from.
@@ -188,6 +189,13 @@ impl<M: StateMachine> Inner<M> {
             clock: applier.parts().clock.clone(),
             quota: self.quota.clone(),
         };
+        let sender = Sender {
+            transport: Arc::clone(&self.transport),
+            config: Arc::clone(config),
+            shape: Arc::clone(&shape),
+            peer,
+        };
+        let pace = Pace::new(config.store_id, self.periods, Arc::clone(&shape), Arc::clone(&log));
         Arc::new(Region {
             id,
             peer,
@@ -209,7 +217,8 @@ impl<M: StateMachine> Inner<M> {
                 catch_up: config.catch_up_timeout,
             },
             digests: Digests::default(),
-            transport: Arc::clone(&self.transport),
+            sender,
+            pace: Arc::new(pace),
             config: Arc::clone(config),
             ticks: config.execution == Execution::Threads,
             lease: config.lease_reads.then_some(config.election_max),
@@ -231,12 +240,9 @@ impl<M: StateMachine> Inner<M> {
         let writer = self.writer.clone();
         let adapter = Adapter::new(applier, snapshots, writer, lane, Some(alive));
         let links = PeerConnections {
-            transport: Arc::clone(&self.transport),
-            config: Arc::clone(config),
+            sender: region.sender.clone(),
             sending: Arc::clone(&self.sending),
-            region: id,
-            peer,
-            log: Arc::clone(&region.log),
+            pace: Arc::clone(&region.pace),
             unlisted: self.unlisted(id, peer),
         };
         let may_be_quiet = recovered && !config.quiet().is_zero();
@@ -262,16 +268,15 @@ impl<M: StateMachine> Inner<M> {
         }
         let watching = region.failure_handler().watch(raft.metrics(), raft.server_metrics());
         self.spawn_of(region, "the watch over the group", watching);
-        let proposing = Arc::clone(&region.proposer).run(raft.clone());
+        let proposing = Arc::clone(&region.proposer).run(raft.clone(), self.rounds.clone());
         self.spawn_of(region, "the proposer", proposing);
         let confirmer = Confirmer {
             raft: raft.clone(),
             region: id,
-            peer,
             clock: region.clock.clone(),
             published: Arc::clone(&region.published),
             config: Arc::clone(config),
-            transport: Arc::clone(&self.transport),
+            sender: region.sender.clone(),
         };
         let reading = read::run(confirmer, asked);
         self.spawn_of(region, "the rounds of reads", reading);

@@ -2,6 +2,7 @@
 
 mod janitor;
 mod panics;
+mod removed_peers;
 mod unknown_rows;
 
 use std::sync::{Arc, OnceLock, Weak};
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::slot_bounds;
 use neokv_encoding::raft::{Peer, PeerRole};
-use neokv_encoding::region::{Applied, Descriptor};
+use neokv_encoding::region::{Applied, Descriptor, Epoch};
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::snapshot::Manifest;
 use neokv_engine::{Durability, EngineError, KeyRange};
@@ -73,7 +74,7 @@ fn append(entries: Vec<Entry>) -> Message {
     let request: AppendEntriesRequest<TypeConfig> =
         AppendEntriesRequest { vote, prev_log_id, entries, leader_commit: None };
     let body = append_out(&request);
-    Message { region: 1, from: 2, to: 1, kind: MessageKind::Append, body }
+    Message { region: 1, epoch: Epoch::default(), from: 2, to: 1, kind: MessageKind::Append, body }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,7 +165,8 @@ async fn a_snapshot_that_still_arrives_ends_with_its_replica() {
     let store = empty_store(dir.path()).await;
     store.create_empty(1, 7).await.unwrap();
     let endpoint = store.endpoint();
-    let message = |kind, body| Message { region: 1, from: 2, to: 7, kind, body };
+    let message =
+        |kind, body| Message { region: 1, epoch: Epoch::default(), from: 2, to: 7, kind, body };
     let shape = testing::descriptor(1, SlotRange::ALL);
     let offer = Writer::new().bytes(&shape.encode()).finish();
     let session = endpoint.receive(message(MessageKind::SnapshotOffer, offer)).await.unwrap();

@@ -2,27 +2,42 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-/// For every store a channel that says nothing: each of its connections holds a receiver.
+use super::Connected;
+
+/// For every store a channel that says since when it is connected: each of its connections holds a
+/// receiver.
 #[derive(Debug, Default)]
-pub(crate) struct Callers(Mutex<BTreeMap<u64, Arc<watch::Sender<()>>>>);
+pub(crate) struct Callers(Mutex<BTreeMap<u64, Arc<watch::Sender<SystemTime>>>>);
 
 impl Callers {
     /// A store has opened a connection, which lasts until the result is dropped.
-    pub(crate) fn connected(&self, store: u64) -> watch::Receiver<()> {
+    pub(crate) fn connected(&self, store: u64) -> watch::Receiver<SystemTime> {
         let mut stores = self.0.lock();
-        // Those without connections that nobody asks about.
-        stores.retain(|_, one| one.receiver_count() > 0 || Arc::strong_count(one) > 1);
-        stores.entry(store).or_default().subscribe()
+        stores.retain(|_, one| one.receiver_count() > 0);
+        let first = || Arc::new(watch::Sender::new(SystemTime::now()));
+        stores.entry(store).or_insert_with(first).subscribe()
+    }
+
+    /// The stores that are connected, by id.
+    pub(crate) fn connections(&self) -> Vec<Connected> {
+        let stores = self.0.lock();
+        let open = stores.iter().filter(|(_, one)| one.receiver_count() > 0);
+        let incoming =
+            |store, since| Connected { store, is_outgoing: false, since, waiting_bytes: 0 };
+        open.map(|(store, one)| incoming(*store, *one.borrow())).collect()
     }
 
     /// Returns when a store has no connection to this one.
     pub(crate) async fn gone(&self, store: u64) {
-        let connections = Arc::clone(self.0.lock().entry(store).or_default());
-        connections.closed().await;
+        let connections = self.0.lock().get(&store).cloned();
+        if let Some(connections) = connections {
+            connections.closed().await;
+        }
     }
 }
 

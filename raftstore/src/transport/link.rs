@@ -5,43 +5,43 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::region::Descriptor;
 
 use super::{Message, MessageKind, Transport, TransportError};
 use crate::config::Config;
+use crate::shape::Shape;
+
+/// One replica as the sender of messages.
+#[derive(Clone)]
+pub(crate) struct Sender {
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) config: Arc<Config>,
+    /// Tells its Region and the epoch.
+    pub(crate) shape: Arc<Shape>,
+    pub(crate) peer: u64,
+}
+
+impl Sender {
+    /// The way to a peer that lives on this store.
+    pub(crate) fn link(&self, to: u64, store: u64) -> Link {
+        Link { sender: self.clone(), to, store }
+    }
+}
 
 /// See the module.
 #[derive(Clone)]
 pub(crate) struct Link {
-    transport: Arc<dyn Transport>,
-    config: Arc<Config>,
-    region: u64,
-    from: u64,
+    sender: Sender,
+    /// The peer that is asked.
     to: u64,
+    /// The store where it lives.
     store: u64,
 }
 
-/// The two ends of a link.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Ends {
-    pub(crate) region: u64,
-    /// The sending peer.
-    pub(crate) from: u64,
-    /// The peer that is asked.
-    pub(crate) to: u64,
-    /// The store where it lives.
-    pub(crate) store: u64,
-}
-
 impl Link {
-    /// A link over `transport`.
-    pub(crate) fn new(transport: Arc<dyn Transport>, config: Arc<Config>, ends: Ends) -> Link {
-        let Ends { region, from, to, store } = ends;
-        Link { transport, config, region, from, to, store }
-    }
-
     /// The settings of the store.
     pub(crate) fn config(&self) -> &Config {
-        &self.config
+        &self.sender.config
     }
 
     /// Asks, and waits for the answer as long as a message of this size may take.
@@ -50,7 +50,7 @@ impl Link {
         kind: MessageKind,
         body: Bytes,
     ) -> Result<Bytes, TransportError> {
-        let limit = self.config.answer_timeout(body.len());
+        let limit = self.config().answer_timeout(body.len());
         self.ask_within(kind, body, limit).await
     }
 
@@ -61,9 +61,10 @@ impl Link {
         body: Bytes,
         limit: Duration,
     ) -> Result<Bytes, TransportError> {
-        let (region, from, to) = (self.region, self.from, self.to);
-        let message = Message { region, from, to, kind, body };
-        let answer = tokio::time::timeout(limit, self.transport.call(self.store, message)).await;
+        let Sender { transport, shape, peer, .. } = &self.sender;
+        let Descriptor { id: region, epoch, .. } = *shape.descriptor();
+        let message = Message { region, epoch, from: *peer, to: self.to, kind, body };
+        let answer = tokio::time::timeout(limit, transport.call(self.store, message)).await;
         answer.unwrap_or_else(|_| {
             let why = format!("no answer within {limit:?}");
             Err(TransportError::Unreachable { store: self.store, why, sent: true })

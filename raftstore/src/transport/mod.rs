@@ -1,8 +1,8 @@
 //! Messages between stores.
 //!
-//! A [`Message`] names the Region, the two peers and the kind; its body is bytes in this crate's
-//! own versioned format (`wire`). So a [`Transport`] needs to understand nothing, and the far end
-//! of it is one call: [`Endpoint::receive`], which every [`Store`](crate::Store) offers.
+//! A [`Message`] names the Region, its epoch, the two peers and the kind; its body is bytes in this
+//! crate's own versioned format (`wire`). So a [`Transport`] needs to understand nothing, and the
+//! far end of it is one call: [`Endpoint::receive`], which every [`Store`](crate::Store) offers.
 //!
 //! ```text
 //!   Raft ─▶ network (per peer) ─encode▶ Message ─▶ Transport
@@ -34,9 +34,11 @@ pub(crate) mod wire;
 
 use std::any::Any;
 use std::fmt;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use neokv_encoding::region::Epoch;
 use tokio::sync::watch;
 
 use self::comparison::Consistency;
@@ -94,6 +96,8 @@ impl MessageKind {
 pub struct Message {
     /// The Region.
     pub region: u64,
+    /// Its epoch, as the sending peer has applied it. Zeros where no peer sends.
+    pub epoch: Epoch,
     /// The sending peer.
     pub from: u64,
     /// The peer it is for. Another peer of the same Region must not answer it.
@@ -104,10 +108,18 @@ pub struct Message {
     pub body: Bytes,
 }
 
+impl Message {
+    /// Commands of the application for a Region. They name no peers: whoever leads it answers.
+    pub fn command(region: u64, body: Bytes) -> Message {
+        let (epoch, kind) = (Epoch::default(), MessageKind::Command);
+        Message { region, epoch, from: 0, to: 0, kind, body }
+    }
+}
+
 /// What it asks for, in one line.
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Message { region, from, to, kind, body } = self;
+        let Message { region, from, to, kind, body, .. } = self;
         write!(f, "region {region}: {from} -> {to}: {}", kind.name())?;
         match wire::describe(*kind, body) {
             Some(text) => write!(f, " {text}"),
@@ -143,6 +155,19 @@ pub enum TransportError {
     Garbled(String),
 }
 
+/// The connections between this store and another one that the same end has opened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Connected {
+    /// The other store.
+    pub store: u64,
+    /// Whether this store has opened them.
+    pub is_outgoing: bool,
+    /// Since when there has been one.
+    pub since: SystemTime,
+    /// Bytes of messages that wait to be sent on them.
+    pub waiting_bytes: usize,
+}
+
 /// Carries messages to other stores.
 pub trait Transport: Send + Sync + 'static {
     /// Delivers a message to a store and returns its answer.
@@ -160,6 +185,11 @@ pub trait Transport: Send + Sync + 'static {
     fn lost(&self, store: u64) -> watch::Receiver<bool> {
         let _ = store;
         watch::channel(false).1
+    }
+
+    /// The stores that it is connected to, by id.
+    fn connections(&self) -> Vec<Connected> {
+        Vec::new()
     }
 }
 

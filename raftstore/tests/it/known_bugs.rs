@@ -9,9 +9,9 @@
 //! | a new leader answers before it has all that was acknowledged | stale read | `serves_only_after_an_entry_of_its_own_term`, `read_index` |
 //! | a leader that was replaced still answers | stale read | `replaced_leader`, `a_group_elects_replicates_and_survives_the_loss_of_its_leader` |
 //! | a voter that restarts forgets its promise to a leader | stale read | `quiet` |
-//! | a leader answers while it hands its leadership over | stale read | `transfer_cut_off`, `whatever_happens_no_write_is_lost_or_doubled` |
+//! | a leader answers while it hands its leadership over | stale read | `lease_transfer`, `whatever_happens_no_write_is_lost_or_doubled` |
 //! | a restart answers before its log is applied | state goes back | `an_apply_that_was_lost_is_done_again_and_once`, `whatever_happens_no_write_is_lost_or_doubled` |
-//! | an entry is acknowledged before it is synced | lost write | `a_vote_is_on_disk_before_it_is_answered_and_truncation_keeps_its_place`, `a_failed_sync_is_fatal_even_for_lack_of_space` |
+//! | an entry is acknowledged before it is synced | lost write | `relaxed_modes_sync_the_entries_of_groups_with_other_voters`, `a_vote_is_on_disk_before_it_is_answered_and_truncation_keeps_its_place`, `a_failed_sync_is_fatal_even_for_lack_of_space` |
 //! | a change of voters meets a crash | two leaders | `joint_crash`, `whatever_happens_no_write_is_lost_or_doubled` |
 //! | a snapshot leaves an older configuration in force | two majorities | `rejoin`, `snapshot_of_new_voters` |
 //! | an entry counts as committed without a majority | lost write | `uncommitted`, `whatever_happens_no_write_is_lost_or_doubled` |
@@ -21,7 +21,11 @@
 //! | a crash between the effects of an entry and its index | done twice | `an_apply_that_was_lost_is_done_again_and_once`, `images_of_a_busy_store_hold_every_acknowledged_write_once` |
 //! | replicas apply the same entry differently | replicas differ | `a_row_that_was_changed_behind_the_log_is_found`, `equal_replicas_are_equal_under_load_and_after_kills_and_snapshots` |
 //! | a message comes twice, late or out of order | any of these | `doubled`, `whatever_happens_no_write_is_lost_or_doubled` |
-//! | a healthy group stays without a leader | no service | `transfer_cut_off`, `whatever_happens_no_write_is_lost_or_doubled` |
+//! | a healthy group stays without a leader | no service | `transfer_fails`, `transfer_cut_off`, `whatever_happens_no_write_is_lost_or_doubled` |
+//! | a leader that was paused takes old answers for new ones | stale read | `a_success_is_not_told_while_an_append_without_entries_follows` |
+//! | a change of voters leaves no majority that lives | no service | `voters_silent` |
+//! | a peer that was removed deposes a leader | no service | `a_removed_peer_deposes_nobody_and_a_new_one_gets_its_vote` |
+//! | one slow store or Region slows all writes | long waits | `a_follower_that_hangs_costs_one_pause_and_not_one_for_each_write`, `an_entry_that_hangs_holds_the_others_up_once` |
 
 use std::path::Path;
 

@@ -17,6 +17,7 @@ mod installs;
 mod known_bugs;
 mod many;
 mod node;
+mod pace;
 mod replays;
 mod single;
 #[path = "../../../engine/tests/it/small_disk.rs"]

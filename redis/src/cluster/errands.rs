@@ -54,7 +54,7 @@ impl Errands {
         Errands { store, under_way: Arc::default() }
     }
 
-    /// Begins steps, each in a task of its own: a new replica may take minutes.
+    /// Begins steps, each in a task of its own: one may take seconds.
     pub fn begin(&self, errands: &[api::Errand]) {
         for errand in errands {
             let (region, new_peer) = (errand.region, errand.new_peer);
@@ -96,7 +96,8 @@ async fn carry_out(
     match step {
         Step::AddLearner { store } => {
             let peer = Peer { id: new_peer, store, role: PeerRole::Learner };
-            region.add_learner(seen.epoch, peer).await
+            // The meta servers wait until it has caught up, or ask for another step.
+            region.admit_learner(seen.epoch, peer).await.map(drop)
         }
         Step::Promote { store } => {
             let mut voters = voters();

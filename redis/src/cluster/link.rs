@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use neokv_engine::Health;
 use neokv_meta::api;
 use neokv_meta::client::Client;
 use neokv_meta::registry::MetaError;
@@ -27,6 +28,7 @@ use super::errands::Errands;
 use super::namespaces::NamespaceTable;
 use super::replicas;
 use super::routes::RouteTable;
+use crate::disk::DiskGuard;
 use crate::machine::RedisMachine;
 use crate::node::Node;
 
@@ -62,8 +64,15 @@ impl Link {
         let errands = Errands::new(Arc::clone(&store));
         let namespaces = NamespaceTable::open(Arc::clone(context), &context.settings.config.dir);
         let (stop, stopped) = watch::channel(false);
-        let talk =
-            Talk { client, announcement, routes, namespaces: namespaces.clone(), store, errands };
+        let talk = Talk {
+            client,
+            announcement,
+            routes,
+            namespaces: namespaces.clone(),
+            store,
+            errands,
+            disk: Arc::clone(&context.disk),
+        };
         Link { transport, server, namespaces, stop, talk: tokio::spawn(talk.run(stopped)) }
     }
 
@@ -104,6 +113,7 @@ struct Talk {
     namespaces: NamespaceTable,
     store: Arc<Store<RedisMachine>>,
     errands: Errands,
+    disk: Arc<DiskGuard>,
 }
 
 impl Talk {
@@ -167,6 +177,8 @@ impl Talk {
             store: self.announcement.store,
             routes_version: self.routes.load().version.clone(),
             namespaces_version: self.namespaces.version(),
+            is_full: self.disk.refusing()
+                || matches!(self.store.engine().health(), Health::Full { .. }),
             ..report(Arc::clone(&self.store)).await
         };
         let reply = self.client.heartbeat(request).await?;
@@ -185,13 +197,14 @@ impl Talk {
     }
 }
 
-/// What a store says of its disk and of the Regions that it leads. Reads the disk.
+/// What a store says of its disk and of its replicas. Reads the disk.
 async fn report(store: Arc<Store<RedisMachine>>) -> api::HeartbeatRequest {
     let reading = tokio::task::spawn_blocking(move || {
         let space = store.engine().space().ok();
         let (capacity, free) = space.map_or((0, 0), |space| (space.total, space.free));
         let led = store.regions().into_iter().filter(|region| region.is_serving());
         api::HeartbeatRequest {
+            failed_peers: store.failed_peers(),
             capacity,
             used: capacity.saturating_sub(free),
             regions: led.map(|region| led_region(&store, &region)).collect(),
@@ -205,7 +218,10 @@ fn led_region(store: &Store<RedisMachine>, region: &Region<RedisMachine>) -> api
     let status = region.status();
     let last = status.last_index.unwrap_or(0);
     let lags = |matched: &Option<u64>| matched.is_none_or(|index| index.saturating_add(LAG) < last);
-    let pending = status.matched.iter().filter(|(_, matched)| lags(matched));
+    let pending = status
+        .matched
+        .iter()
+        .filter(|(peer, matched)| lags(matched) || status.silent.contains(peer));
     let ranges = store.machine().ranges(&status.descriptor);
     api::LedRegion {
         descriptor: status.descriptor.encode().into(),

@@ -1,17 +1,19 @@
 //! Which Regions and nodes a cluster has: by the routes, and by what this store knows better.
 //!
 //! Routes are a second old. Of the Regions that have a replica here this store knows the leader and
-//! the shape at once, so for those it asks the replica, unless that has stopped: then it hears
-//! nothing any more. When a Region has just been split the two may overlap: each slot is the newer
-//! one's.
+//! the shape at once, so for those it asks the replica, as long as that is informed. When a Region
+//! has just been split the two may overlap: each slot is the newer one's. Who owns which slots is
+//! worked out once for each version of the routes and of the shapes here; leaders are always asked.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use neokv_encoding::raft::PeerRole;
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::SlotRange;
 use neokv_meta::decide::regions::owners;
+use neokv_raftstore::transport::Connected;
 use neokv_raftstore::{Region, Store};
 
 use super::routes::{RouteTable, Routes};
@@ -24,6 +26,15 @@ pub struct ClusterTopology {
     store: Arc<Store<RedisMachine>>,
     routes: RouteTable,
     cluster: u64,
+    owners: ArcSwap<Owners>,
+}
+
+/// Which Region has which slots, and what that was worked out from.
+#[derive(Default)]
+struct Owners {
+    routes: Arc<Routes>,
+    here: Vec<Arc<Descriptor>>,
+    slots: Vec<(SlotRange, Descriptor)>,
 }
 
 impl ClusterTopology {
@@ -34,13 +45,28 @@ impl ClusterTopology {
         routes: RouteTable,
         cluster: u64,
     ) -> ClusterTopology {
-        ClusterTopology { store, routes, cluster }
+        ClusterTopology { store, routes, cluster, owners: ArcSwap::default() }
+    }
+
+    /// The owners of the slots as of now.
+    fn owners(&self) -> Arc<Owners> {
+        let (routes, known) = (self.routes.load(), self.owners.load_full());
+        let here = self.store.regions().into_iter().filter(|region| region.is_informed());
+        let here: Vec<_> = here.map(|region| region.descriptor()).collect();
+        if Arc::ptr_eq(&known.routes, &routes) && known.here == here {
+            return known;
+        }
+        let regions = newest(&routes, &here);
+        let slots = owners(&regions).into_iter().map(|(slots, region)| (slots, region.clone()));
+        let new = Arc::new(Owners { routes, here, slots: slots.collect() });
+        self.owners.store(Arc::clone(&new));
+        new
     }
 
     /// A Region that has these slots.
     fn info(&self, slots: SlotRange, region: &Descriptor, routes: &Routes) -> RegionInfo {
         // A replica that joins has no slots, and knows nothing yet.
-        let here = self.store.region(region.id).filter(knows);
+        let here = self.store.region(region.id).filter(|region| region.is_informed());
         let here = here.filter(|here| !here.descriptor().slots.is_empty());
         let leader = match &here {
             Some(here) => self.leader_of(here),
@@ -66,11 +92,6 @@ impl ClusterTopology {
     }
 }
 
-/// Whether a replica hears of changes. One that has stopped knows only what was.
-fn knows(region: &Arc<Region<RedisMachine>>) -> bool {
-    region.stopped().is_none()
-}
-
 /// Of every Region the newest descriptor: that of the routes, or that of the replica here.
 fn newest(routes: &Routes, here: &[Arc<Descriptor>]) -> Vec<Descriptor> {
     let mut known: BTreeMap<u64, &Descriptor> =
@@ -89,16 +110,13 @@ fn newest(routes: &Routes, here: &[Arc<Descriptor>]) -> Vec<Descriptor> {
 
 impl Topology for ClusterTopology {
     fn regions(&self) -> Vec<RegionInfo> {
-        let routes = self.routes.load();
-        let here = self.store.regions().into_iter().filter(knows);
-        let here: Vec<_> = here.map(|region| region.descriptor()).collect();
-        let regions = newest(&routes, &here);
-        let owners = owners(&regions).into_iter();
-        owners.map(|(slots, region)| self.info(slots, region, &routes)).collect()
+        let Owners { routes, slots, .. } = &*self.owners();
+        slots.iter().map(|(slots, region)| self.info(*slots, region, routes)).collect()
     }
 
     fn region_of_slot(&self, slot: u16) -> Option<RegionInfo> {
-        if let Some(region) = self.store.region_of_slot(slot).filter(knows) {
+        if let Some(region) = self.store.region_of_slot(slot).filter(|region| region.is_informed())
+        {
             let descriptor = region.descriptor();
             return Some(self.info(descriptor.slots, &descriptor, &self.routes.load()));
         }
@@ -130,6 +148,10 @@ impl Topology for ClusterTopology {
 
     fn address(&self, store: u64) -> Option<String> {
         self.routes.load().stores.get(&store).map(|route| route.client_address.clone())
+    }
+
+    fn connections(&self) -> Vec<Connected> {
+        self.store.connections()
     }
 }
 
@@ -195,6 +217,7 @@ mod tests {
             (of_slot.leader, of_slot.is_here)
         };
         assert_eq!(seen(), (Some(1), true));
+        assert!(Arc::ptr_eq(&topology.owners(), &topology.owners()), "worked out once");
         stop_region(store, "a").await;
         assert_eq!(seen(), (Some(2), false));
         drop(topology);

@@ -38,12 +38,14 @@
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, metadata_slot_prefix};
 use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 use neokv_engine::{Direction, KeyRange};
+use neokv_raftstore::transport::Connected;
 use neokv_resp::{Reply, parse_integer};
 
 use self::view::{ClusterView, NodeView, Served, append};
@@ -92,7 +94,7 @@ pub const COMMANDS: &[Command] = commands! { Cluster;
                 tips: &["nondeterministic_output"],
                 help: &[
                     "LINKS",
-                    "    Return the links of the gossip bus to other nodes: there is no such bus.",
+                    "    Return information about the links between this node and its peers.",
                 ];
             "cluster|myid", 2, Session(my_id), [Stale], "3.0.0", "O(1)",
                 "Return the node id",
@@ -206,10 +208,28 @@ fn replicas_reply(cluster: &ClusterView, id: &[u8]) -> CommandResult {
     Ok(Reply::Array(nodes.map(|node| Reply::bulk(node_line(cluster, node, master))).collect()))
 }
 
-/// There is no gossip, so there are no links of it. The connections between stores belong to Raft;
-/// the metrics tell about them.
-fn links(_: &mut SessionCx<'_>, _: &Args) -> CommandResult {
-    Ok(Reply::Array(Vec::new()))
+/// There is no gossip: the links are Raft's connections, all lanes of one direction as one.
+fn links(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
+    let topology = cx.host.topology();
+    let (nodes, connections) = (topology.nodes(), topology.connections());
+    let links = nodes.iter().flat_map(|node| {
+        let with_it = connections.iter().filter(|connected| connected.store == node.store);
+        with_it.map(|connected| link(&node.id, connected))
+    });
+    Ok(Reply::Array(links.collect()))
+}
+
+fn link(node: &str, connected: &Connected) -> Reply {
+    let Connected { is_outgoing, since, waiting_bytes, .. } = *connected;
+    let since = since.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    Reply::Map(vec![
+        (Reply::bulk("direction"), Reply::bulk(if is_outgoing { "to" } else { "from" })),
+        (Reply::bulk("node"), Reply::bulk(node.to_owned())),
+        (Reply::bulk("create-time"), Reply::count(u64::try_from(since).unwrap_or(0))),
+        (Reply::bulk("events"), Reply::bulk(if waiting_bytes > 0 { "rw" } else { "r" })),
+        (Reply::bulk("send-buffer-allocated"), Reply::count(waiting_bytes as u64)),
+        (Reply::bulk("send-buffer-used"), Reply::count(waiting_bytes as u64)),
+    ])
 }
 
 fn my_id(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {

@@ -285,6 +285,18 @@ options! {
     proxy: bool = "proxy", Cluster, Flag, "no", "proxy",
         "Serve every key, also where another store leads, by asking that store: for clients that \
          know nothing of clusters. Others are sent to the right store, which is faster.";
+    follower_pause: Duration = "follower-pause", Cluster,
+        Time { unit: Milliseconds, min: 0, max: 250 }, "25ms", "follower-pause",
+        "A follower that a majority does not need gets entries so often, all at once, which costs \
+         less. When a needed one stands still, writes wait so long, once. 0 sends every entry to \
+         all.";
+    snapshot_io_limit: u64 = "snapshot-io-limit", Cluster,
+        Bytes { min: 0, max: 64 * GIB }, "64mb", "snapshot-io-limit",
+        "Bytes per second that this store reads for new replicas and to compare replicas; 0 sets \
+         no limit.";
+    consistency_interval: Duration = "consistency-interval", Cluster,
+        Time { unit: Seconds, min: 0, max: 31_536_000 }, "3600", "consistency-interval",
+        "How often the replicas of each Region that this store leads are compared; 0 never does.";
     tls_ca: Option<PathBuf> = "tls-ca", Cluster, File, "", "tls-ca",
         "Certificate of the authority, as PEM. With it, every connection between stores and meta \
          servers needs a certificate at both ends.";

@@ -11,7 +11,7 @@
 //! | keys in different Regions | the same |
 //! | no Region for the slot | `CLUSTERDOWN Hash slot not served` |
 //! | another store leads the Region | `MOVED slot address`; CLUSTERDOWN if that is unknown |
-//! | the same, and the replica here has stopped | the same |
+//! | the same, and the replica here has stopped or its disk is full | the same |
 //! | the same, for a client that knows of no cluster (`--proxy`) | that store runs it |
 //! | the same, for a read after READONLY, with a replica here | it runs |
 //! | it leads, but may not serve yet | `TRYAGAIN`: nothing happened, ask again |
@@ -307,16 +307,16 @@ fn region_of_slot(
         return Err(NoRoute::NotYet(changing()));
     }
     if let Err(error) = region.read_now(descriptor.epoch) {
+        // The replica here has stopped, or its disk is full: the routes say who leads.
+        if !region.is_informed()
+            && let Some(info) = elsewhere()
+        {
+            return region_elsewhere(context, command, slot, &info);
+        }
         if let ReadError::NotLeader { leader, .. } = error
             && forwards(context, command)
         {
             return Destination::elsewhere(context, descriptor, leader).ok_or_else(no_leader);
-        }
-        // Where the replica here has stopped, other stores may serve the Region.
-        if let ReadError::Stopped { .. } = error
-            && let Some(info) = elsewhere()
-        {
-            return region_elsewhere(context, command, slot, &info);
         }
         let allows_follower = access.allows_follower(command);
         check_replica(&*context.topology, slot, &error, allows_follower)?;

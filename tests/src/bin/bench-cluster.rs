@@ -34,6 +34,7 @@ fn options() -> Option<Options> {
 /// What `--only` takes.
 fn tests() -> Vec<&'static str> {
     let mut tests: Vec<_> = COMPARISONS.iter().map(|row| row.name).collect();
+    tests.sort_unstable();
     tests.dedup();
     tests
 }

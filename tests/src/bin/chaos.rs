@@ -1,7 +1,7 @@
 //! `make chaos`: a cluster under load and faults for a long time, every answer checked.
 //!
 //! ```text
-//! chaos [--minutes N] [--seed S] [--clients N] [--keep FOLDER] [FAULT ...]
+//! chaos [--minutes N] [--seed S] [--clients N] [--keep FOLDER] [FAULT ...] [-- STORE OPTIONS]
 //! chaos --recovery KILLS      how long a cluster takes to get over a loss
 //! ```
 //!
@@ -28,6 +28,7 @@ fn task() -> Option<Task> {
         faults: Vec::new(),
         time: Duration::from_secs(600),
         keep: PathBuf::new(),
+        stores: Vec::new(),
     };
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
@@ -39,6 +40,7 @@ fn task() -> Option<Task> {
             "--seed" => plan.seed = args.next()?.parse().ok()?,
             "--clients" => plan.clients = args.next()?.parse().ok()?,
             "--keep" => plan.keep = args.next()?.into(),
+            "--" => plan.stores = args.by_ref().collect(),
             "--recovery" => return Some(Task::Recovery(args.next()?.parse().ok()?)),
             name => plan.faults.push(FAULTS.iter().find(|fault| fault.name == name)?.name),
         }
@@ -56,7 +58,8 @@ fn task() -> Option<Task> {
 fn main() -> ExitCode {
     let Some(task) = task() else {
         eprintln!(
-            "usage: chaos [--minutes N] [--seed S] [--clients N] [--keep FOLDER] [FAULT ...]\n\
+            "usage: chaos [--minutes N] [--seed S] [--clients N] [--keep FOLDER] [FAULT ...] \
+             [-- STORE OPTIONS]\n\
              usage: chaos --recovery KILLS\n\nfaults:"
         );
         FAULTS.iter().for_each(|fault| eprintln!("  {:12} {}", fault.name, fault.what));

@@ -10,9 +10,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use fastrand::Rng;
 use neokv_resp::client::Value;
 
-use crate::cluster::client::Outcome;
+use crate::cluster::client::{Client, Outcome};
 use crate::cluster::meta::Wish;
-use crate::cluster::{Cluster, Direction};
+use crate::cluster::{Cluster, Direction, METAS};
 
 /// Longer than an election takes: a leader that is away for so long has a successor.
 const LONG: Duration = Duration::from_secs(6);
@@ -47,11 +47,13 @@ pub(super) struct Stage<'a> {
 pub const FAULTS: &[Fault] = &[
     fault("kill-leader", "the store that leads most Regions is killed", kill_leader),
     fault("kill-any", "a store is killed", kill_any),
-    fault("kill-all", "all stores are killed at once", kill_all),
+    fault("kill-all", "all stores and meta servers are killed at once", kill_all),
     fault("kill-meta", "the meta server that leads is killed", kill_meta),
+    fault("kill-any-meta", "a meta server is killed", kill_any_meta),
+    fault("slow", "a store runs for a hundredth of the time", slow),
     fault("pause", "the store that leads most Regions stands still for a while", pause),
     fault("transfer", "the store that leads most Regions hands them over", transfer),
-    fault("replace", "a store is added, and another one is emptied", replace),
+    fault("replace", "a store is added, another one is emptied, and one is killed", replace),
     fault("fall-behind", "a store is away until the log that it needs is gone", fall_behind),
     in_sandbox("isolate", "the store that leads most Regions is cut off from the others", isolate),
     in_sandbox("mute", "what the store that leads most Regions sends is lost", mute),
@@ -125,6 +127,8 @@ fn kill_any(stage: &mut Stage<'_>) -> io::Result<()> {
 fn kill_all(stage: &mut Stage<'_>) -> io::Result<()> {
     let stores = stage.cluster.running();
     stores.iter().try_for_each(|store| stage.cluster.kill(*store))?;
+    (0..METAS).try_for_each(|number| stage.cluster.kill_meta(number))?;
+    (0..METAS).try_for_each(|number| stage.cluster.restart_meta(number))?;
     stores.iter().try_for_each(|store| stage.cluster.restart(*store))
 }
 
@@ -132,6 +136,25 @@ fn kill_meta(stage: &mut Stage<'_>) -> io::Result<()> {
     let number = stage.cluster.kill_leading_meta()?;
     stage.wait();
     stage.cluster.restart_meta(number)
+}
+
+fn kill_any_meta(stage: &mut Stage<'_>) -> io::Result<()> {
+    let number = stage.random.usize(..METAS);
+    stage.cluster.kill_meta(number)?;
+    stage.wait();
+    stage.cluster.restart_meta(number)
+}
+
+/// It is never silent for as long as an election timeout.
+fn slow(stage: &mut Stage<'_>) -> io::Result<()> {
+    let store = stage.any()?;
+    for _ in 0..20 {
+        stage.cluster.pause(store)?;
+        std::thread::sleep(Duration::from_millis(297));
+        stage.cluster.resume(store)?;
+        std::thread::sleep(Duration::from_millis(3));
+    }
+    Ok(())
 }
 
 fn pause(stage: &mut Stage<'_>) -> io::Result<()> {
@@ -155,6 +178,9 @@ fn replace(stage: &mut Stage<'_>) -> io::Result<()> {
     let (id, address) = (stage.cluster.id(old)?, stage.cluster.address(old)?.to_string());
     stage.cluster.add_store(&[])?;
     stage.cluster.meta().wish(id, Wish::Drain)?;
+    // While replicas move.
+    stage.wait();
+    kill_any(stage)?;
     stage.cluster.wait_until("the store is empty", || {
         Ok(stage.cluster.meta().store(&address)?.replicas == 0)
     })?;
@@ -219,7 +245,16 @@ fn full_disk(stage: &mut Stage<'_>) -> io::Result<()> {
     stage.cluster.wait_until("the store refuses writes", || {
         Ok(stage.cluster.says(leader, "INFO neokv", "disk_writes_refused:1"))
     })?;
-    std::thread::sleep(LONG);
+    stage.leads_nothing(leader)?;
+    // The others take all writes, also those of a client that knows only the full store.
+    for number in 0..50 {
+        let (key, address) = (format!("full-{number}"), stage.cluster.address(leader)?);
+        if let Outcome::NotDone(why) = Client::new([address].into()).call(&key, &["SET", &key, "x"])
+        {
+            return Err(io::Error::other(format!("no write while one disk is full: {why}")));
+        }
+    }
+    stage.wait();
     stage.cluster.machine(leader)?.free_disk()
 }
 

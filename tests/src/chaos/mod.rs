@@ -58,7 +58,7 @@ const SMALL: &[&str] = &[
 pub struct Plan {
     /// Seed of all choices.
     pub seed: u64,
-    /// How many clients ask at the same time.
+    /// How many clients ask at the same time. Every fourth reads from followers, too.
     pub clients: u64,
     /// The faults, in this order.
     pub faults: Vec<&'static str>,
@@ -66,6 +66,8 @@ pub struct Plan {
     pub time: Duration,
     /// The folder for the history and the logs.
     pub keep: PathBuf,
+    /// Further arguments of the stores, such as `--proxy`.
+    pub stores: Vec<String>,
 }
 
 /// What a run has found in order.
@@ -106,7 +108,7 @@ pub fn possible() -> Vec<&'static str> {
 /// A promise that was broken; a cluster that did not recover; a fault that did nothing, or under
 /// which nobody asked.
 pub fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> io::Result<Summary> {
-    let arguments = SMALL.iter().map(ToString::to_string).collect();
+    let arguments = SMALL.iter().map(ToString::to_string).chain(plan.stores.clone()).collect();
     let mut cluster = Cluster::start(Options { store_arguments: arguments, ..Options::default() })?;
     let mut history = Vec::new();
     let result = load_and_check(plan, &mut cluster, &mut history, tell);
@@ -125,7 +127,11 @@ fn load_and_check(
 ) -> io::Result<Summary> {
     let load = Load::new()?;
     let mut random = Rng::with_seed(plan.seed);
-    let clients = (0..plan.clients).map(|_| cluster.client()).collect();
+    let client = |number| match number % 4 {
+        3 => cluster.client().asking_replicas(),
+        _ => cluster.client(),
+    };
+    let clients = (0..plan.clients).map(client).collect();
     let stage = &mut Stage { cluster, random: random.fork() };
     let strike = || strike_all(plan, stage, &load, tell);
     let struck = record(&load, clients, &mut random, history, strike)?;

@@ -30,11 +30,12 @@ const WRITERS: u64 = 8;
 /// The cluster does not start, or does not recover at all.
 pub fn measure(kills: u32, tell: &mut dyn FnMut(&str)) -> io::Result<()> {
     let quick = ["--disconnected-after=2", "--down-after=5"].map(str::to_owned).into();
-    let options = Options { stores: 4, meta_arguments: quick, ..Options::default() };
+    // Three stores: the replicas of one that is away have nowhere to go, so it has to catch up.
+    let options = Options { meta_arguments: quick, ..Options::default() };
     let mut cluster = Cluster::start(options)?;
     let mut times = Vec::new();
     for _ in 0..kills {
-        times.extend(lose_leader(&mut cluster)?);
+        times.extend(under_load(&mut cluster, |cluster, _| lose_leader(cluster))?);
     }
     times.sort_unstable();
     let after = |percent: usize| {
@@ -42,8 +43,8 @@ pub fn measure(kills: u32, tell: &mut dyn FnMut(&str)) -> io::Result<()> {
         times.get(at).copied().unwrap_or_default().as_secs_f64()
     };
     tell(&format!(
-        "{kills} leaders killed, {} Regions without one: a write succeeded after {:.2} s (median), \
-         {:.2} s (99 %), {:.2} s (longest)",
+        "{kills} leaders killed under load, {} Regions without one: a write succeeded after \
+         {:.2} s (median), {:.2} s (99 %), {:.2} s (longest)",
         times.len(),
         after(50),
         after(99),
@@ -61,6 +62,7 @@ pub fn measure(kills: u32, tell: &mut dyn FnMut(&str)) -> io::Result<()> {
          to wait for it",
         time.as_secs_f64()
     ));
+    tell(&format!("{} Regions: all replicas hold the same", cluster.compare_replicas()?));
     Ok(())
 }
 
@@ -96,25 +98,33 @@ fn miss_writes(cluster: &mut Cluster) -> io::Result<(Duration, u64)> {
     cluster.wait_until_whole()?;
     let store = cluster.busiest()?;
     cluster.kill(store)?;
-    let (written, is_whole) = (AtomicU64::new(0), AtomicBool::new(false));
+    under_load(cluster, |cluster, written| catch_up(cluster, store, written))
+}
+
+/// Does something while clients write. It is told how many writes they have begun.
+fn under_load<T>(
+    cluster: &mut Cluster,
+    act: impl FnOnce(&mut Cluster, &AtomicU64) -> io::Result<T>,
+) -> io::Result<T> {
+    let (written, is_over) = (AtomicU64::new(0), AtomicBool::new(false));
     std::thread::scope(|scope| {
         let writers = (0..WRITERS).map(|writer| {
-            let (mut client, written, is_whole) = (cluster.client(), &written, &is_whole);
+            let (mut client, written, is_over) = (cluster.client(), &written, &is_over);
             scope.spawn(move || {
-                while !is_whole.load(Ordering::SeqCst) {
+                while !is_over.load(Ordering::SeqCst) {
                     let number = written.fetch_add(1, Ordering::SeqCst);
-                    write(&mut client, &format!("missed-{writer}-{number}"))?;
+                    write(&mut client, &format!("load-{writer}-{number}"))?;
                 }
                 Ok::<(), io::Error>(())
             })
         });
         let writers: Vec<_> = writers.collect();
-        let caught_up = catch_up(cluster, store, &written);
-        is_whole.store(true, Ordering::SeqCst);
+        let outcome = act(cluster, &written);
+        is_over.store(true, Ordering::SeqCst);
         for writer in writers {
             writer.join().map_err(|_| io::Error::other("a client panicked"))??;
         }
-        caught_up
+        outcome
     })
 }
 
@@ -134,6 +144,7 @@ fn catch_up(
 
 /// A store never comes back. Returns how long it takes until nothing is missing.
 fn lose_store(cluster: &mut Cluster) -> io::Result<Duration> {
+    cluster.add_store(&[])?;
     cluster.wait_until_whole()?;
     let lost = cluster.busiest()?;
     let address = cluster.address(lost)?.to_string();

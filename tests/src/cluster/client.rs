@@ -63,13 +63,21 @@ pub struct Client {
     /// Who leads these slots, as a store has said since.
     moved: BTreeMap<u16, SocketAddr>,
     connections: BTreeMap<SocketAddr, Connection>,
+    /// Whether it says READONLY, and asks each store in turn before it asks the leader.
+    asks_replicas: bool,
 }
 
 impl Client {
     /// A client that begins with these stores.
     pub fn new(stores: VecDeque<SocketAddr>) -> Client {
         let (routes, moved, connections) = Default::default();
-        Client { stores, routes, moved, connections }
+        Client { stores, routes, moved, connections, asks_replicas: false }
+    }
+
+    /// The same client, whose reads are answered by any replica.
+    #[must_use]
+    pub fn asking_replicas(self) -> Client {
+        Client { asks_replicas: true, connections: BTreeMap::new(), ..self }
     }
 
     /// Sends a command on this key to the leader of its slot.
@@ -77,8 +85,13 @@ impl Client {
         let slot = slot_of(key.as_bytes());
         let end = Instant::now() + PATIENCE;
         let mut why = "no store says who leads it".to_owned();
+        let mut replica = None;
+        if self.asks_replicas {
+            self.moved.remove(&slot);
+            replica = self.next_store();
+        }
         while Instant::now() < end {
-            let Some(leader) = self.leader(slot) else {
+            let Some(leader) = replica.take().or_else(|| self.leader(slot)) else {
                 self.ask_for_routes();
                 continue;
             };
@@ -130,6 +143,11 @@ impl Client {
         }
     }
 
+    /// Each store in turn.
+    fn next_store(&mut self) -> Option<SocketAddr> {
+        self.stores.pop_front().inspect(|store| self.stores.push_back(*store))
+    }
+
     fn forget_routes(&mut self) {
         self.routes.clear();
         self.moved.clear();
@@ -139,8 +157,7 @@ impl Client {
     /// know.
     fn ask_for_routes(&mut self) {
         std::thread::sleep(PAUSE);
-        let Some(store) = self.stores.pop_front() else { return };
-        self.stores.push_back(store);
+        let Some(store) = self.next_store() else { return };
         let asked = self.connection(store).and_then(|it| it.call(&["CLUSTER", "SLOTS"]));
         match asked {
             Ok(Value::Array(rows)) => {
@@ -158,7 +175,13 @@ impl Client {
         let kept = self.connections.remove(&store);
         let open = match kept.filter(|kept| kept.is_open().unwrap_or(false)) {
             Some(kept) => kept,
-            None => Connection::open_at(store, ANSWER)?,
+            None => {
+                let mut new = Connection::open_at(store, ANSWER)?;
+                if self.asks_replicas {
+                    new.call(&["READONLY"])?;
+                }
+                new
+            }
         };
         Ok(self.connections.entry(store).or_insert(open))
     }

@@ -47,7 +47,7 @@ use crate::client::Connection;
 use crate::process::{Server, built_binary};
 
 /// How many meta servers there are.
-const METAS: usize = 3;
+pub const METAS: usize = 3;
 
 /// How long a healthy cluster may take to do something, on a machine that is busy with other work.
 pub const PATIENCE: Duration = Duration::from_secs(120);
@@ -117,17 +117,9 @@ impl Cluster {
     pub fn add_store(&mut self, extra: &[&str]) -> io::Result<usize> {
         let place = self.network.place()?;
         let address = SocketAddr::from((place.ip, place.port(6379)?));
-        let store_address = SocketAddr::from((place.ip, place.port(8110)?));
-        let own = [
-            format!("--meta={}", self.meta_addresses()),
-            format!("--port={}", address.port()),
-            format!("--bind={}", place.ip),
-            format!("--advertise={address}"),
-            format!("--store-port={}", store_address.port()),
-            format!("--store-bind={}", place.ip),
-            format!("--store-advertise={store_address}"),
-        ];
-        let arguments = own.iter().chain(&self.options.store_arguments).map(String::as_str);
+        let own =
+            self.store_arguments(&place, &place.ip.to_string(), address.port(), place.port(8110)?);
+        let arguments = own.iter().map(String::as_str);
         let arguments: Vec<&str> = arguments.chain(extra.iter().copied()).collect();
         let command = place.command(built_binary("neostore")?.into());
         let number = self.stores.len();
@@ -140,6 +132,25 @@ impl Cluster {
         let server = Server::member(command, &variables, &arguments, dir.as_deref())?;
         self.stores.push(Member { place, machine, address, server, runs: true });
         Ok(number)
+    }
+
+    fn store_arguments(
+        &self,
+        place: &Place,
+        host: &str,
+        port: u16,
+        store_port: u16,
+    ) -> Vec<String> {
+        let own = [
+            format!("--meta={}", self.meta_addresses()),
+            format!("--port={port}"),
+            format!("--bind={}", place.ip),
+            format!("--advertise={host}:{port}"),
+            format!("--store-port={store_port}"),
+            format!("--store-bind={}", place.ip),
+            format!("--store-advertise={host}:{store_port}"),
+        ];
+        [&own[..], &self.options.store_arguments].concat()
     }
 
     /// How many stores were ever started.
@@ -267,6 +278,17 @@ impl Cluster {
         Ok(())
     }
 
+    /// Starts a store again on other ports, which it advertises under this name of its host.
+    pub fn move_store(&mut self, store: usize, host: &str) -> io::Result<()> {
+        let place = self.store(store)?.place.clone();
+        let (port, store_port) = (place.port(6380)?, place.port(8111)?);
+        let arguments = self.store_arguments(&place, host, port, store_port);
+        let member = self.store_mut(store)?;
+        member.server.set_arguments(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
+        member.address.set_port(port);
+        self.restart(store)
+    }
+
     /// Stops a store in the middle of whatever it does (SIGSTOP), until [`resume`](Self::resume).
     pub fn pause(&self, store: usize) -> io::Result<()> {
         self.store(store)?.server.signal(Signal::STOP)
@@ -282,10 +304,13 @@ impl Cluster {
         let leader = usize::try_from(self.meta.describe()?.leader).map_err(io::Error::other)?;
         // Their ids begin at 1.
         let number = leader.saturating_sub(1);
+        self.kill_meta(number).map(|()| number)
+    }
+
+    /// Kills a meta server.
+    pub fn kill_meta(&mut self, number: usize) -> io::Result<()> {
         let meta = self.metas.get_mut(number);
-        let meta = meta.ok_or_else(|| io::Error::other(format!("no meta server {leader}")))?;
-        meta.server.kill()?;
-        Ok(number)
+        meta.ok_or_else(|| io::Error::other(format!("no meta server {number}")))?.server.kill()
     }
 
     /// Starts a meta server again.

@@ -19,9 +19,19 @@ fn a_cluster_under_faults_keeps_its_promise() {
     let plan = Plan {
         seed: 2_026,
         clients: 5,
-        faults: vec!["transfer", "kill-leader", "isolate", "kill-meta", "pause", "fall-behind"],
+        faults: vec![
+            "transfer",
+            "kill-leader",
+            "isolate",
+            "kill-meta",
+            "pause",
+            "slow",
+            "fall-behind",
+            "full-disk",
+        ],
         time: Duration::ZERO,
         keep: kept.path().to_owned(),
+        stores: Vec::new(),
     };
     let result = run(&plan, &mut |what| eprintln!("{what}"));
     let summary = result.unwrap_or_else(|error| {
@@ -29,7 +39,7 @@ fn a_cluster_under_faults_keeps_its_promise() {
         let _ = kept.keep();
         panic!("{error}");
     });
-    assert_eq!(summary.faults, 6, "{summary}");
+    assert_eq!(summary.faults, 8, "{summary}");
     assert!(summary.answered > 1_000, "{summary}");
 }
 

@@ -8,6 +8,10 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{self, RaftStateKind};
+use neokv_encoding::region::Descriptor;
+use neokv_engine::{Durability, Engine};
 use neokv_resp::client::Value;
 use neokv_tests::client::Connection;
 use neokv_tests::cluster::client::Outcome;
@@ -30,6 +34,7 @@ fn a_cluster_serves_while_stores_come_and_go() {
     let meta_arguments = arguments.map(str::to_owned).into();
     let mut cluster = Cluster::start(Options { meta_arguments, ..Options::default() }).unwrap();
     replicas_answer_reads(&cluster);
+    has_links(&cluster, 2, &[0, 1]);
     // It has no replica, and serves every key.
     let proxy = cluster.add_store(&["--proxy"]).unwrap();
     write_keys(&cluster, proxy).unwrap();
@@ -39,6 +44,14 @@ fn a_cluster_serves_while_stores_come_and_go() {
     empty_a_store(&cluster, 0);
     every_store_knows_all_keys(&cluster);
     lose_a_store(&mut cluster, 1);
+    every_store_knows_all_keys(&cluster);
+    has_links(&cluster, 2, &[0, proxy]);
+    for replicas in [1, 3] {
+        change_replicas(&cluster, replicas);
+        every_store_knows_all_keys(&cluster);
+    }
+    damage_a_replica(&mut cluster, 2);
+    move_a_store(&mut cluster, 2);
     every_store_knows_all_keys(&cluster);
     assert_eq!(cluster.compare_replicas().unwrap(), 2);
 }
@@ -154,5 +167,69 @@ fn has_no_replicas(cluster: &Cluster, store: usize) {
     let address = cluster.address(store).unwrap().to_string();
     let is_empty = || Ok(cluster.meta().store(&address)?.replicas == 0);
     cluster.wait_until("the store has no replicas", is_empty).unwrap();
+    cluster.wait_until_whole().unwrap();
+}
+
+/// Waits until CLUSTER LINKS of a store names these others, each in both directions, and no more.
+fn has_links(cluster: &Cluster, store: usize, others: &[usize]) {
+    let text = |value: &Value| value.as_text().unwrap().to_owned();
+    let names = others.iter().map(|other| text(&cluster.ask(*other, "CLUSTER MYID").unwrap()));
+    let expected: Vec<String> =
+        names.flat_map(|name| [format!("to {name}"), format!("from {name}")]).collect();
+    until("the store has its links", || {
+        let Ok(Value::Array(links)) = cluster.ask(store, "CLUSTER LINKS") else { return false };
+        let found = links.iter().map(|link| match link {
+            Value::Array(fields) => format!("{} {}", text(&fields[1]), text(&fields[3])),
+            other => panic!("{other:?}"),
+        });
+        found.eq(expected.iter().cloned())
+    });
+}
+
+/// Both Regions get so many replicas.
+fn change_replicas(cluster: &Cluster, replicas: u64) {
+    neoctl(cluster, &format!("meta settings --replicas {replicas}"));
+    let has_them = || {
+        let stores = cluster.meta().describe()?.stores;
+        Ok(stores.iter().map(|store| store.replicas).sum::<u64>() == 2 * replicas)
+    };
+    cluster.wait_until("the Regions have their replicas", has_them).unwrap();
+    cluster.wait_until_whole().unwrap();
+}
+
+/// A replica that cannot start is made anew, on the same store because there is no other.
+fn damage_a_replica(cluster: &mut Cluster, store: usize) {
+    let id = cluster.id(store).unwrap();
+    let replica = |cluster: &Cluster| {
+        let described = cluster.meta().describe().unwrap();
+        let region = Descriptor::decode(&described.regions[0].descriptor).unwrap();
+        region.peers.iter().find(|peer| peer.store == id).map(|peer| (region.id, peer.id))
+    };
+    let (region, damaged) = replica(cluster).unwrap();
+    cluster.kill(store).unwrap();
+    let engine = Engine::open(cluster.server(store).unwrap().data(), &Default::default()).unwrap();
+    let mut batch = engine.log_batch();
+    batch.put(Family::RaftState, key::raft_state(region, RaftStateKind::Vote), b"no vote");
+    engine.write_log(batch, Durability::Synced).unwrap();
+    drop(engine);
+    cluster.restart(store).unwrap();
+    let is_new = || Ok(replica(cluster).is_some_and(|(_, peer)| peer != damaged));
+    cluster.wait_until("the store has another replica", is_new).unwrap();
+    cluster.wait_until_whole().unwrap();
+}
+
+/// A store comes back at another address, which is not the one that it listens on. It keeps its
+/// name, and clients are sent to what it advertises.
+fn move_a_store(cluster: &mut Cluster, store: usize) {
+    let name = cluster.ask(store, "CLUSTER MYID").unwrap();
+    cluster.move_store(store, "localhost").unwrap();
+    let address = format!("localhost:{}", cluster.address(store).unwrap().port());
+    let node = format!("{} {address}@", name.as_text().unwrap());
+    until("the others know the address", || cluster.says(0, "CLUSTER NODES", &node));
+    for other in cluster.running().into_iter().filter(|other| *other != store) {
+        neoctl(cluster, &format!("store evict {}", cluster.id(other).unwrap()));
+    }
+    let moved = format!("-MOVED 15495 {address}");
+    until("it leads", || ask(&mut connect(cluster, 0), "GET a") == moved);
     cluster.wait_until_whole().unwrap();
 }

@@ -133,6 +133,7 @@ fn stock_clients_follow_a_cluster_whose_leaders_move() {
         assert!(said.starts_with("ok: "), "{said}");
         eprint!("{said}");
     }
+    cluster.compare_replicas().unwrap();
 }
 
 /// Every store in turn leads nothing, and the last one is killed.
@@ -141,7 +142,7 @@ fn move_leaders(cluster: &mut Cluster) -> std::io::Result<()> {
         std::thread::sleep(A_WHILE);
         let id = cluster.id(store)?;
         cluster.meta().wish(id, Wish::EvictLeaders)?;
-        std::thread::sleep(A_WHILE);
+        cluster.wait_until("it leads nothing", || Ok(cluster.led_by(store)?.is_empty()))?;
         cluster.meta().wish(id, Wish::Serve)?;
     }
     let leader = cluster.busiest()?;

@@ -61,7 +61,7 @@ fn a_cluster_does_what_the_readme_says() {
     let readme = Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md");
     let steps = steps(&std::fs::read_to_string(readme).unwrap(), "A cluster");
     assert!(steps.len() > 5, "{steps:?}");
-    let (cluster, port) = start();
+    let (mut cluster, port) = start();
     let programs = built_binary("neoctl").unwrap();
     // What a person sees, who has a terminal.
     let mut before = "redis-cli() { command redis-cli --no-raw \"$@\"; }\n".to_owned();
@@ -84,4 +84,11 @@ fn a_cluster_does_what_the_readme_says() {
             output.status.success() && (expected.is_empty() || said == expected)
         });
     }
+    // It stops in order, and goes on with the same data.
+    assert!(cluster.0.terminate().unwrap().success(), "{}", cluster.0.log());
+    cluster.0.restart().unwrap();
+    until("the greeting is there", || {
+        let words = ["-c", "-p", &port.to_string(), "GET", "greeting"];
+        Command::new("redis-cli").args(words).output().unwrap().stdout == b"still here\n"
+    });
 }

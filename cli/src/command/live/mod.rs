@@ -11,6 +11,7 @@
 //! | `regions` | Regions with their leaders and what they wait for |
 //! | `stores` | stores, and what is wished of them |
 //! | `servers` | the meta servers themselves |
+//! | `settings` | how replicas are placed |
 //! | `operators` | changes of Regions that are under way |
 //! | `namespaces` | parts of the keyspace that do not see each other |
 
@@ -19,10 +20,11 @@ mod namespaces;
 mod operators;
 mod regions;
 mod servers;
+mod settings;
 mod stores;
 
-use neokv_meta::api::DescribeReply;
 use neokv_meta::api::change_request::Change;
+use neokv_meta::api::{ChangeSettings, DescribeReply, LabelNames};
 
 use super::slot::Slots;
 use crate::args::{Args, Meta, Namespace, Region, Store};
@@ -95,7 +97,7 @@ pub fn store(
 ///
 /// # Errors
 /// There is no answer, or a change is refused.
-pub fn meta(args: &Args, meta: Meta, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
     let cluster = open(args)?;
     match meta {
         Meta::Members => {
@@ -106,7 +108,14 @@ pub fn meta(args: &Args, meta: Meta, environment: &mut Environment<'_>) -> Resul
         Meta::Operators => {
             answer(args, &cluster, environment, |known| Ok(operators::Operators::new(known)))
         }
-        Meta::Cancel { region } => {
+        Meta::Settings { replicas, labels } => {
+            if replicas.is_some() || labels.is_some() {
+                let labels = labels.clone().map(|names| LabelNames { names });
+                cluster.change(Change::Settings(ChangeSettings { replicas: *replicas, labels }))?;
+            }
+            answer(args, &cluster, environment, |known| Ok(settings::Settings::new(known)))
+        }
+        &Meta::Cancel { region } => {
             let known = cluster.describe()?;
             let cancelled = operators::Cancelled::find(&known, region)?;
             cluster.change(Change::CancelOperator(region))?;

@@ -12,7 +12,8 @@ impl<M: StateMachine> Proposer<M> {
     pub(crate) fn hold(&self) -> Option<Held<'_, M>> {
         // Under the lock under which entries are cut: one that was cut before counts as in flight.
         let _queue = self.queue.lock();
-        self.window.hold().then_some(Held(self))
+        // Made only then: one that is dropped would end the other's hold.
+        self.window.hold().then(|| Held(self))
     }
 }
 

@@ -8,7 +8,7 @@ use neokv_encoding::slot::SlotRange;
 use neokv_engine::KeyRange;
 
 use super::*;
-use crate::machine::ApplyContext;
+use crate::machine::{ApplyContext, Stamp};
 use crate::published::StartPoint;
 use crate::testing::{self, NoRoutes};
 
@@ -90,14 +90,14 @@ async fn what_comes_while_the_disk_becomes_full_is_refused() {
 async fn an_entry_that_is_cut_while_the_disk_becomes_full_is_not_begun() {
     let proposer = proposer();
     let wait = proposer.submit(epoch(), vec![1]).unwrap();
-    let (_, draft) = proposer.next().await.unwrap();
+    let (_, draft) = proposer.cut().unwrap();
     proposer.stall(true);
     assert!(proposer.begin(1, draft).is_none());
     assert_eq!(wait.await.unwrap(), Err(ProposeError::NoSpace));
     assert_eq!(proposer.in_flight(), 0, "the window is free");
     proposer.stall(false);
     let wait = proposer.submit(epoch(), vec![1]).unwrap();
-    let (_, draft) = proposer.next().await.unwrap();
+    let (_, draft) = proposer.cut().unwrap();
     let entry = proposer.begin(1, draft).unwrap();
     proposer.stall(true);
     assert!(matches!(wait.await.unwrap(), Err(ProposeError::Unknown { .. })), "it is in the log");
@@ -110,7 +110,7 @@ async fn what_is_held_for_a_later_entry_keeps_its_share_of_the_quota() {
     let used = || proposer.parts.quota.used();
     let mut wait = proposer.submit(epoch(), vec![60, 30, 40, 50]).unwrap();
     assert_eq!(used(), 180);
-    let (_, draft) = proposer.next().await.unwrap();
+    let (_, draft) = proposer.cut().unwrap();
     assert_eq!((draft.commands.len(), used()), (2, 90), "the others wait in the entry");
     let entry = proposer.begin(1, draft).unwrap();
     // The entry left all of them out: they are in the queue once more.
@@ -118,7 +118,7 @@ async fn what_is_held_for_a_later_entry_keeps_its_share_of_the_quota() {
     drop(entry);
     assert_eq!(used(), 180);
     assert!(wait.try_recv().is_err(), "nothing of it was done");
-    let (_, draft) = proposer.next().await.unwrap();
+    let (_, draft) = proposer.cut().unwrap();
     let entry = proposer.begin(1, draft).unwrap();
     entry.succeed(vec![Outcome::Reply(()), Outcome::Reply(())], Vec::new(), &shape());
     drop(entry);
@@ -138,7 +138,7 @@ async fn a_region_that_is_idle_between_two_looks_gives_its_memory_back() {
     drop(waits);
     proposer.stall(false);
     let _wait = proposer.submit(epoch(), vec![1]).unwrap();
-    let (_, draft) = proposer.next().await.unwrap();
+    let (_, draft) = proposer.cut().unwrap();
     let entry = proposer.begin(1, draft).unwrap();
     let touched = proposer.capacity();
     assert!(touched.0 > 0 && touched.1 > 0, "{touched:?}");
@@ -156,7 +156,7 @@ async fn what_waits_in_a_region_that_leaves_its_store_goes_back_to_be_routed_aga
     let proposer = proposer();
     let waiting = proposer.submit(epoch(), vec![1]).unwrap();
     let late = proposer.submit(epoch(), vec![2]).unwrap();
-    let (_, draft) = proposer.next().await.unwrap();
+    let (_, draft) = proposer.cut().unwrap();
     assert_eq!(draft.commands, [1, 2]);
     let entry = proposer.begin(1, draft).unwrap();
     let queued = proposer.submit(epoch(), vec![3]).unwrap();
@@ -170,4 +170,14 @@ async fn what_waits_in_a_region_that_leaves_its_store_goes_back_to_be_routed_aga
     assert_eq!(queued.await.unwrap().unwrap().done, [back(3)]);
     let after = proposer.submit(epoch(), vec![4]).unwrap();
     assert_eq!(after.await.unwrap().unwrap().done, [back(4)]);
+}
+
+#[test]
+fn a_hold_that_is_refused_does_not_end_the_first_one() {
+    let proposer = proposer();
+    let first = proposer.hold().unwrap();
+    assert!(proposer.hold().is_none());
+    assert!(!proposer.window.is_open(1));
+    drop(first);
+    assert!(proposer.window.is_open(1));
 }

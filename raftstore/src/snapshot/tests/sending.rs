@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::*;
 use crate::snapshot::send::{SendError, SendLimits, send};
 use crate::snapshot::source::{FileSink, SnapshotData};
-use crate::transport::link::{Ends, Link};
+use crate::transport::link::Sender;
 use crate::transport::{Message, MessageKind, Transport};
 use crate::types::Vote;
 
@@ -75,8 +75,9 @@ async fn send_to(
     let mut config = Config::new(1, dir.path().join("snapshots"));
     config.snapshot_bytes_per_second = bytes_per_second;
     let limits = SendLimits::new(&config);
-    let ends = Ends { region: 1, from: 1, to: 2, store: 2 };
-    let link = Link::new(Arc::new(other), Arc::new(config), ends);
+    let shape = crate::testing::shape(crate::testing::descriptor(1, SlotRange::ALL), 1);
+    let sender = Sender { transport: Arc::new(other), config: Arc::new(config), shape, peer: 1 };
+    let link = sender.link(2, 2);
     let region = RegionSource { engine, machine: Arc::new(Nothing), region: 1 };
     let source = Arc::new(Watched { region, exports: Mutex::default() });
     let data = SnapshotData::Here(Arc::clone(&source) as _);

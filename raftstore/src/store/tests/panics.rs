@@ -2,8 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{self, RaftStateKind};
 use neokv_encoding::region::{Descriptor, ReplicaState};
+use neokv_engine::Durability;
 
 use super::unwatched;
 use crate::apply::{AdminOutcome, Change, OperationContext, Operations};
@@ -130,4 +134,35 @@ async fn a_group_that_has_panicked_starts_again() {
     store.0.look_after();
     store.shutdown().await;
     assert!(store.region(1).is_none() && new.stopped().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_that_fails_after_a_panic_is_tried_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let store =
+        unwatched(dir.path(), |config| config.restart_pause = Duration::ZERO, Dispatch::of).await;
+    let (engine, key) = (store.engine(), key::raft_state(1, RaftStateKind::Vote));
+    let write_vote = |bytes: &[u8]| {
+        let mut batch = engine.log_batch();
+        batch.put(Family::RaftState, key, bytes);
+        engine.write_log(batch, Durability::Buffered).unwrap();
+    };
+    let look_until = async |is_so: &dyn Fn() -> bool| {
+        for _ in 0..6000 {
+            if is_so() {
+                return;
+            }
+            store.0.look_after();
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        panic!("{:?}", store.region(1).unwrap().stopped());
+    };
+    let vote = engine.get(Family::RaftState, &key).unwrap().unwrap().to_vec();
+    write_vote(b"unreadable");
+    let region = || store.region(1).unwrap();
+    region().group().unwrap().external_request(|_| panic!("told to")).await.unwrap();
+    look_until(&|| region().stopped().is_some_and(|why| why.contains("vote"))).await;
+    write_vote(&vote);
+    look_until(&|| region().is_serving()).await;
+    store.shutdown().await;
 }

@@ -22,17 +22,17 @@ use tonic::{Code, Status, Streaming};
 
 use super::address::Addresses;
 use super::backoff::Backoff;
-use super::frame;
+use super::frame::{self, Calls};
 use super::lane::Lane;
 use super::proto::stores_client::StoresClient;
-use super::proto::{Calls, Request, Response, request, response};
+use super::proto::{Request, Response, request, response};
 use super::queue::Queue;
 use super::settings::GrpcSettings;
 use super::socket::{Socket, Sockets};
 use super::tls::{self, GrpcError};
 use crate::metrics;
 use crate::random::SplitMix64;
-use crate::transport::{Message, Transport, TransportError};
+use crate::transport::{Connected, Message, Transport, TransportError};
 
 /// A [`Transport`] over gRPC. Clones share it.
 #[derive(Clone)]
@@ -132,6 +132,20 @@ impl Transport for GrpcTransport {
 
     fn lost(&self, store: u64) -> watch::Receiver<bool> {
         self.queue(store, Lane::Control).watch_lost()
+    }
+
+    fn connections(&self) -> Vec<Connected> {
+        let mut stores: Vec<Connected> = Vec::new();
+        for lane in self.0.lanes.lock().queues.values().filter_map(Queue::connected) {
+            match stores.last_mut().filter(|last| last.store == lane.store) {
+                Some(all) => {
+                    all.since = all.since.min(lane.since);
+                    all.waiting_bytes += lane.waiting_bytes;
+                }
+                None => stores.push(lane),
+            }
+        }
+        stores
     }
 }
 
@@ -260,7 +274,7 @@ impl Connection {
         let hello = request::Content::Hello(frame::hello(settings, self.store));
         let frames = stream::unfold(self.queue.clone(), move |queue| async move {
             let calls = queue.next_frame(connection).await?;
-            Some((request::Content::Calls(Calls { calls }), queue))
+            Some((request::Content::Calls(Calls::new(calls)), queue))
         });
         let contents = stream::once(async { hello }).chain(frames);
         let requests = contents.map(|content| Request { content: Some(content) });
@@ -286,7 +300,9 @@ impl Connection {
             let Some(response::Content::Answers(frame)) = content else {
                 return self.queue.unreachable("it sent something else than answers");
             };
-            let answers = frame.answers.into_iter();
+            let Some(answers) = frame.checked().map(Vec::into_iter) else {
+                return self.queue.unreachable("it sent too many answers in one frame");
+            };
             self.queue.answered(answers.map(|answer| (answer.number, frame::outcome(answer))));
         }
     }

@@ -1,10 +1,18 @@
 //! Messages and answers as they travel, and the first words on a stream.
 
 use bytes::Bytes;
+use neokv_encoding::region::Epoch;
 
+use super::items::Items;
 use super::proto::{Answer, Call, Failure, Hello, Kind, Reason, answer};
 use super::settings::GrpcSettings;
 use crate::transport::{Message, MessageKind, TransportError};
+
+/// Calls that travel together.
+pub(super) type Calls = Items<Call>;
+
+/// Answers that travel together.
+pub(super) type Answers = Items<Answer>;
 
 /// Version of what stores say to each other.
 pub(super) const VERSION: u32 = 1;
@@ -19,7 +27,7 @@ pub(super) fn weight(body: &Bytes) -> usize {
 
 /// A message as it travels.
 pub(super) fn call(number: u64, message: Message) -> Call {
-    let Message { region, from, to, kind, body } = message;
+    let Message { region, epoch: Epoch { version, conf_ver }, from, to, kind, body } = message;
     let kind = match kind {
         MessageKind::Append => Kind::Append,
         MessageKind::Heartbeat => Kind::Heartbeat,
@@ -33,7 +41,16 @@ pub(super) fn call(number: u64, message: Message) -> Call {
         MessageKind::Digest => Kind::Digest,
         MessageKind::Command => Kind::Command,
     };
-    Call { number, region, from_peer: from, to_peer: to, kind: kind.into(), body }
+    Call {
+        number,
+        region,
+        from_peer: from,
+        to_peer: to,
+        kind: kind.into(),
+        body,
+        version,
+        conf_ver,
+    }
 }
 
 /// The message in a call. An error if this program does not know its kind.
@@ -54,8 +71,8 @@ pub(super) fn message(call: Call) -> Result<Message, TransportError> {
             return Err(TransportError::Garbled(format!("kind {} is not known", call.kind)));
         }
     };
-    let Call { region, from_peer: from, to_peer: to, body, .. } = call;
-    Ok(Message { region, from, to, kind, body })
+    let Call { region, from_peer: from, to_peer: to, body, version, conf_ver, .. } = call;
+    Ok(Message { region, epoch: Epoch { version, conf_ver }, from, to, kind, body })
 }
 
 /// The outcome of a call as it travels.
@@ -156,13 +173,13 @@ mod tests {
             MessageKind::SnapshotEnd,
             MessageKind::Command,
         ] {
-            let sent =
-                Message { region: 1, from: 2, to: 3, kind, body: Bytes::from_static(b"body") };
+            let (epoch, body) = (Epoch { version: 4, conf_ver: 5 }, Bytes::from_static(b"body"));
+            let sent = Message { region: 1, epoch, from: 2, to: 3, kind, body };
             let call = call(9, sent.clone());
             assert_eq!(call.number, 9);
             let back = message(call).unwrap();
             assert_eq!((back.region, back.from, back.to, back.kind), (1, 2, 3, kind));
-            assert_eq!(back.body, sent.body);
+            assert_eq!((back.epoch, back.body), (epoch, sent.body));
         }
         for kind in [0, 99, -1] {
             let error = message(Call { kind, ..Call::default() }).unwrap_err();

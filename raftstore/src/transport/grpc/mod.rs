@@ -52,6 +52,7 @@ mod address;
 mod backoff;
 mod client;
 mod frame;
+mod items;
 mod lane;
 mod queue;
 mod server;

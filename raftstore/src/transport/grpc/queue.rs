@@ -12,6 +12,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -22,7 +23,7 @@ use super::lane::Lane;
 use super::proto::Call;
 use super::settings::GrpcSettings;
 use crate::metrics;
-use crate::transport::{Message, TransportError};
+use crate::transport::{Connected, Message, TransportError};
 
 /// The outcome of a call.
 pub(super) type Outcome = Result<Bytes, TransportError>;
@@ -61,7 +62,7 @@ enum Reach {
     /// Nothing. Calls wait for the first attempt.
     Unknown,
     /// It is connected, and takes messages of so many bytes.
-    Up(usize),
+    Up { limit: usize, since: SystemTime },
     /// It was not reached. Calls are told so at once.
     Down(TransportError),
     /// This store stops.
@@ -121,7 +122,7 @@ impl Queue {
             Reach::Stopped => return Err(self.stopped()),
             Reach::Down(why) => return Err(why.clone()),
             Reach::Unknown => settings.message_bytes,
-            Reach::Up(limit) => *limit,
+            Reach::Up { limit, .. } => *limit,
         };
         if message.body.len() > limit {
             return Err(self.too_large(&message, limit));
@@ -166,6 +167,15 @@ impl Queue {
         self.0.lost.send_if_modified(|before| std::mem::replace(before, lost) != lost);
     }
 
+    /// The connection, if there is one.
+    pub(super) fn connected(&self) -> Option<Connected> {
+        let State { reach: Reach::Up { since, .. }, waiting_bytes, .. } = *self.0.state.lock()
+        else {
+            return None;
+        };
+        Some(Connected { store: self.0.store, is_outgoing: true, since, waiting_bytes })
+    }
+
     /// An attempt to connect begins; its number.
     pub(super) fn attempt(&self) -> u64 {
         let mut state = self.0.state.lock();
@@ -179,7 +189,8 @@ impl Queue {
         let limit = usize::try_from(message_bytes).unwrap_or(usize::MAX);
         let mut state = self.0.state.lock();
         if !matches!(state.reach, Reach::Stopped) {
-            state.reach = Reach::Up(limit.min(self.0.settings.message_bytes));
+            let limit = limit.min(self.0.settings.message_bytes);
+            state.reach = Reach::Up { limit, since: SystemTime::now() };
         }
         drop(state);
         self.0.changed.notify_waiters();
@@ -228,7 +239,7 @@ impl Queue {
                 if state.connection != connection {
                     return None;
                 }
-                if let Reach::Up(limit) = state.reach {
+                if let Reach::Up { limit, .. } = state.reach {
                     let calls = self.take(&mut state, limit);
                     if !calls.is_empty() {
                         return Some(calls);
@@ -236,6 +247,8 @@ impl Queue {
                 }
             }
             changed.await;
+            // Other groups that are ready to run may have something for this frame.
+            tokio::task::yield_now().await;
         }
     }
 

@@ -12,8 +12,8 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
 use tonic::{Status, Streaming};
 
-use super::frame;
-use super::proto::{Answer, Answers, Call, Request, Response, Welcome, request, response};
+use super::frame::{self, Answers};
+use super::proto::{Answer, Call, Request, Response, Welcome, request, response};
 use super::settings::GrpcSettings;
 use crate::metrics;
 use crate::transport::{Endpoint, TransportError};
@@ -86,7 +86,7 @@ impl Session {
                 response::Content::Welcome(Welcome { message_bytes })
             }
             State::Open => match self.answers().await? {
-                Ok(answers) => response::Content::Answers(Answers { answers }),
+                Ok(answers) => response::Content::Answers(Answers::new(answers)),
                 Err(status) => return Some(Err(status)),
             },
         };
@@ -110,6 +110,8 @@ impl Session {
                 }
                 Some(done) = self.in_progress.next() => {
                     self.bytes_in_progress = self.bytes_in_progress.saturating_sub(done.weight);
+                    // One sync ends the appends of many groups: their answers share a frame.
+                    tokio::task::yield_now().await;
                     return Some(Ok(self.ready_behind(done.answer)));
                 }
                 request = self.calls.message(), if has_room => {
@@ -151,9 +153,11 @@ impl Session {
         let Some(request::Content::Calls(frame)) = request.content else {
             return Err(Status::invalid_argument("calls were expected"));
         };
+        let calls =
+            frame.checked().ok_or_else(|| Status::out_of_range("too many calls in one frame"))?;
         let mut bytes = 0usize;
-        let count = frame.calls.len();
-        for call in frame.calls {
+        let count = calls.len();
+        for call in calls {
             let weight = frame::weight(&call.body);
             bytes = bytes.saturating_add(weight);
             self.bytes_in_progress = self.bytes_in_progress.saturating_add(weight);

@@ -52,7 +52,7 @@ pub struct GrpcSettings {
     pub queue_bytes: usize,
     /// Calls of one lane that may be with the other store, unanswered.
     pub calls_in_flight: usize,
-    /// Calls or answers in one frame.
+    /// Calls or answers in one frame. The other end takes up to 4096.
     pub frame_calls: usize,
     /// Bytes in one frame. A call that is larger travels alone.
     pub frame_bytes: usize,
@@ -102,7 +102,7 @@ impl GrpcSettings {
     /// Largest frame on the wire: one that was almost full before the largest message came.
     pub(super) fn largest_frame(&self) -> usize {
         /// Of the fields around a body, times the calls of a frame.
-        const AROUND: usize = 64;
+        const AROUND: usize = 96;
         let around = self.frame_calls.saturating_add(1).saturating_mul(AROUND);
         self.message_bytes.saturating_add(self.frame_bytes).saturating_add(around)
     }

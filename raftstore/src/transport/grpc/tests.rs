@@ -46,7 +46,7 @@ impl Answering {
 
 /// The body with everything that came beside it.
 fn echo(message: &Message) -> Bytes {
-    let Message { region, from, to, kind, body } = message;
+    let Message { region, from, to, kind, body, .. } = message;
     format!("{region} {from} {to} {} {}", kind.name(), String::from_utf8_lossy(body)).into()
 }
 
@@ -97,7 +97,7 @@ impl Endpoint for Arc<Answering> {
 }
 
 fn message(kind: MessageKind, body: impl Into<Bytes>) -> Message {
-    Message { region: 7, from: 11, to: 12, kind, body: body.into() }
+    Message { region: 7, epoch: Default::default(), from: 11, to: 12, kind, body: body.into() }
 }
 
 fn vote(text: &str) -> Message {
@@ -136,7 +136,8 @@ async fn answers_match_their_questions_with_many_in_flight() {
     let kinds = [MessageKind::Vote, MessageKind::Append, MessageKind::TransferLeader];
     let calls = (0..3000u64).zip(kinds.into_iter().cycle()).map(|(number, kind)| {
         let body = Bytes::from(number.to_string());
-        let message = Message { region: number, from: number + 1, to: number + 2, kind, body };
+        let message =
+            Message { region: number, from: number + 1, to: number + 2, ..message(kind, body) };
         let (expected, call) = (echo(&message), transport.call(2, message));
         async move { assert_eq!(call.await, Ok(expected)) }
     });

@@ -12,6 +12,8 @@
 //! * As of one entry, all replicas have the same digest.
 //! * In the end every Region serves, and all its members hold the same bytes.
 //!
+//! In every third history leaders read by their leases.
+//!
 //! `NEOKV_HISTORIES=first..last` runs other seeds than those of the suite.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -100,7 +102,9 @@ impl History {
     async fn run(seed: u64) {
         let mut history = History {
             random: fastrand::Rng::with_seed(seed),
-            cluster: Cluster::new(3).await,
+            cluster: Cluster { lease_reads: seed % 3 == 2, ..Cluster::default() }
+                .with_stores(3)
+                .await,
             keys: Default::default(),
             ongoing: Vec::new(),
             changes: Vec::new(),

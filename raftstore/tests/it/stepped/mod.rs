@@ -58,11 +58,6 @@ pub struct Cluster {
 
 impl Cluster {
     /// Stores 1 to `size`, each with a peer of Region 1.
-    pub async fn new(size: u64) -> Cluster {
-        Cluster::default().with_stores(size).await
-    }
-
-    /// The same, with settings that have been made.
     pub async fn with_stores(self, size: u64) -> Cluster {
         let mut cluster = self;
         let ids: Vec<u64> = (1..=size).collect();

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use neokv_encoding::region::Descriptor;
-use neokv_raftstore::transport::{Message, MessageKind, Transport, TransportError};
+use neokv_raftstore::transport::{Message, Transport, TransportError};
 use neokv_raftstore::{Done, Progress, ProposeError, ReadError};
 use neokv_resp::Reply;
 
@@ -174,9 +174,7 @@ impl RemoteLeader {
         region: u64,
         body: Bytes,
     ) -> impl Future<Output = Result<Answer, TransportError>> + use<> {
-        // Peers are Raft's matter: whoever leads the Region there answers.
-        let message = Message { region, from: 0, to: 0, kind: MessageKind::Command, body };
-        let answer = self.transport.call(self.store, message);
+        let answer = self.transport.call(self.store, Message::command(region, body));
         async move {
             Answer::decode(answer.await?)
                 .map_err(|error| TransportError::Garbled(error.to_string()))

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::slot::{SlotRange, slot_of};
-use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
+use neokv_raftstore::transport::{Endpoint, Message, TransportError};
 use neokv_resp::{Protocol, Reply};
 
 use super::format::{Answer, Head, Kind, Refusal};
@@ -348,7 +348,7 @@ async fn only_the_leader_answers_and_only_what_it_understands() {
     let leader = cluster.leader(1).await;
     let descriptor = cluster.region(leader, 1).descriptor();
     let receive = async |node: u64, body: Bytes| {
-        let message = Message { region: 1, from: 0, to: 0, kind: MessageKind::Command, body };
+        let message = Message::command(1, body);
         cluster.endpoint(node).receive(message).await
     };
     let words = |line: &str| -> Vec<Bytes> {
@@ -405,8 +405,7 @@ async fn only_the_leader_answers_and_only_what_it_understands() {
         assert!(store == leader && why.contains(expected), "{why}");
     }
     // The store alone takes no commands.
-    let message =
-        Message { region: 1, from: 0, to: 0, kind: MessageKind::Command, body: Bytes::new() };
+    let message = Message::command(1, Bytes::new());
     let refused = cluster.store(leader).endpoint().receive(message).await;
     assert!(matches!(refused, Err(TransportError::Refused { .. })), "{refused:?}");
     cluster.stop().await;
@@ -426,7 +425,7 @@ async fn on_a_full_disk_only_what_may_need_more_of_it_is_refused() {
         let commands: Vec<Vec<Bytes>> = lines.iter().map(|line| words(line)).collect();
         let commands: Vec<&Args> = commands.iter().map(Vec::as_slice).collect();
         let body = Head::new(Kind::Write, &descriptor, origin).request(&commands);
-        let message = Message { region: 1, from: 0, to: 0, kind: MessageKind::Command, body };
+        let message = Message::command(1, body);
         Answer::decode(endpoint.receive(message).await.unwrap()).unwrap()
     };
     assert_eq!(answer(&["SET a 1"]).await, Answer::Done(vec![Some(Reply::Ok)]));

@@ -22,6 +22,14 @@ impl Client {
         }
     }
 
+    /// Writes many values in a pipeline, and waits until all are durable.
+    pub async fn set_all(&mut self, keys: &[String], value: &str) -> io::Result<()> {
+        match self {
+            Client::Resp(client) => client.set_all(keys, value).await,
+            Client::Etcd(_) => Err(io::Error::other("etcd has no pipelines")),
+        }
+    }
+
     /// Reads the value of a key, which must have one.
     pub async fn get(&mut self, key: &str) -> io::Result<()> {
         let value = match self {

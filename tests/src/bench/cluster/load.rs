@@ -19,6 +19,8 @@ use crate::bench::procfs::own_processor_time;
 const KEYS: u32 = 20_000;
 /// Bytes of each value.
 pub(super) const VALUE: usize = 64;
+/// Writes in a pipeline.
+const PIPELINE: usize = 256;
 /// Clients that write every key once.
 const FILLERS: u32 = 256;
 
@@ -29,6 +31,8 @@ pub enum Request {
     Set,
     /// A value is read, as new as the latest write that was answered before.
     Get,
+    /// Many values of random keys are written at once; each counts as a request.
+    Pipeline,
 }
 
 /// What one round has shown.
@@ -120,14 +124,20 @@ async fn one(
 ) -> io::Result<Vec<Duration>> {
     let value = "v".repeat(VALUE);
     let mut times = Vec::new();
-    while let Some(key) = key(&mut random) {
-        let key = format!("key:{key:012}");
-        let began = Instant::now();
+    let mut keys = std::iter::from_fn(|| key(&mut random)).map(|key| format!("key:{key:012}"));
+    while let Some(key) = keys.next() {
+        let (began, mut requests) = (Instant::now(), 1);
         match request {
             Request::Set => client.set(&key, &value).await?,
             Request::Get => client.get(&key).await?,
+            Request::Pipeline => {
+                let keys: Vec<String> =
+                    std::iter::once(key).chain(&mut keys).take(PIPELINE).collect();
+                client.set_all(&keys, &value).await?;
+                requests = keys.len();
+            }
         }
-        times.push(began.elapsed());
+        times.extend(std::iter::repeat_n(began.elapsed(), requests));
     }
     Ok(times)
 }

@@ -61,18 +61,19 @@ pub struct Comparison {
 /// The rows. Neighbours with the same systems share them.
 pub const COMPARISONS: &[Comparison] = &[
     compare("set", Request::Set, 1, (ONE_REGION, Kind::Etcd), None),
-    compare("set", Request::Set, 64, (ONE_REGION, Kind::Etcd), None),
+    compare("set", Request::Set, 64, (ONE_REGION, Kind::Etcd), Some(3.0)),
     compare("set", Request::Set, 256, (ONE_REGION, Kind::Etcd), Some(3.0)),
     compare("get", Request::Get, 1, (ONE_REGION, Kind::Etcd), None),
     compare("get", Request::Get, 64, (ONE_REGION, Kind::Etcd), Some(1.5)),
-    compare("default", Request::Set, 256, (DEFAULT_REGIONS, Kind::Etcd), None),
-    compare("default", Request::Get, 256, (DEFAULT_REGIONS, Kind::Etcd), Some(1.5)),
+    compare("set", Request::Set, 64, (DEFAULT_REGIONS, Kind::Etcd), Some(3.0)),
+    compare("set", Request::Set, 256, (DEFAULT_REGIONS, Kind::Etcd), Some(3.0)),
+    compare("get", Request::Get, 64, (DEFAULT_REGIONS, Kind::Etcd), Some(1.5)),
     compare("alone", Request::Set, 1, (ONE_REGION, Kind::Alone), None),
-    compare("alone", Request::Set, 64, (ONE_REGION, Kind::Alone), None),
+    compare("alone", Request::Set, 64, (ONE_REGION, Kind::Alone), Some(0.4)),
     compare("alone", Request::Set, 256, (ONE_REGION, Kind::Alone), Some(0.4)),
-    compare("regions", Request::Set, 64, (MANY_REGIONS, ONE_REGION), None),
-    compare("regions", Request::Set, 1024, (MANY_REGIONS, ONE_REGION), Some(1.0)),
-    compare("regions", Request::Get, 1024, (MANY_REGIONS, ONE_REGION), None),
+    compare("regions", Request::Set, 64, (MANY_REGIONS, ONE_REGION), Some(1.0)),
+    compare("regions", Request::Set, 256, (MANY_REGIONS, ONE_REGION), Some(1.0)),
+    compare("pipeline", Request::Pipeline, 64, (MANY_REGIONS, ONE_REGION), Some(1.0)),
 ];
 
 const fn compare(

@@ -49,6 +49,30 @@ impl Client {
         }
     }
 
+    /// `SET` of all these keys, in one pipeline for each store. What is refused goes again alone.
+    pub async fn set_all(&mut self, keys: &[String], value: &str) -> io::Result<()> {
+        for key in keys {
+            if let Some(leader) = self.leader(key) {
+                encode_command(&["SET", key, value], &mut leader.output);
+            }
+        }
+        for connection in self.connections.values_mut() {
+            connection.send().await?;
+        }
+        let mut refused = Vec::new();
+        for key in keys {
+            let is_done = match self.leader(key) {
+                Some(leader) => matches!(leader.reply().await?, Value::Simple(_)),
+                None => false,
+            };
+            refused.extend((!is_done).then_some(key));
+        }
+        for key in refused {
+            self.set(key, value).await?;
+        }
+        Ok(())
+    }
+
     /// `GET`.
     pub async fn get(&mut self, key: &str) -> io::Result<Option<Bytes>> {
         match self.call(key, &["GET", key]).await? {
@@ -60,13 +84,11 @@ impl Client {
 
     /// Sends a command to the leader of its key, and to the next one while there is a change.
     async fn call(&mut self, key: &str, command: &[&str]) -> io::Result<Value> {
-        let slot = slot_of(key.as_bytes());
         let began = Instant::now();
         loop {
-            let leader = self.leaders.range(slot..).next().map(|(_, port)| *port);
-            let reply = match leader.and_then(|port| self.connections.get_mut(&port)) {
+            let reply = match self.leader(key) {
                 Some(connection) => connection.call(command).await?,
-                None => Value::Error(format!("CLUSTERDOWN nobody leads slot {slot}")),
+                None => Value::Error(format!("CLUSTERDOWN nobody leads {key}")),
             };
             match &reply {
                 Value::Error(error) if MOVED.iter().any(|code| error.starts_with(code)) => {}
@@ -78,6 +100,12 @@ impl Client {
             tokio::time::sleep(PAUSE).await;
             self.learn_leaders().await?;
         }
+    }
+
+    /// The connection to the store that leads the Region of a key.
+    fn leader(&mut self, key: &str) -> Option<&mut Connection> {
+        let (_, port) = self.leaders.range(slot_of(key.as_bytes())..).next()?;
+        self.connections.get_mut(port)
     }
 
     /// Asks one of the stores for the leaders.
@@ -109,7 +137,7 @@ fn leaders(slots: &Value) -> Option<BTreeMap<u16, u16>> {
     ranges.iter().map(leader).collect()
 }
 
-/// A connection on which one command waits for its reply.
+/// A connection to a store.
 struct Connection {
     socket: TcpStream,
     input: BytesMut,
@@ -124,9 +152,16 @@ impl Connection {
     }
 
     async fn call(&mut self, command: &[&str]) -> io::Result<Value> {
-        self.output.clear();
         encode_command(command, &mut self.output);
-        self.socket.write_all(&self.output).await?;
+        self.send().await?;
+        self.reply().await
+    }
+
+    async fn send(&mut self) -> io::Result<()> {
+        self.socket.write_all_buf(&mut self.output).await
+    }
+
+    async fn reply(&mut self) -> io::Result<Value> {
         loop {
             let reply = decode(&mut self.input)
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;

@@ -16,7 +16,7 @@ use crate::random::SplitMix64;
 use crate::transport::grpc::frame;
 use crate::transport::grpc::proto::stores_client::StoresClient;
 use crate::transport::grpc::proto::{
-    Answer, Call, Calls, Hello, Request, Response, Welcome, request, response,
+    Answer, Call, Hello, Request, Response, Welcome, request, response,
 };
 use crate::transport::{Transport, TransportError};
 
@@ -25,7 +25,7 @@ fn hello() -> Hello {
 }
 
 fn calls(calls: Vec<Call>) -> request::Content {
-    request::Content::Calls(Calls { calls })
+    request::Content::Calls(frame::Calls::new(calls))
 }
 
 /// What a server says to these frames before it ends the stream, and how it does.
@@ -62,7 +62,7 @@ async fn first_answer(address: SocketAddr, call: Call) -> Answer {
     assert!(matches!(welcome.content, Some(response::Content::Welcome(_))), "{welcome:?}");
     let answers = responses.message().await.unwrap().unwrap();
     let Some(response::Content::Answers(frame)) = answers.content else { panic!("{answers:?}") };
-    frame.answers[0].clone()
+    frame.checked().unwrap().remove(0)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -107,6 +107,15 @@ async fn something_else_than_calls_ends_the_stream() {
             (Code::InvalidArgument, "calls were expected")
         );
     }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn too_many_calls_in_one_frame_end_the_stream() {
+    let server = serve(settings(2), &Answering::new()).await;
+    let frames = [request::Content::Hello(hello()), calls(vec![Call::default(); 5000])];
+    let (said, status) = say(server.address(), frames.map(Some).into()).await;
+    assert_eq!((said.len(), status.unwrap().message()), (1, "too many calls in one frame"));
     server.stop().await;
 }
 

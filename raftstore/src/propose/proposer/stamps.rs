@@ -1,0 +1,48 @@
+//! Time and chance enter the log here, so that apply needs neither.
+
+use neokv_encoding::hlc;
+
+use crate::machine::Stamp;
+use crate::random::SplitMix64;
+
+/// The stamps of one proposer: strictly growing clock values, and seeds.
+pub(super) struct Stamps {
+    next: u64,
+    seeds: SplitMix64,
+}
+
+impl Stamps {
+    pub(super) fn new() -> Stamps {
+        Stamps { next: 0, seeds: SplitMix64::from_entropy() }
+    }
+
+    /// The stamp of an entry with so many commands. Each command owns one value of the clock.
+    pub(super) fn next(&mut self, commands: usize, now_ms: u64, applied: u64) -> Stamp {
+        let hlc = self.next.max(applied).max(hlc::from_ms(now_ms));
+        self.next = hlc + commands as u64;
+        Stamp { hlc, seed: self.seeds.next_u64() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stamps_grow_by_the_number_of_commands_even_when_the_clock_stands_still_or_goes_back() {
+        let mut stamps = Stamps::new();
+        let first = stamps.next(3, 1000, 0);
+        let second = stamps.next(2, 1000, 0);
+        let third = stamps.next(1, 10, 0);
+        assert_eq!(first.hlc, 1000 << 16);
+        assert_eq!((second.hlc, third.hlc), (first.hlc + 3, first.hlc + 5));
+        assert_ne!(first.seed, second.seed);
+        assert_eq!(stamps.next(1, 1001, 0).hlc, 1001 << 16);
+    }
+
+    #[test]
+    fn stamps_continue_where_an_earlier_leader_stopped() {
+        let mut stamps = Stamps::new();
+        assert_eq!(stamps.next(1, 1000, 77 << 32).hlc, 77 << 32);
+    }
+}
