@@ -18,7 +18,8 @@
 //! # What may stand in the way
 //!
 //! * A replica of the child is here already: a message created it before this replica of the parent
-//!   got so far. It is left alone, the child's leader fills it.
+//!   got so far. The child's leader fills it. Until then a descriptor says that the rows which the
+//!   parent leaves are its own: a start refuses rows that nobody owns.
 //! * The child's peer was here and was removed while this replica of the parent slept, or this
 //!   store joined the parent after the split was made and before it applied it, so that the child
 //!   has no peer here: then no Region owns the child's range here. The batch records the child as
@@ -27,6 +28,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{self, RegionKind};
 use neokv_encoding::proto::admin_command::Kind;
 use neokv_encoding::proto::{self, AdminCommand};
 use neokv_encoding::raft::{Peer, PeerRole};
@@ -175,7 +178,13 @@ fn write_child(cx: &mut OperationContext<'_, '_>, child: Descriptor) -> Result<(
     let known = records::replica(&*cx.batch, region).map_err(damaged)?;
     let removed = match (known, mine) {
         // A message was quicker: the child's leader fills the replica that is here.
-        (Some(known), _) if known.state != ReplicaState::Tombstone => return Ok(()),
+        (Some(known), _) if known.state != ReplicaState::Tombstone => {
+            if records::descriptor(&*cx.batch, region).map_err(damaged)?.is_none() {
+                let key = key::region(region, RegionKind::Descriptor);
+                cx.batch.put(Family::Region, key, child.encode());
+            }
+            return Ok(());
+        }
         (Some(removed), Some(peer)) if removed.peer < peer => None,
         (None, Some(_)) => None,
         (Some(removed), _) => Some(removed),

@@ -4,7 +4,7 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt;
-use neokv_encoding::region::Applied;
+use neokv_encoding::region::{Applied, ReplicaState};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -137,7 +137,11 @@ impl<M: StateMachine> Inner<M> {
         log: GroupLog,
     ) -> Parts<M> {
         let Recorded { region, replica, descriptor } = recorded;
-        let descriptor = descriptor.unwrap_or_else(|| records::unknown(region));
+        // A split may have left rows to an empty replica. It serves none of them: its first
+        // snapshot replaces them.
+        let is_empty = replica.state == ReplicaState::Joining && applied.log_id.is_none();
+        let descriptor =
+            descriptor.filter(|_| !is_empty).unwrap_or_else(|| records::unknown(region));
         let routes = Arc::clone(&self.directory) as Arc<dyn Routes>;
         let shape = Arc::new(Shape::new(descriptor, replica, routes));
         let clock = RegionClock::new(self.config.clock.clone(), applied.clock);
