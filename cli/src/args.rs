@@ -3,35 +3,38 @@
 //! This module declares arguments and help texts; [`crate::bytes_input`] reads the bytes in them.
 //! Help begins with examples, because most readers look for one line to copy.
 
+mod directory;
 mod encode;
 mod live;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::parser::ValueSource;
-use clap::{Args as ClapArgs, CommandFactory as _, FromArgMatches as _, Parser};
-use clap::{Subcommand, ValueEnum};
+use clap::{Args as ClapArgs, FromArgMatches as _, Parser, Subcommand};
+use clap_complete::Shell;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{RaftStateKind, RegionKind, UserKey};
 use neokv_encoding::slot::SLOTS;
 
+pub use self::directory::{Annotate, DumpKey, Get, KeyFilter, Keys, Raft, RaftLog};
 pub use self::encode::{
     CollectionArgs, CollectionValue, DataKey, Encode, EncodedValue, StringValue, SystemKey,
 };
 pub use self::live::{Meta, Namespace, PutNamespace, Store};
 use crate::bytes_input::BytesArg;
-use crate::cluster;
 use crate::environment::Environment;
 use crate::error::CliError;
-use crate::output;
+use crate::{cluster, guard, output};
 
 /// Examples before usage.
 const TEMPLATE: &str = "{about}\n\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
 
 const EXAMPLES: &str = "\
 Examples:
+  neoctl doctor                           what is wrong, and what to do
   neoctl keys list                        the keys, with type, size and expiry
   neoctl dump-key greeting                everything stored for one key
   neoctl --dir /var/lib/neokv raft log    the last entries of the Raft log
@@ -42,16 +45,17 @@ Examples:
   neoctl --meta 10.0.0.1:8010 store list  the stores of a live cluster";
 
 const AFTER: &str = "\
-Bytes are written hex:2f96…, esc:a\\x00b, utf8:text, or bare, which is as esc:. A
-lone - reads standard input. Answers go to stdout, notes and errors to stderr.
+Bytes are written hex:2f96…, b64:L5Y=, esc:a\\x00b, utf8:text, or bare, as esc:.
+A lone - reads standard input. Answers go to stdout, notes and errors to stderr.
 
 Answers come from the directory of one store (--dir), which is only read, or
 from a live cluster (--meta). What is on the command line decides; then
 NEOKV_META, where the command can ask a cluster; then the directory.
 
-Exit codes: 0 answered, 1 not found, 2 wrong usage, 3 cannot open the store or
-reach the cluster, 4 the cluster refuses, 5 damaged or not understood (what
-could be read is printed), 6 the cluster has no leader or no answer in time.";
+Exit codes: 0 answered, 1 not found, different or not well, 2 wrong usage,
+3 cannot open the store or reach the cluster, 4 the change is refused, 5 damaged
+or not understood (what could be read is printed), 6 no leader or no answer in
+time. neoctl explain NEO- describes the codes of errors.";
 
 /// Decodes and explains every byte that NeoKV stores, and operates a live cluster
 #[derive(Clone, Debug, Parser)]
@@ -80,9 +84,31 @@ pub struct Args {
     /// Apply the log first, in a copy: the state that the next start would reach
     #[arg(long, global = true, display_order = output::GLOBAL)]
     pub replay: bool,
+    /// Take options from a table of ~/.config/neokv/neoctl.toml
+    #[arg(
+        long,
+        global = true,
+        value_name = "NAME",
+        display_order = output::GLOBAL + 4,
+        env = "NEOKV_PROFILE",
+        hide_env_values = true
+    )]
+    pub profile: Option<String>,
+    /// Ask again after each such pause (2s, 500ms); a pipe gets lines of JSON
+    #[arg(
+        long,
+        global = true,
+        value_name = "TIME",
+        display_order = output::GLOBAL + 5,
+        value_parser = cluster::duration
+    )]
+    pub watch: Option<Duration>,
     /// The live cluster
     #[command(flatten)]
     pub cluster: cluster::Options,
+    /// What may be changed
+    #[command(flatten)]
+    pub guard: guard::Options,
     /// How the answer is printed
     #[command(flatten)]
     pub output: output::Options,
@@ -104,12 +130,13 @@ pub struct Given {
 }
 
 impl Args {
-    /// Reads a command line, which begins with the program's name.
+    /// Reads a command line, which begins with the program's name. `command` is that of this type,
+    /// perhaps with the defaults of a profile.
     ///
     /// # Errors
     /// It is wrong, or asks for help.
-    pub fn read(line: impl IntoIterator<Item = OsString>) -> Result<Args, clap::Error> {
-        let matches = Args::command().try_get_matches_from(line)?;
+    pub fn read(command: clap::Command, line: &[OsString]) -> Result<Args, clap::Error> {
+        let matches = command.try_get_matches_from(line)?;
         let given = |name| matches.value_source(name) == Some(ValueSource::CommandLine);
         let args = Args::from_arg_matches(&matches)?;
         let dir = given("dir") || args.replay;
@@ -142,7 +169,8 @@ Examples:
   neoctl explain hex:2f9600000000666f6f                    guesses, best first
   neoctl explain hex:2f9600000000666f6f --family metadata  as a key of a family
   neoctl explain hex:810000000000000000 --family metadata --value
-  neoctl explain - --all < record.bin                      every reading in full")]
+  neoctl explain - --all < record.bin                      every reading in full
+  neoctl explain NEO-D-0001                                the code of an error")]
     Explain(Explain),
     /// List every plausible reading of bytes, best first, without the bytes
     #[command(help_template = TEMPLATE, before_help = "\
@@ -159,6 +187,13 @@ Examples:
   neoctl encode raft-log-key 1 42
   neoctl encode hash --version 7 --size 2")]
     Encode(Encode),
+    /// Show the value of a key, as redis-cli would
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl get greeting
+  neoctl get user:{42} --limit 0 -o csv
+  neoctl --replay get greeting -o raw    the bytes, from a server that is dead")]
+    Get(Get),
     /// Show everything that is stored for one user key, in every family
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -166,12 +201,13 @@ Examples:
   neoctl dump-key user:{42} --limit 5 --annotate all
   neoctl dump-key hex:00ff -o json")]
     DumpKey(DumpKey),
-    /// List the user keys of the store
+    /// List, count and measure the user keys of the store
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl keys list
-  neoctl keys list --prefix user: --limit 0
-  neoctl keys list --slot 8000")]
+  neoctl keys count --prefix user:
+  neoctl keys sizes
+  neoctl keys big --limit 3")]
     Keys(Keys),
     /// Look into the Raft log
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
@@ -192,32 +228,63 @@ Examples:
 Examples:
   neoctl store show                           whose directory this is
   neoctl --meta 10.0.0.1:8010 store list      the stores of a live cluster
-  neoctl --meta 10.0.0.1:8010 store drain 4   moves everything off store 4")]
+  neoctl --meta 10.0.0.1:8010 store drain 4 --write")]
     Store(Store),
     /// Look at the meta servers, and at what they are doing
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010,10.0.0.2:8010 meta members
-  neoctl --meta 10.0.0.1:8010 meta operators")]
+  neoctl --meta 10.0.0.1:8010 meta operators
+  neoctl --meta 10.0.0.1:8010 meta tso")]
     Meta(Meta),
-    /// Compute the hash slot of keys, and find them in a live cluster
+    /// Compute the hash slot of keys, and see which Region has which slots
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl slot of greeting
-  neoctl --meta 10.0.0.1:8010 slot of greeting")]
+  neoctl --meta 10.0.0.1:8010 slot of greeting
+  neoctl --meta 10.0.0.1:8010 slot map")]
     Slot(Slot),
     /// Divide the keyspace of a live cluster: parts that do not see each other
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010 namespace list
-  neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop")]
+  neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --write")]
     Namespace(Namespace),
+    /// Say what is wrong with a directory or a live cluster, and what to do
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --dir /var/lib/neokv doctor
+  neoctl --meta 10.0.0.1:8010 doctor")]
+    Doctor,
+    /// Read every row of a directory, and check that all agree with each other
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --dir /var/lib/neokv verify")]
+    Verify,
+    /// Print the script with which a shell completes these commands
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl completions bash    in ~/.bashrc: source <(neoctl completions bash)")]
+    Completions {
+        /// The shell
+        shell: Shell,
+    },
+    /// Print the manual page, for man -l -
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl man
+  neoctl man raft log")]
+    Man {
+        /// The command whose page it is
+        #[arg(value_name = "COMMAND")]
+        words: Vec<String>,
+    },
 }
 
 /// Arguments of `explain`.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct Explain {
-    /// The bytes: hex:…, esc:…, utf8:…, bare text, or - for stdin
+    /// The bytes: hex:…, b64:…, esc:…, utf8:…, bare text, or - for stdin
     #[arg(value_name = "BYTES", value_parser = bytes())]
     pub bytes: BytesArg,
     /// Family that the bytes are from; without it, every plausible reading is tried
@@ -237,7 +304,7 @@ pub struct Explain {
 /// Arguments of `decode`.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct Decode {
-    /// The bytes: hex:…, esc:…, utf8:…, bare text, or - for stdin
+    /// The bytes: hex:…, b64:…, esc:…, utf8:…, bare text, or - for stdin
     #[arg(value_name = "BYTES", value_parser = bytes())]
     pub bytes: BytesArg,
 }
@@ -263,73 +330,6 @@ impl User {
     }
 }
 
-/// Arguments of `dump-key`.
-#[derive(Clone, Debug, ClapArgs)]
-pub struct DumpKey {
-    /// The key
-    #[command(flatten)]
-    pub user: User,
-    /// Most rows of each group to show; 0 shows all
-    #[arg(long, default_value_t = 20, value_name = "N")]
-    pub limit: usize,
-    /// Rows to show byte by byte: the first of each group, all, or none
-    #[arg(long, value_enum, default_value_t = Annotate::First)]
-    pub annotate: Annotate,
-}
-
-/// Which rows are shown byte by byte.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Annotate {
-    /// The first of each group
-    First,
-    /// All
-    All,
-    /// None
-    None,
-}
-
-/// Commands about the log.
-#[derive(Clone, Debug, Subcommand)]
-pub enum Raft {
-    /// List entries of the log: what every replica applies, in order
-    ///
-    /// Commands that did not fit into the bounds of their entry were left out of it. They appear
-    /// again in a later entry.
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl raft log                          the last entries
-  neoctl raft log --from 100 --to 120
-  neoctl raft log --region 7 --limit 0     all that the store has")]
-    Log(RaftLog),
-    /// Show votes and log positions
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl raft state
-  neoctl raft state --region 1")]
-    State {
-        /// Only this Region
-        #[arg(long, value_parser = number)]
-        region: Option<u64>,
-    },
-}
-
-/// Arguments of `raft log`.
-#[derive(Clone, Copy, Debug, ClapArgs)]
-pub struct RaftLog {
-    /// The Region; needed if the store has several
-    #[arg(long, value_parser = number)]
-    pub region: Option<u64>,
-    /// First index [default: so that the last entries are shown]
-    #[arg(long, value_parser = number)]
-    pub from: Option<u64>,
-    /// Last index, included
-    #[arg(long, value_parser = number)]
-    pub to: Option<u64>,
-    /// Most entries to show; 0 shows all
-    #[arg(long, default_value_t = 50, value_name = "N")]
-    pub limit: usize,
-}
-
 /// Commands about Regions.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Region {
@@ -349,35 +349,6 @@ pub enum Region {
     },
 }
 
-/// Commands about user keys.
-#[derive(Clone, Debug, Subcommand)]
-pub enum Keys {
-    /// List keys by slot, namespace and name, with type, size and expiry
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl keys list
-  neoctl keys list --prefix user: --limit 0
-  neoctl keys list --slot 8000")]
-    List(KeysList),
-}
-
-/// Arguments of `keys list`.
-#[derive(Clone, Debug, ClapArgs)]
-pub struct KeysList {
-    /// Only keys of this slot
-    #[arg(long, value_parser = slot())]
-    pub slot: Option<u16>,
-    /// Only keys of this namespace
-    #[arg(long)]
-    pub namespace: Option<u32>,
-    /// Only keys that begin with these bytes
-    #[arg(long, value_name = "BYTES", value_parser = bytes())]
-    pub prefix: Option<BytesArg>,
-    /// Most keys to list; 0 lists all
-    #[arg(long, default_value_t = 50, value_name = "N")]
-    pub limit: usize,
-}
-
 /// Commands about slots.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Slot {
@@ -392,6 +363,8 @@ Examples:
         #[arg(value_name = "KEY", required = true, value_parser = bytes())]
         keys: Vec<BytesArg>,
     },
+    /// List all slots with the Regions that have them, and those that none has
+    Map,
 }
 
 fn bytes() -> impl TypedValueParser<Value = BytesArg> {

@@ -3,10 +3,11 @@
 //! | written | bytes |
 //! | --- | --- |
 //! | `hex:2f96 0000` | hexadecimal; blanks are skipped |
+//! | `b64:L5YAAA==` | base64; blanks are skipped |
 //! | `esc:a\x00b\n` | text with escapes, as every answer prints it |
 //! | `utf8:C:\temp` | the text itself, backslashes too |
 //! | `user:{42}` | without a prefix: as `esc:` |
-//! | `-` | standard input as it is; `hex:-`, `esc:-` and `utf8:-` read standard input in that form |
+//! | `-` | standard input as it is; `hex:-`, `b64:-` and so on read standard input in that form |
 //!
 //! A bare text that looks like hexadecimal is taken as text, with a hint.
 
@@ -14,6 +15,7 @@ use std::ffi::{OsStr, OsString};
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt as _;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use neokv_resp::inline::hex_byte;
 
@@ -36,6 +38,9 @@ pub enum BytesError {
     /// Not hexadecimal.
     #[error("hex: {0}")]
     Hex(hex::FromHexError),
+    /// Not base64.
+    #[error("base64: {0}")]
+    Base64(base64::DecodeError),
     /// An escape that does not exist, or is cut off.
     #[error(
         "unknown escape \\{escape} at position {at}; \
@@ -50,6 +55,12 @@ pub enum BytesError {
 }
 
 impl BytesArg {
+    /// The argument as it was written, with its prefix.
+    #[must_use]
+    pub fn written(&self) -> &OsStr {
+        &self.0
+    }
+
     /// The bytes. A note goes to stderr if they look as if another form was meant.
     ///
     /// # Errors
@@ -64,6 +75,9 @@ impl BytesArg {
         let text = input.as_deref().unwrap_or(text);
         let bytes = match form {
             Form::Hex => read_hex(text),
+            Form::Base64 => {
+                BASE64_STANDARD.decode(without_blanks(text)).map_err(BytesError::Base64)
+            }
             Form::Utf8 => Ok(text.to_vec()),
             // Standard input without a prefix may be any file: its backslashes are bytes.
             Form::Bare if input.is_some() => Ok(text.to_vec()),
@@ -84,6 +98,7 @@ impl BytesArg {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Form {
     Hex,
+    Base64,
     Escaped,
     Utf8,
     Bare,
@@ -91,8 +106,12 @@ enum Form {
 
 fn split(text: &OsStr) -> (Form, &[u8]) {
     let text = text.as_bytes();
-    let forms: [(&[u8], Form); 3] =
-        [(b"hex:", Form::Hex), (b"esc:", Form::Escaped), (b"utf8:", Form::Utf8)];
+    let forms: [(&[u8], Form); 4] = [
+        (b"hex:", Form::Hex),
+        (b"b64:", Form::Base64),
+        (b"esc:", Form::Escaped),
+        (b"utf8:", Form::Utf8),
+    ];
     forms
         .into_iter()
         .find_map(|(prefix, form)| text.strip_prefix(prefix).map(|rest| (form, rest)))
@@ -105,8 +124,12 @@ fn read_all(stdin: &mut dyn Read) -> Result<Vec<u8>, CliError> {
     Ok(bytes)
 }
 
+fn without_blanks(text: &[u8]) -> Vec<u8> {
+    text.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect()
+}
+
 fn read_hex(text: &[u8]) -> Result<Vec<u8>, BytesError> {
-    let digits: Vec<u8> = text.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    let digits = without_blanks(text);
     hex::decode(digits.strip_prefix(b"0x").unwrap_or(&digits)).map_err(BytesError::Hex)
 }
 

@@ -15,12 +15,11 @@ use neokv_meta::api;
 use neokv_meta::api::change_request::Change;
 use neokv_meta::client::{Client, Consistency, TlsFiles};
 use neokv_meta::registry::MetaError;
+use neokv_meta::tso::Timestamp;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::error::CliError;
-
-/// How long a question may take. An election among the meta servers is over by then.
-const DEADLINE: Duration = Duration::from_secs(10);
+use crate::guard::WriteToken;
 
 /// Title of these options in help.
 const HEADING: &str = "Live cluster";
@@ -29,7 +28,7 @@ const HEADING: &str = "Live cluster";
 const ORDER: usize = 600;
 
 /// Which cluster, and how it is reached.
-#[derive(Clone, Debug, Default, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct Options {
     /// Meta servers of a live cluster: they are asked, and no directory
     #[arg(
@@ -87,6 +86,27 @@ pub struct Options {
         hide_env_values = true
     )]
     pub tls_name: Option<String>,
+    /// How long the meta servers may take to answer
+    #[arg(
+        long,
+        global = true,
+        help_heading = HEADING,
+        display_order = ORDER + 5,
+        value_name = "TIME",
+        value_parser = duration,
+        // An election among them is over by then.
+        default_value = "10s",
+        env = "NEOKV_TIMEOUT",
+        hide_env_values = true
+    )]
+    pub timeout: Duration,
+}
+
+/// A time to wait: `500ms`, `2s`, `1m`.
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    let time = humantime::parse_duration(text).map_err(|error| error.to_string())?;
+    let fits = (Duration::from_millis(1)..=Duration::from_secs(24 * 3600)).contains(&time);
+    fits.then_some(time).ok_or_else(|| "it must be between 1ms and 24h".into())
 }
 
 impl Options {
@@ -130,7 +150,7 @@ impl Cluster {
         let servers = options.meta.clone();
         let client = {
             let _on_it = runtime.enter();
-            Client::new(&servers, tls.as_ref(), DEADLINE)
+            Client::new(&servers, tls.as_ref(), options.timeout)
         };
         let client = client.map_err(|error| CliError::Usage {
             what: "the meta servers cannot be asked".into(),
@@ -161,9 +181,19 @@ impl Cluster {
     /// # Errors
     ///
     /// The change is refused, or none of them could make it.
-    pub fn change(&self, change: Change) -> Result<(), CliError> {
+    pub fn change(&self, change: Change, _: WriteToken) -> Result<(), CliError> {
         let changed = self.runtime.block_on(self.client.change(change));
         changed.map_err(|source| failed(&self.servers, source))
+    }
+
+    /// A timestamp that is greater than all that were given out before.
+    ///
+    /// # Errors
+    ///
+    /// None of them could answer.
+    pub fn timestamp(&self) -> Result<Timestamp, CliError> {
+        let taken = self.runtime.block_on(self.client.timestamps(1));
+        taken.map(Timestamp).map_err(|source| failed(&self.servers, source))
     }
 
     /// Has the leader of a Region compare what its replicas hold.

@@ -7,8 +7,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-/// Most bytes of a line that nobody shall see.
-const LONGEST_SECRET: usize = 64 << 10;
+/// Most bytes of a line that answers a question.
+const LONGEST_LINE: usize = 64 << 10;
 /// Columns of a terminal that does not tell its width.
 const USUAL_COLUMNS: usize = 80;
 
@@ -39,29 +39,43 @@ impl Environment<'_> {
         let _closed = writeln!(self.stderr, "note: {text}");
     }
 
-    /// Reads a line that nobody shall see. A terminal is asked for it and shows nothing; a pipe is
-    /// read to the end of its first line.
+    /// Tells a terminal how far long work is, in place of what was told before. An empty text
+    /// clears the line.
+    pub fn progress(&mut self, text: &str) {
+        if self.stderr_is_terminal {
+            let _closed = write!(self.stderr, "\r\x1b[K{text}").and_then(|()| self.stderr.flush());
+        }
+    }
+
+    /// Reads a line. A terminal is asked for it; a pipe is read to the end of its first line.
+    ///
+    /// # Errors
+    /// Standard input cannot be read.
+    pub fn ask(&mut self, question: &str) -> io::Result<String> {
+        if self.stdin_is_terminal {
+            let _closed = write!(self.stderr, "{question}: ").and_then(|()| self.stderr.flush());
+        }
+        let mut line = Vec::new();
+        let mut byte = [0];
+        while self.stdin.read(&mut byte)? == 1 && byte != *b"\n" && line.len() < LONGEST_LINE {
+            line.extend(byte);
+        }
+        let line = String::from_utf8(line).map_err(|_| io::Error::other("this is no UTF-8"))?;
+        Ok(line.trim_end_matches('\r').to_owned())
+    }
+
+    /// As [`Self::ask`], and a terminal does not show what is typed.
     ///
     /// # Errors
     /// Standard input cannot be read.
     pub fn secret(&mut self, question: &str) -> io::Result<String> {
-        let hidden = if self.stdin_is_terminal {
-            let _closed = write!(self.stderr, "{question}: ").and_then(|()| self.stderr.flush());
-            Some(HiddenInput::begin()?)
-        } else {
-            None
-        };
-        let mut line = Vec::new();
-        let mut byte = [0];
-        while self.stdin.read(&mut byte)? == 1 && byte != *b"\n" && line.len() < LONGEST_SECRET {
-            line.extend(byte);
-        }
+        let hidden = self.stdin_is_terminal.then(HiddenInput::begin).transpose()?;
+        let line = self.ask(question);
         if hidden.is_some() {
             // The terminal has not shown the end of the line either.
             let _closed = writeln!(self.stderr);
         }
-        let line = String::from_utf8(line).map_err(|_| io::Error::other("this is no UTF-8"))?;
-        Ok(line.trim_end_matches('\r').to_owned())
+        line
     }
 }
 
@@ -106,7 +120,8 @@ pub(crate) fn with_process<T>(f: impl FnOnce(&mut Environment<'_>) -> T) -> T {
     })
 }
 
-fn now_ms() -> u64 {
+/// Milliseconds since 1970.
+pub(crate) fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

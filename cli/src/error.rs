@@ -1,54 +1,20 @@
 //! What can go wrong, and how it is reported: what failed, where, why, and what to try.
 //!
 //! ```text
-//! error: cannot open the store
+//! error[NEO-D-0001]: cannot open the store
 //!   where: ./neokv-data
 //!   why:   ./neokv-data holds no NeoKV store; check the path
 //!   try:   the data directory of the server: neoctl --dir DIR …
 //! ```
 
 use std::io;
-
 use std::path::PathBuf;
 
 use neokv_inspect::{Action, EngineError, InspectError};
 use neokv_meta::registry::MetaError;
 use neokv_redis::replay::ReplayError;
 
-/// How a command ended, for scripts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    /// Answered.
-    Ok,
-    /// Answered: it is not there.
-    Negative,
-    /// The arguments are wrong.
-    Usage,
-    /// The store cannot be opened, the cluster not be reached, or a stream not be read or written.
-    CannotOpen,
-    /// The cluster refuses the change: nothing has happened.
-    Refused,
-    /// Bytes are damaged or of no known format; what could be read was printed.
-    NotUnderstood,
-    /// The cluster has no answer now: no leader, or not in time.
-    NoAnswer,
-}
-
-impl Exit {
-    /// The process's exit code.
-    #[must_use]
-    pub fn code(self) -> u8 {
-        match self {
-            Exit::Ok => 0,
-            Exit::Negative => 1,
-            Exit::Usage => 2,
-            Exit::CannotOpen => 3,
-            Exit::Refused => 4,
-            Exit::NotUnderstood => 5,
-            Exit::NoAnswer => 6,
-        }
-    }
-}
+use crate::code::Code;
 
 /// A command that gives no answer.
 #[derive(Debug, thiserror::Error)]
@@ -71,6 +37,16 @@ pub enum CliError {
         why: String,
         /// A command line or option that works.
         hint: String,
+    },
+    /// A change that the user has not allowed.
+    #[error("{what}")]
+    NotAllowed {
+        /// What was not given.
+        what: &'static str,
+        /// What the change would do.
+        why: String,
+        /// The options that allow it.
+        hint: &'static str,
     },
     /// The store cannot be opened or read, or lacks what was asked for.
     #[error(transparent)]
@@ -113,21 +89,22 @@ pub enum CliError {
 }
 
 impl CliError {
-    /// The exit code of a command that fails this way.
+    /// Its kind, from which the exit code follows.
     #[must_use]
-    pub fn exit(&self) -> Exit {
+    pub fn code(&self) -> Code {
         match self {
-            CliError::Bytes { .. } | CliError::Usage { .. } => Exit::Usage,
-            CliError::Inspect(error) => exit_of(error),
-            CliError::Missing { .. } => Exit::Negative,
-            CliError::Replay { source, .. } if source.is_damage() => Exit::NotUnderstood,
-            CliError::Cluster { source: MetaError::Refused(_), .. } => Exit::Refused,
-            CliError::Cluster { source: MetaError::Unreachable { .. }, .. } => Exit::CannotOpen,
-            CliError::Cluster { .. } => Exit::NoAnswer,
-            CliError::Replay { .. }
-            | CliError::Runtime(_)
-            | CliError::Input(_)
-            | CliError::Output(_) => Exit::CannotOpen,
+            CliError::Bytes { .. } => Code::BYTES,
+            CliError::Usage { .. } => Code::USAGE,
+            CliError::NotAllowed { .. } => Code::NOT_ALLOWED,
+            CliError::Inspect(error) => code_of(error),
+            CliError::Missing { .. } => Code::MISSING,
+            CliError::Replay { source, .. } if source.is_damage() => Code::DAMAGED,
+            CliError::Replay { .. } => Code::CANNOT_OPEN,
+            CliError::Cluster { source: MetaError::Refused(_), .. } => Code::REFUSED,
+            CliError::Cluster { source: MetaError::Unreachable { .. }, .. } => Code::UNREACHABLE,
+            CliError::Cluster { source: MetaError::Unknown { .. }, .. } => Code::UNKNOWN,
+            CliError::Cluster { .. } => Code::NO_ANSWER,
+            CliError::Runtime(_) | CliError::Input(_) | CliError::Output(_) => Code::SYSTEM,
         }
     }
 
@@ -150,6 +127,7 @@ impl CliError {
         match self {
             CliError::Bytes { why, .. }
             | CliError::Usage { why, .. }
+            | CliError::NotAllowed { why, .. }
             | CliError::Missing { why, .. } => why.clone(),
             CliError::Inspect(error) => error.why(),
             CliError::Replay { source, .. } => source.to_string(),
@@ -165,11 +143,11 @@ impl CliError {
     pub fn hint(&self) -> String {
         match self {
             CliError::Bytes { .. } => {
-                "hex:2f96…, esc:a\\x00b, utf8:text, bare text (escapes allowed), - for stdin".into()
+                "hex:2f96…, b64:L5Y=, esc:a\\x00b, utf8:text, bare text, - for stdin".into()
             }
             CliError::Usage { hint, .. } => hint.clone(),
             CliError::Inspect(error) => hint_for(error),
-            CliError::Missing { hint, .. } => (*hint).into(),
+            CliError::NotAllowed { hint, .. } | CliError::Missing { hint, .. } => (*hint).into(),
             CliError::Replay { .. } => {
                 "without --replay: the rows as they are, and neoctl raft log".into()
             }
@@ -217,15 +195,15 @@ fn hint_of_cluster(error: &MetaError) -> &'static str {
     }
 }
 
-fn exit_of(error: &InspectError) -> Exit {
+fn code_of(error: &InspectError) -> Code {
     match error {
-        InspectError::NoRegion { .. } => Exit::Negative,
-        InspectError::SeveralRegions { .. } => Exit::Usage,
+        InspectError::NoRegion { .. } => Code::MISSING,
+        InspectError::SeveralRegions { .. } => Code::USAGE,
         // Bytes on the disk are wrong, and not the access to them.
         InspectError::Open { source: EngineError::Corruption { .. }, .. }
         | InspectError::Copy { source: EngineError::Corruption { .. }, .. }
-        | InspectError::Read { source: EngineError::Corruption { .. }, .. } => Exit::NotUnderstood,
-        _ => Exit::CannotOpen,
+        | InspectError::Read { source: EngineError::Corruption { .. }, .. } => Code::DAMAGED,
+        _ => Code::CANNOT_OPEN,
     }
 }
 

@@ -11,12 +11,13 @@
 //! Three sources of answers:
 //!
 //! * **Bytes** alone: `explain`, `decode`, `encode`, `slot of`.
-//! * **The directory of a store**, named by `--dir`: `dump-key`, `keys`, `raft`, `region`,
-//!   `store show`. Its server may be stopped, killed or running. [`neokv_inspect`] reads it and
+//! * **The directory of a store**, named by `--dir`: `get`, `dump-key`, `keys`, `raft`, `region`,
+//!   `store show`, `slot map`, `doctor`, `verify`.
+//!   Its server may be stopped, killed or running. [`neokv_inspect`] reads it and
 //!   returns plain values; this crate has the arguments and the printers. With `--replay` the
 //!   answer is about a copy of the directory to which the server's own code has applied the log.
 //! * **A live cluster**, named by `--meta`: `store`, `meta`, `namespace`, and with more to say
-//!   than a directory `region` and `slot of`. [`cluster`] asks its meta servers.
+//!   than a directory `region`, `slot` and `doctor`. [`cluster`] asks its meta servers.
 //!
 //! Where both could answer, the command line decides; then `NEOKV_META`, if it is set; then the
 //! directory. Each answer begins with its source.
@@ -28,13 +29,17 @@
 //! | module | what it is |
 //! | --- | --- |
 //! | [`environment`] | streams, terminal, time, environment variables |
-//! | [`error`] | why there is no answer, and exit codes |
+//! | [`code`] | exit codes, and the codes of errors |
+//! | [`error`] | why there is no answer |
+//! | [`profile`] | options under a name |
+//! | [`guard`] | what a change needs: `--write`, a confirmation |
 //! | [`bytes_input`] | how bytes are written on a command line |
 //! | [`replay`] | the state with the log applied |
 //! | [`cluster`] | a live cluster, asked through its meta servers |
 //! | [`output`] | answers and their printers |
 //! | [`args`] | the command line |
 //! | [`command`] | the commands: each makes one typed answer |
+//! | [`watch`] | the same command again and again |
 //!
 //! # The contract
 //!
@@ -45,8 +50,8 @@
 //!   was. Nothing is guessed silently.
 //! * What cannot be decoded is marked, and the rest is shown all the same.
 //! * Nothing is ever written to a directory. `--replay` writes to a copy that is removed at the
-//!   end. What changes a cluster is a verb of its own (`drain`, `put`, `cancel`, …), and the meta
-//!   servers refuse what the cluster could not bear.
+//!   end. What changes a cluster needs `--write`, and the meta servers refuse what the cluster
+//!   could not bear.
 //! * The exit code is one of [`Exit`]; a reader that stops reading (`| head`) is not a failure.
 //!
 //! [`run`] is the whole program without the process around it: tests call it with buffers for
@@ -60,17 +65,24 @@
 pub mod args;
 pub mod bytes_input;
 pub mod cluster;
+pub mod code;
 pub mod command;
 pub mod environment;
 pub mod error;
+pub mod guard;
 pub mod output;
+pub mod profile;
 pub mod replay;
+pub mod watch;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use args::Args;
+use clap::CommandFactory as _;
+pub use code::Exit;
 pub use environment::Environment;
-pub use error::{CliError, Exit};
+pub use error::CliError;
 use output::paint::Paints;
 
 /// The program: arguments, streams and time of this process.
@@ -85,11 +97,23 @@ pub fn run(
     arguments: impl IntoIterator<Item = OsString>,
     environment: &mut Environment<'_>,
 ) -> Exit {
-    let args = match args::Args::read(arguments) {
+    let line: Vec<OsString> = arguments.into_iter().collect();
+    let args = match Args::read(Args::command(), &line) {
         Ok(args) => args,
         Err(error) => return usage(&error, environment),
     };
-    match command::run(&args, environment) {
+    let answered =
+        match &args.profile {
+            None => answer(&args, environment),
+            // The line is read once more, with other defaults.
+            Some(name) => profile::apply(Args::command(), name, environment).and_then(|command| {
+                match Args::read(command, &line) {
+                    Ok(args) => answer(&args, environment),
+                    Err(error) => Ok(usage(&error, environment)),
+                }
+            }),
+        };
+    match answered {
         Ok(exit) => exit,
         Err(CliError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => Exit::Ok,
         Err(error) => {
@@ -97,8 +121,15 @@ pub fn run(
             let report = output::report(&error, paint);
             // If stderr is closed as well, the exit code is what is left to say it.
             let _closed = environment.stderr.write_all(report.as_bytes());
-            error.exit()
+            error.code().exit
         }
+    }
+}
+
+fn answer(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    match args.watch {
+        Some(pause) => watch::run(args, pause, environment),
+        None => command::run(args, environment),
     }
 }
 

@@ -83,6 +83,18 @@ impl LogEntry {
     /// Decodes a record of family `raft_log` as far as it goes.
     #[must_use]
     pub fn decode(key: &[u8], value: &[u8], positions: &Positions) -> LogEntry {
+        let mut entry = LogEntry::decode_without_commands(key, value, positions);
+        entry.request =
+            entry.payload.as_ref().and_then(|payload| request(payload, &mut entry.problems));
+        entry
+    }
+
+    /// The same for a log whose commands are not Redis's.
+    pub(crate) fn decode_without_commands(
+        key: &[u8],
+        value: &[u8],
+        positions: &Positions,
+    ) -> LogEntry {
         let (index, mut problems) = match decode_raft_log(key) {
             Ok((_, index)) => (index, Vec::new()),
             Err(error) => (0, vec![format!("its key: {error}")]),
@@ -101,9 +113,8 @@ impl LogEntry {
                 None
             }
         };
-        let request = payload.as_ref().and_then(|payload| request(payload, &mut problems));
         let state = positions.state_of(index);
-        LogEntry { index, term, state, bytes: value.len(), payload, request, problems }
+        LogEntry { index, term, state, bytes: value.len(), payload, request: None, problems }
     }
 }
 

@@ -28,6 +28,20 @@ pub struct KeyQuery {
     pub limit: usize,
 }
 
+impl KeyQuery {
+    /// Where its keys are in family `metadata`.
+    pub(crate) fn range(&self) -> KeyRange {
+        let (start, end) = slot_bounds(self.slots);
+        KeyRange::new(start, end)
+    }
+
+    /// Whether a key of that range is one of them.
+    pub(crate) fn names(&self, user: &UserKey) -> bool {
+        self.namespace.is_none_or(|namespace| namespace == user.namespace)
+            && user.key.starts_with(&self.prefix)
+    }
+}
+
 /// Some keys of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyList {
@@ -59,9 +73,7 @@ pub struct ListedKey {
 /// # Errors
 /// The family cannot be read at all. Damage behind the first key is a problem of the answer.
 pub fn list(source: &Source, query: &KeyQuery) -> Result<KeyList, InspectError> {
-    let (start, end) = slot_bounds(query.slots);
-    let range = KeyRange::new(start, end);
-    let mut cursor = source.cursor(Family::Metadata, range, Direction::Forward)?;
+    let mut cursor = source.cursor(Family::Metadata, query.range(), Direction::Forward)?;
     let mut list = KeyList { keys: Vec::new(), more: false, problems: Vec::new() };
     loop {
         let (key, value) = match cursor.next() {
@@ -80,9 +92,7 @@ pub fn list(source: &Source, query: &KeyQuery) -> Result<KeyList, InspectError> 
                 continue;
             }
         };
-        let is_wanted = query.namespace.is_none_or(|namespace| namespace == user.namespace)
-            && user.key.starts_with(&query.prefix);
-        if !is_wanted {
+        if !query.names(&user) {
             continue;
         }
         if list.keys.len() == query.limit {

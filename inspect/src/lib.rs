@@ -6,7 +6,12 @@
 //!   directory        ├─ region    what each Region is, how far it is applied, how many keys it has
 //!      │             ├─ raft      votes, log positions, entries of the log
 //!      ▼             ├─ key_list  the user keys, in the order of the store
-//!   Source ─────────▶└─ key_dump  everything that is stored for one user key, in every family
+//!   Source ─────────▶├─ key_dump  everything that is stored for one user key, in every family
+//!                    ├─ value     what a Redis client would get for a key
+//!                    ├─ key_sizes how many keys there are, and how large
+//!                    ├─ log_diff  where the logs of two replicas differ
+//!                    ├─ verify    whether all rows agree
+//!                    └─ doctor    what is wrong, and the next step
 //! ```
 //!
 //! [`Source::open`] opens the directory. Each module above is one question: a function takes the
@@ -27,11 +32,13 @@
 //! | [`records`] | the records of the Regions |
 //! | [`progress`] | how far their logs go, and how far the effects are in RocksDB |
 //! | `source` | a directory that was opened |
+//! | [`scan`] | long walks |
 //! | `slot_stats` | how many keys the slots have |
 //! | [`region`], [`store`] | answers about Regions and the store |
 //! | [`key`] | bytes of a key whose place is unknown |
-//! | [`entry`], [`raft`] | answers about the log |
-//! | [`key_dump`], [`key_list`] | answers about user keys |
+//! | [`entry`], [`raft`], [`log_diff`] | answers about the log |
+//! | [`key_dump`], [`key_list`], [`key_sizes`], [`value`] | answers about user keys |
+//! | [`verify`], [`doctor`] | answers about what is wrong |
 //!
 //! # Promises
 //!
@@ -41,7 +48,7 @@
 //! * Damage hides nothing. What cannot be read is named in a field `problems`, one sentence each,
 //!   and the rest is returned. A function fails only if there is nothing to return.
 //! * The work is bounded by what was asked for, not by the size of the store; what a limit left out
-//!   is marked with a field `more`.
+//!   is marked with a field `more`. A question about all rows reports how far it is ([`scan`]).
 //!
 //! # Example
 //!
@@ -75,19 +82,25 @@
 //! the formats of [`neokv_encoding`] through the read-only side of [`neokv_engine`].
 
 mod copy;
+pub mod doctor;
 pub mod entry;
 mod error;
 pub mod key;
 pub mod key_dump;
 pub mod key_list;
+pub mod key_sizes;
+pub mod log_diff;
 pub mod progress;
 pub mod raft;
 pub mod records;
 pub mod region;
+pub mod scan;
 pub mod server;
 mod slot_stats;
 mod source;
 pub mod store;
+pub mod value;
+pub mod verify;
 
 pub use copy::StoreCopy;
 pub use error::InspectError;

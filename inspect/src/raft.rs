@@ -46,7 +46,10 @@ pub struct GroupState {
 }
 
 impl GroupState {
-    fn read(source: &Source, region: &RegionRecords) -> Result<GroupState, InspectError> {
+    pub(crate) fn read(
+        source: &Source,
+        region: &RegionRecords,
+    ) -> Result<GroupState, InspectError> {
         let mut problems = Vec::new();
         let mut records = Records { source, region: region.id, problems: &mut problems };
         let vote = records.read(RaftStateKind::Vote, Vote::decode)?;

@@ -4,6 +4,7 @@
 //! record for each of its slots.
 
 use neokv_encoding::key::slot_bounds;
+use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_engine::KeyRange;
 
 use crate::error::InspectError;
@@ -39,6 +40,18 @@ pub fn list(source: &Source) -> Vec<Region> {
 /// There is no Region with this id.
 pub fn show(source: &Source, id: u64) -> Result<Region, InspectError> {
     Ok(counted(source, source.region(Some(id))?))
+}
+
+/// The slots that are in none of these ranges, which come in the order of their first slots.
+pub fn uncovered(ranges: impl IntoIterator<Item = SlotRange>) -> Vec<SlotRange> {
+    let (mut gaps, mut start) = (Vec::new(), 0);
+    for range in ranges.into_iter().chain([SlotRange { start: SLOTS, end: SLOTS }]) {
+        if start < range.start {
+            gaps.push(SlotRange { start, end: range.start });
+        }
+        start = start.max(range.end);
+    }
+    gaps
 }
 
 fn counted(source: &Source, records: &RegionRecords) -> Region {

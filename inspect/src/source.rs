@@ -26,6 +26,7 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::identity::Identity;
 use neokv_encoding::key;
+use neokv_encoding::meta::{Name, Stored};
 use neokv_engine::{
     Cursor, Direction, Engine, EngineError, KeyRange, Read as _, identity, recovery,
 };
@@ -164,6 +165,14 @@ impl Source {
             descriptor.is_some_and(|descriptor| descriptor.slots.contains(slot))
         };
         self.regions.iter().find(owns)
+    }
+
+    /// Whether this is the directory of a meta server: it has records of the cluster in place of
+    /// user keys.
+    #[must_use]
+    pub fn is_meta_server(&self) -> bool {
+        let record = self.get(Family::Metadata, &Name::Cluster.key()).ok().flatten();
+        record.is_some_and(|record| Stored::decode(&record).is_ok())
     }
 
     /// The value of a key.

@@ -58,11 +58,13 @@ pub enum Meta {
     Members,
     /// List the changes of Regions that are under way, with their steps and reasons
     Operators,
+    /// Take a timestamp from the timestamp oracle, and show its parts
+    Tso,
     /// Show how replicas are placed, or change that
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010 meta settings
-  neoctl --meta 10.0.0.1:8010 meta settings --replicas 3 --labels zone,rack")]
+  neoctl --meta 10.0.0.1:8010 meta settings --replicas 3 --labels zone,rack -w")]
     Settings {
         /// Replicas that every Region shall have
         #[arg(long, value_name = "N")]
@@ -90,8 +92,8 @@ pub enum Namespace {
     /// from standard input, and a terminal does not show it. Only its SHA-256 sum is sent and kept.
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
-  neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop
-  neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --new-token")]
+  neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --write
+  neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --new-token --write")]
     Put(PutNamespace),
     /// Remove a namespace: its token is void, its keys stay and nobody sees them
     Remove {

@@ -34,6 +34,7 @@ pub fn decode(
 
 impl Answer for Readings {
     const SCHEMA: &'static str = "decode";
+    const ROWS: Option<&'static str> = Some("readings");
 
     fn page(&self, page: &mut Page) {
         for (number, reading) in self.readings.iter().enumerate() {

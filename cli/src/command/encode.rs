@@ -199,4 +199,8 @@ impl Answer for Encoded {
         page.blank();
         page.verbatim(&format!("inverse: neoctl {}", self.explain));
     }
+
+    fn raw(&self) -> Option<Vec<u8>> {
+        hex::decode(&self.hex).ok()
+    }
 }

@@ -152,6 +152,7 @@ fn family_of_key(what: &str) -> Option<Family> {
 
 impl Answer for Explanation {
     const SCHEMA: &'static str = "explain";
+    const ROWS: Option<&'static str> = Some("readings");
 
     fn page(&self, page: &mut Page) {
         let shown = if self.all { self.readings.len() } else { 1 };

@@ -7,7 +7,7 @@ use neokv_inspect::key_list::{self, KeyList, KeyQuery, ListedKey};
 use serde::{Serialize, Serializer};
 
 use super::{limit, or_dash};
-use crate::args::KeysList;
+use crate::args;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::Answer;
@@ -18,7 +18,14 @@ use crate::output::table::{Overflow, Page, Row, Table};
 ///
 /// # Errors
 /// Bytes that are not written as they should be.
-pub fn query(args: &KeysList, environment: &mut Environment<'_>) -> Result<KeyQuery, CliError> {
+pub fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeyQuery, CliError> {
+    let (args, limit) = match keys {
+        args::Keys::List { filter, limit: most } | args::Keys::Big { filter, limit: most } => {
+            (filter, limit(*most))
+        }
+        // These name no key.
+        args::Keys::Count(filter) | args::Keys::Sizes(filter) => (filter, 0),
+    };
     let prefix = args.prefix.as_ref().map(|prefix| prefix.read("--prefix", environment));
     let slots = match args.slot {
         Some(start) => SlotRange { start, end: start + 1 },
@@ -28,7 +35,7 @@ pub fn query(args: &KeysList, environment: &mut Environment<'_>) -> Result<KeyQu
         slots,
         namespace: args.namespace,
         prefix: prefix.transpose()?.unwrap_or_default(),
-        limit: limit(args.limit),
+        limit,
     })
 }
 
@@ -90,6 +97,7 @@ impl Serialize for Keys {
 
 impl Answer for Keys {
     const SCHEMA: &'static str = "keys-list";
+    const ROWS: Option<&'static str> = Some("keys");
 
     fn page(&self, page: &mut Page) {
         if self.0.keys.is_empty() {

@@ -4,23 +4,33 @@
 //! command line names a live cluster; [`live`] is the other way round. A command that both can
 //! answer asks what the command line names; else the cluster, if `NEOKV_META` names one.
 
+pub mod codes;
 pub mod decode;
+pub mod doctor;
 pub mod dump_key;
 pub mod encode;
 pub mod explain;
+pub mod get;
+pub mod key_sizes;
 pub mod keys;
 pub mod live;
+pub mod log_diff;
+pub mod manual;
 pub mod raft;
 pub mod region;
 pub mod slot;
+pub mod slot_map;
 pub mod store;
+pub mod verify;
 
 use neokv_inspect::Source;
 use neokv_inspect::progress::Progress;
+use neokv_inspect::scan::{Report, Scanned};
 
 use crate::args::{Args, Command, Keys, Raft, Region, Slot, Store};
+use crate::code::Exit;
 use crate::environment::Environment;
-use crate::error::{CliError, Exit};
+use crate::error::CliError;
 use crate::output::header::{DirectoryHeader, Header};
 use crate::output::{Answer, print};
 use crate::replay;
@@ -36,6 +46,9 @@ const NO_REGION: &str =
 pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
     let options = &args.output;
     match &args.command {
+        Command::Explain(explain) if let Some(codes) = codes::named(explain) => {
+            print(&codes, None, options, environment)
+        }
         Command::Explain(explain) => {
             print(&explain::explain(explain, environment)?, None, options, environment)
         }
@@ -52,19 +65,19 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
                 false => print(&keys, None, options, environment),
             }
         }
+        Command::Slot(Slot::Map) if args.asks_cluster()? => live::slot_map(args, environment),
+        Command::Slot(Slot::Map) => answer(args, environment, |source| Ok(slot_map::of(source))),
         Command::DumpKey(dump) => {
             // Standard input is read before the store is opened: it may take its time.
             let user = dump.user.read(environment)?;
             answer(args, environment, |source| dump_key::dump_key(dump, user, source))
         }
-        Command::Keys(Keys::List(list)) => {
-            let query = keys::query(list, environment)?;
-            answer(args, environment, |source| keys::list(&query, source))
+        Command::Get(get) => {
+            let user = get.user.read(environment)?;
+            answer(args, environment, |source| get::get(user, limit(get.limit), source))
         }
-        Command::Raft(Raft::Log(log)) => answer(args, environment, |source| raft::log(log, source)),
-        Command::Raft(Raft::State { region }) => {
-            answer(args, environment, |source| raft::state(*region, source))
-        }
+        Command::Keys(keys) => run_keys(args, keys, environment),
+        Command::Raft(raft) => run_raft(args, raft, environment),
         Command::Region(Region::List) if !args.asks_cluster()? => {
             answer(args, environment, |source| Ok(region::list(source)))
         }
@@ -78,6 +91,42 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
         Command::Store(store) => live::store(args, store, environment),
         Command::Meta(meta) => live::meta(args, meta, environment),
         Command::Namespace(namespace) => live::namespace(args, namespace, environment),
+        Command::Doctor if args.asks_cluster()? => live::doctor(args, environment),
+        Command::Doctor => match open(args, environment) {
+            Ok((source, header)) => {
+                print(&doctor::of(&source), Some(&header), options, environment)
+            }
+            Err(error) => print(&doctor::of_failure(&error), None, options, environment),
+        },
+        Command::Verify => scan(args, environment, verify::verify),
+        Command::Completions { shell } => manual::completions(*shell, environment),
+        Command::Man { words } => manual::page(words, environment),
+    }
+}
+
+fn run_keys(args: &Args, keys: &Keys, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    let query = &keys::query(keys, environment)?;
+    match keys {
+        Keys::List { .. } => answer(args, environment, |source| keys::list(query, source)),
+        Keys::Count(_) => {
+            scan(args, environment, |source, report| key_sizes::count(query, source, report))
+        }
+        Keys::Sizes(_) => {
+            scan(args, environment, |source, report| key_sizes::sizes(query, source, report))
+        }
+        Keys::Big { .. } => {
+            scan(args, environment, |source, report| key_sizes::big(query, source, report))
+        }
+    }
+}
+
+fn run_raft(args: &Args, raft: &Raft, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    match raft {
+        Raft::Log(log) => answer(args, environment, |source| raft::log(log, source)),
+        Raft::State { region } => answer(args, environment, |source| raft::state(*region, source)),
+        Raft::Diff { other, region } => {
+            answer(args, environment, |source| log_diff::diff(*region, source, other))
+        }
     }
 }
 
@@ -87,6 +136,27 @@ fn answer<A: Answer>(
     environment: &mut Environment<'_>,
     ask: impl FnOnce(&Source) -> Result<A, CliError>,
 ) -> Result<Exit, CliError> {
+    let (source, header) = open(args, environment)?;
+    print(&ask(&source)?, Some(&header), &args.output, environment)
+}
+
+/// As [`answer`], for what reads whole families: a terminal is told how far it is.
+fn scan<A: Answer>(
+    args: &Args,
+    environment: &mut Environment<'_>,
+    ask: impl FnOnce(&Source, Report<'_>) -> A,
+) -> Result<Exit, CliError> {
+    let (source, header) = open(args, environment)?;
+    let answer = ask(&source, &mut |Scanned { family, rows, estimate }| {
+        environment
+            .progress(&format!("family {family}: {rows} of about {} rows", estimate.max(rows)));
+    });
+    environment.progress("");
+    print(&answer, Some(&header), &args.output, environment)
+}
+
+/// The store that the command line or the environment names.
+fn open(args: &Args, environment: &Environment<'_>) -> Result<(Source, Header), CliError> {
     if args.given.meta {
         return Err(CliError::Usage {
             what: "a live cluster does not answer this".into(),
@@ -101,7 +171,7 @@ fn answer<A: Answer>(
         (Source::open(&args.dir, environment.now_ms)?, None)
     };
     let header = Header::Directory(DirectoryHeader::new(&source, replayed));
-    print(&ask(&source)?, Some(&header), &args.output, environment)
+    Ok((source, header))
 }
 
 /// `2 entries, 1 of them known to be committed`: what of a log is not in the rows.

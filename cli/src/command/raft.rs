@@ -100,6 +100,7 @@ pub fn state(region: Option<u64>, source: &Source) -> Result<States, CliError> {
 
 impl Answer for States {
     const SCHEMA: &'static str = "raft-state";
+    const ROWS: Option<&'static str> = Some("regions");
 
     fn page(&self, page: &mut Page) {
         if self.groups.is_empty() {
@@ -188,6 +189,7 @@ pub fn log(args: &args::RaftLog, source: &Source) -> Result<Log, CliError> {
 
 impl Answer for Log {
     const SCHEMA: &'static str = "raft-log";
+    const ROWS: Option<&'static str> = Some("entries");
 
     fn page(&self, page: &mut Page) {
         page.heading(&summary(&self.0.state));

@@ -169,6 +169,7 @@ pub fn list(source: &Source) -> Regions {
 
 impl Answer for Regions {
     const SCHEMA: &'static str = "region-list";
+    const ROWS: Option<&'static str> = Some("regions");
 
     fn page(&self, page: &mut Page) {
         if self.regions.is_empty() {

@@ -72,6 +72,7 @@ impl Slots {
 
 impl Answer for Slots {
     const SCHEMA: &'static str = "slot";
+    const ROWS: Option<&'static str> = Some("keys");
 
     fn page(&self, page: &mut Page) {
         let row = |key: &KeySlot| {

@@ -76,6 +76,7 @@ fn holds(family: Family) -> &'static str {
 
 impl Answer for Summary {
     const SCHEMA: &'static str = "store";
+    const ROWS: Option<&'static str> = Some("families");
 
     fn page(&self, page: &mut Page) {
         match self.identity {

@@ -185,7 +185,8 @@ impl DirectoryHeader {
         })
     }
 
-    fn page(&self, page: &mut Page) {
+    /// The lines that say it.
+    pub fn page(&self, page: &mut Page) {
         // Paths have any length and are there to be copied: they are not wrapped.
         page.verbatim(&page.paint().dim(&format!("{} ({})", self.dir, self.server_text)));
         let store = self

@@ -9,6 +9,7 @@
 //!
 //! * [`table`]: pages for people, wrapped and cut to the terminal.
 //! * [`json`]: numbers and bytes for scripts.
+//! * [`rows`]: one line for each row of an answer: JSON lines, CSV, raw.
 //! * [`stored_key`]: keys by meaning.
 //! * [`command_line`]: commands as a person would type them.
 //! * [`header`]: where an answer comes from.
@@ -20,19 +21,23 @@ pub mod command_line;
 pub mod header;
 pub mod json;
 pub mod paint;
+pub mod rows;
 pub mod stored_key;
 pub mod table;
 
 use std::fmt::Write as _;
+use std::io;
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use self::header::Header;
 use self::paint::{Color, Paint, Paints};
+use self::rows::Rows;
 use self::table::Page;
+use crate::code::Exit;
 use crate::environment::Environment;
-use crate::error::{CliError, Exit};
+use crate::error::CliError;
 
 /// Place of the first option of every command in help: behind the command's own options.
 pub(crate) const GLOBAL: usize = 500;
@@ -49,6 +54,8 @@ pub struct Options {
         display_order = GLOBAL + 1,
         value_name = "FORM",
         value_enum,
+        env = "NEOKV_OUTPUT",
+        hide_env_values = true,
         default_value_t = Form::Table
     )]
     pub form: Form,
@@ -59,11 +66,20 @@ pub struct Options {
         display_order = GLOBAL + 2,
         value_name = "WHEN",
         value_enum,
+        env = "NEOKV_COLOR",
+        hide_env_values = true,
         default_value_t = Color::Auto
     )]
     pub color: Color,
     /// Columns that tables keep to [default: the terminal's; no limit when piped]
-    #[arg(long, global = true, display_order = GLOBAL + 3, value_name = "N")]
+    #[arg(
+        long,
+        global = true,
+        display_order = GLOBAL + 3,
+        value_name = "N",
+        env = "NEOKV_WIDTH",
+        hide_env_values = true
+    )]
     pub width: Option<usize>,
 }
 
@@ -74,6 +90,17 @@ pub enum Form {
     Table,
     /// For scripts: one object, with the name and version of its schema
     Json,
+    /// One JSON object for each row
+    Jsonl,
+    /// The same object as json
+    Yaml,
+    /// Titles, then one line for each row
+    Csv,
+    /// Rows with tabs and no titles; of get and encode the bytes themselves
+    Raw,
+    /// The object of [`Form::Json`] in one line: what `--watch` writes into a pipe.
+    #[value(skip)]
+    JsonLine,
 }
 
 /// What a command found out: one type per command, printed by every printer.
@@ -82,9 +109,16 @@ pub trait Answer: Serialize {
     const SCHEMA: &'static str;
     /// Version of the schema: grows when a field goes or changes its meaning.
     const VERSION: u32 = 1;
+    /// The field that has the rows of a list. Without one the answer is a single row.
+    const ROWS: Option<&'static str> = None;
 
     /// Writes the answer for people.
     fn page(&self, page: &mut Page);
+
+    /// The bytes that the answer is about, if they are all that `--output raw` shall print.
+    fn raw(&self) -> Option<Vec<u8>> {
+        None
+    }
 
     /// Whether the answer is "no".
     fn is_negative(&self) -> bool {
@@ -125,35 +159,75 @@ pub fn print<A: Answer>(
         (true, true) => Exit::Negative,
         (true, false) => Exit::Ok,
     };
-    let text = match options.form {
-        Form::Json => {
-            let schema = format!("neoctl.{}", A::SCHEMA);
-            let envelope = Envelope { schema, version: A::VERSION, source, answer, problems };
-            let json = serde_json::to_string_pretty(&envelope);
-            json.map_err(|error| CliError::Output(error.into()))? + "\n"
-        }
-        Form::Table => {
-            let columns = options.width.or(environment.columns).unwrap_or(usize::MAX);
-            let mut page = Page::new(columns, Paints::choose(options.color, environment).stdout);
-            if let Some(source) = source {
-                source.page(&mut page);
-            }
-            answer.page(&mut page);
-            page.finish()
-        }
-    };
-    let printed = environment.stdout.write_all(text.as_bytes());
-    printed.and_then(|()| environment.stdout.flush()).map_err(CliError::Output)?;
+    let schema = format!("neoctl.{}", A::SCHEMA);
+    let envelope = Envelope { schema, version: A::VERSION, source, answer, problems };
+    let bytes = envelope.render(options, environment).map_err(CliError::Output)?;
+    write(&bytes, environment)?;
     if exit == Exit::NotUnderstood && options.form == Form::Table {
         environment.note("not everything was understood; the places are marked ⚠");
     }
     Ok(exit)
 }
 
+/// Prints bytes as they are.
+///
+/// # Errors
+/// The stream is closed or cannot be written.
+pub fn write(bytes: &[u8], environment: &mut Environment<'_>) -> Result<(), CliError> {
+    let printed = environment.stdout.write_all(bytes);
+    printed.and_then(|()| environment.stdout.flush()).map_err(CliError::Output)
+}
+
+impl<A: Answer> Envelope<'_, A> {
+    fn render(&self, options: &Options, environment: &mut Environment<'_>) -> io::Result<Vec<u8>> {
+        let text = match options.form {
+            Form::Table => {
+                let columns = options.width.or(environment.columns).unwrap_or(usize::MAX);
+                let paint = Paints::choose(options.color, environment).stdout;
+                let mut page = Page::new(columns, paint);
+                if let Some(source) = self.source {
+                    source.page(&mut page);
+                }
+                self.answer.page(&mut page);
+                page.finish()
+            }
+            Form::Json => serde_json::to_string_pretty(self)? + "\n",
+            Form::JsonLine => serde_json::to_string(&rows::tree(self)?)? + "\n",
+            Form::Yaml => yaml_serde::to_string(&rows::tree(self)?).map_err(io::Error::other)?,
+            Form::Jsonl => self.rows(environment)?.json_lines()?,
+            Form::Csv => return self.rows(environment)?.csv(),
+            Form::Raw => {
+                let rows = self.rows(environment)?;
+                return Ok(self.answer.raw().unwrap_or_else(|| rows.tabs().into_bytes()));
+            }
+        };
+        Ok(text.into_bytes())
+    }
+
+    /// The rows of the answer. What has no place in a row goes to stderr.
+    fn rows(&self, environment: &mut Environment<'_>) -> io::Result<Rows> {
+        let rows = Rows::new(rows::tree(self.answer)?, A::ROWS);
+        let mut page = Page::new(usize::MAX, Paints::choose(Color::Never, environment).stderr);
+        if let Some(source) = self.source {
+            source.page(&mut page);
+        }
+        self.answer.problems().iter().for_each(|problem| page.problem(problem));
+        if rows.has_more {
+            page.text("there are more rows: --limit N, --limit 0 for all");
+        }
+        page.finish()
+            .lines()
+            .filter(|line| !line.is_empty())
+            .for_each(|line| environment.note(line));
+        Ok(rows)
+    }
+}
+
 /// The text of an error for stderr, up to four lines.
 #[must_use]
 pub fn report(error: &CliError, paint: Paint) -> String {
-    let mut out = format!("{} {error}\n", paint.problem("error:"));
+    let head = format!("error[{}]:", error.code().name);
+    let mut out = format!("{} {error}\n", paint.problem(&head));
     if let Some(place) = error.place() {
         let _ = writeln!(out, "  where: {place}");
     }

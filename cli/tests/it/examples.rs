@@ -1,4 +1,4 @@
-//! Every example in help and in the README is a command that works.
+//! Every example in help, in the README and in `docs/neoctl.md` is a command that works.
 
 use std::collections::HashMap;
 use std::ffi::OsString;
@@ -56,7 +56,8 @@ fn run(example: &str, dir: &Path) -> (u8, String, String) {
 fn every_example_in_help_works() {
     let dir = tempfile::tempdir().unwrap();
     stores::close(stores::small(dir.path()), dir.path());
-    let mut found = Vec::new();
+    let guide = include_str!("../../../docs/neoctl.md");
+    let mut found: Vec<String> = guide.lines().filter_map(example).collect();
     examples(&neoctl::args::Args::command(), &mut found);
     assert!(found.len() > 30, "only {} examples were found", found.len());
     let live = Live::begin(&["a", "b", "c", "d"].map(str::to_owned));

@@ -126,3 +126,56 @@ fn without_codes(text: &str) -> String {
     }
     out
 }
+
+#[test]
+fn a_watch_outlasts_an_error_and_ends_with_its_reader() {
+    let dir = tempfile::tempdir().unwrap();
+    let (made, watched) = (dir.path().join("made"), dir.path().join("watched"));
+    stores::close(stores::small(&made), &made);
+    let mut child = program()
+        .args(["get", "greeting", "--watch", "50ms"])
+        .env("NEOKV_DIR", &watched)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .unwrap();
+    let mut notes = BufReader::new(child.stderr.take().unwrap()).lines();
+    let has_failed = notes.any(|line| line.unwrap().starts_with("error[NEO-D-0001]"));
+    drop(notes);
+    std::fs::rename(made, watched).unwrap();
+    let lines: Vec<_> = BufReader::new(child.stdout.take().unwrap()).lines().take(2).collect();
+    assert_eq!((child.wait().unwrap().code(), has_failed, lines.len()), (Some(0), true, 2));
+    for line in lines {
+        let line: serde_json::Value = serde_json::from_str(&line.unwrap()).unwrap();
+        assert_eq!(line["answer"]["type"], "string");
+    }
+}
+
+#[test]
+fn a_profile_comes_after_the_command_line_and_in_place_of_the_environment() {
+    let home = tempfile::tempdir().unwrap();
+    std::fs::create_dir(home.path().join("neokv")).unwrap();
+    let profiles = "[sheet]\noutput = 'csv'\n[rash]\nwrite = 'true'\n[odd]\nwidth = 'wide'";
+    std::fs::write(home.path().join("neokv/neoctl.toml"), profiles).unwrap();
+    let run = |words: &str| {
+        let mut program = program();
+        program.env("XDG_CONFIG_HOME", home.path()).env("NEOKV_OUTPUT", "yaml");
+        program.env("NEOKV_META", "127.0.0.1:1").args(["slot", "of", "a", "--profile"]);
+        let output = program.args(words.split(' ')).output().unwrap();
+        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+    };
+    assert_eq!(run("sheet"), (Some(0), "key,hashed,slot\na,a,15495\n".into()));
+    assert_eq!(run("sheet -o raw"), (Some(0), "a\ta\t15495\n".into()));
+    for (name, why) in [("rash", "no profile can set write"), ("none", "sheet"), ("odd", "wide")] {
+        let (exit, said) = run(name);
+        assert!(exit == Some(2) && said.contains(why), "{said}");
+    }
+}
+
+#[test]
+fn bash_completes_commands() {
+    let script = "source <($0 completions bash); COMP_WORDS=(neoctl raft d) COMP_CWORD=2; \
+                  _neoctl neoctl d raft; echo ${COMPREPLY[@]}";
+    let output = Command::new("bash").args(["-c", script, env!("CARGO_BIN_EXE_neoctl")]).output();
+    assert_eq!(String::from_utf8_lossy(&output.unwrap().stdout), "diff\n");
+}

@@ -6,3 +6,5 @@ mod answers;
 mod sources;
 #[cfg(test)]
 mod stores;
+#[cfg(test)]
+mod verified;

@@ -119,7 +119,7 @@ fn every_store_knows_all_keys(cluster: &Cluster) {
 /// Runs `neoctl` with these words.
 fn neoctl(cluster: &Cluster, words: &str) {
     let mut command = Command::new(built_binary("neoctl").unwrap());
-    command.args(["--meta", &cluster.meta_addresses()]).args(words.split(' '));
+    command.args(["--write", "--yes", "--meta", &cluster.meta_addresses()]).args(words.split(' '));
     assert_success(&command.env("NEOKV_TOKEN", TOKEN).output().unwrap());
 }
 

@@ -150,3 +150,47 @@ fn half_of_a_write_is_told_with_the_next_step() {
     assert_eq!(replayed["answer"]["keys"].as_i64().unwrap(), number(&mut c, "DBSIZE"));
     assert_eq!(ask(&mut c, "STRLEN key-1"), "100");
 }
+
+#[test]
+fn get_prints_what_redis_cli_has_printed_and_all_rows_agree() {
+    let mut server = neokv(&[]);
+    let mut connection = server.connect().unwrap();
+    one_of_each(&mut connection);
+    // Chunks with a hole, odd scores, orphans, and an expiry that was replaced.
+    for line in [
+        "SETRANGE long 50000 end",
+        "ZADD zset -inf a 0.1 d",
+        "LPUSH list z",
+        "DEL set",
+        "SADD set x y",
+        "EXPIRE hash 900",
+        "EXPIRE hash 9000",
+    ] {
+        number(&mut connection, line);
+    }
+    let reads = [
+        "GET string",
+        "GET long",
+        "HGETALL hash",
+        "LRANGE list 0 -1",
+        "SMEMBERS set",
+        "ZRANGE zset 0 -1 WITHSCORES",
+    ];
+    let printed =
+        |command: &mut Command| command.output().unwrap().stdout.trim_ascii_end().to_vec();
+    let port = server.port().to_string();
+    let replies = reads
+        .map(|read| printed(Command::new("redis-cli").args(["-p", &port]).args(read.split(' '))));
+    server.kill().unwrap();
+    for (read, reply) in reads.iter().zip(replies) {
+        let mut get = Command::new(built_binary("neoctl").unwrap());
+        get.args(["--replay", "-o", "raw", "get", read.split(' ').nth(1).unwrap()]);
+        assert!(
+            !reply.is_empty() && printed(get.arg("--dir").arg(server.data())) == reply,
+            "{read}"
+        );
+    }
+    let (exit, verified) = neoctl(&server, &["--replay", "verify"]);
+    assert_eq!(exit, Some(0), "{verified}");
+    assert_eq!(verified["answer"]["counts"][1], serde_json::json!({"kind": "keys", "rows": 6}));
+}

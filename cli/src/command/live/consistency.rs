@@ -119,6 +119,7 @@ impl From<&Consistency> for RegionView {
 
 impl Answer for Compared {
     const SCHEMA: &'static str = "cluster-region-consistency";
+    const ROWS: Option<&'static str> = Some("regions");
 
     fn page(&self, page: &mut Page) {
         let row = |region: &RegionView| {

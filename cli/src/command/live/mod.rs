@@ -1,8 +1,8 @@
 //! Commands that ask a live cluster, or tell it what is wanted.
 //!
 //! ```text
-//!   look      describe ──────────────► one answer, all of it of one instant
-//!   change    change ──► describe ───► what was changed, as it is now
+//!   look      describe ──► one answer, all of it of one instant
+//!   change    describe ──► plan ──► allowed? ──► change ──► what was changed, as it is now
 //! ```
 //!
 //! | file | what it is |
@@ -14,23 +14,33 @@
 //! | `settings` | how replicas are placed |
 //! | `operators` | changes of Regions that are under way |
 //! | `namespaces` | parts of the keyspace that do not see each other |
+//! | `tso` | a timestamp |
+//! | `findings` | what is wrong, and what to do |
+//! | `plan` | what a change would do |
 
 mod consistency;
+mod findings;
 mod namespaces;
 mod operators;
+mod plan;
 mod regions;
 mod servers;
 mod settings;
 mod stores;
+mod tso;
 
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{ChangeSettings, DescribeReply, LabelNames};
 
+use super::doctor::{self, Findings};
 use super::slot::Slots;
+use super::slot_map::SlotMap;
 use crate::args::{Args, Meta, Namespace, Region, Store};
 use crate::cluster::Cluster;
+use crate::code::Exit;
 use crate::environment::Environment;
-use crate::error::{CliError, Exit};
+use crate::error::CliError;
+use crate::guard::{Plan, WriteToken};
 use crate::output::header::{ClusterHeader, Header};
 use crate::output::json::{Number, Timestamp};
 use crate::output::{Answer, print};
@@ -88,7 +98,12 @@ pub fn store(
         }
     };
     if let Some(change) = stores::change(store) {
-        cluster.change(change)?;
+        let known = cluster.describe()?;
+        let plan = plan::store(&known, store, id)?;
+        let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+            return Ok(Exit::Ok);
+        };
+        cluster.change(change, token)?;
     }
     answer(args, &cluster, environment, |known| stores::OneStore::find(known, id))
 }
@@ -108,17 +123,29 @@ pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Resu
         Meta::Operators => {
             answer(args, &cluster, environment, |known| Ok(operators::Operators::new(known)))
         }
+        Meta::Tso => {
+            answer(args, &cluster, environment, |_| cluster.timestamp().map(tso::Taken::from))
+        }
         Meta::Settings { replicas, labels } => {
-            if replicas.is_some() || labels.is_some() {
+            if let Some(plan) = plan::settings(*replicas, labels.as_deref()) {
+                let known = cluster.describe()?;
+                let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+                    return Ok(Exit::Ok);
+                };
                 let labels = labels.clone().map(|names| LabelNames { names });
-                cluster.change(Change::Settings(ChangeSettings { replicas: *replicas, labels }))?;
+                let settings = ChangeSettings { replicas: *replicas, labels };
+                cluster.change(Change::Settings(settings), token)?;
             }
             answer(args, &cluster, environment, |known| Ok(settings::Settings::new(known)))
         }
         &Meta::Cancel { region } => {
             let known = cluster.describe()?;
             let cancelled = operators::Cancelled::find(&known, region)?;
-            cluster.change(Change::CancelOperator(region))?;
+            let plan = Plan::new(format!("give up the change of Region {region}"));
+            let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+                return Ok(Exit::Ok);
+            };
+            cluster.change(Change::CancelOperator(region), token)?;
             let header = header(&cluster, Some(&known), environment);
             print(&cancelled, Some(&header), &args.output, environment)
         }
@@ -143,13 +170,21 @@ pub fn namespace(
             print(&namespaces, Some(&header), &args.output, environment)
         }
         Namespace::Put(put) => {
+            let plan = plan::namespace(&known, put);
+            let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+                return Ok(Exit::Ok);
+            };
             let (change, changed) = namespaces::put(&known, put, environment)?;
-            cluster.change(change)?;
+            cluster.change(change, token)?;
             print(&changed, Some(&header), &args.output, environment)
         }
         Namespace::Remove { id } => {
             let removed = namespaces::removed(&known, *id)?;
-            cluster.change(Change::RemoveNamespace(*id))?;
+            let plan = Plan::removal(format!("remove namespace {id} and its token"), (*id).into());
+            let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+                return Ok(Exit::Ok);
+            };
+            cluster.change(Change::RemoveNamespace(*id), token)?;
             print(&removed, Some(&header), &args.output, environment)
         }
     }
@@ -166,6 +201,50 @@ pub fn slots(
 ) -> Result<Exit, CliError> {
     let cluster = open(args)?;
     answer(args, &cluster, environment, |known| Ok(slots.served(regions::serving(known))))
+}
+
+/// `slot map`.
+///
+/// # Errors
+/// There is no answer.
+pub fn slot_map(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    answer(args, &open(args)?, environment, |known| {
+        let (regions, problems) = regions::read(known);
+        let led = regions.iter().map(|region| (&region.descriptor, region.leader_store()));
+        Ok(SlotMap::new(led.collect(), problems))
+    })
+}
+
+/// `doctor`.
+///
+/// # Errors
+/// The addresses or certificates cannot be used.
+pub fn doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    let cluster = open(args)?;
+    let known = cluster.describe();
+    let mut found = findings::of_servers(&cluster.statuses());
+    match &known {
+        Ok(known) => found.extend(findings::of_cluster(known)),
+        Err(error) => found.push(doctor::failure(error)),
+    }
+    let further = "The replicas were not compared: neoctl region consistency does that.";
+    let header = header(&cluster, known.as_ref().ok(), environment);
+    print(&Findings::new(found, further), Some(&header), &args.output, environment)
+}
+
+/// Asks whether a plan may be carried out. In a dry run the plan is printed, and that is all.
+fn allow(
+    args: &Args,
+    cluster: &Cluster,
+    known: &DescribeReply,
+    plan: &Plan,
+    environment: &mut Environment<'_>,
+) -> Result<Option<WriteToken>, CliError> {
+    let token = plan.allow(args.guard, environment)?;
+    if token.is_none() {
+        print(plan, Some(&header(cluster, Some(known), environment)), &args.output, environment)?;
+    }
+    Ok(token)
 }
 
 /// The cluster that the command line or the environment names.

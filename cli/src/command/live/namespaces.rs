@@ -61,6 +61,7 @@ impl Namespaces {
 
 impl Answer for Namespaces {
     const SCHEMA: &'static str = "cluster-namespace-list";
+    const ROWS: Option<&'static str> = Some("namespaces");
 
     fn page(&self, page: &mut Page) {
         if self.namespaces.is_empty() {

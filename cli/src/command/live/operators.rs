@@ -56,6 +56,7 @@ fn step(step: &proto::Step) -> String {
 
 impl Answer for Operators {
     const SCHEMA: &'static str = "cluster-meta-operators";
+    const ROWS: Option<&'static str> = Some("operators");
 
     fn page(&self, page: &mut Page) {
         if self.operators.is_empty() {

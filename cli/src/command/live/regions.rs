@@ -26,7 +26,7 @@ pub(super) struct Region {
     leader: Option<u64>,
     bytes: u64,
     /// Peers that have not caught up.
-    pending: BTreeSet<u64>,
+    pub(super) pending: BTreeSet<u64>,
     /// Why it is being changed.
     changing: Option<String>,
     /// Why a change has to wait.
@@ -194,6 +194,7 @@ impl Serialize for Regions {
 
 impl Answer for Regions {
     const SCHEMA: &'static str = "cluster-region-list";
+    const ROWS: Option<&'static str> = Some("regions");
 
     fn page(&self, page: &mut Page) {
         if self.regions.is_empty() && self.problems.is_empty() {

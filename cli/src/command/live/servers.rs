@@ -78,6 +78,7 @@ impl Members {
 
 impl Answer for Members {
     const SCHEMA: &'static str = "cluster-meta-members";
+    const ROWS: Option<&'static str> = Some("servers");
 
     fn page(&self, page: &mut Page) {
         let row = |server: &MemberView| {

@@ -36,6 +36,13 @@ pub(super) fn change(command: &args::Store) -> Option<Change> {
     }
 }
 
+/// The store with this id.
+pub(super) fn described(known: &DescribeReply, id: u64) -> Result<&DescribedStore, CliError> {
+    let ids = known.stores.iter().map(|store| store.id);
+    let found = known.stores.iter().find(|store| store.id == id);
+    found.ok_or_else(|| missing("store", id, ids, "neoctl store list"))
+}
+
 /// A store in JSON.
 #[derive(Clone, Debug, Serialize)]
 struct StoreView {
@@ -122,23 +129,23 @@ impl StoreView {
                             not needed any more."
                 .into(),
             ("drained", _) => format!(
-                "Nothing is on it. neoctl store remove {id} lets it leave for good, neoctl store \
-                 serve {id} takes it back."
+                "Nothing is on it. neoctl store remove {id} -w lets it leave for good, neoctl \
+                 store serve {id} -w takes it back."
             ),
             ("down", "drain") => format!(
                 "It is silent, and its {regions} replicas are being replaced. Then neoctl store \
-                 remove {id} lets it leave for good."
+                 remove {id} -w lets it leave for good."
             ),
             ("down", _) => format!(
                 "It has been silent for long, so its replicas are being replaced. If it will never \
-                 come back: neoctl store drain {id}."
+                 come back: neoctl store drain {id} -w."
             ),
             (_, "drain") => format!(
                 "It is being emptied: {regions} replicas are on it still. neoctl store serve {id} \
-                 takes the wish back."
+                 -w takes the wish back."
             ),
             (_, "evict") => format!(
-                "It shall lead nothing, and leads {} Regions. neoctl store serve {id} takes the \
+                "It shall lead nothing, and leads {} Regions. neoctl store serve {id} -w takes the \
                  wish back.",
                 self.leaders
             ),
@@ -172,6 +179,7 @@ impl Stores {
 
 impl Answer for Stores {
     const SCHEMA: &'static str = "cluster-store-list";
+    const ROWS: Option<&'static str> = Some("stores");
 
     fn page(&self, page: &mut Page) {
         let (left, present): (Vec<_>, Vec<_>) =
@@ -253,9 +261,7 @@ impl ReplicaView {
 impl OneStore {
     /// The store with this id.
     pub(super) fn find(known: &DescribeReply, id: u64) -> Result<OneStore, CliError> {
-        let ids = known.stores.iter().map(|store| store.id);
-        let found = known.stores.iter().find(|store| store.id == id);
-        let found = found.ok_or_else(|| missing("store", id, ids, "neoctl store list"))?;
+        let found = described(known, id)?;
         let (regions, problems) = regions::read(known);
         let replica = |region: &Region| {
             let peer = region.descriptor.peers.iter().find(|peer| peer.store == id);

@@ -1,0 +1,144 @@
+//! Arguments of the commands that read the directory of a store.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand, ValueEnum};
+
+use super::{TEMPLATE, User, bytes, number, slot};
+use crate::bytes_input::BytesArg;
+
+/// Arguments of `get`.
+#[derive(Clone, Debug, Args)]
+pub struct Get {
+    /// The key
+    #[command(flatten)]
+    pub user: User,
+    /// Most elements to show; 0 shows all
+    #[arg(long, default_value_t = 100, value_name = "N")]
+    pub limit: usize,
+}
+
+/// Arguments of `dump-key`.
+#[derive(Clone, Debug, Args)]
+pub struct DumpKey {
+    /// The key
+    #[command(flatten)]
+    pub user: User,
+    /// Most rows of each group to show; 0 shows all
+    #[arg(long, default_value_t = 20, value_name = "N")]
+    pub limit: usize,
+    /// Rows to show byte by byte: the first of each group, all, or none
+    #[arg(long, value_enum, default_value_t = Annotate::First)]
+    pub annotate: Annotate,
+}
+
+/// Which rows are shown byte by byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Annotate {
+    /// The first of each group
+    First,
+    /// All
+    All,
+    /// None
+    None,
+}
+
+/// Commands about the log.
+#[derive(Clone, Debug, Subcommand)]
+pub enum Raft {
+    /// List entries of the log: what every replica applies, in order
+    ///
+    /// Commands that did not fit into the bounds of their entry were left out of it. They appear
+    /// again in a later entry.
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl raft log                          the last entries
+  neoctl raft log --from 100 --to 120
+  neoctl raft log --region 7 --limit 0     all that the store has")]
+    Log(RaftLog),
+    /// Show votes and log positions
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl raft state
+  neoctl raft state --region 1")]
+    State {
+        /// Only this Region
+        #[arg(long, value_parser = number)]
+        region: Option<u64>,
+    },
+    /// Compare the log of a Region with that of another replica
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl raft diff /var/lib/neokv --region 1")]
+    Diff {
+        /// Data directory of the other store
+        #[arg(value_name = "OTHER")]
+        other: PathBuf,
+        /// The Region; needed if the store has several
+        #[arg(long, value_parser = number)]
+        region: Option<u64>,
+    },
+}
+
+/// Arguments of `raft log`.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct RaftLog {
+    /// The Region; needed if the store has several
+    #[arg(long, value_parser = number)]
+    pub region: Option<u64>,
+    /// First index [default: so that the last entries are shown]
+    #[arg(long, value_parser = number)]
+    pub from: Option<u64>,
+    /// Last index, included
+    #[arg(long, value_parser = number)]
+    pub to: Option<u64>,
+    /// Most entries to show; 0 shows all
+    #[arg(long, default_value_t = 50, value_name = "N")]
+    pub limit: usize,
+}
+
+/// Commands about user keys.
+#[derive(Clone, Debug, Subcommand)]
+pub enum Keys {
+    /// List keys by slot, namespace and name, with type, size and expiry
+    #[command(visible_alias = "scan", help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl keys list
+  neoctl keys list --prefix user: --limit 0
+  neoctl keys list --slot 8000")]
+    List {
+        /// Which keys
+        #[command(flatten)]
+        filter: KeyFilter,
+        /// Most keys to list; 0 lists all
+        #[arg(long, default_value_t = 50, value_name = "N")]
+        limit: usize,
+    },
+    /// Count the keys of each type
+    Count(KeyFilter),
+    /// Show how many keys of each type have which size
+    Sizes(KeyFilter),
+    /// List the largest keys of each type
+    Big {
+        /// Which keys
+        #[command(flatten)]
+        filter: KeyFilter,
+        /// Most keys of each type; 0 lists all
+        #[arg(long, default_value_t = 5, value_name = "N")]
+        limit: usize,
+    },
+}
+
+/// Some of the keys of a store.
+#[derive(Clone, Debug, Args)]
+pub struct KeyFilter {
+    /// Only keys of this slot
+    #[arg(long, value_parser = slot())]
+    pub slot: Option<u16>,
+    /// Only keys of this namespace
+    #[arg(long)]
+    pub namespace: Option<u32>,
+    /// Only keys that begin with these bytes
+    #[arg(long, value_name = "BYTES", value_parser = bytes())]
+    pub prefix: Option<BytesArg>,
+}

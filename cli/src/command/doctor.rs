@@ -1,0 +1,88 @@
+//! `doctor`: what is wrong, in sentences, each with the next step.
+//!
+//! It always answers: a source that cannot be opened or reached is a finding like any other.
+
+use neokv_inspect::Source;
+use neokv_inspect::doctor::{self, Finding, Severity};
+use serde::Serialize;
+
+use crate::error::CliError;
+use crate::output::Answer;
+use crate::output::table::{Overflow, Page, Row, Table};
+
+/// What was found, the worst first.
+#[derive(Debug, Serialize)]
+pub struct Findings {
+    /// Whether there is nothing worse than a note.
+    is_well: bool,
+    findings: Vec<FindingView>,
+    /// What was not looked at, and who does that.
+    #[serde(skip)]
+    further: &'static str,
+}
+
+#[derive(Debug, Serialize)]
+struct FindingView {
+    severity: &'static str,
+    what: String,
+    next: String,
+}
+
+/// Examines the directory of a store.
+#[must_use]
+pub fn of(source: &Source) -> Findings {
+    Findings::new(doctor::examine(source), "The keys were not read: neoctl verify does that.")
+}
+
+/// Tells why there is nothing to examine.
+#[must_use]
+pub fn of_failure(error: &CliError) -> Findings {
+    Findings::new(vec![failure(error)], "Nothing else could be examined.")
+}
+
+/// An error as a finding.
+pub(super) fn failure(error: &CliError) -> Finding {
+    let code = error.code();
+    Severity::Error.finding(format!("{error}: {} ({})", error.why(), code.name), code.text)
+}
+
+impl Findings {
+    pub(super) fn new(mut findings: Vec<Finding>, further: &'static str) -> Findings {
+        findings.sort_by_key(|finding| finding.severity);
+        let is_well = findings.iter().all(|finding| finding.severity == Severity::Note);
+        let view = |Finding { severity, what, next }| FindingView {
+            severity: severity.name(),
+            what,
+            next,
+        };
+        Findings { is_well, findings: findings.into_iter().map(view).collect(), further }
+    }
+}
+
+impl Answer for Findings {
+    const SCHEMA: &'static str = "doctor";
+    const ROWS: Option<&'static str> = Some("findings");
+
+    fn page(&self, page: &mut Page) {
+        if !self.findings.is_empty() {
+            let lines =
+                self.findings.iter().flat_map(|it| [(it.severity, &it.what), ("next", &it.next)]);
+            let rows =
+                lines.map(|(head, text)| Row::new(vec![head.into(), text.clone()])).collect();
+            page.table(&Table {
+                titles: vec![">severity", "finding"],
+                rows,
+                overflow: Overflow::Wrap,
+            });
+            page.blank();
+        }
+        if self.is_well {
+            page.text("Nothing wrong was found.");
+        }
+        page.dim(self.further);
+    }
+
+    fn is_negative(&self) -> bool {
+        !self.is_well
+    }
+}

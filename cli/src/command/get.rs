@@ -1,0 +1,138 @@
+//! `get`: the value of a key, as `redis-cli` would show it.
+
+use bytes::Bytes;
+use neokv_encoding::key::UserKey;
+use neokv_inspect::Source;
+use neokv_inspect::value::{self, Value};
+use neokv_resp::format_double;
+use serde::Serialize;
+
+use crate::error::CliError;
+use crate::output::Answer;
+use crate::output::json::{Timestamp, UserBytes};
+use crate::output::table::Page;
+
+/// A key with its value.
+#[derive(Debug, Serialize)]
+pub struct Got {
+    key: UserBytes,
+    /// Type as TYPE answers it, also of a key that has expired.
+    #[serde(rename = "type")]
+    kind: Option<&'static str>,
+    state: &'static str,
+    /// When it expires; null for never.
+    expire: Option<Timestamp>,
+    /// One for a string; none if clients do not see the key.
+    elements: Vec<Element>,
+    more: bool,
+    #[serde(skip)]
+    is_string: bool,
+    #[serde(skip)]
+    problems: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(untagged)]
+enum Element {
+    Value {
+        value: UserBytes,
+    },
+    Field {
+        field: UserBytes,
+        value: UserBytes,
+    },
+    /// The score is text, as Redis writes it: JSON has no infinity.
+    Scored {
+        member: UserBytes,
+        score: String,
+    },
+}
+
+/// Reads a value: a whole string, or so many elements of anything else.
+///
+/// # Errors
+/// The key's record cannot be read.
+pub fn get(user: UserKey, limit: usize, source: &Source) -> Result<Got, CliError> {
+    let key = UserBytes(user.key.clone());
+    let found = value::get(source, user, limit)?;
+    Ok(Got {
+        key,
+        kind: found.kind.map(|kind| kind.name()),
+        state: found.state.name(),
+        expire: found.expire_ms.map(Timestamp),
+        is_string: matches!(found.value, Some(Value::String(_))),
+        elements: found.value.map(elements).unwrap_or_default(),
+        more: found.more,
+        problems: found.problems,
+    })
+}
+
+fn elements(value: Value) -> Vec<Element> {
+    let plain = |value| Element::Value { value: UserBytes(value) };
+    let field =
+        |(field, value)| Element::Field { field: UserBytes(field), value: UserBytes(value) };
+    let scored = |(member, score)| Element::Scored {
+        member: UserBytes(member),
+        score: format_double(score),
+    };
+    match value {
+        Value::String(string) => vec![plain(string)],
+        Value::List(values) | Value::Set(values) => values.into_iter().map(plain).collect(),
+        Value::Hash(fields) => fields.into_iter().map(field).collect(),
+        Value::Zset(members) => members.into_iter().map(scored).collect(),
+    }
+}
+
+impl Got {
+    /// The strings of Redis's reply.
+    fn strings(&self) -> Vec<UserBytes> {
+        let strings = self.elements.iter().flat_map(|element| match element {
+            Element::Value { value } => vec![value.clone()],
+            Element::Field { field, value } => vec![field.clone(), value.clone()],
+            Element::Scored { member, score } => {
+                vec![member.clone(), UserBytes(Bytes::from(score.clone()))]
+            }
+        });
+        strings.collect()
+    }
+}
+
+impl Answer for Got {
+    const SCHEMA: &'static str = "get";
+    const ROWS: Option<&'static str> = Some("elements");
+
+    fn page(&self, page: &mut Page) {
+        let strings = self.strings();
+        let digits = strings.len().to_string().len();
+        for (number, string) in (1_u64..).zip(&strings) {
+            let head = if self.is_string { String::new() } else { format!("{number:digits$}) ") };
+            page.verbatim(&format!("{head}{string}"));
+        }
+        if strings.is_empty() && self.problems.is_empty() {
+            page.text("(nil)");
+        }
+        if let Some(kind) = self.kind {
+            let expiry =
+                self.expire.map_or_else(|| "no expiry".into(), |at| format!("expiry {at}"));
+            page.parts(&[kind.into(), self.state.into(), expiry]);
+        }
+        if self.more {
+            page.dim("it has more elements: --limit N, --limit 0 for all");
+        }
+        self.problems.iter().for_each(|problem| page.problem(problem));
+    }
+
+    /// A string byte for byte; anything else in lines, as by `redis-cli --raw`.
+    fn raw(&self) -> Option<Vec<u8>> {
+        let end: &[u8] = if self.is_string { b"" } else { b"\n" };
+        Some(self.strings().iter().flat_map(|string| [&string.0, end]).collect::<Vec<_>>().concat())
+    }
+
+    fn is_negative(&self) -> bool {
+        self.elements.is_empty()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.problems.clone()
+    }
+}

@@ -1,0 +1,185 @@
+//! `keys count`, `keys sizes` and `keys big`: three tables from the same walk over all keys.
+
+use neokv_encoding::metadata::DataType;
+use neokv_inspect::Source;
+use neokv_inspect::key_list::KeyQuery;
+use neokv_inspect::key_sizes::{KeySizes, TypeSizes, measure};
+use neokv_inspect::scan::Report;
+use serde::Serialize;
+
+use crate::output::Answer;
+use crate::output::json::{Number, UserBytes};
+use crate::output::table::{Overflow, Page, Row, Table};
+
+/// Columns of the bar that stands for all keys of a type.
+const BAR: u64 = 30;
+
+/// Counts the keys of each type.
+pub fn count(query: &KeyQuery, source: &Source, report: Report<'_>) -> impl Answer + use<> {
+    Measured::new(measure(source, query, report), |sizes| {
+        let [keys, expiring, expired, size] =
+            [sizes.keys, sizes.expiring, sizes.expired, sizes.total].map(Number);
+        vec![Count { keys, expiring, expired, size, unit: unit(sizes) }]
+    })
+}
+
+/// Counts the keys of each type by their sizes.
+pub fn sizes(query: &KeyQuery, source: &Source, report: Report<'_>) -> impl Answer + use<> {
+    Measured::new(measure(source, query, report), |sizes| {
+        let bucket = |(&up_to, &keys)| Bucket {
+            up_to: Number(up_to),
+            unit: unit(sizes),
+            keys: Number(keys),
+            bar: (0..keys.saturating_mul(BAR).div_ceil(sizes.keys)).map(|_| '█').collect(),
+        };
+        sizes.by_size.iter().map(bucket).collect()
+    })
+}
+
+/// Finds the largest keys of each type.
+pub fn big(query: &KeyQuery, source: &Source, report: Report<'_>) -> impl Answer + use<> {
+    Measured::new(measure(source, query, report), |sizes| {
+        let keys = sizes.largest.iter().map(|(size, user)| BigKey {
+            size: Number(*size),
+            unit: unit(sizes),
+            slot: user.slot,
+            namespace: user.namespace,
+            key: UserBytes(user.key.clone()),
+        });
+        keys.collect()
+    })
+}
+
+fn unit(sizes: &TypeSizes) -> &'static str {
+    match sizes.kind {
+        DataType::String => "bytes",
+        DataType::Hash => "fields",
+        DataType::List => "elements",
+        DataType::Set | DataType::Zset => "members",
+    }
+}
+
+/// The columns of one of the tables, behind the type.
+trait Columns: Serialize {
+    const SCHEMA: &'static str;
+    const TITLES: &'static [&'static str];
+    fn cells(&self) -> Vec<&dyn ToString>;
+}
+
+#[derive(Serialize)]
+struct Count {
+    keys: Number,
+    expiring: Number,
+    expired: Number,
+    size: Number,
+    unit: &'static str,
+}
+
+impl Columns for Count {
+    const SCHEMA: &'static str = "keys-count";
+    const TITLES: &'static [&'static str] = &[">keys", ">expiring", ">expired", ">size", "unit"];
+
+    fn cells(&self) -> Vec<&dyn ToString> {
+        vec![&self.keys, &self.expiring, &self.expired, &self.size, &self.unit]
+    }
+}
+
+/// The keys with a size up to a power of two, and above half of it.
+#[derive(Serialize)]
+struct Bucket {
+    up_to: Number,
+    unit: &'static str,
+    keys: Number,
+    #[serde(skip)]
+    bar: String,
+}
+
+impl Columns for Bucket {
+    const SCHEMA: &'static str = "keys-sizes";
+    const TITLES: &'static [&'static str] = &[">up to", "unit", ">keys", "share of the type"];
+
+    fn cells(&self) -> Vec<&dyn ToString> {
+        vec![&self.up_to, &self.unit, &self.keys, &self.bar]
+    }
+}
+
+#[derive(Serialize)]
+struct BigKey {
+    size: Number,
+    unit: &'static str,
+    slot: u16,
+    namespace: u32,
+    key: UserBytes,
+}
+
+impl Columns for BigKey {
+    const SCHEMA: &'static str = "keys-big";
+    const TITLES: &'static [&'static str] = &[">size", "unit", ">slot", ">namespace", "key"];
+
+    fn cells(&self) -> Vec<&dyn ToString> {
+        vec![&self.size, &self.unit, &self.slot, &self.namespace, &self.key]
+    }
+}
+
+#[derive(Serialize)]
+struct Measured<C> {
+    /// Keys of all types.
+    keys: Number,
+    rows: Vec<TypeRow<C>>,
+    #[serde(skip)]
+    problems: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct TypeRow<C> {
+    #[serde(rename = "type")]
+    kind: &'static str,
+    #[serde(flatten)]
+    columns: C,
+}
+
+impl<C> Measured<C> {
+    fn new(KeySizes { types, problems }: KeySizes, rows: fn(&TypeSizes) -> Vec<C>) -> Measured<C> {
+        let rows = types.iter().flat_map(|sizes| {
+            rows(sizes).into_iter().map(|columns| TypeRow { kind: sizes.kind.name(), columns })
+        });
+        Measured {
+            keys: Number(types.iter().map(|sizes| sizes.keys).sum()),
+            rows: rows.collect(),
+            problems,
+        }
+    }
+}
+
+impl<C: Columns> Answer for Measured<C> {
+    const SCHEMA: &'static str = C::SCHEMA;
+    const ROWS: Option<&'static str> = Some("rows");
+
+    fn page(&self, page: &mut Page) {
+        if self.rows.is_empty() {
+            page.text("no such keys");
+        } else {
+            let row = |row: &TypeRow<C>| {
+                let cells = row.columns.cells().into_iter().map(ToString::to_string);
+                Row::new([row.kind.to_owned()].into_iter().chain(cells).collect())
+            };
+            let (titles, rows) =
+                ([&["type"], C::TITLES].concat(), self.rows.iter().map(row).collect());
+            page.table(&Table { titles, rows, overflow: Overflow::Cut });
+            page.blank();
+            page.dim(&format!(
+                "keys in all: {}; expired ones count until they are removed",
+                self.keys
+            ));
+        }
+        self.problems.iter().for_each(|problem| page.problem(problem));
+    }
+
+    fn is_negative(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.problems.clone()
+    }
+}

@@ -1,0 +1,121 @@
+//! `raft diff`: the logs of two replicas of a Region, side by side.
+
+use std::path::Path;
+
+use neokv_inspect::Source;
+use neokv_inspect::log_diff::{self, Relation, Run};
+use serde::Serialize;
+
+use super::or_dash;
+use crate::error::CliError;
+use crate::output::Answer;
+use crate::output::header::DirectoryHeader;
+use crate::output::json::Number;
+use crate::output::table::{Overflow, Page, Row, Table};
+
+/// How two logs compare.
+#[derive(Debug, Serialize)]
+pub struct Compared {
+    region: Number,
+    /// Where the other log is from.
+    there: DirectoryHeader,
+    differs: bool,
+    runs: Vec<RunView>,
+    #[serde(skip)]
+    problems: Vec<String>,
+}
+
+/// Neighbouring indexes that compare alike.
+#[derive(Debug, Serialize)]
+struct RunView {
+    from: Number,
+    to: Number,
+    term_here: Option<Number>,
+    term_there: Option<Number>,
+    relation: &'static str,
+    #[serde(skip)]
+    meaning: &'static str,
+}
+
+/// Compares the log of a Region with that in another directory.
+///
+/// # Errors
+/// That directory cannot be opened, one of the two lacks the Region, or a log cannot be read.
+pub fn diff(region: Option<u64>, here: &Source, other: &Path) -> Result<Compared, CliError> {
+    let there = Source::open(other, here.read_at_ms)?;
+    let cluster = |source: &Source| source.identity.map(|identity| identity.cluster_id);
+    if cluster(here) != cluster(&there) {
+        return Err(CliError::Usage {
+            what: "these stores are not of one cluster".into(),
+            why: "their Regions have nothing in common, whatever their ids are".into(),
+            hint: "neoctl store show tells the cluster of a directory".into(),
+        });
+    }
+    let diff = log_diff::compare(here, &there, region)?;
+    let damaged = diff.runs.iter().filter(|run| run.relation == Relation::Damaged);
+    let problems =
+        damaged.map(|run| format!("one log is damaged from entry {} to {}", run.from, run.to));
+    Ok(Compared {
+        region: Number(diff.region),
+        there: DirectoryHeader::new(&there, None),
+        differs: diff
+            .runs
+            .iter()
+            .any(|run| !matches!(run.relation, Relation::Same | Relation::Purged)),
+        runs: diff.runs.iter().map(RunView::from).collect(),
+        problems: problems.collect(),
+    })
+}
+
+impl From<&Run> for RunView {
+    fn from(run: &Run) -> RunView {
+        let (relation, meaning) = match run.relation {
+            Relation::Same => ("same", "byte for byte"),
+            Relation::Purged => ("purged", "one has applied and dropped them"),
+            Relation::Behind => ("behind", "one has not got them"),
+            Relation::Conflict => ("conflict", "of two leaders; Raft keeps one at most"),
+            Relation::Damaged => ("damaged", "Raft never leaves logs so"),
+        };
+        let [term_here, term_there] = run.terms.map(|term| term.map(Number));
+        RunView {
+            from: Number(run.from),
+            to: Number(run.to),
+            term_here,
+            term_there,
+            relation,
+            meaning,
+        }
+    }
+}
+
+impl Answer for Compared {
+    const SCHEMA: &'static str = "raft-diff";
+    const ROWS: Option<&'static str> = Some("runs");
+
+    fn page(&self, page: &mut Page) {
+        self.there.page(page);
+        let row = |run: &RunView| {
+            let numbers =
+                [Some(run.from), Some(run.to), run.term_here, run.term_there].map(or_dash);
+            Row::new([&numbers[..], &[format!("{}: {}", run.relation, run.meaning)]].concat())
+        };
+        let titles = vec![">from", ">to", ">term here", ">term there", "entries"];
+        page.table(&Table {
+            titles,
+            rows: self.runs.iter().map(row).collect(),
+            overflow: Overflow::Wrap,
+        });
+        page.blank();
+        let outcome = if self.differs { "differ" } else { "agree" };
+        page.text(&format!("The logs of Region {} {outcome}.", self.region));
+        self.problems.iter().for_each(|problem| page.problem(problem));
+    }
+
+    fn is_negative(&self) -> bool {
+        self.differs
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.problems.clone()
+    }
+}

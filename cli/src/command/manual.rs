@@ -1,0 +1,40 @@
+//! `completions` and `man`: both follow from the declaration of the command line.
+
+use clap::CommandFactory as _;
+use clap_complete::Shell;
+use clap_mangen::Man;
+
+use crate::args::Args;
+use crate::code::Exit;
+use crate::environment::Environment;
+use crate::error::CliError;
+use crate::output;
+
+/// Prints the script with which a shell completes commands.
+///
+/// # Errors
+/// It cannot be printed.
+pub fn completions(shell: Shell, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    // The generator panics if it cannot write, so it writes to memory.
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Args::command(), "neoctl", &mut script);
+    output::write(&script, environment).map(|()| Exit::Ok)
+}
+
+/// Prints the manual page of a command in roff; without words that of the program.
+///
+/// # Errors
+/// There is no such command, or the page cannot be printed.
+pub fn page(words: &[String], environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    let mut program = Args::command();
+    program.build();
+    let command = words.iter().try_fold(&program, |above, word| {
+        above.find_subcommand(word).ok_or_else(|| CliError::Usage {
+            what: "there is no such manual page".into(),
+            why: format!("{} has no command {word}", above.get_name()),
+            hint: "neoctl --help lists the commands".into(),
+        })
+    })?;
+    Man::new(command.clone()).render(environment.stdout).map_err(CliError::Output)?;
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,95 @@
+//! `slot map`: all slots in order, with the Region that has them and the stores that it is on.
+
+use neokv_encoding::region::Descriptor;
+use neokv_encoding::slot::SlotRange;
+use neokv_inspect::{Source, region};
+use serde::Serialize;
+
+use super::or_dash;
+use crate::output::Answer;
+use crate::output::json::Number;
+use crate::output::table::{Overflow, Page, Row, Table};
+
+/// Who has which slots.
+#[derive(Debug, Serialize)]
+pub struct SlotMap {
+    ranges: Vec<RangeView>,
+    #[serde(skip)]
+    problems: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct RangeView {
+    /// First slot.
+    start: u16,
+    /// One past the last slot.
+    end: u16,
+    /// Null where the source knows of none.
+    region: Option<Number>,
+    /// The store that leads; null if none does, and from a directory.
+    leader_store: Option<Number>,
+    stores: Vec<Number>,
+}
+
+/// What the directory of a store knows.
+#[must_use]
+pub fn of(source: &Source) -> SlotMap {
+    let living = source.regions.iter().filter(|region| !region.is_tombstone());
+    let problems = living.clone().flat_map(|region| region.problems()).collect();
+    SlotMap::new(living.filter_map(|region| Some((region.descriptor()?, None))).collect(), problems)
+}
+
+impl SlotMap {
+    /// From Regions with the stores of their leaders.
+    pub(super) fn new(
+        mut regions: Vec<(&Descriptor, Option<u64>)>,
+        problems: Vec<String>,
+    ) -> SlotMap {
+        regions.sort_by_key(|(region, _)| region.slots.start);
+        let range = |SlotRange { start, end }| RangeView { start, end, ..RangeView::default() };
+        let gaps = region::uncovered(regions.iter().map(|(region, _)| region.slots));
+        let served = regions.into_iter().map(|(region, leader)| RangeView {
+            region: Some(Number(region.id)),
+            leader_store: leader.map(Number),
+            stores: region.peers.iter().map(|peer| Number(peer.store)).collect(),
+            ..range(region.slots)
+        });
+        let mut ranges: Vec<RangeView> = served.chain(gaps.into_iter().map(range)).collect();
+        ranges.sort_by_key(|range| range.start);
+        SlotMap { ranges, problems }
+    }
+}
+
+impl Answer for SlotMap {
+    const SCHEMA: &'static str = "slot-map";
+    const ROWS: Option<&'static str> = Some("ranges");
+
+    fn page(&self, page: &mut Page) {
+        let row = |range: &RangeView| {
+            let slots = SlotRange { start: range.start, end: range.end };
+            let stores =
+                range.stores.iter().map(|&store| match range.leader_store == Some(store) {
+                    true => format!("{store}(leader)"),
+                    false => store.to_string(),
+                });
+            let stores = stores.collect::<Vec<_>>().join(" ");
+            Row::new(vec![
+                slots.to_string(),
+                slots.len().to_string(),
+                or_dash(range.region),
+                stores,
+            ])
+        };
+        let titles = vec!["slots", ">count", ">Region", "stores"];
+        page.table(&Table {
+            titles,
+            rows: self.ranges.iter().map(row).collect(),
+            overflow: Overflow::Wrap,
+        });
+        self.problems.iter().for_each(|problem| page.problem(problem));
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.problems.clone()
+    }
+}

@@ -1,0 +1,117 @@
+//! Nothing is changed by accident.
+//!
+//! ```text
+//!   plan ──► --dry-run? ──no──► --write? ──yes──► final? ──no──────────────────► WriteToken
+//!               │ yes              │ no             └─yes─► --yes, or its id typed ──┘
+//!        the plan is printed    refused
+//! ```
+//!
+//! Every function that changes something takes a [`WriteToken`], and only this module makes one.
+
+use clap::Args;
+use serde::Serialize;
+
+use crate::environment::Environment;
+use crate::error::CliError;
+
+/// Title of these options in help.
+const HEADING: &str = "Changes";
+
+/// What the user allows. No environment variable and no profile stands for these.
+#[derive(Clone, Copy, Debug, Args)]
+#[group(skip)]
+pub struct Options {
+    /// Allow the command to change the cluster
+    #[arg(short, long, global = true, help_heading = HEADING)]
+    pub write: bool,
+    /// Print what the command would ask of the cluster, and change nothing
+    #[arg(long, global = true, help_heading = HEADING)]
+    pub dry_run: bool,
+    /// Do not ask before a change that cannot be taken back
+    #[arg(long, global = true, help_heading = HEADING)]
+    pub yes: bool,
+}
+
+/// What a command is about to change.
+#[derive(Clone, Debug, Serialize)]
+pub struct Plan {
+    /// What happens, as it follows "it would".
+    pub effect: String,
+    /// What the user must type, if the change cannot be taken back.
+    pub confirmation: Option<String>,
+}
+
+/// Proof that the user has allowed one change.
+#[derive(Debug)]
+pub struct WriteToken(());
+
+impl Plan {
+    /// A change that can be taken back.
+    #[must_use]
+    pub fn new(effect: String) -> Plan {
+        Plan { effect, confirmation: None }
+    }
+
+    /// A change that removes what has this id for good.
+    #[must_use]
+    pub fn removal(effect: String, id: u64) -> Plan {
+        Plan { effect, confirmation: Some(id.to_string()) }
+    }
+
+    /// Asks whether the plan may be carried out. `None` in a dry run.
+    ///
+    /// # Errors
+    /// The user has not allowed it.
+    pub fn allow(
+        &self,
+        options: Options,
+        environment: &mut Environment<'_>,
+    ) -> Result<Option<WriteToken>, CliError> {
+        let effect = &self.effect;
+        let refused =
+            |what, hint| CliError::NotAllowed { what, why: format!("it would {effect}"), hint };
+        if options.dry_run {
+            return Ok(None);
+        }
+        if !options.write {
+            return Err(refused("this changes the cluster", "the same with --write (-w)"));
+        }
+        if let Some(id) = self.confirmation.as_ref().filter(|_| !options.yes) {
+            let question = format!("This will {effect}.\nType {id} to go on");
+            // A script would wait for ever, or lose a line of its input.
+            let is_confirmed = environment.stdin_is_terminal
+                && environment.ask(&question).map_err(CliError::Input)?.trim() == id;
+            if !is_confirmed {
+                let hint = "the same with --yes, or type the id when a terminal asks for it";
+                return Err(refused("this cannot be taken back, and was not confirmed", hint));
+            }
+        }
+        Ok(Some(WriteToken(())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_id_typed_at_a_terminal_confirms() {
+        let confirms = |typed: &str, stdin_is_terminal| {
+            let mut environment = Environment {
+                stdin: &mut typed.as_bytes(),
+                stdout: &mut Vec::new(),
+                stderr: &mut Vec::new(),
+                columns: None,
+                stderr_is_terminal: false,
+                stdin_is_terminal,
+                now_ms: 0,
+                variable: &|_| None,
+            };
+            let options = Options { write: true, dry_run: false, yes: false };
+            Plan::removal("remove store 4".into(), 4).allow(options, &mut environment).is_ok()
+        };
+        assert!(confirms("4\n", true));
+        assert!(!confirms("4\n", false));
+        assert!(!["", "\n", "y\n", "44\n"].iter().any(|typed| confirms(typed, true)));
+    }
+}

@@ -1,0 +1,75 @@
+//! `--watch 2s`: the same command again and again, until Ctrl-C or until nobody reads.
+//!
+//! A terminal is drawn anew each time. A pipe gets one line of JSON for each answer. An error that
+//! may pass does not end it: people watch a cluster when parts of it come and go.
+
+use std::thread;
+use std::time::Duration;
+
+use crate::args::Args;
+use crate::code::Exit;
+use crate::command;
+use crate::environment::{self, Environment};
+use crate::error::CliError;
+use crate::output::paint::Paints;
+use crate::output::{self, Form};
+
+/// Puts the cursor of a terminal at the top, and clears what is below.
+const CLEAR: &[u8] = b"\x1b[H\x1b[J";
+
+/// Runs the command of `args` after each pause.
+///
+/// # Errors
+/// The arguments are wrong, or the answer cannot be printed.
+pub fn run(
+    args: &Args,
+    pause: Duration,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    if args.guard.write || args.replay {
+        return Err(CliError::Usage {
+            what: "--watch does not go with --write or --replay".into(),
+            why: "a change is made once, and the directory of a stopped server stays as it is"
+                .into(),
+            hint: "this command without --watch, then one that only looks with it".into(),
+        });
+    }
+    let mut args = args.clone();
+    let is_terminal = environment.columns.is_some();
+    if !is_terminal && matches!(args.output.form, Form::Table | Form::Json) {
+        environment.note("--watch prints each answer as one line of JSON where no terminal is");
+        args.output.form = Form::JsonLine;
+    }
+    loop {
+        // The answer before stays on the screen until this one is whole.
+        let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+        let mut once = Environment {
+            stdin: &mut Closed,
+            stdout: &mut stdout,
+            stderr: &mut stderr,
+            now_ms: environment::now_ms(),
+            ..*environment
+        };
+        if let Err(error) = command::run(&args, &mut once) {
+            let stays = matches!(error.code().exit, Exit::Usage | Exit::Refused);
+            if stays || matches!(error, CliError::Input(_)) {
+                return Err(error);
+            }
+            let paint = Paints::choose(args.output.color, environment).stderr;
+            stderr.extend(output::report(&error, paint).bytes());
+        }
+        output::write(&[if is_terminal { CLEAR } else { &[] }, &stdout].concat(), environment)?;
+        // If stderr is closed, the answers may still be read.
+        let _closed = environment.stderr.write_all(&stderr);
+        thread::sleep(pause);
+    }
+}
+
+/// In place of standard input, which would be empty from the second time on.
+struct Closed;
+
+impl std::io::Read for Closed {
+    fn read(&mut self, _: &mut [u8]) -> std::io::Result<usize> {
+        Err(std::io::Error::other("--watch cannot read it again and again"))
+    }
+}

@@ -1,0 +1,95 @@
+//! How many keys of each type a store has, how large they are, and which are the largest.
+//!
+//! The size of a key is what its record says: the bytes of a string, the elements of anything else.
+//! So one walk over family `metadata` tells all, in memory that does not grow with the store.
+
+use std::collections::BTreeMap;
+
+use neokv_encoding::family::Family;
+use neokv_encoding::key::UserKey;
+use neokv_encoding::metadata::{DataType, MetadataRef};
+
+use crate::key_dump::KeyState;
+use crate::key_list::KeyQuery;
+use crate::scan::{Problems, Report, scan};
+use crate::source::Source;
+
+/// The keys of a store in numbers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeySizes {
+    /// The types of which there are keys.
+    pub types: Vec<TypeSizes>,
+    /// What cannot be read, one sentence each.
+    pub problems: Vec<String>,
+}
+
+/// The keys of one type. Those that have expired count until they are removed, as for DBSIZE.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TypeSizes {
+    /// The type.
+    pub kind: DataType,
+    /// How many keys.
+    pub keys: u64,
+    /// Those of them that will expire.
+    pub expiring: u64,
+    /// Those of them that have expired.
+    pub expired: u64,
+    /// The sum of their sizes.
+    pub total: u64,
+    /// How many keys have a size up to each power of two, and above the one before it.
+    pub by_size: BTreeMap<u64, u64>,
+    /// The largest keys with their sizes, the largest first.
+    pub largest: Vec<(u64, UserKey)>,
+}
+
+/// Measures the keys that a query names. Its limit is that of the largest keys of each type.
+pub fn measure(source: &Source, query: &KeyQuery, report: Report<'_>) -> KeySizes {
+    let mut types = DataType::ALL.map(TypeSizes::new).to_vec();
+    let mut problems = Problems::default();
+    let walked = scan(source, Family::Metadata, query.range(), report, |key, value| {
+        match (UserKey::decode_metadata(key), MetadataRef::decode(value)) {
+            (Ok(user), _) if !query.names(&user) => {}
+            (Ok(user), Ok(record)) => {
+                if let Some(sizes) = types.iter_mut().find(|sizes| sizes.kind == record.kind()) {
+                    sizes.add(user, &record, source.read_at_ms, query.limit);
+                }
+            }
+            (Err(error), _) | (_, Err(error)) => problems.unreadable(Family::Metadata, key, &error),
+        }
+    });
+    problems.note(walked);
+    types.retain(|sizes| sizes.keys > 0);
+    types.iter_mut().for_each(|sizes| sizes.keep_largest(query.limit));
+    KeySizes { types, problems: problems.sentences() }
+}
+
+impl TypeSizes {
+    fn new(kind: DataType) -> TypeSizes {
+        let (by_size, largest) = Default::default();
+        TypeSizes { kind, keys: 0, expiring: 0, expired: 0, total: 0, by_size, largest }
+    }
+
+    fn add(&mut self, user: UserKey, record: &MetadataRef<'_>, now_ms: u64, limit: usize) {
+        let size = match record {
+            MetadataRef::String(string) => string.value.len() as u64,
+            MetadataRef::Collection(collection) => collection.size,
+        };
+        self.keys += 1;
+        match KeyState::at(now_ms, record.expire_ms()) {
+            KeyState::Expired => self.expired += 1,
+            _ => self.expiring += u64::from(record.expire_ms() != 0),
+        }
+        self.total = self.total.saturating_add(size);
+        *self.by_size.entry(size.checked_next_power_of_two().unwrap_or(u64::MAX)).or_default() += 1;
+        self.largest.push((size, user));
+        if self.largest.len() > limit.saturating_mul(2) {
+            self.keep_largest(limit);
+        }
+    }
+
+    /// Of equal ones those stay that come first in the store.
+    fn keep_largest(&mut self, limit: usize) {
+        self.largest.sort_by_key(|(size, _)| std::cmp::Reverse(*size));
+        self.largest.truncate(limit);
+    }
+}

@@ -1,0 +1,119 @@
+//! The value of a user key, as a Redis client would get it.
+//!
+//! | type | as by | from |
+//! | --- | --- | --- |
+//! | string | GET | its record, its chunks, or a row of the older format |
+//! | hash | HGETALL | family `subkey`: the field in the key, its value in the value |
+//! | list | LRANGE 0 -1 | family `subkey`: values by position |
+//! | set | SMEMBERS | family `subkey`: the member in the key |
+//! | zset | ZRANGE 0 -1 WITHSCORES | family `zset_score`: score and member in the key |
+
+use bytes::Bytes;
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{ScoreKey, SubkeyKey, UserKey};
+use neokv_encoding::metadata::{DataType, Metadata};
+use neokv_encoding::{DecodeError, chunk, v1};
+
+use crate::error::InspectError;
+use crate::key_dump::{self, KeyDump, KeyState, Role, StoredRow};
+use crate::source::Source;
+
+/// The longest string that is put together. A record that says more is damaged.
+const LONGEST: usize = 1 << 30;
+
+/// What a client would get for a key.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Found {
+    /// Whether clients see the key.
+    pub state: KeyState,
+    /// Its type, also if it has expired.
+    pub kind: Option<DataType>,
+    /// When it expires; `None` for never.
+    pub expire_ms: Option<u64>,
+    /// Its value; `None` if clients do not see the key, or it cannot be read.
+    pub value: Option<Value>,
+    /// Whether elements were left out because of the limit.
+    pub more: bool,
+    /// What is wrong with its rows, one sentence each.
+    pub problems: Vec<String>,
+}
+
+/// A value of any type.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Value {
+    /// All its bytes.
+    String(Bytes),
+    /// Fields with their values.
+    Hash(Vec<(Bytes, Bytes)>),
+    /// Elements from head to tail.
+    List(Vec<Bytes>),
+    /// Members.
+    Set(Vec<Bytes>),
+    /// Members with their scores, the lowest first.
+    Zset(Vec<(Bytes, f64)>),
+}
+
+/// Reads a value: a whole string, or the first `limit` elements of anything else.
+///
+/// # Errors
+/// The key's record cannot be read. Damage elsewhere is a problem of the answer.
+pub fn get(source: &Source, user: UserKey, limit: usize) -> Result<Found, InspectError> {
+    let mut dump = key_dump::dump(source, user.clone(), limit.max(1))?;
+    if let (Some(DataType::String), Some(length)) = (dump.kind, dump.size) {
+        let chunks = usize::try_from(chunk::number_of(length) + 1).unwrap_or(usize::MAX);
+        dump = key_dump::dump(source, user, chunks)?;
+    }
+    let seen = dump.kind.filter(|_| dump.state == KeyState::Live);
+    let value = seen.map(|kind| value(kind, &dump)).transpose().unwrap_or_else(|error| {
+        dump.problems.push(format!("the value cannot be put together: {error}"));
+        None
+    });
+    let more = dump.groups.iter().any(|group| group.role == Role::Live && group.more);
+    let KeyDump { state, kind, expire_ms, problems, .. } = dump;
+    Ok(Found { state, kind, expire_ms, more: more && value.is_some(), value, problems })
+}
+
+/// The rows of a family that clients see.
+fn live(dump: &KeyDump, family: Family) -> impl Iterator<Item = &StoredRow> {
+    let groups =
+        dump.groups.iter().filter(move |group| (group.family, group.role) == (family, Role::Live));
+    groups.flat_map(|group| &group.rows)
+}
+
+fn value(kind: DataType, dump: &KeyDump) -> Result<Value, DecodeError> {
+    let parts = live(dump, Family::Subkey);
+    let name = |row: &StoredRow| SubkeyKey::decode(&row.key).map(|part| part.subkey);
+    let field = |row| name(row).map(|name| (name, row.value.clone()));
+    let scored = |row: &StoredRow| ScoreKey::decode(&row.key).map(|key| (key.member, key.score));
+    match kind {
+        DataType::String => string(dump).map(Value::String),
+        DataType::Hash => parts.map(field).collect::<Result<_, _>>().map(Value::Hash),
+        DataType::List => Ok(Value::List(parts.map(|row| row.value.clone()).collect())),
+        DataType::Set => parts.map(name).collect::<Result<_, _>>().map(Value::Set),
+        DataType::Zset => {
+            live(dump, Family::ZsetScore).map(scored).collect::<Result<_, _>>().map(Value::Zset)
+        }
+    }
+}
+
+fn string(dump: &KeyDump) -> Result<Bytes, DecodeError> {
+    let invalid = |why| DecodeError::Invalid { what: "string", why };
+    let Some(record) = live(dump, Family::Metadata).next() else {
+        let older = live(dump, Family::Subkey).next().ok_or_else(|| invalid("it has a row"))?;
+        return Ok(older.value.slice_ref(v1::decode_value(&older.value)?.1));
+    };
+    let length = match Metadata::decode(&record.value)? {
+        Metadata::String { value, .. } => return Ok(value),
+        Metadata::Collection(chunked) => usize::try_from(chunked.size).ok(),
+    };
+    let length = length.filter(|length| *length <= LONGEST);
+    // What no chunk holds is zeros.
+    let mut bytes = vec![0; length.ok_or_else(|| invalid("it has at most 1 GiB"))?];
+    for row in live(dump, Family::Subkey) {
+        let number = chunk::decode(&SubkeyKey::decode(&row.key)?.subkey, &row.value)?;
+        let end = chunk::end(number, &row.value).and_then(|end| usize::try_from(end).ok());
+        let place = end.and_then(|end| bytes.get_mut(end.checked_sub(row.value.len())?..end));
+        place.ok_or_else(|| invalid("its chunks end where it ends"))?.copy_from_slice(&row.value);
+    }
+    Ok(bytes.into())
+}

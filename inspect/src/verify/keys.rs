@@ -1,0 +1,210 @@
+//! The user keys against their parts, their indexes and the counts of their slots.
+//!
+//! One walk goes over the records, and looks from each at what belongs to it. Then the other
+//! families are counted: what no record has claimed is left over.
+
+use std::collections::BTreeMap;
+
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{self, ExpireKey, ScoreRef, SubkeyFamilyRef, UserKey};
+use neokv_encoding::meta::Stored;
+use neokv_encoding::metadata::{Collection, DataType, MetadataRef};
+use neokv_encoding::slot::slot_of;
+use neokv_encoding::slot_stats::SlotStats;
+use neokv_encoding::{DecodeError, chunk, double, v1};
+use neokv_engine::KeyRange;
+
+use super::Verified;
+use crate::scan::{Problems, Report, scan};
+use crate::source::Source;
+
+/// Checks all families of data, and counts their rows.
+pub(super) fn check(source: &Source, report: Report<'_>, problems: &mut Problems) -> Verified {
+    let mut checker =
+        Checker { source, problems, counted: Verified::default(), slots: BTreeMap::new() };
+    if source.is_meta_server() {
+        let records =
+            checker.each(Family::Metadata, report, |_, _, value| Stored::decode(value).map(drop));
+        return Verified { keys: records.unwrap_or(0), ..Verified::default() };
+    }
+    // Without all records, the counts and what is left over would say nothing.
+    if checker.each(Family::Metadata, report, Checker::record).is_some() {
+        checker.counts(report);
+        checker.left_over(report);
+    }
+    checker.counted
+}
+
+struct Checker<'a> {
+    source: &'a Source,
+    problems: &'a mut Problems,
+    counted: Verified,
+    /// How many records were seen, by slot and namespace.
+    slots: BTreeMap<(u16, u32), u64>,
+}
+
+impl Checker<'_> {
+    /// Checks each row of a family. Returns how many could be decoded, if all could be read.
+    fn each(
+        &mut self,
+        family: Family,
+        report: Report<'_>,
+        mut check: impl FnMut(&mut Self, &[u8], &[u8]) -> Result<(), DecodeError>,
+    ) -> Option<u64> {
+        let mut decoded = 0;
+        let walked = scan(self.source, family, KeyRange::all(), report, |key, value| {
+            match check(self, key, value) {
+                Ok(()) => decoded += 1,
+                Err(error) => self.problems.unreadable(family, key, &error),
+            }
+        });
+        self.problems.note(walked).map(|_| decoded)
+    }
+
+    fn wrong(&mut self, user: &UserKey, what: &str) {
+        let key = user.key.escape_ascii();
+        self.problems.push(match user.namespace {
+            0 => format!("key \"{key}\": {what}"),
+            namespace => format!("key \"{key}\" of namespace {namespace}: {what}"),
+        });
+    }
+
+    /// Whether a row is known not to be there.
+    fn lacks(&mut self, family: Family, key: &[u8]) -> bool {
+        self.problems.note(self.source.get(family, key)) == Some(None)
+    }
+
+    fn record(&mut self, key: &[u8], value: &[u8]) -> Result<(), DecodeError> {
+        let user = UserKey::decode_metadata(key)?;
+        self.counted.keys += 1;
+        *self.slots.entry((user.slot, user.namespace)).or_default() += 1;
+        if slot_of(&user.key) != user.slot {
+            self.wrong(
+                &user,
+                &format!("it stands in slot {}, where nobody looks for it", user.slot),
+            );
+        }
+        let record = MetadataRef::decode(value)?;
+        if record.expire_ms() != 0 {
+            match self.lacks(Family::Expire, &user.expire(record.expire_ms())) {
+                true => self.wrong(&user, "it expires, and is not in the index of expiries"),
+                false => self.counted.expiries += 1,
+            }
+        }
+        if let MetadataRef::Collection(collection) = record {
+            self.collection(&user, &collection);
+        }
+        Ok(())
+    }
+
+    fn collection(&mut self, user: &UserKey, record: &Collection) {
+        let (source, prefix) = (self.source, user.subkey_prefix(record.version));
+        let parts =
+            scan(source, Family::Subkey, KeyRange::prefix(&prefix), &mut |_| {}, |key, value| {
+                let name = key.get(prefix.len()..).unwrap_or_default();
+                if let Err(why) = self.part(user, record, name, value) {
+                    self.wrong(user, &format!("part \"{}\": {why}", name.escape_ascii()));
+                }
+            });
+        let Some(parts) = self.problems.note(parts) else { return };
+        self.counted.parts += parts;
+        // The size of a string is in bytes, and it needs no chunk for zeros.
+        if record.kind != DataType::String && parts != record.size {
+            self.wrong(
+                user,
+                &format!("its record says {} elements, and it has {parts}", record.size),
+            );
+        }
+        if record.kind == DataType::Zset {
+            let scores =
+                scan(source, Family::ZsetScore, KeyRange::prefix(&prefix), &mut |_| {}, |_, _| {});
+            let Some(scores) = self.problems.note(scores) else { return };
+            self.counted.scores += scores;
+            // Those that are missing were told one by one.
+            if scores > parts {
+                self.wrong(
+                    user,
+                    &format!("it has {parts} members, and {scores} in the index of scores"),
+                );
+            }
+        }
+    }
+
+    /// Whether one row fits its collection; if not, why.
+    fn part(
+        &mut self,
+        user: &UserKey,
+        record: &Collection,
+        name: &[u8],
+        value: &[u8],
+    ) -> Result<(), Box<dyn std::error::Error>> {
+        let (fits, why) = match record.kind {
+            DataType::Hash | DataType::Set => return Ok(()),
+            DataType::String => {
+                let end = chunk::end(chunk::decode(name, value)?, value);
+                (end.is_some_and(|end| end <= record.size), "it ends behind its string")
+            }
+            DataType::List => {
+                let is_inside = |position| (record.head..record.tail).contains(&position);
+                (key::list_position(name).is_some_and(is_inside), "it is not between head and tail")
+            }
+            DataType::Zset => {
+                let indexed = user.score(record.version, double::decode_value(value)?, name);
+                (!self.lacks(Family::ZsetScore, &indexed), "the index of scores lacks it")
+            }
+        };
+        if fits { Ok(()) } else { Err(why.into()) }
+    }
+
+    /// The records of each slot against its count, and against the Regions.
+    fn counts(&mut self, report: Report<'_>) {
+        // A Region whose removal was interrupted explains its rows, too.
+        let regions: Vec<_> =
+            self.source.regions.iter().filter_map(|region| region.descriptor()).collect();
+        for (slot, _) in self.slots.keys() {
+            if !regions.iter().any(|region| region.slots.contains(*slot)) {
+                self.problems
+                    .push(format!("slot {slot} has keys, and no Region of this store has it"));
+            }
+        }
+        let walked = self.each(Family::SlotStats, report, |checker, key, value| {
+            let place = key::decode_slot_stats(key)?;
+            let seen = checker.slots.remove(&place).unwrap_or(0);
+            checker.compare_count(place, SlotStats::decode(value)?.keys, seen);
+            Ok(())
+        });
+        if walked.is_some() {
+            for (place, seen) in std::mem::take(&mut self.slots) {
+                self.compare_count(place, 0, seen);
+            }
+        }
+    }
+
+    fn compare_count(&mut self, (slot, namespace): (u16, u32), said: u64, seen: u64) {
+        if said != seen {
+            self.problems.push(format!(
+                "slot {slot}, namespace {namespace}: its count says {said} keys, and it has {seen}"
+            ));
+        }
+    }
+
+    /// Rows that no record has claimed.
+    fn left_over(&mut self, report: Report<'_>) {
+        let parts = self.each(Family::Subkey, report, |checker, key, value| {
+            if let SubkeyFamilyRef::V1String { .. } = SubkeyFamilyRef::decode(key)? {
+                v1::decode_value(value)?;
+                checker.counted.older_strings += 1;
+            }
+            Ok(())
+        });
+        let scores =
+            self.each(Family::ZsetScore, report, |_, key, _| ScoreRef::decode(key).map(drop));
+        let expiries =
+            self.each(Family::Expire, report, |_, key, _| ExpireKey::decode(key).map(drop));
+        let rest = |rows: Option<u64>, claimed| rows.unwrap_or(0).saturating_sub(claimed);
+        let counted = &mut self.counted;
+        counted.orphans =
+            rest(parts, counted.parts + counted.older_strings) + rest(scores, counted.scores);
+        counted.stale_expiries = rest(expiries, counted.expiries);
+    }
+}

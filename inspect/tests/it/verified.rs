@@ -1,0 +1,149 @@
+//! One wrong row at a time: each is found, and nothing else is blamed.
+
+use neokv_encoding::family::Family::{
+    self, Expire, Metadata, RaftLog, RaftState, SlotStats, Subkey, ZsetScore,
+};
+use neokv_encoding::key::{self, RaftStateKind};
+use neokv_encoding::metadata::{Collection, DataType, LIST_MIDDLE, encode_string};
+use neokv_encoding::raft::{Entry, LogId, Payload};
+use neokv_encoding::slot::SlotRange;
+use neokv_engine::{Batch, Durability};
+use neokv_inspect::log_diff::{Relation, compare};
+use neokv_inspect::verify::{Verified, verify};
+use neokv_inspect::{Source, value};
+use tempfile::TempDir;
+
+use crate::stores::{self, NOW_MS, user, version};
+
+/// The small store after a change.
+fn changed(change: impl FnOnce(&mut Batch<'_>)) -> (Source, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = stores::small(dir.path());
+    let mut batch = engine.batch();
+    change(&mut batch);
+    engine.write(batch, Durability::Synced).unwrap();
+    stores::close(engine, dir.path());
+    (Source::open(dir.path(), NOW_MS).unwrap(), dir)
+}
+
+#[track_caller]
+fn finds(expected: &str, change: impl FnOnce(&mut Batch<'_>)) {
+    let problems = verify(&changed(change).0, &mut |_| {}).problems;
+    assert!(matches!(&problems[..], [only] if only.contains(expected)), "{problems:#?}");
+}
+
+fn without(family: Family, key: impl AsRef<[u8]>) -> impl FnOnce(&mut Batch<'_>) {
+    move |batch| batch.delete(family, key.as_ref())
+}
+
+fn blank(batch: &mut Batch<'_>, term: u64, index: u64) {
+    let entry = Entry { log_id: LogId { term, index }, payload: Payload::Blank };
+    batch.put(RaftLog, key::raft_log(1, index), entry.encode());
+}
+
+fn purge(batch: &mut Batch<'_>, term: u64, index: u64) {
+    batch.put(RaftState, key::raft_state(1, RaftStateKind::Purged), LogId { term, index }.encode());
+    (1..=index).for_each(|index| batch.delete(RaftLog, key::raft_log(1, index)));
+}
+
+#[test]
+fn what_deleting_leaves_behind_is_counted_and_no_problem() {
+    let expected = Verified {
+        entries: 7,
+        keys: 7,
+        parts: 10,
+        scores: 3,
+        expiries: 2,
+        older_strings: 2,
+        orphans: 2,
+        stale_expiries: 1,
+        ..Verified::default()
+    };
+    assert_eq!(verify(&changed(|_| {}).0, &mut |_| {}), expected);
+}
+
+#[test]
+fn keys_that_disagree_with_their_rows_are_found() {
+    let (board, list) = (user("board"), user("todo"));
+    finds(
+        "says 2 elements, and it has 1",
+        without(Subkey, user("colours").subkey(version(), b"blue")),
+    );
+    finds(
+        "\"bob\": the index of scores lacks it",
+        without(ZsetScore, board.score(version(), 10.0, b"bob")),
+    );
+    finds("3 members, and 4 in the index", |batch| {
+        batch.put(ZsetScore, board.score(version(), 11.0, b"bob"), b"")
+    });
+    finds("not between head and tail", |batch| {
+        batch.delete(Subkey, list.subkey(version() + 1, &key::list_subkey(LIST_MIDDLE + 1)));
+        batch.put(Subkey, list.subkey(version() + 1, &key::list_subkey(LIST_MIDDLE + 3)), b"x");
+    });
+    finds("not in the index of expiries", without(Expire, user("soon").expire(NOW_MS + 60_000)));
+    finds("says 1 keys, and it has 0", without(Metadata, user("greeting").metadata()));
+    finds("says 0 keys, and it has 1", without(SlotStats, key::slot_stats(board.slot, 0)));
+    finds("where nobody looks for it", |batch| {
+        batch.delete(Metadata, user("greeting").metadata());
+        let misplaced = key::UserKey { key: "other".into(), ..user("greeting") };
+        batch.put(Metadata, misplaced.metadata(), encode_string(0, b"x"));
+    });
+}
+
+#[test]
+fn a_string_whose_length_is_wrong_is_found_and_not_put_together() {
+    let long = |size| {
+        move |batch: &mut Batch<'_>| {
+            let record = Collection { size, ..Collection::new(DataType::String, 5) };
+            batch.put(Metadata, user("greeting").metadata(), record.encode());
+            batch.put(Subkey, user("greeting").subkey(5, &9_u64.to_be_bytes()), b"x");
+        }
+    };
+    finds("it ends behind its string", long(20_000));
+    for size in [20_000, u64::MAX] {
+        let found = value::get(&changed(long(size)).0, user("greeting"), 1).unwrap();
+        assert!(found.value.is_none() && !found.problems.is_empty(), "{found:?}");
+    }
+}
+
+#[test]
+fn regions_and_logs_that_cannot_be_are_found() {
+    finds("Regions 1 and 2 both have slot 9", |batch| {
+        stores::region(batch, 2, SlotRange { start: 9, end: 10 })
+    });
+    finds("no Region of this store has it", |batch| {
+        let slot = user("board").slot;
+        stores::region(batch, 1, SlotRange { start: 0, end: slot });
+        stores::region(batch, 2, SlotRange { start: slot + 1, end: 16384 });
+    });
+    finds("entry 2: the one before it is 0", without(RaftLog, key::raft_log(1, 1)));
+    finds("entry 8: term 1 follows term 2", |batch| blank(batch, 1, 8));
+    finds("purged up to 2-6, but applied up to 2-5", |batch| purge(batch, 2, 6));
+}
+
+#[test]
+fn a_ruined_store_is_reported_on_the_way_and_in_few_sentences() {
+    let (source, _dir) =
+        changed(|batch| (0..70_000_u32).for_each(|row| batch.put(Expire, row.to_be_bytes(), b"")));
+    let mut reports = Vec::new();
+    let problems =
+        verify(&source, &mut |scanned| reports.push((scanned.family, scanned.rows))).problems;
+    assert_eq!(reports, [(Expire, 65_536)]);
+    assert_eq!(problems[100..], ["69900 more problems are not shown"]);
+}
+
+#[test]
+fn logs_may_differ_only_behind_what_both_have_committed() {
+    use Relation::{Behind, Conflict, Damaged, Purged, Same};
+    let runs = |change: fn(&mut Batch<'_>)| {
+        let runs = compare(&changed(|_| {}).0, &changed(change).0, None).unwrap().runs;
+        runs.iter().map(|run| (run.from, run.to, run.relation)).collect::<Vec<_>>()
+    };
+    let other_leader = runs(|batch| {
+        purge(batch, 1, 3);
+        (6..=9).for_each(|index| blank(batch, 3, index));
+    });
+    assert_eq!(other_leader, [(1, 3, Purged), (4, 5, Same), (6, 7, Conflict), (8, 9, Behind)]);
+    assert!(runs(|batch| blank(batch, 3, 5)).contains(&(5, 5, Damaged)), "committed on both");
+    assert!(runs(|batch| blank(batch, 2, 7)).contains(&(7, 7, Damaged)), "of the same leader");
+}
