@@ -315,6 +315,10 @@ impl History {
     async fn move_peer(&mut self) {
         let Some(region) = self.any_region() else { return };
         let descriptor = region.descriptor();
+        // An empty replica does not know which stores have a peer.
+        if descriptor.peers.is_empty() {
+            return;
+        }
         let has = |store: u64| descriptor.peers.iter().any(|peer| peer.store == store);
         let voters = descriptor.peers.iter().map(|peer| peer.id);
         let (id, epoch) = (region.id(), descriptor.epoch);
