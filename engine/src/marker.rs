@@ -22,9 +22,17 @@ const RANDOM: &str = "/dev/urandom";
 /// The right to write to a directory. The system takes the lock back when the process ends, however
 /// it ends.
 pub(crate) struct DirLock {
-    _file: File,
+    file: File,
     /// What marks the notes in the directory's log.
     pub(crate) tag: Tag,
+}
+
+impl Drop for DirLock {
+    /// Closing the file is not enough. A program that another thread is starting has a copy of
+    /// every open file for a moment, and the lock would last as long as that copy.
+    fn drop(&mut self) {
+        let _ends_with_the_file = flock(&self.file, FlockOperation::Unlock);
+    }
 }
 
 /// Claims `dir` for writing: creates it if needed, locks it, and marks it if it is empty.
@@ -41,7 +49,7 @@ pub(crate) fn claim(dir: &Path) -> Result<DirLock> {
     if !path.exists() {
         refuse_foreign(dir)?;
     }
-    let mut file = OpenOptions::new()
+    let file = OpenOptions::new()
         .read(true)
         .write(true)
         .create(true)
@@ -51,14 +59,16 @@ pub(crate) fn claim(dir: &Path) -> Result<DirLock> {
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
         return Err(EngineError::Locked { dir: dir.to_path_buf() });
     }
+    let mut lock = DirLock { file, tag: Tag::default() };
+    let file = &mut lock.file;
     if file.metadata().map_err(io(&path))?.len() == 0 {
         let text = marker::encode(random_tag().map_err(io(Path::new(RANDOM)))?);
         file.write_all(text.as_bytes()).map_err(io(&path))?;
         file.sync_all().map_err(io(&path))?;
         File::open(dir).and_then(|dir| dir.sync_all()).map_err(io(dir))?;
     }
-    let tag = read(dir)?;
-    Ok(DirLock { _file: file, tag })
+    lock.tag = read(dir)?;
+    Ok(lock)
 }
 
 fn random_tag() -> std::io::Result<Tag> {
@@ -126,4 +136,19 @@ pub(crate) fn decode_identity(dir: &Path, bytes: &[u8]) -> Result<Identity> {
         found: identity.format_version,
         supported: FORMAT_VERSION,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_the_open_file_does_not_keep_the_lock() {
+        let dir = tempfile::tempdir().unwrap();
+        let lock = claim(dir.path()).unwrap();
+        let _inherited = lock.file.try_clone().unwrap();
+        assert!(matches!(claim(dir.path()), Err(EngineError::Locked { .. })));
+        drop(lock);
+        assert!(claim(dir.path()).is_ok());
+    }
 }

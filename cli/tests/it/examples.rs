@@ -55,7 +55,7 @@ fn run(example: &str, dir: &Path) -> (u8, String, String) {
 #[test]
 fn every_example_in_help_works() {
     let dir = tempfile::tempdir().unwrap();
-    stores::close(stores::small(dir.path()), dir.path());
+    drop(stores::small(dir.path()));
     let guide = include_str!("../../../docs/neoctl.md");
     let mut found: Vec<String> = guide.lines().filter_map(example).collect();
     examples(&neoctl::args::Args::command(), &mut found);
@@ -74,7 +74,7 @@ fn every_example_in_help_works() {
 #[test]
 fn the_readme_is_right() {
     let dir = tempfile::tempdir().unwrap();
-    stores::close(stores::small(dir.path()), dir.path());
+    drop(stores::small(dir.path()));
     let readme = Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md");
     let readme = std::fs::read_to_string(readme).unwrap();
     // Commands for a cluster are in a section of their own, with a test of their own.

@@ -95,7 +95,7 @@ impl Program {
             other => return Err(format!("no store {other}").into()),
         };
         match engine {
-            Some(engine) if !keep => stores::close(engine, dir.path()),
+            Some(engine) if !keep => drop(engine),
             engine => self.open = engine,
         }
         self.dir = Some(dir);

@@ -30,7 +30,7 @@ fn a_reader_that_leaves_is_no_failure() {
         encode_string(0, &vec![b'x'; 4 << 20]),
     );
     engine.write(batch, Durability::Synced).unwrap();
-    stores::close(engine, dir.path());
+    drop(engine);
     let mut child = program()
         .args(["-o", "json", "dump-key", "big"])
         .env("NEOKV_DIR", dir.path())
@@ -55,7 +55,7 @@ fn a_directory_that_another_process_holds_is_read() {
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(stdout.contains(&format!("server running, pid {}", std::process::id())), "{stdout}");
     assert!(stdout.contains("0-16383"), "{stdout}");
-    stores::close(engine, dir.path());
+    drop(engine);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn colour_follows_the_flag_then_the_environment_then_the_screen() {
 #[test]
 fn colour_does_not_move_a_single_letter() {
     let dir = tempfile::tempdir().unwrap();
-    stores::close(stores::small(dir.path()), dir.path());
+    drop(stores::small(dir.path()));
     for words in [
         &["dump-key", "user:{42}"][..],
         &["raft", "log"],
@@ -131,7 +131,7 @@ fn without_codes(text: &str) -> String {
 fn a_watch_outlasts_an_error_and_ends_with_its_reader() {
     let dir = tempfile::tempdir().unwrap();
     let (made, watched) = (dir.path().join("made"), dir.path().join("watched"));
-    stores::close(stores::small(&made), &made);
+    drop(stores::small(&made));
     let mut child = program()
         .args(["get", "greeting", "--watch", "50ms"])
         .env("NEOKV_DIR", &watched)

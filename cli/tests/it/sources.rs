@@ -54,7 +54,7 @@ fn nothing_in_the_directory_changes() {
         assert_eq!(neoctl(&dir, words).0, expected, "beside the writer: {words:?}");
         assert_eq!(files(&dir), before, "beside the writer: {words:?}");
     }
-    stores::close(engine, &dir);
+    drop(engine);
     let before = files(&dir);
     for words in READERS {
         assert_eq!(neoctl(&dir, words).0, 0, "alone: {words:?}");
@@ -70,7 +70,7 @@ fn the_header_tells_of_a_running_server() {
     let (exit, stdout, stderr) = neoctl(dir.path(), &["dump-key", "greeting"]);
     assert_eq!((exit, stderr.as_str()), (0, ""), "{stdout}");
     assert!(stdout.contains(&format!("server running, pid {}", std::process::id())), "{stdout}");
-    stores::close(engine, dir.path());
+    drop(engine);
     let (exit, stdout, _) = neoctl(dir.path(), &["dump-key", "greeting"]);
     assert_eq!(exit, 0);
     assert!(stdout.contains("no server on it"), "{stdout}");
@@ -83,7 +83,7 @@ fn a_log_cut_in_the_middle_is_told() {
     let mut batch = engine.batch();
     batch.put(Family::Metadata, user("later").metadata(), encode_string(0, b"x"));
     engine.write(batch, Durability::Synced).unwrap();
-    stores::close(engine, dir.path());
+    drop(engine);
     stores::damage_log(dir.path());
     let (exit, stdout, stderr) = neoctl(dir.path(), &["store", "show"]);
     assert_eq!(exit, 5, "{stdout}{stderr}");

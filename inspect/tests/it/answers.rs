@@ -23,7 +23,7 @@ use crate::stores::{self, NOW_MS, user};
 /// A closed store, opened for looking at it.
 fn open(make: impl Fn(&std::path::Path) -> Engine) -> (TempDir, Source) {
     let dir = tempfile::tempdir().unwrap();
-    stores::close(make(dir.path()), dir.path());
+    drop(make(dir.path()));
     let source = Source::open(dir.path(), NOW_MS).unwrap();
     (dir, source)
 }

@@ -31,7 +31,7 @@ fn a_running_server_is_seen_and_followed() {
         assert!(source.server.running);
         assert_eq!(key_dump::dump(&source, user, 1).unwrap().state, KeyState::Live);
     }
-    stores::close(engine, dir.path());
+    drop(engine);
     assert_eq!(Server::on(dir.path()), Server { running: false, pid: None });
     let source = Source::open(dir.path(), NOW_MS).unwrap();
     assert!(!source.server.running);
@@ -67,7 +67,7 @@ fn the_scratch_folder_is_removed() {
     let open = scratch();
     assert!(!open.is_empty(), "a secondary needs a folder of its own");
     drop(source);
-    stores::close(engine, dir.path());
+    drop(engine);
     // Other tests may have folders of their own now, but the one of this test is none of them.
     let after = scratch();
     assert!(open.iter().any(|path| !after.contains(path)));
@@ -80,7 +80,7 @@ fn damage_in_the_log_is_named_and_the_rest_is_read() {
     let mut batch = engine.batch();
     batch.put(Family::Metadata, user("later").metadata(), encode_string(0, b"x"));
     engine.write(batch, Durability::Synced).unwrap();
-    stores::close(engine, dir.path());
+    drop(engine);
     assert_eq!(Source::open(dir.path(), NOW_MS).unwrap().problems, [""; 0]);
     stores::damage_log(dir.path());
     let source = Source::open(dir.path(), NOW_MS).unwrap();
@@ -91,14 +91,14 @@ fn damage_in_the_log_is_named_and_the_rest_is_read() {
 #[test]
 fn half_of_a_write_is_told_until_a_start_has_finished_it() {
     let dir = tempfile::tempdir().unwrap();
-    stores::close(stores::half_written(dir.path()), dir.path());
+    drop(stores::half_written(dir.path()));
     let source = Source::open(dir.path(), NOW_MS).unwrap();
     let [problem] = &source.problems[..] else { panic!("{:?}", source.problems) };
     assert!(problem.contains("half of a write") && problem.contains("next start"), "{problem}");
     let dump = key_dump::dump(&source, user("late"), 5).unwrap();
     assert!(dump.problems.concat().contains("no row for the expiry"), "{:?}", dump.problems);
     drop(source);
-    stores::close(Engine::open(dir.path(), &Options::default()).unwrap(), dir.path());
+    drop(Engine::open(dir.path(), &Options::default()).unwrap());
     let source = Source::open(dir.path(), NOW_MS).unwrap();
     assert_eq!(source.problems, [""; 0]);
     assert_eq!(key_dump::dump(&source, user("late"), 5).unwrap().problems, [""; 0]);
@@ -115,13 +115,13 @@ fn half_of_a_write_beside_a_server_is_to_be_asked_for_again() {
     batch.delete(Family::Default, key::BEHIND);
     engine.write_log(batch, Durability::Buffered).unwrap();
     assert_eq!(Source::open(dir.path(), NOW_MS).unwrap().problems, [""; 0]);
-    stores::close(engine, dir.path());
+    drop(engine);
 }
 
 #[test]
 fn entries_that_are_not_in_the_rows_are_counted() {
     let dir = tempfile::tempdir().unwrap();
-    stores::close(stores::several(dir.path()), dir.path());
+    drop(stores::several(dir.path()));
     let source = Source::open(dir.path(), NOW_MS).unwrap();
     let lag: Vec<(u64, u64)> =
         source.progress.iter().map(|(id, progress)| (*id, progress.lag())).collect();

@@ -37,13 +37,6 @@ pub fn version() -> u64 {
     hlc::from_ms(NOW_MS - 60_000) + 3
 }
 
-/// Closes a store and waits until nobody holds its lock: a program that another test starts at this
-/// very moment keeps a copy of all open files until it has become itself.
-pub fn close(engine: Engine, dir: &Path) {
-    drop(engine);
-    std::fs::File::open(dir.join("NEOKV")).unwrap().lock_shared().unwrap();
-}
-
 /// Flips a bit in the middle of the newest log of a closed store. That is inside the batch of the
 /// small store, which is by far the largest record.
 pub fn damage_log(dir: &Path) {

@@ -22,7 +22,7 @@ fn changed(change: impl FnOnce(&mut Batch<'_>)) -> (Source, TempDir) {
     let mut batch = engine.batch();
     change(&mut batch);
     engine.write(batch, Durability::Synced).unwrap();
-    stores::close(engine, dir.path());
+    drop(engine);
     (Source::open(dir.path(), NOW_MS).unwrap(), dir)
 }
 
