@@ -26,7 +26,7 @@ BIN_DIR := $(CARGO_TARGET_DIR)/debug
 # before RocksDB compiles.
 .NOTPARALLEL:
 
-.PHONY: help setup build run cluster test lint fix bench bench-cluster fuzz crash chaos histories oracle ci
+.PHONY: help setup build run cluster test lint fix bench bench-cluster bench-tui fuzz crash chaos histories oracle ci
 
 help: ## Show this list
 	@awk -F ':[a-z ]*## ' '/^[a-z-]+:[a-z ]*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -46,7 +46,7 @@ run: ## Build and start the server: make run ARGS='--port 7000 --dir /tmp/data'
 cluster: ## Three meta servers and three stores on this machine, until Ctrl-C: make cluster ARGS='--port 7001'
 	@scripts/setup build
 	$(CARGO) build --workspace --locked
-	@exec scripts/cluster $(ARGS)
+	@exec $(BIN_DIR)/neoctl playground $(ARGS)
 
 test: setup lint ## Set up, check formatting and lints, run every test
 	$(CARGO) test --workspace --locked
@@ -68,6 +68,9 @@ bench-cluster: ## Print a cluster of NeoKV against etcd in the same run: make be
 	@scripts/setup etcd
 	$(CARGO) build --workspace --locked
 	@$(BIN_DIR)/bench-cluster $(ARGS)
+
+bench-tui: setup build ## Print what it costs a busy server and a busy cluster that neotui watches
+	@scripts/bench-tui $(BIN_DIR) $(ARGS)
 
 oracle: setup build ## Millions of random commands, every reply compared with redis-server's: make oracle ARGS='--commands 5000000'
 	@$(BIN_DIR)/oracle $(ARGS)

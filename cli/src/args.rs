@@ -5,28 +5,33 @@
 
 mod directory;
 mod encode;
+mod interactive;
 mod live;
+mod storage;
+mod traffic;
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser};
-use clap::parser::ValueSource;
 use clap::{Args as ClapArgs, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{RaftStateKind, RegionKind, UserKey};
 use neokv_encoding::slot::SLOTS;
 
-pub use self::directory::{Annotate, DumpKey, Get, KeyFilter, Keys, Raft, RaftLog};
+pub use self::directory::{Annotate, DumpKey, Get, KeyFilter, Keys, Raft, RaftLog, Time};
 pub use self::encode::{
     CollectionArgs, CollectionValue, DataKey, Encode, EncodedValue, StringValue, SystemKey,
 };
-pub use self::live::{Meta, Namespace, PutNamespace, Store};
+pub use self::interactive::Interactive;
+pub use self::live::{Meta, Namespace, PutNamespace, Recover, Region, RegionChange, Store};
+pub use self::storage::{Cf, Sst, Storage};
+pub use self::traffic::{Bench, RedisCommand, Trace};
 use crate::bytes_input::BytesArg;
 use crate::environment::Environment;
 use crate::error::CliError;
+use crate::target::Target;
 use crate::{cluster, guard, output};
 
 /// Examples before usage.
@@ -36,21 +41,23 @@ const EXAMPLES: &str = "\
 Examples:
   neoctl doctor                           what is wrong, and what to do
   neoctl keys list                        the keys, with type, size and expiry
-  neoctl dump-key greeting                everything stored for one key
-  neoctl --dir /var/lib/neokv raft log    the last entries of the Raft log
-  neoctl region show 1                    what a Region is, and how far it is
-  neoctl --replay keys list               the keys after the next start
+  neoctl dump-key greeting                one key: its Region, store and bytes
+  neoctl time greeting                    the log entries that wrote it
+  neoctl raft timeline                    elections, and why a leader changed
   neoctl explain hex:2f9600000000666f6f   what each byte is, and why
-  neoctl encode metadata-key foo          the inverse
-  neoctl --meta 10.0.0.1:8010 store list  the stores of a live cluster";
+  neoctl --dir /var/lib/neokv raft log    the Raft log of another directory
+  neoctl --meta 10.0.0.1:8010 store list  the stores of a live cluster
+  neoctl tui                              all of it on one screen, live
+  neoctl learn                            lessons on how the store works";
 
 const AFTER: &str = "\
 Bytes are written hex:2f96…, b64:L5Y=, esc:a\\x00b, utf8:text, or bare, as esc:.
 A lone - reads standard input. Answers go to stdout, notes and errors to stderr.
 
-Answers come from the directory of one store (--dir), which is only read, or
+Answers come from one store (--dir: its server if one runs, else its files) or
 from a live cluster (--meta). What is on the command line decides; then
-NEOKV_META, where the command can ask a cluster; then the directory.
+NEOKV_META; then the directory. Nothing is changed without --write.
+A place in a log is written TERM-INDEX: applied 4-10 is entry 10, of term 4.
 
 Exit codes: 0 answered, 1 not found, different or not well, 2 wrong usage,
 3 cannot open the store or reach the cluster, 4 the change is refused, 5 damaged
@@ -70,20 +77,9 @@ time. neoctl explain NEO- describes the codes of errors.";
     propagate_version = true
 )]
 pub struct Args {
-    /// Data directory of the store
-    #[arg(
-        long,
-        global = true,
-        value_name = "DIR",
-        display_order = output::GLOBAL,
-        env = "NEOKV_DIR",
-        hide_env_values = true,
-        default_value = "./neokv-data"
-    )]
-    pub dir: PathBuf,
-    /// Apply the log first, in a copy: the state that the next start would reach
-    #[arg(long, global = true, display_order = output::GLOBAL)]
-    pub replay: bool,
+    /// Who is asked
+    #[command(flatten)]
+    pub target: Target,
     /// Take options from a table of ~/.config/neokv/neoctl.toml
     #[arg(
         long,
@@ -103,30 +99,18 @@ pub struct Args {
         value_parser = cluster::duration
     )]
     pub watch: Option<Duration>,
-    /// The live cluster
-    #[command(flatten)]
-    pub cluster: cluster::Options,
+    /// Tell of each call to a server, on stderr
+    #[arg(short, long, global = true, display_order = output::GLOBAL + 6)]
+    pub verbose: bool,
     /// What may be changed
     #[command(flatten)]
     pub guard: guard::Options,
     /// How the answer is printed
     #[command(flatten)]
     pub output: output::Options,
-    /// What of it was on the command line
-    #[arg(skip)]
-    pub given: Given,
     /// What to do
     #[command(subcommand)]
     pub command: Command,
-}
-
-/// Which sources of answers were named on the command line, and not by the environment.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Given {
-    /// The directory of a store: `--dir`, or `--replay`, which needs one.
-    pub dir: bool,
-    /// A live cluster: `--meta`.
-    pub meta: bool,
 }
 
 impl Args {
@@ -137,26 +121,9 @@ impl Args {
     /// It is wrong, or asks for help.
     pub fn read(command: clap::Command, line: &[OsString]) -> Result<Args, clap::Error> {
         let matches = command.try_get_matches_from(line)?;
-        let given = |name| matches.value_source(name) == Some(ValueSource::CommandLine);
-        let args = Args::from_arg_matches(&matches)?;
-        let dir = given("dir") || args.replay;
-        Ok(Args { given: Given { dir, meta: given("meta") }, ..args })
-    }
-
-    /// Whether a command that both can answer asks the live cluster.
-    ///
-    /// # Errors
-    /// The command line names both.
-    pub fn asks_cluster(&self) -> Result<bool, CliError> {
-        match self.given {
-            Given { dir: true, meta: true } => Err(CliError::Usage {
-                what: "--meta does not go with --dir or --replay".into(),
-                why: "an answer comes from a live cluster, or from the directory of one store"
-                    .into(),
-                hint: "one of them".into(),
-            }),
-            Given { dir, .. } => Ok(!dir && !self.cluster.meta.is_empty()),
-        }
+        let mut args = Args::from_arg_matches(&matches)?;
+        args.target.note_given(&matches);
+        Ok(args)
     }
 }
 
@@ -169,6 +136,7 @@ Examples:
   neoctl explain hex:2f9600000000666f6f                    guesses, best first
   neoctl explain hex:2f9600000000666f6f --family metadata  as a key of a family
   neoctl explain hex:810000000000000000 --family metadata --value
+  neoctl explain --resp '*1\\r\\n$4\\r\\nPING\\r\\n'             the Redis protocol
   neoctl explain - --all < record.bin                      every reading in full
   neoctl explain NEO-D-0001                                the code of an error")]
     Explain(Explain),
@@ -185,6 +153,8 @@ Examples:
   neoctl encode subkey user:{42} 7 name
   neoctl encode score-key board 7 -- -1.5 ada
   neoctl encode raft-log-key 1 42
+  neoctl encode resp GET greeting
+  neoctl encode entry --index 42 SET greeting hello
   neoctl encode hash --version 7 --size 2")]
     Encode(Encode),
     /// Show the value of a key, as redis-cli would
@@ -201,7 +171,22 @@ Examples:
   neoctl dump-key user:{42} --limit 5 --annotate all
   neoctl dump-key hex:00ff -o json")]
     DumpKey(DumpKey),
-    /// List, count and measure the user keys of the store
+    /// List the log entries that wrote a key, with its value after each
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl time greeting
+  neoctl time greeting --at 3    its value as of entry 3, and the rows written")]
+    Time(Time),
+
+    /// Send a Redis command, and follow it from its bytes to the log and the rows
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl trace --dry-run SET a 1    as far as it goes without sending
+  neoctl --meta 10.0.0.1:8010 trace --write --flush SET greeting hello
+  neoctl --meta 10.0.0.1:8010 trace GET greeting")]
+    Trace(Trace),
+
+    /// List, count and measure the user keys
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl keys list
@@ -209,14 +194,15 @@ Examples:
   neoctl keys sizes
   neoctl keys big --limit 3")]
     Keys(Keys),
-    /// Look into the Raft log
+    /// Look into the Raft log, and at elections
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl raft log                 the last entries
   neoctl raft log --from 1        from the first one on
-  neoctl raft state               votes and log positions")]
+  neoctl raft state               votes and log positions
+  neoctl raft timeline            elections, and why a leader changed")]
     Raft(Raft),
-    /// Look at Regions: of a store, or of a live cluster
+    /// Look at Regions, and move their leaders and replicas
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl region list
@@ -235,6 +221,7 @@ Examples:
 Examples:
   neoctl --meta 10.0.0.1:8010,10.0.0.2:8010 meta members
   neoctl --meta 10.0.0.1:8010 meta operators
+  neoctl --meta 10.0.0.1:8010 meta schedulers
   neoctl --meta 10.0.0.1:8010 meta tso")]
     Meta(Meta),
     /// Compute the hash slot of keys, and see which Region has which slots
@@ -261,6 +248,26 @@ Examples:
 Examples:
   neoctl --dir /var/lib/neokv verify")]
     Verify,
+    /// Commands about the files of a store.
+    #[command(flatten)]
+    Storage(Storage),
+
+    /// Measure how many SETs and GETs a server or a cluster answers, and how fast
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 bench --clients 4 --time 1s --write")]
+    Bench(Bench),
+
+    /// Serve again after most replicas of a Region are lost for good
+    #[command(subcommand, help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 recover plan --lost 2,3")]
+    Recover(Recover),
+
+    /// Commands that go on until the user ends them.
+    #[command(flatten)]
+    Interactive(Interactive),
+
     /// Print the script with which a shell completes these commands
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -296,6 +303,9 @@ pub struct Explain {
     /// Key that the value is stored under, where the key says what the value is
     #[arg(long, requires = "value", value_name = "BYTES", value_parser = bytes())]
     pub key: Option<BytesArg>,
+    /// The bytes are commands or replies of the Redis protocol
+    #[arg(long, conflicts_with = "family")]
+    pub resp: bool,
     /// Show every reading in full, not only the best
     #[arg(long, conflicts_with = "family")]
     pub all: bool,
@@ -328,25 +338,6 @@ impl User {
     pub fn read(&self, environment: &mut Environment<'_>) -> Result<UserKey, CliError> {
         Ok(UserKey::new(self.namespace, self.key.read("KEY", environment)?))
     }
-}
-
-/// Commands about Regions.
-#[derive(Clone, Debug, Subcommand)]
-pub enum Region {
-    /// List the Regions
-    List,
-    /// Show one Region
-    Show {
-        /// Region id
-        #[arg(value_name = "ID", value_parser = number)]
-        id: u64,
-    },
-    /// Compare what the replicas hold, of one Region or of all; needs --meta
-    Consistency {
-        /// Region id
-        #[arg(value_name = "ID", value_parser = number)]
-        id: Option<u64>,
-    },
 }
 
 /// Commands about slots.

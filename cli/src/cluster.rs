@@ -8,9 +8,10 @@
 //! One question is one call: what it returns is of one instant.
 
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
+use neokv_inspect::online::Session;
 use neokv_meta::api;
 use neokv_meta::api::change_request::Change;
 use neokv_meta::client::{Client, Consistency, TlsFiles};
@@ -42,6 +43,18 @@ pub struct Options {
         hide_env_values = true
     )]
     pub meta: Vec<String>,
+    /// Ask this store of the cluster, and not the leader
+    #[arg(long, global = true, help_heading = HEADING, display_order = ORDER, value_name = "ID")]
+    pub store: Option<u64>,
+    /// Ask one server without --meta: neostore at its store port, neometa at its --bind
+    #[arg(
+        long,
+        global = true,
+        help_heading = HEADING,
+        display_order = ORDER,
+        value_name = "HOST:PORT"
+    )]
+    pub server: Option<String>,
     /// Certificate of the cluster's authority, as PEM
     #[arg(
         long,
@@ -86,7 +99,7 @@ pub struct Options {
         hide_env_values = true
     )]
     pub tls_name: Option<String>,
-    /// How long the meta servers may take to answer
+    /// How long a server may take to answer
     #[arg(
         long,
         global = true,
@@ -103,13 +116,41 @@ pub struct Options {
 }
 
 /// A time to wait: `500ms`, `2s`, `1m`.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+///
+/// # Errors
+/// It is no such time, as a sentence.
+pub fn duration(text: &str) -> Result<Duration, String> {
     let time = humantime::parse_duration(text).map_err(|error| error.to_string())?;
     let fits = (Duration::from_millis(1)..=Duration::from_secs(24 * 3600)).contains(&time);
     fits.then_some(time).ok_or_else(|| "it must be between 1ms and 24h".into())
 }
 
+impl Default for Options {
+    fn default() -> Options {
+        let (meta, store, server, tls_ca, tls_cert, tls_key, tls_name) = Default::default();
+        Options {
+            meta,
+            store,
+            server,
+            tls_ca,
+            tls_cert,
+            tls_key,
+            tls_name,
+            timeout: Duration::from_secs(10),
+        }
+    }
+}
+
 impl Options {
+    /// A session with the server at this address.
+    pub(crate) fn session(&self, address: &str) -> Result<Session, CliError> {
+        let tls = self.tls()?.map(|files| files.client(self.timeout)).transpose();
+        let tls = tls.map_err(|why| {
+            CliError::usage("the certificates cannot be used", why, "other files")
+        })?;
+        Ok(Session::remote(address, tls, self.timeout)?)
+    }
+
     /// The certificates, if there are any.
     fn tls(&self) -> Result<Option<TlsFiles>, CliError> {
         match (&self.tls_ca, &self.tls_cert, &self.tls_key) {
@@ -172,8 +213,25 @@ impl Cluster {
     ///
     /// None of them could answer.
     pub fn describe(&self) -> Result<api::DescribeReply, CliError> {
-        let described = self.runtime.block_on(self.client.describe());
+        let described = self.call("Describe", self.client.describe());
         described.map_err(|source| failed(&self.servers, source))
+    }
+
+    /// What each rule would do now.
+    ///
+    /// # Errors
+    ///
+    /// None of them could answer.
+    pub fn rules(&self) -> Result<api::RulesReply, CliError> {
+        self.call("Rules", self.client.rules()).map_err(|source| failed(&self.servers, source))
+    }
+
+    /// Waits for a call, and tells `--verbose` of it.
+    fn call<T>(&self, name: &str, call: impl Future<Output = T>) -> T {
+        let began = Instant::now();
+        let answer = self.runtime.block_on(call);
+        tracing::debug!("{}: {name}: {:.1?}", self.servers.join(","), began.elapsed());
+        answer
     }
 
     /// Changes what is wanted.
@@ -182,7 +240,7 @@ impl Cluster {
     ///
     /// The change is refused, or none of them could make it.
     pub fn change(&self, change: Change, _: WriteToken) -> Result<(), CliError> {
-        let changed = self.runtime.block_on(self.client.change(change));
+        let changed = self.call("Change", self.client.change(change));
         changed.map_err(|source| failed(&self.servers, source))
     }
 
@@ -192,7 +250,7 @@ impl Cluster {
     ///
     /// None of them could answer.
     pub fn timestamp(&self) -> Result<Timestamp, CliError> {
-        let taken = self.runtime.block_on(self.client.timestamps(1));
+        let taken = self.call("Timestamps", self.client.timestamps(1));
         taken.map(Timestamp).map_err(|source| failed(&self.servers, source))
     }
 
@@ -206,13 +264,13 @@ impl Cluster {
         known: &api::DescribeReply,
         region: u64,
     ) -> Result<Consistency, MetaError> {
-        self.runtime.block_on(self.client.compare(known, region))
+        self.call("Compare", self.client.compare(known, region))
     }
 
     /// What each meta server says of itself, or why it says nothing.
     #[must_use]
     pub fn statuses(&self) -> Vec<(&str, Result<api::StatusReply, MetaError>)> {
-        self.runtime.block_on(self.client.statuses())
+        self.call("Status", self.client.statuses())
     }
 }
 

@@ -99,9 +99,22 @@ codes! {
     UNKNOWN = "NEO-C-0004", NoAnswer, "The outcome of the change is not known",
         "The change was sent and no answer came. It may have been made, or may be made in a \
          moment. Look at the cluster, and ask again if it is not there.";
+    NO_LEADER = "NEO-C-0005", NoAnswer, "A Region has no leader",
+        "Questions about keys and logs go to the leader. An election takes some seconds, and \
+         needs a majority of the Region's voters. neoctl region peers ID shows each of them; \
+         neoctl recover plan tells what can be done if the majority is lost for good.";
+    SERVER = "NEO-C-0006", CannotOpen, "A store or meta server gives no answer",
+        "Tools reach neostore at its --store-port and neometa at its --bind, with the \
+         certificates of the cluster. A server ends a session that is silent for a minute.";
+    REDIS = "NEO-C-0007", CannotOpen, "The Redis port of a store gives no answer",
+        "trace and bench are Redis clients. They need a port without TLS, and take a password \
+         or token from NEOKV_PASSWORD. A write that got no answer may have taken effect.";
     SYSTEM = "NEO-S-0001", CannotOpen, "A stream or the network cannot be used",
         "The operating system has refused something: a disk is full, or too many files are open. \
          A reader that stops early, as head does, is no error.";
+    LOCAL = "NEO-S-0002", CannotOpen, "Work on this machine has failed",
+        "playground, learn and tui start other programs of NeoKV, which must be beside neoctl or \
+         in the PATH. learn and time need room among the temporary files (TMPDIR).";
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@ pub struct Environment<'a> {
     pub stderr: &'a mut dyn Write,
     /// Columns of the terminal that shows stdout, if one does.
     pub columns: Option<usize>,
+    /// Its lines, if a longer page may go through a pager.
+    pub lines: Option<usize>,
     /// Whether a terminal shows stderr.
     pub stderr_is_terminal: bool,
     /// Whether stdin is a terminal, which shows what is typed.
@@ -102,7 +104,7 @@ impl Drop for HiddenInput {
 }
 
 /// Calls `f` with the streams of this process.
-pub(crate) fn with_process<T>(f: impl FnOnce(&mut Environment<'_>) -> T) -> T {
+pub fn with_process<T>(f: impl FnOnce(&mut Environment<'_>) -> T) -> T {
     let stdout = io::stdout();
     let columns = stdout.is_terminal().then(|| {
         let size = terminal_size::terminal_size_of(&stdout);
@@ -111,8 +113,9 @@ pub(crate) fn with_process<T>(f: impl FnOnce(&mut Environment<'_>) -> T) -> T {
     f(&mut Environment {
         stdin: &mut io::stdin().lock(),
         stdout: &mut stdout.lock(),
-        stderr: &mut io::stderr().lock(),
+        stderr: &mut io::stderr(),
         columns,
+        lines: terminal_size::terminal_size_of(&stdout).map(|(_, lines)| lines.0.into()),
         stderr_is_terminal: io::stderr().is_terminal(),
         stdin_is_terminal: io::stdin().is_terminal(),
         now_ms: now_ms(),
@@ -121,7 +124,8 @@ pub(crate) fn with_process<T>(f: impl FnOnce(&mut Environment<'_>) -> T) -> T {
 }
 
 /// Milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
+#[must_use]
+pub fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }

@@ -77,6 +77,28 @@ pub enum CliError {
         /// What they say.
         source: MetaError,
     },
+    /// A question is for the leader of a Region, and none is known.
+    #[error("Region {region} has no leader")]
+    NoLeader {
+        /// The Region.
+        region: u64,
+    },
+    /// A store does not serve neoctl as a Redis client.
+    #[error("the Redis port gives no answer")]
+    Redis {
+        /// Where it was asked.
+        address: String,
+        /// What the system or the store says.
+        why: String,
+    },
+    /// Work on this machine has failed: with a directory, or with another program.
+    #[error("cannot {what}")]
+    Local {
+        /// The work.
+        what: String,
+        /// The cause.
+        why: String,
+    },
     /// The system gives no means to wait for an answer.
     #[error("cannot use the network")]
     Runtime(#[source] io::Error),
@@ -89,6 +111,16 @@ pub enum CliError {
 }
 
 impl CliError {
+    /// Arguments that do not go together.
+    pub fn usage(what: impl ToString, why: impl ToString, hint: impl ToString) -> CliError {
+        CliError::Usage { what: what.to_string(), why: why.to_string(), hint: hint.to_string() }
+    }
+
+    /// Work on this machine that has failed. `what` follows "cannot".
+    pub fn local(what: impl ToString, why: impl ToString) -> CliError {
+        CliError::Local { what: what.to_string(), why: why.to_string() }
+    }
+
     /// Its kind, from which the exit code follows.
     #[must_use]
     pub fn code(&self) -> Code {
@@ -104,6 +136,9 @@ impl CliError {
             CliError::Cluster { source: MetaError::Unreachable { .. }, .. } => Code::UNREACHABLE,
             CliError::Cluster { source: MetaError::Unknown { .. }, .. } => Code::UNKNOWN,
             CliError::Cluster { .. } => Code::NO_ANSWER,
+            CliError::NoLeader { .. } => Code::NO_LEADER,
+            CliError::Redis { .. } => Code::REDIS,
+            CliError::Local { .. } => Code::LOCAL,
             CliError::Runtime(_) | CliError::Input(_) | CliError::Output(_) => Code::SYSTEM,
         }
     }
@@ -114,7 +149,8 @@ impl CliError {
         match self {
             // The usage of --region is wrong in any directory.
             CliError::Inspect(InspectError::SeveralRegions { .. }) => None,
-            CliError::Inspect(error) => Some(error.dir().display().to_string()),
+            CliError::Inspect(error) => Some(error.place().into()),
+            CliError::Redis { address, .. } => Some(address.clone()),
             CliError::Replay { dir, .. } => Some(format!("a copy of {}", dir.display())),
             CliError::Cluster { servers, .. } => Some(servers.clone()),
             _ => None,
@@ -128,7 +164,10 @@ impl CliError {
             CliError::Bytes { why, .. }
             | CliError::Usage { why, .. }
             | CliError::NotAllowed { why, .. }
+            | CliError::Redis { why, .. }
+            | CliError::Local { why, .. }
             | CliError::Missing { why, .. } => why.clone(),
+            CliError::NoLeader { .. } => "an election is under way, or its majority is gone".into(),
             CliError::Inspect(error) => error.why(),
             CliError::Replay { source, .. } => source.to_string(),
             CliError::Cluster { source, .. } => reason(source),
@@ -152,6 +191,13 @@ impl CliError {
                 "without --replay: the rows as they are, and neoctl raft log".into()
             }
             CliError::Cluster { source, .. } => hint_of_cluster(source).into(),
+            CliError::NoLeader { .. } => {
+                "again in a moment; --store ID asks one of its replicas".into()
+            }
+            CliError::Redis { .. } => {
+                "redis-cli at this address; NEOKV_PASSWORD gives a password".into()
+            }
+            CliError::Local { .. } => "again, when that is put right".into(),
             CliError::Runtime(_) => "again: the process may have too many files open".into(),
             CliError::Input(_) => "the bytes as an argument instead of -".into(),
             CliError::Output(_) => "another output".into(),
@@ -199,6 +245,7 @@ fn code_of(error: &InspectError) -> Code {
     match error {
         InspectError::NoRegion { .. } => Code::MISSING,
         InspectError::SeveralRegions { .. } => Code::USAGE,
+        InspectError::Server { .. } => Code::SERVER,
         // Bytes on the disk are wrong, and not the access to them.
         InspectError::Open { source: EngineError::Corruption { .. }, .. }
         | InspectError::Copy { source: EngineError::Corruption { .. }, .. }
@@ -211,6 +258,10 @@ fn hint_for(error: &InspectError) -> String {
     let source = match error {
         InspectError::SeveralRegions { first, .. } => {
             return format!("--region {first}, or another of neoctl region list");
+        }
+        InspectError::Server { .. } => {
+            return "again; another replica with --store ID; its files with --dir DIR --offline"
+                .into();
         }
         InspectError::Running { .. } => {
             return "without --replay, or when the server is stopped".into();
@@ -231,4 +282,24 @@ fn hint_for(error: &InspectError) -> String {
         _ => "whether this user may read the directory, and whether the disk is healthy",
     };
     hint.into()
+}
+
+/// What is not there, and which ids are.
+pub(crate) fn missing(
+    what: &str,
+    id: impl std::fmt::Display,
+    known: impl Iterator<Item = u64>,
+    hint: &'static str,
+) -> CliError {
+    /// Ids that the sentence names.
+    const NAMED: usize = 10;
+    let mut ids: Vec<String> = known.take(NAMED + 1).map(|id| id.to_string()).collect();
+    if let Some(last) = ids.get_mut(NAMED) {
+        *last = "…".into();
+    }
+    let why = match ids.is_empty() {
+        true => "the cluster has none".into(),
+        false => format!("the cluster has {}", ids.join(", ")),
+    };
+    CliError::Missing { what: format!("there is no {what} {id}"), why, hint }
 }

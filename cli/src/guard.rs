@@ -21,10 +21,10 @@ const HEADING: &str = "Changes";
 #[derive(Clone, Copy, Debug, Args)]
 #[group(skip)]
 pub struct Options {
-    /// Allow the command to change the cluster
+    /// Allow the command to change the cluster or the store
     #[arg(short, long, global = true, help_heading = HEADING)]
     pub write: bool,
-    /// Print what the command would ask of the cluster, and change nothing
+    /// Print what the command would do, and change nothing
     #[arg(long, global = true, help_heading = HEADING)]
     pub dry_run: bool,
     /// Do not ask before a change that cannot be taken back
@@ -74,7 +74,7 @@ impl Plan {
             return Ok(None);
         }
         if !options.write {
-            return Err(refused("this changes the cluster", "the same with --write (-w)"));
+            return Err(refused("this is a change", "the same with --write (-w)"));
         }
         if let Some(id) = self.confirmation.as_ref().filter(|_| !options.yes) {
             let question = format!("This will {effect}.\nType {id} to go on");
@@ -102,6 +102,7 @@ mod tests {
                 stdout: &mut Vec::new(),
                 stderr: &mut Vec::new(),
                 columns: None,
+                lines: None,
                 stderr_is_terminal: false,
                 stdin_is_terminal,
                 now_ms: 0,

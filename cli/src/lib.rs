@@ -5,19 +5,18 @@
 //!  arguments ──► args ──► command/* ──► one typed answer ──► output::table   what a person reads
 //!                            │                          └──► output::json    what a script reads
 //!                            ▼
-//!        bytes_input   neokv_inspect (a directory, read-only)   cluster (its meta servers)
+//!        bytes_input   neokv_inspect (a store, read-only)   cluster (its meta servers)
 //! ```
 //!
 //! Three sources of answers:
 //!
 //! * **Bytes** alone: `explain`, `decode`, `encode`, `slot of`.
-//! * **The directory of a store**, named by `--dir`: `get`, `dump-key`, `keys`, `raft`, `region`,
-//!   `store show`, `slot map`, `doctor`, `verify`.
-//!   Its server may be stopped, killed or running. [`neokv_inspect`] reads it and
-//!   returns plain values; this crate has the arguments and the printers. With `--replay` the
-//!   answer is about a copy of the directory to which the server's own code has applied the log.
-//! * **A live cluster**, named by `--meta`: `store`, `meta`, `namespace`, and with more to say
-//!   than a directory `region`, `slot` and `doctor`. [`cluster`] asks its meta servers.
+//! * **One store**, named by `--dir`: keys, logs, Regions, files. Its server may be stopped, killed
+//!   or running. [`neokv_inspect`] reads it and returns plain values; this crate has the arguments
+//!   and the printers. With `--replay` the answer is about a copy of the directory to which the
+//!   server's own code has applied the log.
+//! * **A live cluster**, named by `--meta`: its meta servers ([`cluster`]), the leader of a Region
+//!   ([`target`]), or all its stores ([`survey`]).
 //!
 //! Where both could answer, the command line decides; then `NEOKV_META`, if it is set; then the
 //! directory. Each answer begins with its source.
@@ -31,15 +30,21 @@
 //! | [`environment`] | streams, terminal, time, environment variables |
 //! | [`code`] | exit codes, and the codes of errors |
 //! | [`error`] | why there is no answer |
-//! | [`profile`] | options under a name |
 //! | [`guard`] | what a change needs: `--write`, a confirmation |
 //! | [`bytes_input`] | how bytes are written on a command line |
 //! | [`replay`] | the state with the log applied |
 //! | [`cluster`] | a live cluster, asked through its meta servers |
 //! | [`output`] | answers and their printers |
+//! | [`target`] | which store is asked |
+//! | [`survey`] | how every replica is at one moment |
+//! | [`redis`] | a Redis client |
 //! | [`args`] | the command line |
+//! | [`profile`] | options under a name |
 //! | [`command`] | the commands: each makes one typed answer |
 //! | [`watch`] | the same command again and again |
+//! | [`capture`] | the page of a command as a text, for lessons and `neotui` |
+//! | [`playground`] | servers on this machine |
+//! | [`learn`] | lessons and the quiz |
 //!
 //! # The contract
 //!
@@ -49,9 +54,8 @@
 //! * An answer from a store or a cluster begins with where it comes from and in which state that
 //!   was. Nothing is guessed silently.
 //! * What cannot be decoded is marked, and the rest is shown all the same.
-//! * Nothing is ever written to a directory. `--replay` writes to a copy that is removed at the
-//!   end. What changes a cluster needs `--write`, and the meta servers refuse what the cluster
-//!   could not bear.
+//! * Nothing is changed without `--write`, and the meta servers refuse what the cluster could not
+//!   bear. `--replay` writes to a copy that is removed at the end.
 //! * The exit code is one of [`Exit`]; a reader that stops reading (`| head`) is not a failure.
 //!
 //! [`run`] is the whole program without the process around it: tests call it with buffers for
@@ -59,26 +63,32 @@
 //!
 //! # What it is not
 //!
-//! It repairs nothing. It knows no internals of the Raft layer, so that it works on the directory
-//! of a dead node.
+//! It knows no internals of the Raft layer, so that it works on the directory of a dead node.
 
 pub mod args;
 pub mod bytes_input;
+pub mod capture;
 pub mod cluster;
 pub mod code;
 pub mod command;
 pub mod environment;
 pub mod error;
 pub mod guard;
+pub mod learn;
 pub mod output;
+pub mod playground;
 pub mod profile;
+pub mod redis;
 pub mod replay;
+pub mod survey;
+pub mod target;
 pub mod watch;
 
 use std::ffi::OsString;
+use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
-use args::Args;
+use args::{Args, Command, Interactive, Raft};
 use clap::CommandFactory as _;
 pub use code::Exit;
 pub use environment::Environment;
@@ -104,11 +114,11 @@ pub fn run(
     };
     let answered =
         match &args.profile {
-            None => answer(&args, environment),
+            None => answer(&args, &line, environment),
             // The line is read once more, with other defaults.
             Some(name) => profile::apply(Args::command(), name, environment).and_then(|command| {
                 match Args::read(command, &line) {
-                    Ok(args) => answer(&args, environment),
+                    Ok(args) => answer(&args, &line, environment),
                     Err(error) => Ok(usage(&error, environment)),
                 }
             }),
@@ -126,11 +136,40 @@ pub fn run(
     }
 }
 
-fn answer(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    match args.watch {
-        Some(pause) => watch::run(args, pause, environment),
-        None => command::run(args, environment),
+fn answer(
+    args: &Args,
+    line: &[OsString],
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    if args.verbose {
+        let calls = tracing_subscriber::fmt().with_env_filter("neoctl=debug,neokv_inspect=debug");
+        let calls = calls.without_time().with_level(false).with_target(false).with_ansi(false);
+        let _set_before = calls.with_writer(std::io::stderr).try_init();
     }
+    match (&args.command, args.watch) {
+        (_, Some(pause)) => watch::run(args, pause, environment),
+        (Command::Raft(Raft::Log(log)), _) if log.follow => watch::follow(args, log, environment),
+        (Command::Interactive(command), _) => match command {
+            Interactive::Tui { .. } => Err(become_tui(line)),
+            Interactive::Learn { lesson } => {
+                learn::console::learn(args, lesson.as_deref(), environment)
+            }
+            Interactive::Quiz { seed } => learn::console::quiz(args, *seed, environment),
+            Interactive::Playground { port } => playground::run(args, *port, environment),
+        },
+        _ => command::run(args, environment),
+    }
+}
+
+/// Starts `neotui` in place of this process, with the same options. Returns only if that fails.
+fn become_tui(line: &[OsString]) -> CliError {
+    // An earlier "tui" is the value of an option: with that the line is not whole yet.
+    let is_whole =
+        |at: &usize| line.get(..=*at).is_some_and(|head| Args::read(Args::command(), head).is_ok());
+    let command = (0..line.len()).find(is_whole);
+    let options = line.iter().enumerate().skip(1).filter(|(at, _)| Some(*at) != command);
+    let mut tui = std::process::Command::new(playground::program("neotui"));
+    CliError::local("start neotui", tui.args(options.map(|(_, option)| option)).exec())
 }
 
 /// Help and version are answers; everything else that clap says is a mistake in the arguments.

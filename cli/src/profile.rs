@@ -12,8 +12,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use clap::{Arg, Command};
+use clap::{Arg, Command, CommandFactory as _};
 
+use crate::args::Args;
 use crate::environment::Environment;
 use crate::error::CliError;
 
@@ -26,7 +27,9 @@ pub fn apply(
     name: &str,
     environment: &Environment<'_>,
 ) -> Result<Command, CliError> {
-    let known: Vec<&str> = command.get_arguments().filter_map(settable).collect();
+    // `neotui` reads the same file, and passes over what only `neoctl` has.
+    let own = Args::command();
+    let known: Vec<&str> = own.get_arguments().filter_map(settable).collect();
     let file = file(environment);
     let failed = |why: String| CliError::Usage {
         what: format!("cannot use the profile {name}"),
@@ -41,10 +44,15 @@ pub fn apply(
     if let Some(option) = profile.keys().find(|option| !known.contains(&option.as_str())) {
         return Err(failed(format!("no profile can set {option}")));
     }
-    Ok(command.mut_args(|arg| match settable(&arg).map(|option| profile.get(option)) {
-        Some(Some(value)) => arg.env(None).default_value(value),
-        Some(None) => arg.env(None),
-        None => arg,
+    Ok(command.mut_args(|arg| {
+        match settable(&arg)
+            .filter(|option| known.contains(option))
+            .map(|option| profile.get(option))
+        {
+            Some(Some(value)) => arg.env(None).default_value(value),
+            Some(None) => arg.env(None),
+            None => arg,
+        }
     }))
 }
 

@@ -6,13 +6,15 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::args::Args;
+use crate::args::{Args, RaftLog};
 use crate::code::Exit;
 use crate::command;
+use crate::command::raft::{self, Followed};
 use crate::environment::{self, Environment};
 use crate::error::CliError;
 use crate::output::paint::Paints;
 use crate::output::{self, Form};
+use crate::target::About;
 
 /// Puts the cursor of a terminal at the top, and clears what is below.
 const CLEAR: &[u8] = b"\x1b[H\x1b[J";
@@ -26,7 +28,7 @@ pub fn run(
     pause: Duration,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    if args.guard.write || args.replay {
+    if args.guard.write || args.target.replay {
         return Err(CliError::Usage {
             what: "--watch does not go with --write or --replay".into(),
             why: "a change is made once, and the directory of a stopped server stays as it is"
@@ -47,6 +49,7 @@ pub fn run(
             stdin: &mut Closed,
             stdout: &mut stdout,
             stderr: &mut stderr,
+            lines: None,
             now_ms: environment::now_ms(),
             ..*environment
         };
@@ -62,6 +65,54 @@ pub fn run(
         // If stderr is closed, the answers may still be read.
         let _closed = environment.stderr.write_all(&stderr);
         thread::sleep(pause);
+    }
+}
+
+/// `raft log --follow`: prints the last entries, and then each one when it is committed. One that
+/// is not might still be replaced.
+///
+/// # Errors
+/// The first look fails, or the entries cannot be printed.
+pub fn follow(
+    args: &Args,
+    log: &RaftLog,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    const PAUSE: Duration = Duration::from_millis(250);
+    let mut options = output::Options { no_pager: true, ..args.output };
+    if options.form == Form::Json {
+        options.form = Form::JsonLine;
+    }
+    let (mut log, mut is_first) = (log.clone(), true);
+    loop {
+        let opened = args.target.open(About::Region(log.region), environment::now_ms());
+        match opened.and_then(|(source, header)| Ok((raft::log(&log, &source)?, header))) {
+            Ok((mut found, header)) => {
+                let positions = found.0.state.positions();
+                found.0.entries.retain(|entry| Some(entry.index) <= positions.committed);
+                if let Some((from, purged)) =
+                    log.from.zip(positions.purged).filter(|(from, purged)| from <= purged)
+                {
+                    environment.note(&format!("entries {from} to {purged} are purged"));
+                }
+                // The limit may have ended the first look before what is committed.
+                let cut = found.0.entries.last().filter(|_| found.0.more && log.from.is_some());
+                let last = cut.map(|entry| entry.index).or(positions.committed).unwrap_or(0);
+                (log.from, log.limit) = (log.from.max(Some(last.saturating_add(1))), 0);
+                if is_first || !found.0.entries.is_empty() {
+                    output::print(
+                        &Followed(found),
+                        is_first.then_some(&header),
+                        &options,
+                        environment,
+                    )?;
+                }
+            }
+            Err(error) if is_first => return Err(error),
+            Err(error) => environment.note(&format!("{error}: {}", error.why())),
+        }
+        is_first = false;
+        thread::sleep(PAUSE);
     }
 }
 

@@ -19,6 +19,12 @@ use crate::{
 /// Name of the file.
 pub const FILE_NAME: &str = "NEOKV";
 
+/// The socket at which the server of a directory answers tools, by device and inode of its marker.
+/// The name is abstract (`unix(7)`): it needs no file, and goes with its process.
+pub fn socket_name(device: u64, inode: u64) -> String {
+    format!("\0neokv-inspection-{device}-{inode}")
+}
+
 /// Most bytes of a marker that have to be read: more than any release has written.
 pub const LIMIT: u64 = 128;
 

@@ -42,7 +42,7 @@
 //! | `batch` | writing |
 //! | [`orphans`], `health` | RocksDB's work in the background |
 //! | `engine` | all of them behind one type |
-//! | [`identity`], `maintenance`, [`space`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
+//! | [`identity`], `maintenance`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
 //!
 //! # Example
 //!
@@ -97,6 +97,7 @@ pub mod recovery;
 pub mod rows;
 mod snapshot;
 pub mod space;
+pub mod sst;
 mod stats;
 mod stored;
 mod synced;

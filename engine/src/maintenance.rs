@@ -62,6 +62,11 @@ impl Engine {
         self.wait_for_background_work()
     }
 
+    /// Ends what [`Engine::compact`] has begun, now and from now on: for a store about to close.
+    pub fn cancel_compactions(&self) {
+        self.0.db.raw().disable_manual_compaction();
+    }
+
     /// Waits until no flush or compaction is running or due, and the files they replaced are
     /// deleted.
     ///

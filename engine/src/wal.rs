@@ -21,6 +21,8 @@
 //! In a file that is overwritten, the bytes behind the newest record are old records. Their log
 //! number shows that.
 
+pub mod dump;
+
 use neokv_encoding::synced::{NOTE_LENGTH, SyncedNote, Tag};
 
 /// Bytes of a block.

@@ -4,6 +4,8 @@
 //! copy, or where temporary files are if that folder cannot be written to. The directory itself is
 //! only read. The copy is removed when it is dropped.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use neokv_engine::{EngineError, copy_stopped};
@@ -29,12 +31,12 @@ impl StoreCopy {
     /// # Errors
     /// There is no store, a server runs on it, or the files cannot be copied.
     pub fn of(dir: &Path) -> Result<StoreCopy, InspectError> {
-        let failed = |source| InspectError::Copy { dir: dir.to_path_buf(), source };
+        let failed = |source| InspectError::Copy { place: dir.display().to_string(), source };
         let mut attempt = 1;
         loop {
             let server = Server::on(dir);
             if server.running {
-                return Err(InspectError::Running { dir: dir.to_path_buf(), server });
+                return Err(InspectError::Running { place: dir.display().to_string(), server });
             }
             let scratch = beside(dir).map_err(failed)?;
             match copy_stopped(dir, scratch.path()) {
@@ -56,7 +58,8 @@ impl StoreCopy {
 fn beside(dir: &Path) -> Result<TempDir, EngineError> {
     let named = || {
         let mut builder = tempfile::Builder::new();
-        builder.prefix(".neokv-replay-");
+        // Other users may be able to read the place, and not the store.
+        builder.prefix(".neokv-replay-").permissions(Permissions::from_mode(0o700));
         builder
     };
     let parent = dir.canonicalize().ok().and_then(|dir| dir.parent().map(Path::to_path_buf));

@@ -63,8 +63,25 @@ pub fn examine(source: &Source) -> Vec<Finding> {
     findings
         .extend(damage.sentences().into_iter().map(|what| Severity::Error.finding(what, RESTORE)));
     findings.extend(source.regions.iter().filter_map(unfinished));
+    findings.extend(stopped(source));
     findings.extend([slots, disk, log].iter().filter_map(|look| look(source)));
     findings
+}
+
+/// Replicas that a running server has given up.
+fn stopped(source: &Source) -> Vec<Finding> {
+    let status = source.session.as_ref().and_then(|session| session.status(u64::MAX).ok());
+    let stopped = status
+        .into_iter()
+        .flat_map(|(status, _)| status.replicas)
+        .filter(|it| !it.stopped.is_empty());
+    let next = "read the server's log; a cluster replaces the replica by itself";
+    stopped
+        .map(|it| {
+            Severity::Error
+                .finding(format!("Region {} has stopped: {}", it.region, it.stopped), next)
+        })
+        .collect()
 }
 
 /// A change of a Region that has begun.
@@ -98,7 +115,7 @@ fn slots(source: &Source) -> Option<Finding> {
 }
 
 fn disk(source: &Source) -> Option<Finding> {
-    let space = source.engine().space().ok()?;
+    let space = source.backend.space().ok()?;
     let what = format!("the disk has {} of {} bytes free", space.free, space.total);
     let next = "free some space: below --disk-reserve the server refuses writes";
     space.low.then(|| Severity::Warning.finding(what, next))

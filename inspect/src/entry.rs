@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use neokv_encoding::key::decode_raft_log;
+use neokv_encoding::meta::proto::WriteRequest;
 use neokv_encoding::proto::RedisWriteRequest;
 use neokv_encoding::raft::{Entry, Payload};
 use prost::Message as _;
@@ -75,6 +76,8 @@ pub struct LogEntry {
     pub payload: Option<Payload>,
     /// The commands of a payload that is a command.
     pub request: Option<RedisWriteRequest>,
+    /// The same in the log of the meta servers: changes of their records.
+    pub meta_request: Option<WriteRequest>,
     /// What is wrong with it, one sentence each.
     pub problems: Vec<String>,
 }
@@ -89,12 +92,21 @@ impl LogEntry {
         entry
     }
 
-    /// The same for a log whose commands are not Redis's.
-    pub(crate) fn decode_without_commands(
-        key: &[u8],
-        value: &[u8],
-        positions: &Positions,
-    ) -> LogEntry {
+    /// The same for the log of the meta servers.
+    pub(crate) fn decode_of_meta(key: &[u8], value: &[u8], positions: &Positions) -> LogEntry {
+        let mut entry = LogEntry::decode_without_commands(key, value, positions);
+        if let Some(Payload::Command { command, .. }) = &entry.payload {
+            match WriteRequest::decode(command.clone()) {
+                Ok(request) => entry.meta_request = Some(request),
+                Err(error) => {
+                    entry.problems.push(format!("its command changes no records: {error}"))
+                }
+            }
+        }
+        entry
+    }
+
+    fn decode_without_commands(key: &[u8], value: &[u8], positions: &Positions) -> LogEntry {
         let (index, mut problems) = match decode_raft_log(key) {
             Ok((_, index)) => (index, Vec::new()),
             Err(error) => (0, vec![format!("its key: {error}")]),
@@ -114,7 +126,16 @@ impl LogEntry {
             }
         };
         let state = positions.state_of(index);
-        LogEntry { index, term, state, bytes: value.len(), payload, request: None, problems }
+        LogEntry {
+            index,
+            term,
+            state,
+            bytes: value.len(),
+            payload,
+            request: None,
+            meta_request: None,
+            problems,
+        }
     }
 }
 

@@ -1,14 +1,12 @@
 //! Why a question has no answer.
 
-use std::path::{Path, PathBuf};
-
 use neokv_engine::EngineError;
 
 use crate::server::Server;
 
 /// A question that has no answer at all.
 ///
-/// The texts say what failed; the directory and the cause are in the fields, so that a tool can
+/// The texts say what failed; the place and the cause are in the fields, so that a tool can
 /// print each in its place.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -16,24 +14,24 @@ pub enum InspectError {
     /// No store could be opened.
     #[error("cannot open the store")]
     Open {
-        /// The data directory.
-        dir: PathBuf,
+        /// The data directory, or the address of the server.
+        place: String,
         /// What the engine says.
         source: EngineError,
     },
     /// The directory could not be copied.
     #[error("cannot copy the store")]
     Copy {
-        /// The data directory.
-        dir: PathBuf,
+        /// The data directory, or the address of the server.
+        place: String,
         /// What the engine says.
         source: EngineError,
     },
     /// A server runs on the directory, and it must not.
     #[error("a server runs on the directory")]
     Running {
-        /// The data directory.
-        dir: PathBuf,
+        /// The data directory, or the address of the server.
+        place: String,
         /// Which server.
         server: Server,
     },
@@ -42,16 +40,24 @@ pub enum InspectError {
     Read {
         /// Which records.
         what: &'static str,
-        /// The data directory.
-        dir: PathBuf,
+        /// The data directory, or the address of the server.
+        place: String,
         /// What the engine says.
         source: EngineError,
+    },
+    /// A running server cannot be reached, does not answer in time, or refuses.
+    #[error("the server gives no answer")]
+    Server {
+        /// The data directory, or the address of the server.
+        place: String,
+        /// What the system or the server says.
+        why: String,
     },
     /// The store has no such Region.
     #[error("no Region {id} in this store")]
     NoRegion {
-        /// The data directory.
-        dir: PathBuf,
+        /// The data directory, or the address of the server.
+        place: String,
         /// What was asked for.
         id: u64,
         /// Ids that are there, nearest first, five at most.
@@ -60,8 +66,8 @@ pub enum InspectError {
     /// No Region was named and the store has several.
     #[error("which Region?")]
     SeveralRegions {
-        /// The data directory.
-        dir: PathBuf,
+        /// The data directory, or the address of the server.
+        place: String,
         /// How many there are.
         count: usize,
         /// The first of them.
@@ -70,16 +76,17 @@ pub enum InspectError {
 }
 
 impl InspectError {
-    /// The data directory.
+    /// The data directory, or the address of the server.
     #[must_use]
-    pub fn dir(&self) -> &Path {
+    pub fn place(&self) -> &str {
         match self {
-            InspectError::Open { dir, .. }
-            | InspectError::Copy { dir, .. }
-            | InspectError::Running { dir, .. }
-            | InspectError::Read { dir, .. }
-            | InspectError::NoRegion { dir, .. }
-            | InspectError::SeveralRegions { dir, .. } => dir,
+            InspectError::Open { place, .. }
+            | InspectError::Copy { place, .. }
+            | InspectError::Running { place, .. }
+            | InspectError::Read { place, .. }
+            | InspectError::NoRegion { place, .. }
+            | InspectError::SeveralRegions { place, .. }
+            | InspectError::Server { place, .. } => place,
         }
     }
 
@@ -90,6 +97,7 @@ impl InspectError {
             InspectError::Open { source, .. }
             | InspectError::Copy { source, .. }
             | InspectError::Read { source, .. } => source.to_string(),
+            InspectError::Server { why, .. } => why.clone(),
             InspectError::Running { server, .. } => {
                 format!("{server}: what its logs hold is in its memory, and changes")
             }
@@ -110,5 +118,25 @@ impl InspectError {
     #[must_use]
     pub fn in_one_line(&self) -> String {
         format!("{self}: {}", self.why())
+    }
+}
+
+/// Why one read has failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReadError {
+    #[error(transparent)]
+    Engine(#[from] EngineError),
+    #[error("{0}")]
+    Server(String),
+}
+
+impl ReadError {
+    /// With what was read, and where.
+    pub(crate) fn of(self, what: &'static str, place: &str) -> InspectError {
+        let place = place.to_owned();
+        match self {
+            ReadError::Engine(source) => InspectError::Read { what, place, source },
+            ReadError::Server(why) => InspectError::Server { place, why },
+        }
     }
 }

@@ -29,10 +29,11 @@ pub struct KeyQuery {
 }
 
 impl KeyQuery {
-    /// Where its keys are in family `metadata`.
-    pub(crate) fn range(&self) -> KeyRange {
-        let (start, end) = slot_bounds(self.slots);
-        KeyRange::new(start, end)
+    /// Where those of its keys are in family `metadata` that are in these slots, if any can be.
+    pub(crate) fn range(&self, slots: SlotRange) -> Option<KeyRange> {
+        let both = SlotRange::new(slots.start.max(self.slots.start), slots.end.min(self.slots.end));
+        let (start, end) = slot_bounds(both.filter(|both| !both.is_empty())?);
+        Some(KeyRange::new(start, end))
     }
 
     /// Whether a key of that range is one of them.
@@ -73,8 +74,33 @@ pub struct ListedKey {
 /// # Errors
 /// The family cannot be read at all. Damage behind the first key is a problem of the answer.
 pub fn list(source: &Source, query: &KeyQuery) -> Result<KeyList, InspectError> {
-    let mut cursor = source.cursor(Family::Metadata, query.range(), Direction::Forward)?;
+    list_of(&[(source, SlotRange::ALL)], query)
+}
+
+/// A store, and the slots that it is asked about. The keys of a cluster are in several such parts.
+pub type Part<'a> = (&'a Source, SlotRange);
+
+/// As [`list`], from parts in the order of their slots.
+///
+/// # Errors
+/// Those of [`list`].
+pub fn list_of(parts: &[Part<'_>], query: &KeyQuery) -> Result<KeyList, InspectError> {
     let mut list = KeyList { keys: Vec::new(), more: false, problems: Vec::new() };
+    for &(source, slots) in parts {
+        if let Some(range) = query.range(slots).filter(|_| !list.more) {
+            extend(&mut list, source, range, query)?;
+        }
+    }
+    Ok(list)
+}
+
+fn extend(
+    list: &mut KeyList,
+    source: &Source,
+    range: KeyRange,
+    query: &KeyQuery,
+) -> Result<(), InspectError> {
+    let mut cursor = source.cursor(Family::Metadata, range, Direction::Forward)?;
     loop {
         let (key, value) = match cursor.next() {
             Ok(Some(row)) => row,
@@ -101,7 +127,7 @@ pub fn list(source: &Source, query: &KeyQuery) -> Result<KeyList, InspectError> 
         }
         list.push(user, value, source.read_at_ms);
     }
-    Ok(list)
+    Ok(())
 }
 
 impl KeyList {

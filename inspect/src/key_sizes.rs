@@ -10,9 +10,8 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::{DataType, MetadataRef};
 
 use crate::key_dump::KeyState;
-use crate::key_list::KeyQuery;
+use crate::key_list::{KeyQuery, Part};
 use crate::scan::{Problems, Report, scan};
-use crate::source::Source;
 
 /// The keys of a store in numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,21 +42,27 @@ pub struct TypeSizes {
 }
 
 /// Measures the keys that a query names. Its limit is that of the largest keys of each type.
-pub fn measure(source: &Source, query: &KeyQuery, report: Report<'_>) -> KeySizes {
+pub fn measure(parts: &[Part<'_>], query: &KeyQuery, report: Report<'_>) -> KeySizes {
     let mut types = DataType::ALL.map(TypeSizes::new).to_vec();
     let mut problems = Problems::default();
-    let walked = scan(source, Family::Metadata, query.range(), report, |key, value| {
-        match (UserKey::decode_metadata(key), MetadataRef::decode(value)) {
-            (Ok(user), _) if !query.names(&user) => {}
-            (Ok(user), Ok(record)) => {
-                if let Some(sizes) = types.iter_mut().find(|sizes| sizes.kind == record.kind()) {
-                    sizes.add(user, &record, source.read_at_ms, query.limit);
+    for &(source, slots) in parts {
+        let Some(range) = query.range(slots) else { continue };
+        let walked = scan(source, Family::Metadata, range, report, |key, value| {
+            match (UserKey::decode_metadata(key), MetadataRef::decode(value)) {
+                (Ok(user), _) if !query.names(&user) => {}
+                (Ok(user), Ok(record)) => {
+                    if let Some(sizes) = types.iter_mut().find(|sizes| sizes.kind == record.kind())
+                    {
+                        sizes.add(user, &record, source.read_at_ms, query.limit);
+                    }
+                }
+                (Err(error), _) | (_, Err(error)) => {
+                    problems.unreadable(Family::Metadata, key, &error)
                 }
             }
-            (Err(error), _) | (_, Err(error)) => problems.unreadable(Family::Metadata, key, &error),
-        }
-    });
-    problems.note(walked);
+        });
+        problems.note(walked);
+    }
     types.retain(|sizes| sizes.keys > 0);
     types.iter_mut().for_each(|sizes| sizes.keep_largest(query.limit));
     KeySizes { types, problems: problems.sentences() }

@@ -1,22 +1,22 @@
-//! Reads the directory of a store, of a dead node or beside a running one, and answers questions
-//! about it.
+//! Reads a store, from its directory or through its running server, and answers questions about it.
 //!
 //! ```text
 //!                    ┌─ store     whose directory it is, how large each family is
 //!   directory        ├─ region    what each Region is, how far it is applied, how many keys it has
-//!      │             ├─ raft      votes, log positions, entries of the log
+//!   or server        ├─ raft      votes, log positions, entries of the log
 //!      ▼             ├─ key_list  the user keys, in the order of the store
 //!   Source ─────────▶├─ key_dump  everything that is stored for one user key, in every family
 //!                    ├─ value     what a Redis client would get for a key
 //!                    ├─ key_sizes how many keys there are, and how large
 //!                    ├─ log_diff  where the logs of two replicas differ
+//!                    ├─ storage   families and files
 //!                    ├─ verify    whether all rows agree
 //!                    └─ doctor    what is wrong, and the next step
 //! ```
 //!
-//! [`Source::open`] opens the directory. Each module above is one question: a function takes the
-//! source and returns a struct with public fields. Nothing here prints, parses arguments or depends
-//! on a screen. `neoctl` prints these structs, and other tools can draw them.
+//! [`Source::open`] opens the directory, [`Source::online`] asks the server. Each module above is
+//! one question: a function takes the source and returns a struct with public fields. Nothing here
+//! prints, parses arguments or depends on a screen. `neoctl` and `neotui` show these structs.
 //!
 //! Bytes whose place in a store is unknown need no source: [`explain`] and [`key`] read them.
 //!
@@ -29,15 +29,19 @@
 //! | [`server`] | whether a server runs on the directory |
 //! | `error` | why there is no answer |
 //! | `copy` | a copy of the directory, for those who want to change it |
+//! | `backend` | the trait behind which a store is read |
+//! | `proto`, [`online`] | a session with a running server |
+//! | [`timeline`] | events of a Region, and why its leader changed |
 //! | [`records`] | the records of the Regions |
 //! | [`progress`] | how far their logs go, and how far the effects are in RocksDB |
-//! | `source` | a directory that was opened |
+//! | `source` | a store that was opened |
 //! | [`scan`] | long walks |
 //! | `slot_stats` | how many keys the slots have |
 //! | [`region`], [`store`] | answers about Regions and the store |
-//! | [`key`] | bytes of a key whose place is unknown |
+//! | [`key`], [`resp`] | bytes whose place is unknown |
 //! | [`entry`], [`raft`], [`log_diff`] | answers about the log |
-//! | [`key_dump`], [`key_list`], [`key_sizes`], [`value`] | answers about user keys |
+//! | [`key_dump`], [`key_diff`], [`key_list`], [`key_sizes`], [`value`] | answers about user keys |
+//! | [`storage`] | answers about files |
 //! | [`verify`], [`doctor`] | answers about what is wrong |
 //!
 //! # Promises
@@ -78,27 +82,34 @@
 //!
 //! # What it is not
 //!
-//! It connects to no server and repairs nothing. It knows no internals of the Raft layer: it reads
+//! It repairs nothing. It knows no internals of the Raft layer: it reads
 //! the formats of [`neokv_encoding`] through the read-only side of [`neokv_engine`].
 
+mod backend;
 mod copy;
 pub mod doctor;
 pub mod entry;
 mod error;
 pub mod key;
+pub mod key_diff;
 pub mod key_dump;
 pub mod key_list;
 pub mod key_sizes;
 pub mod log_diff;
+pub mod online;
 pub mod progress;
+mod proto;
 pub mod raft;
 pub mod records;
 pub mod region;
+pub mod resp;
 pub mod scan;
 pub mod server;
 mod slot_stats;
 mod source;
+pub mod storage;
 pub mod store;
+pub mod timeline;
 pub mod value;
 pub mod verify;
 

@@ -15,8 +15,9 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::decode_raft_log;
 use neokv_encoding::raft::Entry;
-use neokv_engine::{Cursor, Direction};
+use neokv_engine::Direction;
 
+use crate::backend::Rows;
 use crate::error::InspectError;
 use crate::progress::span;
 use crate::raft::GroupState;
@@ -102,7 +103,7 @@ pub fn compare(
 struct Log<'a> {
     source: &'a Source,
     state: GroupState,
-    cursor: Cursor<'a>,
+    cursor: Box<dyn Rows + 'a>,
     /// Index and bytes of the entry that comes next.
     next: Option<(u64, Bytes)>,
 }

@@ -17,8 +17,10 @@ use neokv_encoding::key::{
     RaftStateKind, decode_raft_log, prefix_end, raft_log, raft_state, region_prefix,
 };
 use neokv_encoding::raft::LogId;
-use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read as _};
+use neokv_engine::{Direction, KeyRange};
 
+use crate::backend::Backend;
+use crate::error::ReadError;
 use crate::records::RegionRecords;
 
 /// How far one Region is.
@@ -52,12 +54,12 @@ impl Progress {
 /// Reads how far each living Region is. What cannot be read is a problem, and that Region is left
 /// out.
 pub(crate) fn read(
-    engine: &Engine,
+    store: &dyn Backend,
     regions: &[RegionRecords],
 ) -> (BTreeMap<u64, Progress>, Vec<String>) {
     let (mut all, mut problems) = (BTreeMap::new(), Vec::new());
     for region in regions.iter().filter(|region| !region.is_tombstone()) {
-        match of(engine, region) {
+        match of(store, region) {
             Ok(progress) => drop(all.insert(region.id, progress)),
             Err(error) => problems
                 .push(format!("how far the log of Region {} goes is unknown: {error}", region.id)),
@@ -66,25 +68,25 @@ pub(crate) fn read(
     (all, problems)
 }
 
-fn of(engine: &Engine, region: &RegionRecords) -> Result<Progress, EngineError> {
+fn of(store: &dyn Backend, region: &RegionRecords) -> Result<Progress, ReadError> {
     let committed =
-        engine.get(Family::RaftState, &raft_state(region.id, RaftStateKind::Committed))?;
+        store.get(Family::RaftState, &raft_state(region.id, RaftStateKind::Committed))?;
     // A damaged record is a problem of the answer that shows it.
     let committed = committed.and_then(|record| LogId::decode(&record).ok());
     Ok(Progress {
         applied: region.applied_id().map(|applied| applied.index),
         committed: committed.map(|committed| committed.index),
-        last: edge(engine, region.id, Direction::Reverse)?,
+        last: edge(store, region.id, Direction::Reverse)?,
     })
 }
 
 /// The first or last index of a Region's log.
 pub(crate) fn edge(
-    engine: &Engine,
+    store: &dyn Backend,
     region: u64,
     direction: Direction,
-) -> Result<Option<u64>, EngineError> {
-    let mut cursor = engine.cursor(Family::RaftLog, span(region, 0, u64::MAX), direction)?;
+) -> Result<Option<u64>, ReadError> {
+    let mut cursor = store.cursor(Family::RaftLog, span(region, 0, u64::MAX), direction)?;
     let found = cursor.next()?;
     Ok(found.and_then(|(key, _)| decode_raft_log(key).ok()).map(|(_, index)| index))
 }

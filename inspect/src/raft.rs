@@ -56,7 +56,7 @@ impl GroupState {
         let committed = records.read(RaftStateKind::Committed, LogId::decode)?;
         let purged = records.read(RaftStateKind::Purged, LogId::decode)?;
         let edge = |direction| {
-            let found = progress::edge(source.engine(), region.id, direction);
+            let found = progress::edge(&*source.backend, region.id, direction);
             found.map_err(|error| source.failed(Family::RaftLog, error))
         };
         Ok(GroupState {
@@ -160,6 +160,21 @@ pub struct Log {
 /// There is no such Region, or its state cannot be read. A damaged part of the log is a problem of
 /// the answer.
 pub fn log(source: &Source, query: &LogQuery) -> Result<Log, InspectError> {
+    let mut log = search(source, query, &|_| true)?;
+    log.find_gaps();
+    Ok(log)
+}
+
+/// As [`log`], with only the entries that are `wanted`.
+///
+/// # Errors
+/// Those of [`log`].
+pub fn search(
+    source: &Source,
+    query: &LogQuery,
+    wanted: &dyn Fn(&LogEntry) -> bool,
+) -> Result<Log, InspectError> {
+    let decode = if source.is_meta_server() { LogEntry::decode_of_meta } else { LogEntry::decode };
     let region = source.region(query.region)?;
     let state = GroupState::read(source, region)?;
     let positions = state.positions();
@@ -171,11 +186,14 @@ pub fn log(source: &Source, query: &LogQuery) -> Result<Log, InspectError> {
     loop {
         match cursor.next() {
             Ok(None) => break,
-            Ok(Some(_)) if log.entries.len() == query.limit => {
-                log.more = true;
-                break;
-            }
-            Ok(Some((key, value))) => log.entries.push(LogEntry::decode(key, value, &positions)),
+            Ok(Some((key, value))) => match decode(key, value, &positions) {
+                entry if !wanted(&entry) => {}
+                entry if log.entries.len() < query.limit => log.entries.push(entry),
+                _ => {
+                    log.more = true;
+                    break;
+                }
+            },
             Err(error) => {
                 log.problems.push(source.failed(Family::RaftLog, error).in_one_line());
                 break;
@@ -185,7 +203,6 @@ pub fn log(source: &Source, query: &LogQuery) -> Result<Log, InspectError> {
     if direction == Direction::Reverse {
         log.entries.reverse();
     }
-    log.find_gaps();
     Ok(log)
 }
 

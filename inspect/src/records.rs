@@ -9,7 +9,10 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{RegionKind, decode_region};
 use neokv_encoding::raft::LogId;
 use neokv_encoding::region::{Applied, Descriptor, Replica, ReplicaState};
-use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read as _};
+use neokv_engine::{Direction, KeyRange};
+
+use crate::backend::Backend;
+use crate::error::ReadError;
 
 /// A record, or why it cannot be read; `None` if there is none.
 pub type Record<T> = Option<Result<T, DecodeError>>;
@@ -92,10 +95,10 @@ fn refusal<T>(record: &Record<T>) -> Option<&DecodeError> {
 }
 
 /// Reads the records of all Regions, by id. Keys that belong to no Region are reported as problems.
-pub(crate) fn read(engine: &Engine) -> Result<(Vec<RegionRecords>, Vec<String>), EngineError> {
+pub(crate) fn read(store: &dyn Backend) -> Result<(Vec<RegionRecords>, Vec<String>), ReadError> {
     let mut regions: BTreeMap<u64, RegionRecords> = BTreeMap::new();
     let mut problems = Vec::new();
-    let mut cursor = engine.cursor(Family::Region, KeyRange::all(), Direction::Forward)?;
+    let mut cursor = store.cursor(Family::Region, KeyRange::all(), Direction::Forward)?;
     while let Some((key, value)) = cursor.next()? {
         let (id, kind) = match decode_region(key) {
             Ok(found) => found,

@@ -37,7 +37,10 @@ pub(crate) fn scan(
         visit(key, value);
         rows += 1;
         if rows % REPORTED == 0 {
-            report(Scanned { family, rows, estimate: source.engine().family_stats(family).keys });
+            let mut families = source.backend.storage().unwrap_or_default().families.into_iter();
+            let estimate =
+                families.find(|stats| stats.family == family).map_or(0, |stats| stats.keys);
+            report(Scanned { family, rows, estimate });
         }
     }
     Ok(rows)

@@ -1,15 +1,16 @@
-//! The directory that an answer comes from.
+//! The store that an answer comes from.
 //!
 //! | state of the directory | opened as | sees |
 //! | --- | --- | --- |
 //! | no server runs on it: stopped, or killed | read-only | everything up to the last complete write |
 //! | it was copied ([`StoreCopy`]) | read-only | what whoever changed the copy has made of it |
-//! | a server runs on it | a secondary, with a scratch folder of its own that is removed afterwards | everything up to now |
+//! | a server runs on it | a secondary, with a scratch folder of its own that is removed afterwards | everything in RocksDB up to now |
+//! | a server runs on it, and is asked ([`Source::online`]) | not at all | everything that the server has applied |
 //!
 //! Either way nothing in the directory is created, changed or removed, and the server is not
 //! disturbed. The source sees one state of the store: all answers agree.
 //!
-//! Rows are those in RocksDB. The effects of the last entries of the logs are not among them
+//! Offline, rows are those in RocksDB. The effects of the last entries are not among them
 //! ([`crate::progress`]). A server writes many rows at once as files that RocksDB takes in one
 //! after the other; what is read between the first and the last of them is half of a write, and is
 //! told as a problem.
@@ -18,7 +19,7 @@
 //! checked for damage before anything is reported about it.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -27,13 +28,13 @@ use neokv_encoding::family::Family;
 use neokv_encoding::identity::Identity;
 use neokv_encoding::key;
 use neokv_encoding::meta::{Name, Stored};
-use neokv_engine::{
-    Cursor, Direction, Engine, EngineError, KeyRange, Read as _, identity, recovery,
-};
+use neokv_engine::{Direction, Engine, EngineError, KeyRange, recovery};
 use tempfile::TempDir;
 
+use crate::backend::{Backend, Rows};
 use crate::copy::StoreCopy;
-use crate::error::InspectError;
+use crate::error::{InspectError, ReadError};
+use crate::online::Session;
 use crate::progress::{self, Progress};
 use crate::records::{self, RegionRecords};
 use crate::server::Server;
@@ -49,10 +50,12 @@ const BETWEEN_LOOKS: Duration = Duration::from_millis(20);
 /// An open store.
 pub struct Source {
     // Dropped in this order: the store before its scratch folder.
-    engine: Engine,
+    pub(crate) backend: Box<dyn Backend>,
     _scratch: Option<TempDir>,
-    /// The data directory, as it was given.
-    pub dir: PathBuf,
+    /// The data directory or the address of the server, as it was given.
+    pub place: String,
+    /// The session in which its server is asked; `None` if its files are read.
+    pub session: Option<Session>,
     /// Whether a server runs on it.
     pub server: Server,
     /// Whose directory it is; `None` before the store joined a cluster.
@@ -73,9 +76,9 @@ impl Source {
     /// # Errors
     /// There is no store, it has another format, or it cannot be read.
     pub fn open(dir: &Path, now_ms: u64) -> Result<Source, InspectError> {
-        let failed = |source| InspectError::Open { dir: dir.to_path_buf(), source };
+        let failed = |source| InspectError::Open { place: dir.display().to_string(), source };
         let (engine, scratch, server) = open(dir).map_err(failed)?;
-        Source::read(dir, engine, scratch, server, now_ms)
+        Source::offline(dir, engine, scratch, server, now_ms)
     }
 
     /// Opens a copy. The answers name the directory that it was made of.
@@ -84,21 +87,41 @@ impl Source {
     /// The copy cannot be read.
     pub fn of_copy(copy: StoreCopy, now_ms: u64) -> Result<Source, InspectError> {
         let StoreCopy { scratch, dir } = copy;
-        let failed = |source| InspectError::Open { dir: dir.clone(), source };
+        let failed = |source| InspectError::Open { place: dir.display().to_string(), source };
         let engine = Engine::open_read_only(scratch.path()).map_err(failed)?;
         let server = Server { running: false, pid: None };
-        Source::read(&dir, engine, Some(scratch), server, now_ms)
+        Source::offline(&dir, engine, Some(scratch), server, now_ms)
     }
 
-    fn read(
+    /// Asks a running server. An earlier source of the same session must not be used any more.
+    ///
+    /// # Errors
+    /// The server gives no answer.
+    pub fn online(session: &Session, now_ms: u64) -> Result<Source, InspectError> {
+        let server = Server { running: true, pid: Some(session.status(u64::MAX)?.0.pid) };
+        session.release().map_err(|error| error.of("the store", &session.place))?;
+        let source =
+            Source::read(Box::new(session.clone()), session.place.clone(), server, now_ms)?;
+        Ok(Source { session: Some(session.clone()), ..source })
+    }
+
+    /// Reads an engine that the caller has open, and does not write to meanwhile.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn of_engine(engine: &Engine, now_ms: u64) -> Result<Source, InspectError> {
+        let server = Server { running: false, pid: None };
+        Source::read(Box::new(engine.clone()), engine.dir().display().to_string(), server, now_ms)
+    }
+
+    fn offline(
         dir: &Path,
         engine: Engine,
         scratch: Option<TempDir>,
         server: Server,
         now_ms: u64,
     ) -> Result<Source, InspectError> {
-        let failed = |source| InspectError::Open { dir: dir.to_path_buf(), source };
-        let identity = identity::read(&engine).map_err(failed)?;
+        let place = dir.display().to_string();
         let mut problems = Vec::new();
         if !server.running
             && let Err(error) = recovery::check(engine.dir())
@@ -107,24 +130,36 @@ impl Source {
                 "the write-ahead log ends too early, later writes are not shown: {error}"
             ));
         }
+        let failed = |source| InspectError::Open { place: place.clone(), source };
         problems.extend(half_written(&engine, server).map_err(failed)?);
-        let (regions, unknown) = records::read(&engine).map_err(|source| InspectError::Read {
-            what: "the Region records",
-            dir: dir.to_path_buf(),
-            source,
-        })?;
-        problems.extend(unknown);
-        let (progress, unknown) = progress::read(&engine, &regions);
+        let mut source = Source::read(Box::new(engine), place, server, now_ms)?;
+        problems.append(&mut source.problems);
+        Ok(Source { _scratch: scratch, problems, ..source })
+    }
+
+    fn read(
+        backend: Box<dyn Backend>,
+        place: String,
+        server: Server,
+        read_at_ms: u64,
+    ) -> Result<Source, InspectError> {
+        let failed = |error: ReadError| error.of("the Region records", &place);
+        let (regions, mut problems) = records::read(&*backend).map_err(failed)?;
+        // An engine does not open with an identity that it cannot read.
+        let identity = backend.get(Family::Default, key::IDENTITY).map_err(failed)?;
+        let identity = identity.and_then(|record| Identity::decode(&record).ok());
+        let (progress, unknown) = progress::read(&*backend, &regions);
         problems.extend(unknown);
         Ok(Source {
-            engine,
-            _scratch: scratch,
-            dir: dir.to_path_buf(),
+            backend,
+            _scratch: None,
+            place,
+            session: None,
             server,
             identity,
             regions,
             progress,
-            read_at_ms: now_ms,
+            read_at_ms,
             problems,
         })
     }
@@ -139,7 +174,7 @@ impl Source {
         match (id, living.as_slice()) {
             (None, [only]) => Ok(only),
             (None, [first, _, ..]) => Err(InspectError::SeveralRegions {
-                dir: self.dir.clone(),
+                place: self.place.clone(),
                 count: living.len(),
                 first: first.id,
             }),
@@ -153,7 +188,7 @@ impl Source {
             let mut nearest: Vec<u64> = self.regions.iter().map(|region| region.id).collect();
             nearest.sort_by_key(|other| other.abs_diff(id));
             nearest.truncate(NEAREST);
-            InspectError::NoRegion { dir: self.dir.clone(), id, nearest }
+            InspectError::NoRegion { place: self.place.clone(), id, nearest }
         })
     }
 
@@ -175,10 +210,12 @@ impl Source {
         record.is_some_and(|record| Stored::decode(&record).is_ok())
     }
 
-    /// The value of a key.
-    pub(crate) fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, InspectError> {
-        let value = self.engine.get(family, key).map_err(|error| self.failed(family, error))?;
-        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
+    /// The value of a key of a family, as it is stored.
+    ///
+    /// # Errors
+    /// It cannot be read.
+    pub fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, InspectError> {
+        self.backend.get(family, key).map_err(|error| self.failed(family, error))
     }
 
     /// Walks a range.
@@ -187,18 +224,13 @@ impl Source {
         family: Family,
         range: KeyRange,
         direction: Direction,
-    ) -> Result<Cursor<'_>, InspectError> {
-        self.engine.cursor(family, range, direction).map_err(|error| self.failed(family, error))
+    ) -> Result<Box<dyn Rows + '_>, InspectError> {
+        self.backend.cursor(family, range, direction).map_err(|error| self.failed(family, error))
     }
 
     /// The error of a failed read.
-    pub(crate) fn failed(&self, family: Family, source: EngineError) -> InspectError {
-        InspectError::Read { what: family.name(), dir: self.dir.clone(), source }
-    }
-
-    /// The engine, for numbers about it.
-    pub(crate) fn engine(&self) -> &Engine {
-        &self.engine
+    pub(crate) fn failed(&self, family: Family, error: ReadError) -> InspectError {
+        error.of(family.name(), &self.place)
     }
 }
 

@@ -37,14 +37,17 @@ pub struct FamilySize {
 /// Summarises a store.
 #[must_use]
 pub fn summary(source: &Source) -> Summary {
-    let families = Family::ALL.into_iter().map(|family| {
-        let stats = source.engine().family_stats(family);
-        FamilySize { family, rows: stats.keys, file_bytes: stats.live_file_bytes }
+    let storage = source.backend.storage();
+    let families = storage.iter().flat_map(|storage| &storage.families).map(|stats| FamilySize {
+        family: stats.family,
+        rows: stats.keys,
+        file_bytes: stats.live_file_bytes,
     });
     let count = slot_stats::count(source, KeyRange::all());
     let mut problems: Vec<String> =
         source.regions.iter().flat_map(RegionRecords::problems).collect();
     problems.extend(count.problems);
+    problems.extend(storage.as_ref().err().map(|error| format!("the families: {error}")));
     Summary {
         identity: source.identity,
         regions: source.regions.len(),

@@ -105,9 +105,7 @@ impl Agenda {
         let round = plan(cluster, under_way, now);
         for proposal in round.proposals {
             let Some(region) = cluster.regions.get(&proposal.region) else { continue };
-            let times = proposal.steps.iter().map(|step| step.time(region.bytes));
-            let deadline = now.saturating_add(times.sum());
-            self.begin.extend(proposal.begin(region, deadline));
+            self.begin.extend(proposal.begin(region, proposal.deadline(region, now)));
         }
         for (region, why) in round.left_out {
             self.waiting.entry(region).or_insert(why);

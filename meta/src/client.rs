@@ -141,6 +141,18 @@ impl Client {
         self.ask(Repeat::Always, call).await
     }
 
+    /// What each rule would do now.
+    ///
+    /// # Errors
+    ///
+    /// [`MetaError`]. A retry does no harm.
+    pub async fn rules(&self) -> Result<api::RulesReply, MetaError> {
+        let call = |mut server: MetaClient<Channel>| async move {
+            server.rules(api::RulesRequest {}).await
+        };
+        self.ask(Repeat::Always, call).await
+    }
+
     /// Changes what is wanted.
     ///
     /// # Errors

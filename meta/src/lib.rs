@@ -67,6 +67,7 @@
 //! | module | what it is |
 //! | --- | --- |
 //! | `words` | numbers in sentences |
+//! | [`api`] | the messages of the API |
 //! | [`cluster`] | what is known at one instant |
 //! | [`operator`] | steps for one Region, and how far they are |
 //! | [`placement`] | where a new replica goes |
@@ -80,7 +81,6 @@
 //! | [`decide`] | which changes are allowed |
 //! | [`reports`] | what stores have said lately |
 //! | [`agenda`] | what the leader does next |
-//! | [`api`] | the messages of the API |
 //! | [`service`] | the leader at work |
 //! | [`client`] | how stores and tools ask the meta servers |
 //! | [`config`] | the options of `neometa` |

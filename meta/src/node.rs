@@ -32,6 +32,7 @@ use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Engine, EngineError, Options};
+use neokv_raftstore::inspection::WithInspection;
 use neokv_raftstore::transport::grpc::{
     Addresses, GrpcError, GrpcServer, GrpcSettings, GrpcTransport,
 };
@@ -172,6 +173,7 @@ impl Node {
         let mut found = tokio::net::lookup_host(bind).await.map_err(|error| failed(&error))?;
         let address = found.next().ok_or_else(|| failed(&"the host has no address"))?;
         let incoming = TcpIncoming::bind(address).map_err(|error| failed(&error))?;
+        let incoming = incoming.with_nodelay(Some(true));
         let address = incoming.local_addr().map_err(|error| failed(&error))?;
         let mut server = Server::builder();
         if let Some(files) = self.config.tls() {
@@ -181,7 +183,9 @@ impl Node {
                 .map_err(|error| GrpcError::Certificates(error.to_string()))?;
         }
         let service = MetaService::new(self.registry.clone(), self.config.wishes());
-        let api = service.server();
+        let inspection = self.store.inspection(|| None);
+        inspection.clone().serve_locally();
+        let api = WithInspection(service.server(), Some(inspection));
         let mut stop = self.stop.subscribe();
         self.tasks.push(tokio::spawn(async move {
             let end = async move {

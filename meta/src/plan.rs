@@ -46,7 +46,7 @@ pub struct Plan {
 /// ```
 pub fn plan(cluster: &Cluster, running: &[Operator], now: Duration) -> Plan {
     let mut round = Round::new(cluster, running);
-    for (_, rule) in rules::ALL {
+    for (_, rule, _) in rules::ALL {
         while let Some(proposal) = round.next(*rule, now) {
             round.accept(proposal);
         }

@@ -61,6 +61,7 @@
 //! | `ranges`, `records` | arithmetic on key ranges, the records of Regions |
 //! | `ownership` | ranges that change hands |
 //! | `space` | waiting for a full disk |
+//! | [`inspection`] | what tools ask of a running store, and the events that it keeps for them |
 //! | `published`, `shape` | what readers of a Region see |
 //! | `transport` | messages between stores, in one process or over gRPC |
 //! | `log` | the logs of all groups |
@@ -95,6 +96,7 @@ mod config;
 pub(crate) mod digest;
 mod error;
 pub(crate) mod group;
+pub mod inspection;
 pub(crate) mod log;
 mod machine;
 mod mailbox;

@@ -27,6 +27,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::inspection::{EventKind, Recorder};
 use crate::machine::Leadership;
 
 /// Told when the replica begins or ends to serve.
@@ -48,6 +49,8 @@ pub(crate) struct Published {
     /// Wakes those who wait for a change of `serving` or for the end.
     changed: Notify,
     watch: Watch,
+    /// What tools are told.
+    pub(crate) events: Arc<Recorder>,
 }
 
 /// What `serving` is computed from.
@@ -102,6 +105,7 @@ impl Published {
             inputs: Mutex::new(Inputs { applied_term: start.term, ..Inputs::default() }),
             changed: Notify::new(),
             watch: Box::new(watch),
+            events: Arc::default(),
         }
     }
 
@@ -132,6 +136,7 @@ impl Published {
 
     /// Entries up to `(term, index)` are in the engine, and the clock stands at `clock`.
     pub(crate) fn applied(&self, term: u64, index: u64, clock: u64) {
+        self.events.step(EventKind::Applied, index, None);
         self.clock.store(clock, Ordering::Release);
         self.applied_index.store(index, Ordering::Release);
         // The lock is taken for the first entry of a term only.
@@ -191,6 +196,7 @@ impl Published {
             if inputs.stopped.is_none() {
                 inputs.stopped = Some(Arc::from(why));
                 inputs.panicked = panicked;
+                self.events.record(EventKind::Stopped, 0, None);
             }
         });
     }

@@ -24,6 +24,7 @@ mod error;
 #[cfg(test)]
 mod tests;
 
+use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -31,6 +32,7 @@ use std::time::Duration;
 
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::Engine;
+use neokv_raftstore::inspection::{Clients, Inspection};
 use neokv_raftstore::{ReadError, Region, Store, SyncMode};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -165,8 +167,24 @@ impl Node {
         let port = ports.plain.or(ports.tls).unwrap_or_default();
         self.context.identity.set_port(port);
         self.server = Some(server);
+        self.inspection().serve_locally();
         tracing::info!(?ports, dir = %config.dir.display(), sync = ?config.sync, "ready");
         Ok(port)
+    }
+
+    /// What `neoctl` and `neotui` ask.
+    #[must_use]
+    pub fn inspection(&self) -> Inspection {
+        let context = Arc::downgrade(&self.context);
+        self.context.store.inspection(move || {
+            let context = context.upgrade()?;
+            let config = &context.settings.config;
+            let bound = || {
+                Some(SocketAddr::new(*config.bind.first()?, context.identity.port()).to_string())
+            };
+            let address = config.port.and_then(|_| config.advertise.clone().or_else(bound));
+            Some(Clients { address: address.unwrap_or_default(), commands: context.stats.calls() })
+        })
     }
 
     /// Where clients come to, while it serves.

@@ -6,8 +6,10 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use bytes::Bytes;
+use neokv_encoding::region::Descriptor;
 use neokv_engine::{Engine, EngineError, Options, identity};
-use neokv_raftstore::{Replayed, StoreError};
+use neokv_raftstore::{ApplyContext, ApplyError, Outcome, Replayed, StateMachine as _, StoreError};
 
 use crate::machine::RedisMachine;
 
@@ -48,4 +50,22 @@ pub fn replay(dir: &Path) -> Result<Vec<Replayed>, ReplayError> {
     let replayed = neokv_raftstore::replay(&engine, &Arc::new(RedisMachine::default()), store)?;
     engine.drain()?;
     Ok(replayed)
+}
+
+/// Applies the commands of one entry to a tool's own engine, as a Region of this shape does, and
+/// advances its clock. Returns whether each command succeeded, as far as they were carried out.
+///
+/// # Errors
+/// The commands cannot be understood, or the engine fails.
+pub fn apply(
+    engine: &Engine,
+    region: Descriptor,
+    clock: &mut u64,
+    commands: &Bytes,
+) -> Result<Vec<bool>, ApplyError> {
+    let mut cx = ApplyContext::new(engine.batch(), Arc::new(region), *clock);
+    let outcomes = RedisMachine::default().apply(&mut cx, commands)?;
+    engine.write_behind(vec![cx.batch])?;
+    *clock = cx.clock;
+    Ok(outcomes.iter().map(|it| matches!(it, Outcome::Reply(reply) if !reply.is_error())).collect())
 }

@@ -1,4 +1,4 @@
-//! Arguments of the commands that read the directory of a store.
+//! Arguments of the commands that read keys and logs.
 
 use std::path::PathBuf;
 
@@ -32,6 +32,20 @@ pub struct DumpKey {
     pub annotate: Annotate,
 }
 
+/// Arguments of `time`.
+#[derive(Clone, Debug, Args)]
+pub struct Time {
+    /// The key
+    #[command(flatten)]
+    pub user: User,
+    /// Show its value as of this entry of its Region's log
+    #[arg(long, value_name = "INDEX", value_parser = number)]
+    pub at: Option<u64>,
+    /// Most entries to list, the last ones; 0 lists all
+    #[arg(long, default_value_t = 20, value_name = "N")]
+    pub limit: usize,
+}
+
 /// Which rows are shown byte by byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Annotate {
@@ -56,6 +70,27 @@ Examples:
   neoctl raft log --from 100 --to 120
   neoctl raft log --region 7 --limit 0     all that the store has")]
     Log(RaftLog),
+    /// Show one entry byte by byte
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl raft entry 3")]
+    Entry {
+        /// Its index
+        #[arg(value_parser = number)]
+        index: u64,
+        /// The Region; needed if there are several
+        #[arg(long, value_parser = number)]
+        region: Option<u64>,
+    },
+    /// Tell why each leader leads; of one Region also its votes, snapshots and repairs
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 raft timeline --region 4")]
+    Timeline {
+        /// Only this Region, with all its events
+        #[arg(long, value_parser = number)]
+        region: Option<u64>,
+    },
     /// Show votes and log positions
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -69,9 +104,10 @@ Examples:
     /// Compare the log of a Region with that of another replica
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
-  neoctl raft diff /var/lib/neokv --region 1")]
+  neoctl raft diff /var/lib/neokv --region 1
+  neoctl --meta 10.0.0.1:8010 raft diff 2 --region 4    the leader and store 2")]
     Diff {
-        /// Data directory of the other store
+        /// The other store: its data directory, or with --meta its id
         #[arg(value_name = "OTHER")]
         other: PathBuf,
         /// The Region; needed if the store has several
@@ -81,8 +117,14 @@ Examples:
 }
 
 /// Arguments of `raft log`.
-#[derive(Clone, Copy, Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct RaftLog {
+    /// Only entries of this kind
+    #[arg(long, alias = "type", value_parser = ["command", "blank", "membership", "admin"])]
+    pub kind: Option<String>,
+    /// Go on to print entries as they are committed, until Ctrl-C
+    #[arg(short, long, conflicts_with_all = ["to", "watch", "replay"])]
+    pub follow: bool,
     /// The Region; needed if the store has several
     #[arg(long, value_parser = number)]
     pub region: Option<u64>,

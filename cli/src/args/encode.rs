@@ -3,7 +3,7 @@
 use clap::{Args as ClapArgs, Subcommand};
 use neokv_encoding::key::{RaftStateKind, RegionKind};
 
-use super::{User, bytes, number, raft_state_kind, region_kind, score, slot};
+use super::{RedisCommand, User, bytes, number, raft_state_kind, region_kind, score, slot};
 use crate::bytes_input::BytesArg;
 
 /// What `encode` can make.
@@ -159,6 +159,23 @@ pub enum EncodedValue {
     },
     /// Value of a phase-1 string
     V1String(StringValue),
+    /// A command in the Redis protocol
+    Resp(RedisCommand),
+    /// A log entry with one command, for the first epoch of a Region
+    Entry {
+        /// Term of the leader
+        #[arg(long, value_parser = number, default_value = "1")]
+        term: u64,
+        /// Position in the log
+        #[arg(long, value_parser = number)]
+        index: u64,
+        /// Stamp of the hybrid logical clock
+        #[arg(long, value_parser = number, default_value = "0")]
+        hlc: u64,
+        /// The command
+        #[command(flatten)]
+        command: RedisCommand,
+    },
     /// The slot of a key, as every data key begins
     Slot {
         /// The user key

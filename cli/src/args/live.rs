@@ -1,5 +1,7 @@
 //! Arguments of the commands that ask or change a live cluster.
 
+use std::path::PathBuf;
+
 use clap::{Args, Subcommand};
 
 use super::{TEMPLATE, number};
@@ -41,6 +43,18 @@ Examples:
         #[arg(value_name = "ID", value_parser = number)]
         id: u64,
     },
+    /// Say where a store stands, in place of its own --labels
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 store label 2 zone=b rack=7 --write")]
+    Label {
+        /// Id of the store
+        #[arg(value_name = "ID", value_parser = number)]
+        id: u64,
+        /// All its labels; with none, its own count again from its next start on
+        #[arg(value_name = "NAME=VALUE", value_parser = label)]
+        labels: Vec<(String, String)>,
+    },
     /// Let a drained store leave the cluster for good
     ///
     /// It is refused while a Region has a replica on the store. The id is never used again.
@@ -58,6 +72,10 @@ pub enum Meta {
     Members,
     /// List the changes of Regions that are under way, with their steps and reasons
     Operators,
+    /// List the rules that begin such changes, and what each would do now
+    Schedulers,
+    /// List the namespaces with their limits
+    Schema,
     /// Take a timestamp from the timestamp oracle, and show its parts
     Tso,
     /// Show how replicas are placed, or change that
@@ -121,4 +139,102 @@ pub struct PutNamespace {
     /// Most bytes per second, requests and replies together; 0 is no limit
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub bytes_per_second: u64,
+}
+
+/// Commands about Regions.
+#[derive(Clone, Copy, Debug, Subcommand)]
+pub enum Region {
+    /// List the Regions
+    List,
+    /// Show one Region
+    Show {
+        /// Region id
+        #[arg(value_name = "ID", value_parser = number)]
+        id: u64,
+    },
+    /// Ask each replica of a Region for its role, and how far it is
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 region peers 4")]
+    Peers {
+        /// Region id
+        #[arg(value_name = "ID", value_parser = number)]
+        id: u64,
+    },
+    /// Find Regions without a leader, replicas that are silent or behind, slots without a Region
+    Check,
+    /// List the Regions by their bytes in files, with their keys
+    Size,
+    /// Compare what the replicas hold, of one Region or of all; needs --meta
+    Consistency {
+        /// Region id
+        #[arg(value_name = "ID", value_parser = number)]
+        id: Option<u64>,
+    },
+    /// Changes.
+    #[command(flatten)]
+    Change(RegionChange),
+}
+
+/// Changes of one Region. Each begins an operator, as splits and merges will.
+#[derive(Clone, Copy, Debug, Subcommand)]
+pub enum RegionChange {
+    /// Let another store lead a Region
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 region transfer 4 2 --dry-run")]
+    Transfer(OnStore),
+    /// Give a Region a replica on another store
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 region add-peer 4 9 --replace 2 --dry-run")]
+    AddPeer {
+        /// Where
+        #[command(flatten)]
+        place: OnStore,
+        /// The store whose replica goes when the new one votes
+        #[arg(long, value_name = "STORE", value_parser = number)]
+        replace: Option<u64>,
+    },
+    /// Remove the replica of a Region from a store
+    RemovePeer(OnStore),
+}
+
+/// A Region and a store.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct OnStore {
+    /// Id of the Region
+    #[arg(value_parser = number)]
+    pub region: u64,
+    /// Id of the store
+    #[arg(id = "on_store", value_name = "STORE", value_parser = number)]
+    pub store: u64,
+}
+
+/// Commands for Regions whose majority is lost.
+#[derive(Clone, Debug, Subcommand)]
+pub enum Recover {
+    /// Tell which Regions have no majority, and which store has the most of each
+    Plan {
+        /// The stores whose disks are gone for good
+        #[arg(long, required = true, value_name = "ID,…", value_delimiter = ',')]
+        lost: Vec<u64>,
+    },
+    /// Make a stopped store the only voter of the Regions that the plan gives it
+    ///
+    /// Acknowledged writes that only the lost stores had are gone afterwards.
+    Apply {
+        /// Data directory of the store
+        #[arg(value_name = "DIR")]
+        stopped: PathBuf,
+        /// The stores whose disks are gone for good
+        #[arg(long, required = true, value_name = "ID,…", value_delimiter = ',')]
+        lost: Vec<u64>,
+    },
+}
+
+fn label(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) =
+        text.split_once('=').filter(|(name, _)| !name.is_empty()).ok_or("write it as zone=b")?;
+    Ok((name.into(), value.into()))
 }

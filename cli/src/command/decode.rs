@@ -1,9 +1,9 @@
 //! `decode`: every plausible reading of bytes as a tree of fields.
 
-use neokv_encoding::explain::{self as explanation, Span};
+use neokv_encoding::explain::Span;
 use serde::Serialize;
 
-use super::explain::Reading;
+use super::explain::{Reading, guess};
 use crate::args;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -28,7 +28,7 @@ pub fn decode(
     environment: &mut Environment<'_>,
 ) -> Result<Readings, CliError> {
     let input = args.bytes.read("BYTES", environment)?;
-    let readings = explanation::guess(&input).into_iter().map(Reading::from).collect();
+    let readings = guess(&input).into_iter().map(Reading::from).collect();
     Ok(Readings { input: UserBytes(input), readings })
 }
 

@@ -5,8 +5,12 @@ use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::key;
 use neokv_encoding::metadata::{Collection, DataType, LIST_MIDDLE, encode_string};
+use neokv_encoding::proto::{ClientCommand, RedisWriteRequest, WriteCommand, write_command};
+use neokv_encoding::raft::{Entry, LogId, Payload};
+use neokv_encoding::region::Epoch;
 use neokv_encoding::slot::slot_of;
 use neokv_encoding::v1;
+use prost::Message as _;
 use serde::Serialize;
 
 use crate::args::{
@@ -17,6 +21,7 @@ use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::Answer;
 use crate::output::table::Page;
+use crate::redis;
 
 /// Encoded bytes, in every form that something can be pasted into.
 #[derive(Debug, Serialize)]
@@ -142,10 +147,31 @@ fn value(args: &EncodedValue, environment: &mut Environment<'_>) -> Result<Made,
             let value = v1::encode_value(*expire_ms, &value.read("VALUE", environment)?);
             Made::part("subkey value of a phase-1 string", value)
         }
+        EncodedValue::Resp(command) => {
+            Made::part("command in RESP", redis::encode(&command.read(environment)?))
+        }
+        &EncodedValue::Entry { term, index, hlc, ref command } => {
+            let bytes = entry(LogId { term, index }, hlc, command.read(environment)?);
+            Made { what: "log entry", family: Some(Family::RaftLog), is_value: true, bytes }
+        }
         EncodedValue::Slot { key } => {
             Made::part("slot", slot_of(&key.read("KEY", environment)?).to_be_bytes())
         }
     })
+}
+
+/// A command as the log has it: with its name in lower case.
+pub(super) fn logged(namespace: u32, mut args: Vec<Bytes>) -> WriteCommand {
+    if let Some(name) = args.first_mut() {
+        *name = name.to_ascii_lowercase().into();
+    }
+    WriteCommand { namespace, kind: Some(write_command::Kind::Client(ClientCommand { args })) }
+}
+
+fn entry(log_id: LogId, hlc: u64, words: Vec<Bytes>) -> Vec<u8> {
+    let request = RedisWriteRequest { hlc, commands: vec![logged(0, words)], ..Default::default() };
+    let (epoch, command) = (Epoch { version: 1, conf_ver: 1 }, request.encode_to_vec().into());
+    Entry { log_id, payload: Payload::Command { epoch, command } }.encode()
 }
 
 fn collection(kind: DataType, args: &CollectionValue) -> Vec<u8> {

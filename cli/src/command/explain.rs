@@ -4,6 +4,7 @@ use bytes::Bytes;
 use neokv_encoding::explain::{self as explanation, Explained};
 use neokv_encoding::family::Family;
 use neokv_encoding::key::IDENTITY;
+use neokv_inspect::resp;
 use serde::Serialize;
 
 use crate::args;
@@ -108,7 +109,8 @@ pub fn explain(
     let input = args.bytes.read("BYTES", environment)?;
     let key = args.key.as_ref().map(|key| key.read("--key", environment)).transpose()?;
     let (readings, inverse) = match args.family {
-        None => (explanation::guess(&input), None),
+        None if args.resp => (vec![resp::explain(&input)], None),
+        None => (guess(&input), None),
         Some(family) if args.value => {
             let key = key.map_or_else(|| needless_key(family), Ok)?;
             (vec![explanation::value(family, &key, &input)], None)
@@ -124,8 +126,18 @@ pub fn explain(
         inverse: command,
         input: UserBytes(input),
         all: args.all,
-        guessed: args.family.is_none(),
+        guessed: args.family.is_none() && !args.resp,
     })
+}
+
+/// Every plausible reading, the best first: those of bytes at rest, and RESP.
+pub(super) fn guess(bytes: &[u8]) -> Vec<Explained> {
+    let (mut readings, resp) = (explanation::guess(bytes), resp::explain(bytes));
+    if resp.evidence > 0 {
+        let rank = |it: &Explained| (it.evidence > 0, it.is_clean(), it.evidence);
+        readings.insert(readings.partition_point(|other| rank(other) > rank(&resp)), resp);
+    }
+    readings
 }
 
 /// A key for values that mean the same under every key of their family.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use neokv_encoding::key::UserKey;
 use neokv_inspect::Source;
+use neokv_inspect::key_dump::KeyState;
 use neokv_inspect::value::{self, Value};
 use neokv_resp::format_double;
 use serde::Serialize;
@@ -13,7 +14,7 @@ use crate::output::json::{Timestamp, UserBytes};
 use crate::output::table::Page;
 
 /// A key with its value.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Got {
     key: UserBytes,
     /// Type as TYPE answers it, also of a key that has expired.
@@ -31,7 +32,7 @@ pub struct Got {
     problems: Vec<String>,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(untagged)]
 enum Element {
     Value {
@@ -83,7 +84,32 @@ fn elements(value: Value) -> Vec<Element> {
     }
 }
 
+/// A JSON object or array of up to 1 MiB, in indented lines.
+fn as_json(string: &[u8]) -> Option<String> {
+    let is_candidate = matches!(string.first(), Some(b'{' | b'[')) && string.len() <= 1 << 20;
+    let json: serde_json::Value = serde_json::from_slice(is_candidate.then_some(string)?).ok()?;
+    // JSON leaves some characters as they are that a terminal would obey.
+    Some(
+        format!("{json:#}")
+            .replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}"),
+    )
+}
+
 impl Got {
+    pub(super) fn has_expired(&self) -> bool {
+        self.state == KeyState::Expired.name()
+    }
+
+    /// The value in one line.
+    pub(super) fn in_words(&self) -> String {
+        let strings = self.strings().iter().map(ToString::to_string).collect::<Vec<_>>();
+        if strings.is_empty() {
+            "(nil)".into()
+        } else {
+            strings.join(" ") + if self.more { " …" } else { "" }
+        }
+    }
+
     /// The strings of Redis's reply.
     fn strings(&self) -> Vec<UserBytes> {
         let strings = self.elements.iter().flat_map(|element| match element {
@@ -115,6 +141,12 @@ impl Answer for Got {
             let expiry =
                 self.expire.map_or_else(|| "no expiry".into(), |at| format!("expiry {at}"));
             page.parts(&[kind.into(), self.state.into(), expiry]);
+        }
+        if let Some(json) = strings.first().filter(|_| self.is_string).and_then(|it| as_json(&it.0))
+        {
+            page.blank();
+            page.heading("Read as JSON");
+            json.lines().for_each(|line| page.verbatim(line));
         }
         if self.more {
             page.dim("it has more elements: --limit N, --limit 0 for all");

@@ -1,10 +1,7 @@
 //! `keys count`, `keys sizes` and `keys big`: three tables from the same walk over all keys.
 
 use neokv_encoding::metadata::DataType;
-use neokv_inspect::Source;
-use neokv_inspect::key_list::KeyQuery;
-use neokv_inspect::key_sizes::{KeySizes, TypeSizes, measure};
-use neokv_inspect::scan::Report;
+use neokv_inspect::key_sizes::{KeySizes, TypeSizes};
 use serde::Serialize;
 
 use crate::output::Answer;
@@ -15,8 +12,8 @@ use crate::output::table::{Overflow, Page, Row, Table};
 const BAR: u64 = 30;
 
 /// Counts the keys of each type.
-pub fn count(query: &KeyQuery, source: &Source, report: Report<'_>) -> impl Answer + use<> {
-    Measured::new(measure(source, query, report), |sizes| {
+pub fn count(measured: KeySizes) -> impl Answer {
+    Measured::new(measured, |sizes| {
         let [keys, expiring, expired, size] =
             [sizes.keys, sizes.expiring, sizes.expired, sizes.total].map(Number);
         vec![Count { keys, expiring, expired, size, unit: unit(sizes) }]
@@ -24,8 +21,8 @@ pub fn count(query: &KeyQuery, source: &Source, report: Report<'_>) -> impl Answ
 }
 
 /// Counts the keys of each type by their sizes.
-pub fn sizes(query: &KeyQuery, source: &Source, report: Report<'_>) -> impl Answer + use<> {
-    Measured::new(measure(source, query, report), |sizes| {
+pub fn sizes(measured: KeySizes) -> impl Answer {
+    Measured::new(measured, |sizes| {
         let bucket = |(&up_to, &keys)| Bucket {
             up_to: Number(up_to),
             unit: unit(sizes),
@@ -37,8 +34,8 @@ pub fn sizes(query: &KeyQuery, source: &Source, report: Report<'_>) -> impl Answ
 }
 
 /// Finds the largest keys of each type.
-pub fn big(query: &KeyQuery, source: &Source, report: Report<'_>) -> impl Answer + use<> {
-    Measured::new(measure(source, query, report), |sizes| {
+pub fn big(measured: KeySizes) -> impl Answer {
+    Measured::new(measured, |sizes| {
         let keys = sizes.largest.iter().map(|(size, user)| BigKey {
             size: Number(*size),
             unit: unit(sizes),

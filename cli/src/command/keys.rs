@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use neokv_encoding::slot::SlotRange;
-use neokv_inspect::Source;
-use neokv_inspect::key_list::{self, KeyList, KeyQuery, ListedKey};
+use neokv_inspect::key_list::{self, KeyList, KeyQuery, ListedKey, Part};
 use serde::{Serialize, Serializer};
 
 use super::{limit, or_dash};
@@ -47,8 +46,8 @@ pub struct Keys(KeyList);
 ///
 /// # Errors
 /// The keys cannot be read.
-pub fn list(query: &KeyQuery, source: &Source) -> Result<Keys, CliError> {
-    Ok(Keys(key_list::list(source, query)?))
+pub fn list(query: &KeyQuery, parts: &[Part<'_>]) -> Result<Keys, CliError> {
+    Ok(Keys(key_list::list_of(parts, query)?))
 }
 
 /// One key in JSON.

@@ -9,16 +9,17 @@ use serde::Serialize;
 use super::or_dash;
 use crate::error::CliError;
 use crate::output::Answer;
-use crate::output::header::DirectoryHeader;
+use crate::output::header::StoreHeader;
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
+use crate::target::{About, Target};
 
 /// How two logs compare.
 #[derive(Debug, Serialize)]
 pub struct Compared {
     region: Number,
     /// Where the other log is from.
-    there: DirectoryHeader,
+    there: StoreHeader,
     differs: bool,
     runs: Vec<RunView>,
     #[serde(skip)]
@@ -37,12 +38,23 @@ struct RunView {
     meaning: &'static str,
 }
 
-/// Compares the log of a Region with that in another directory.
+/// Compares the log of a Region with that of another store: a directory, or an id of the cluster.
 ///
 /// # Errors
-/// That directory cannot be opened, one of the two lacks the Region, or a log cannot be read.
-pub fn diff(region: Option<u64>, here: &Source, other: &Path) -> Result<Compared, CliError> {
-    let there = Source::open(other, here.read_at_ms)?;
+/// That store cannot be opened, one of the two lacks the Region, or a log cannot be read.
+pub fn diff(
+    region: Option<u64>,
+    here: &Source,
+    target: &Target,
+    other: &Path,
+) -> Result<Compared, CliError> {
+    let in_cluster = target.asks_cluster()? || target.cluster.store.is_some();
+    let mut other = match other.to_str().and_then(|id| id.parse().ok()).filter(|_| in_cluster) {
+        Some(store) => target.on_store(Some(store)),
+        None => Target::of_dir(other.into()),
+    };
+    other.offline = target.offline;
+    let (there, _) = other.open(About::Store, here.read_at_ms)?;
     let cluster = |source: &Source| source.identity.map(|identity| identity.cluster_id);
     if cluster(here) != cluster(&there) {
         return Err(CliError::Usage {
@@ -57,7 +69,7 @@ pub fn diff(region: Option<u64>, here: &Source, other: &Path) -> Result<Compared
         damaged.map(|run| format!("one log is damaged from entry {} to {}", run.from, run.to));
     Ok(Compared {
         region: Number(diff.region),
-        there: DirectoryHeader::new(&there, None),
+        there: StoreHeader::new(&there, None).about(region),
         differs: diff
             .runs
             .iter()

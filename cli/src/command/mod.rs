@@ -1,9 +1,10 @@
 //! The commands: each file makes one typed answer per command.
 //!
-//! Who is asked is decided here. `answer` opens the directory of a store, and is refused where the
-//! command line names a live cluster; [`live`] is the other way round. A command that both can
-//! answer asks what the command line names; else the cluster, if `NEOKV_META` names one.
+//! `answer` asks one store, `surveyed` all replicas, and [`live`] the meta servers. Which store
+//! that is, [`crate::target`] tells.
 
+pub mod bench;
+pub mod changed_rows;
 pub mod codes;
 pub mod decode;
 pub mod doctor;
@@ -15,14 +16,21 @@ pub mod key_sizes;
 pub mod keys;
 pub mod live;
 pub mod log_diff;
+pub mod maintenance;
 pub mod manual;
 pub mod raft;
+pub mod recover;
 pub mod region;
+pub mod replicas;
 pub mod slot;
 pub mod slot_map;
+pub mod storage;
 pub mod store;
+pub mod time;
+pub mod trace;
 pub mod verify;
 
+use neokv_encoding::slot::SlotRange;
 use neokv_inspect::Source;
 use neokv_inspect::progress::Progress;
 use neokv_inspect::scan::{Report, Scanned};
@@ -31,9 +39,11 @@ use crate::args::{Args, Command, Keys, Raft, Region, Slot, Store};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
-use crate::output::header::{DirectoryHeader, Header};
+use crate::guard::{Plan, WriteToken};
+use crate::output::header::Header;
 use crate::output::{Answer, print};
-use crate::replay;
+use crate::survey::{Survey, Surveyor};
+use crate::target::About;
 
 /// What a store has none of before a server has run on it.
 const NO_REGION: &str =
@@ -58,120 +68,189 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
         Command::Encode(encode) => {
             print(&encode::encode(encode, environment)?, None, options, environment)
         }
-        Command::Slot(Slot::Of { keys }) => {
-            let keys = slot::of(keys, environment)?;
-            match args.asks_cluster()? {
-                true => live::slots(args, keys, environment),
-                false => print(&keys, None, options, environment),
-            }
-        }
-        Command::Slot(Slot::Map) if args.asks_cluster()? => live::slot_map(args, environment),
-        Command::Slot(Slot::Map) => answer(args, environment, |source| Ok(slot_map::of(source))),
+        Command::Slot(slot) => run_slot(args, slot, environment),
         Command::DumpKey(dump) => {
             // Standard input is read before the store is opened: it may take its time.
             let user = dump.user.read(environment)?;
-            answer(args, environment, |source| dump_key::dump_key(dump, user, source))
+            answer(args, About::Slot(user.slot), environment, |source| {
+                dump_key::dump_key(dump, user, source)
+            })
         }
         Command::Get(get) => {
             let user = get.user.read(environment)?;
-            answer(args, environment, |source| get::get(user, limit(get.limit), source))
+            answer(args, About::Slot(user.slot), environment, |source| {
+                get::get(user, limit(get.limit), source)
+            })
         }
         Command::Keys(keys) => run_keys(args, keys, environment),
         Command::Raft(raft) => run_raft(args, raft, environment),
-        Command::Region(Region::List) if !args.asks_cluster()? => {
-            answer(args, environment, |source| Ok(region::list(source)))
+        Command::Time(time) => {
+            let user = time.user.read(environment)?;
+            answer(args, About::Slot(user.slot), environment, |source| {
+                time::time(time, user, source)
+            })
         }
-        Command::Region(Region::Show { id }) if !args.asks_cluster()? => {
-            answer(args, environment, |source| region::show(*id, source))
-        }
-        Command::Region(region) => live::region(args, region, environment),
-        Command::Store(Store::Show { id: None }) if !args.asks_cluster()? => {
-            answer(args, environment, |source| Ok(store::store(source)))
+        Command::Trace(trace) => trace::run(args, trace, environment),
+        Command::Region(region) => run_region(args, *region, environment),
+        Command::Storage(storage) => storage::run(args, storage, environment),
+        Command::Bench(bench) => bench::run(args, *bench, environment),
+        Command::Recover(recover) => recover::run(args, recover, environment),
+        Command::Interactive(_) => Err(CliError::usage(
+            "this does not run here",
+            "it has no single answer",
+            "it alone, in a shell",
+        )),
+        Command::Store(Store::Show { id: None }) if !args.target.asks_cluster()? => {
+            answer(args, About::Store, environment, |source| Ok(store::store(source)))
         }
         Command::Store(store) => live::store(args, store, environment),
         Command::Meta(meta) => live::meta(args, meta, environment),
         Command::Namespace(namespace) => live::namespace(args, namespace, environment),
-        Command::Doctor if args.asks_cluster()? => live::doctor(args, environment),
-        Command::Doctor => match open(args, environment) {
+        Command::Doctor if args.target.asks_cluster()? => live::doctor(args, environment),
+        Command::Doctor => match args.target.open(About::Store, environment.now_ms) {
             Ok((source, header)) => {
                 print(&doctor::of(&source), Some(&header), options, environment)
             }
             Err(error) => print(&doctor::of_failure(&error), None, options, environment),
         },
-        Command::Verify => scan(args, environment, verify::verify),
+        Command::Verify => {
+            let (source, header) = args.target.open(About::Store, environment.now_ms)?;
+            let verified = scan(environment, |report| verify::verify(&source, report));
+            print(&verified, Some(&header), options, environment)
+        }
         Command::Completions { shell } => manual::completions(*shell, environment),
         Command::Man { words } => manual::page(words, environment),
     }
 }
 
-fn run_keys(args: &Args, keys: &Keys, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    let query = &keys::query(keys, environment)?;
-    match keys {
-        Keys::List { .. } => answer(args, environment, |source| keys::list(query, source)),
-        Keys::Count(_) => {
-            scan(args, environment, |source, report| key_sizes::count(query, source, report))
+fn run_slot(args: &Args, slot: &Slot, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    match (slot, args.target.asks_cluster()?) {
+        (Slot::Of { keys }, true) => live::slots(args, slot::of(keys, environment)?, environment),
+        (Slot::Of { keys }, false) => {
+            print(&slot::of(keys, environment)?, None, &args.output, environment)
         }
-        Keys::Sizes(_) => {
-            scan(args, environment, |source, report| key_sizes::sizes(query, source, report))
-        }
-        Keys::Big { .. } => {
-            scan(args, environment, |source, report| key_sizes::big(query, source, report))
+        (Slot::Map, true) => live::slot_map(args, environment),
+        (Slot::Map, false) => {
+            answer(args, About::Store, environment, |source| Ok(slot_map::of(source)))
         }
     }
 }
 
+fn run_keys(args: &Args, keys: &Keys, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    let query = &keys::query(keys, environment)?;
+    let keyspace = args.target.keyspace(query.slots, environment.now_ms)?;
+    let (parts, header, options) = (keyspace.parts(), Some(&keyspace.header), &args.output);
+    let mut measure =
+        || scan(environment, |report| neokv_inspect::key_sizes::measure(&parts, query, report));
+    match keys {
+        Keys::List { .. } => print(&keys::list(query, &parts)?, header, options, environment),
+        Keys::Count(_) => print(&key_sizes::count(measure()), header, options, environment),
+        Keys::Sizes(_) => print(&key_sizes::sizes(measure()), header, options, environment),
+        Keys::Big { .. } => print(&key_sizes::big(measure()), header, options, environment),
+    }
+}
+
 fn run_raft(args: &Args, raft: &Raft, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    match raft {
-        Raft::Log(log) => answer(args, environment, |source| raft::log(log, source)),
-        Raft::State { region } => answer(args, environment, |source| raft::state(*region, source)),
-        Raft::Diff { other, region } => {
-            answer(args, environment, |source| log_diff::diff(*region, source, other))
+    match *raft {
+        Raft::Log(ref log) => {
+            answer(args, About::Region(log.region), environment, |source| raft::log(log, source))
         }
+        Raft::Entry { index, region } => {
+            answer(args, About::Region(region), environment, |source| {
+                raft::entry::one(region, index, source)
+            })
+        }
+        Raft::Timeline { region } => {
+            surveyed(args, environment, |survey| replicas::timeline(survey, region))
+        }
+        Raft::State { region } => {
+            answer(args, About::Region(region), environment, |source| raft::state(region, source))
+        }
+        Raft::Diff { ref other, region } => {
+            answer(args, About::Region(region), environment, |source| {
+                log_diff::diff(region, source, &args.target, other)
+            })
+        }
+    }
+}
+
+fn run_region(
+    args: &Args,
+    region: Region,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    match region {
+        Region::List if args.target.asks_cluster()? => live::region(args, None, environment),
+        Region::List => answer(args, About::Store, environment, |source| Ok(region::list(source))),
+        Region::Show { id } if args.target.asks_cluster()? => {
+            live::region(args, Some(id), environment)
+        }
+        Region::Show { id } => {
+            answer(args, About::Region(Some(id)), environment, |source| region::show(id, source))
+        }
+        Region::Peers { id } => surveyed(args, environment, |survey| replicas::peers(survey, id)),
+        Region::Check => surveyed(args, environment, |survey| Ok(replicas::check(survey))),
+        Region::Size => {
+            let keyspace = args.target.keyspace(SlotRange::ALL, environment.now_ms)?;
+            print(
+                &storage::region_sizes(&keyspace.parts())?,
+                Some(&keyspace.header),
+                &args.output,
+                environment,
+            )
+        }
+        Region::Consistency { id } => live::consistency(args, id, environment),
+        Region::Change(change) => live::change_region(args, change, environment),
     }
 }
 
 /// Opens the store and prints what `ask` finds in it.
 fn answer<A: Answer>(
     args: &Args,
+    about: About,
     environment: &mut Environment<'_>,
     ask: impl FnOnce(&Source) -> Result<A, CliError>,
 ) -> Result<Exit, CliError> {
-    let (source, header) = open(args, environment)?;
-    print(&ask(&source)?, Some(&header), &args.output, environment)
+    let (source, header) = args.target.open(about, environment.now_ms)?;
+    let answer = ask(&source)?;
+    // A server need not keep its state while somebody reads in a pager.
+    drop(source);
+    print(&answer, Some(&header), &args.output, environment)
 }
 
-/// As [`answer`], for what reads whole families: a terminal is told how far it is.
-fn scan<A: Answer>(
+/// Asks every replica, and prints what `ask` finds in their answers.
+fn surveyed<A: Answer>(
     args: &Args,
     environment: &mut Environment<'_>,
-    ask: impl FnOnce(&Source, Report<'_>) -> A,
+    ask: impl FnOnce(&Survey) -> Result<A, CliError>,
 ) -> Result<Exit, CliError> {
-    let (source, header) = open(args, environment)?;
-    let answer = ask(&source, &mut |Scanned { family, rows, estimate }| {
+    let survey = Surveyor::new(&args.target)?.survey(environment.now_ms)?;
+    survey.problem.iter().for_each(|problem| environment.note(problem));
+    print(&ask(&survey)?, Some(&survey.header()), &args.output, environment)
+}
+
+/// Reads whole families, and tells a terminal how far that is.
+fn scan<T>(environment: &mut Environment<'_>, read: impl FnOnce(Report<'_>) -> T) -> T {
+    let answer = read(&mut |Scanned { family, rows, estimate }| {
         environment
             .progress(&format!("family {family}: {rows} of about {} rows", estimate.max(rows)));
     });
     environment.progress("");
-    print(&answer, Some(&header), &args.output, environment)
+    answer
 }
 
-/// The store that the command line or the environment names.
-fn open(args: &Args, environment: &Environment<'_>) -> Result<(Source, Header), CliError> {
-    if args.given.meta {
-        return Err(CliError::Usage {
-            what: "a live cluster does not answer this".into(),
-            why: "it is read from the directory of one store".into(),
-            hint: "--dir DIR instead of --meta, on the machine of the store".into(),
-        });
+/// Asks whether a plan may be carried out. In a dry run the plan is printed, and that is all.
+fn allow(
+    args: &Args,
+    plan: &Plan,
+    header: &Header,
+    environment: &mut Environment<'_>,
+) -> Result<Option<WriteToken>, CliError> {
+    let token = plan.allow(args.guard, environment)?;
+    if token.is_none() {
+        print(plan, Some(header), &args.output, environment)?;
     }
-    let (source, replayed) = if args.replay {
-        let (source, entries) = replay::open(&args.dir, environment.now_ms)?;
-        (source, Some(entries))
-    } else {
-        (Source::open(&args.dir, environment.now_ms)?, None)
-    };
-    let header = Header::Directory(DirectoryHeader::new(&source, replayed));
-    Ok((source, header))
+    Ok(token)
 }
 
 /// `2 entries, 1 of them known to be committed`: what of a log is not in the rows.

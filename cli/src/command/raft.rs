@@ -2,7 +2,7 @@
 //!
 //! [`neokv_inspect::raft`] tells what the positions of a log mean.
 
-mod entry;
+pub mod entry;
 
 use neokv_encoding::explain;
 use neokv_encoding::raft::{LogId, Vote};
@@ -161,7 +161,7 @@ fn vote(Vote { term, node, committed }: Vote) -> String {
 
 /// A part of a Region's log.
 #[derive(Debug)]
-pub struct Log(raft::Log);
+pub struct Log(pub raft::Log);
 
 /// `{state, entries: […], more}`.
 impl Serialize for Log {
@@ -183,8 +183,35 @@ impl Serialize for Log {
 /// # Errors
 /// There is no such Region, or its state cannot be read.
 pub fn log(args: &args::RaftLog, source: &Source) -> Result<Log, CliError> {
-    let args::RaftLog { region, from, to, limit: most } = *args;
-    Ok(Log(raft::log(source, &LogQuery { region, from, to, limit: limit(most) })?))
+    let query =
+        LogQuery { region: args.region, from: args.from, to: args.to, limit: limit(args.limit) };
+    Ok(Log(match &args.kind {
+        Some(kind) => raft::search(source, &query, &|entry| entry::kind(entry) == kind)?,
+        None => raft::log(source, &query)?,
+    }))
+}
+
+/// Entries that `raft log --follow` prints as they come: a line for each command.
+#[derive(Debug, Serialize)]
+#[serde(transparent)]
+pub struct Followed(pub Log);
+
+impl Answer for Followed {
+    const SCHEMA: &'static str = Log::SCHEMA;
+    const ROWS: Option<&'static str> = Log::ROWS;
+
+    fn page(&self, page: &mut Page) {
+        for entry in &self.0.0.entries {
+            let time = or_dash(entry::time(entry).map(|time| time.of_day()));
+            let head = format!("{:>7}  term {}  {time:12}  ", entry.index, or_dash(entry.term));
+            lines(entry).iter().for_each(|line| page.hanging(&head, line));
+        }
+        self.problems().iter().for_each(|problem| page.problem(problem));
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.0.problems()
+    }
 }
 
 impl Answer for Log {

@@ -23,8 +23,9 @@ fn quoted(word: &[u8]) -> String {
 #[must_use]
 pub fn argument(bytes: &[u8]) -> String {
     let harmless = |byte: &u8| byte.is_ascii_alphanumeric() || b"_./@%+=,:-".contains(byte);
-    let prefixed =
-        [&b"hex:"[..], b"esc:", b"utf8:", b"-"].iter().any(|prefix| bytes.starts_with(prefix));
+    let prefixed = [&b"hex:"[..], b"b64:", b"esc:", b"utf8:", b"-"]
+        .iter()
+        .any(|prefix| bytes.starts_with(prefix));
     if !bytes.is_empty() && bytes.iter().all(harmless) && !prefixed {
         return String::from_utf8_lossy(bytes).into_owned();
     }

@@ -17,25 +17,45 @@ const NAMED: usize = 2;
 #[derive(Clone, Debug, Serialize)]
 #[serde(untagged)]
 pub enum Header {
-    /// The directory of a store.
-    Directory(DirectoryHeader),
+    /// One store.
+    Store(StoreHeader),
+    /// The stores of a cluster, each for the Regions that it leads.
+    Leaders {
+        /// By id.
+        stores: Vec<StoreHeader>,
+    },
+    /// Every store that answers, each for its replicas.
+    Survey {
+        /// Who was asked, in words.
+        asked: String,
+        /// When.
+        read_at: Timestamp,
+    },
     /// The meta servers of a live cluster.
     Cluster(ClusterHeader),
 }
 
 impl Header {
     /// What is wrong with the source as a whole.
-    pub(super) fn problems(&self) -> &[String] {
+    pub(super) fn problems(&self) -> Vec<String> {
         match self {
-            Header::Directory(directory) => &directory.problems,
-            Header::Cluster(_) => &[],
+            Header::Store(store) => store.problems.clone(),
+            Header::Leaders { stores } => {
+                stores.iter().flat_map(|store| store.problems.clone()).collect()
+            }
+            Header::Cluster(_) | Header::Survey { .. } => Vec::new(),
         }
     }
 
     /// The lines that answers begin with.
     pub(super) fn page(&self, page: &mut Page) {
         match self {
-            Header::Directory(directory) => directory.page(page),
+            Header::Store(store) => store.page(page),
+            Header::Leaders { stores } => stores.iter().for_each(|store| store.page(page)),
+            Header::Survey { asked, read_at } => {
+                page.verbatim(&page.paint().dim(&format!("{asked} · read {}", read_at.second())));
+                page.blank();
+            }
             Header::Cluster(cluster) => cluster.page(page),
         }
     }
@@ -70,11 +90,17 @@ impl ClusterHeader {
     }
 }
 
-/// The directory of a store.
+/// One store.
 #[derive(Clone, Debug, Serialize)]
-pub struct DirectoryHeader {
-    /// The data directory, as it was given.
+pub struct StoreHeader {
+    /// The data directory or the address of its server, as it was given.
     dir: String,
+    /// Whether the server was asked; absent if its files were read.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    online: bool,
+    /// The Region that the answer is about.
+    #[serde(skip)]
+    about: Option<u64>,
     server: ServerView,
     /// Whose directory it is; null before the store joined a cluster.
     store: Option<StoreView>,
@@ -128,10 +154,10 @@ struct AppliedView {
     is_tombstone: bool,
 }
 
-impl DirectoryHeader {
+impl StoreHeader {
     /// Of an open store. `replayed`: so many entries were applied to a copy of it.
     #[must_use]
-    pub fn new(source: &Source, replayed: Option<u64>) -> DirectoryHeader {
+    pub fn new(source: &Source, replayed: Option<u64>) -> StoreHeader {
         let applied = |region: &RegionRecords| {
             let progress = source.progress.get(&region.id).copied().unwrap_or_default();
             let Progress { committed, last, .. } = progress;
@@ -144,14 +170,19 @@ impl DirectoryHeader {
                 is_tombstone: region.is_tombstone(),
             }
         };
-        DirectoryHeader {
-            dir: source.dir.display().to_string(),
+        StoreHeader {
+            dir: source.place.clone(),
+            online: source.session.is_some(),
+            about: None,
             server: ServerView { running: source.server.running, pid: source.server.pid },
             store: source.identity.map(StoreView::from),
             regions: source.regions.iter().map(applied).collect(),
             replayed: replayed.map(Number),
             read_at: Timestamp(source.read_at_ms),
-            server_text: source.server.to_string(),
+            server_text: match (&source.session, source.server.pid) {
+                (Some(_), Some(pid)) => format!("asked the server, pid {pid}"),
+                _ => source.server.to_string(),
+            },
             problems: source.problems.clone(),
         }
     }
@@ -167,7 +198,13 @@ impl From<Identity> for StoreView {
     }
 }
 
-impl DirectoryHeader {
+impl StoreHeader {
+    /// The same for an answer about one Region: the page names no other.
+    #[must_use]
+    pub fn about(self, about: Option<u64>) -> StoreHeader {
+        StoreHeader { about, ..self }
+    }
+
     /// What becomes of so many entries beyond what is applied.
     fn lag(&self, entries: u64) -> Option<String> {
         let entries = match entries {
@@ -175,7 +212,9 @@ impl DirectoryHeader {
             1 => "1 entry of the log is".to_string(),
             more => format!("{more} entries of the log are"),
         };
-        Some(if self.server.running {
+        Some(if self.online {
+            format!("{entries} not applied yet.")
+        } else if self.server.running {
             format!("{entries} not in the rows shown: the server has the effects in memory.")
         } else {
             format!(
@@ -193,8 +232,11 @@ impl DirectoryHeader {
             .store
             .map_or_else(|| "no identity yet".into(), |store| format!("store {}", store.store_id));
         let mut parts = vec![store];
-        let living: Vec<&AppliedView> =
-            self.regions.iter().filter(|one| !one.is_tombstone).collect();
+        let living: Vec<&AppliedView> = self
+            .regions
+            .iter()
+            .filter(|one| !one.is_tombstone && self.about.is_none_or(|id| id == one.region.0))
+            .collect();
         let named = living.iter().take(NAMED).map(|one| {
             let applied = match one.applied {
                 Some(applied) => format!("Region {} applied {applied}", one.region),
@@ -222,7 +264,7 @@ impl DirectoryHeader {
                 }
             });
         }
-        let lag = self.regions.iter().map(|one| one.lag.0).sum();
+        let lag = living.iter().map(|one| one.lag.0).sum();
         if let Some(lag) = self.lag(lag) {
             page.text(&lag);
         }

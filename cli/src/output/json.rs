@@ -52,6 +52,13 @@ impl Serialize for Timestamp {
 }
 
 impl Timestamp {
+    /// The time of day in UTC, as `22:13:20.000`.
+    #[must_use]
+    pub fn of_day(self) -> String {
+        let date = self.to_string();
+        date.rsplit('T').next().unwrap_or_default().trim_end_matches('Z').to_owned()
+    }
+
     /// The date down to its second, for where a shorter text counts more than the milliseconds.
     pub fn second(self) -> impl fmt::Display {
         let date =

@@ -8,6 +8,8 @@
 //! ```
 //!
 //! * [`table`]: pages for people, wrapped and cut to the terminal.
+//! * [`listing`]: answers that are one table.
+//! * [`pager`]: pages that are longer than the terminal.
 //! * [`json`]: numbers and bytes for scripts.
 //! * [`rows`]: one line for each row of an answer: JSON lines, CSV, raw.
 //! * [`stored_key`]: keys by meaning.
@@ -20,6 +22,8 @@ pub mod amount;
 pub mod command_line;
 pub mod header;
 pub mod json;
+pub mod listing;
+mod pager;
 pub mod paint;
 pub mod rows;
 pub mod stored_key;
@@ -81,6 +85,16 @@ pub struct Options {
         hide_env_values = true
     )]
     pub width: Option<usize>,
+    /// Print a long page at once, and not through PAGER or less
+    #[arg(
+        long,
+        global = true,
+        display_order = GLOBAL + 3,
+        env = "NEOKV_NO_PAGER",
+        hide_env_values = true,
+        value_parser = clap::builder::FalseyValueParser::new()
+    )]
+    pub no_pager: bool,
 }
 
 /// Form of the answer.
@@ -151,8 +165,7 @@ pub fn print<A: Answer>(
     options: &Options,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let mut problems: Vec<String> =
-        source.map(|source| source.problems().to_vec()).unwrap_or_default();
+    let mut problems: Vec<String> = source.map(Header::problems).unwrap_or_default();
     problems.extend(answer.problems());
     let exit = match (problems.is_empty(), answer.is_negative()) {
         (false, _) => Exit::NotUnderstood,
@@ -162,7 +175,9 @@ pub fn print<A: Answer>(
     let schema = format!("neoctl.{}", A::SCHEMA);
     let envelope = Envelope { schema, version: A::VERSION, source, answer, problems };
     let bytes = envelope.render(options, environment).map_err(CliError::Output)?;
-    write(&bytes, environment)?;
+    if options.no_pager || options.form != Form::Table || !pager::show(&bytes, environment) {
+        write(&bytes, environment)?;
+    }
     if exit == Exit::NotUnderstood && options.form == Form::Table {
         environment.note("not everything was understood; the places are marked ⚠");
     }

@@ -64,6 +64,52 @@ const FIELDS: [AnsiColor; 6] = [
     AnsiColor::BrightRed,
 ];
 
+/// What a piece of a page is. Its colour follows from that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tone {
+    /// Most of the text.
+    Plain,
+    /// A heading.
+    Heading,
+    /// Text that is less important.
+    Dim,
+    /// Something that is wrong.
+    Problem,
+    /// Text of the field with this number.
+    Field(usize),
+}
+
+impl Tone {
+    fn style(self) -> Style {
+        match self {
+            Tone::Plain => Style::new(),
+            Tone::Heading => Style::new().bold(),
+            Tone::Dim => Style::new().dimmed(),
+            Tone::Problem => AnsiColor::Red.on_default().bold(),
+            Tone::Field(number) => {
+                FIELDS.get(number % FIELDS.len()).unwrap_or(&AnsiColor::Cyan).on_default()
+            }
+        }
+    }
+
+    /// The pieces of a painted line: the inverse of [`Paint`], for who has colours of its own.
+    #[must_use]
+    pub fn pieces(line: &str) -> Vec<(Tone, &str)> {
+        // A problem before a heading, whose code it begins with.
+        let tones = [Tone::Problem, Tone::Heading, Tone::Dim]
+            .into_iter()
+            .chain((0..FIELDS.len()).map(Tone::Field));
+        let pieces = line.split("\x1b[0m").flat_map(|piece| {
+            let (plain, painted) = piece.split_at(piece.find('\x1b').unwrap_or(piece.len()));
+            let known = tones
+                .clone()
+                .find_map(|tone| Some((tone, painted.strip_prefix(&tone.style().to_string())?)));
+            [(Tone::Plain, plain), known.unwrap_or((Tone::Plain, painted))]
+        });
+        pieces.filter(|(_, text)| !text.is_empty()).collect()
+    }
+}
+
 impl Paint {
     /// Paints if `on`, passes text through otherwise.
     #[must_use]
@@ -74,29 +120,29 @@ impl Paint {
     /// Text of the field with this number.
     #[must_use]
     pub fn field(self, number: usize, text: &str) -> String {
-        let color = FIELDS.get(number % FIELDS.len()).copied().unwrap_or(AnsiColor::Cyan);
-        self.styled(Style::new().fg_color(Some(color.into())), text)
+        self.styled(Tone::Field(number), text)
     }
 
     /// A heading.
     #[must_use]
     pub fn heading(self, text: &str) -> String {
-        self.styled(Style::new().bold(), text)
+        self.styled(Tone::Heading, text)
     }
 
     /// Text that is less important.
     #[must_use]
     pub fn dim(self, text: &str) -> String {
-        self.styled(Style::new().dimmed(), text)
+        self.styled(Tone::Dim, text)
     }
 
     /// Something that is wrong.
     #[must_use]
     pub fn problem(self, text: &str) -> String {
-        self.styled(Style::new().bold().fg_color(Some(AnsiColor::Red.into())), text)
+        self.styled(Tone::Problem, text)
     }
 
-    fn styled(self, style: Style, text: &str) -> String {
+    pub(crate) fn styled(self, tone: Tone, text: &str) -> String {
+        let style = tone.style();
         if self.on && !text.trim().is_empty() {
             format!("{style}{text}{style:#}")
         } else {

@@ -2,6 +2,7 @@
 //! them again.
 
 use bytes::Bytes;
+use neokv_encoding::explain::{self, Explained};
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{ExpireKey, ScoreKey, SubkeyKey, UserKey};
 use neokv_encoding::slot::slot_of;
@@ -20,6 +21,22 @@ pub struct StoredKey {
     pub family: Family,
     /// The bytes.
     pub bytes: Bytes,
+}
+
+/// Its fields in one line.
+impl std::fmt::Display for StoredKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&in_words(&explain::key(self.family, &self.bytes)))
+    }
+}
+
+/// The fields of some bytes side by side, without those that only tell where others end.
+#[must_use]
+pub fn in_words(explained: &Explained) -> String {
+    let telling = explained.leaves().filter(|leaf| {
+        !leaf.field.contains("length") && leaf.field != "tag" && !leaf.range.is_empty()
+    });
+    telling.map(|leaf| format!("{} {}", leaf.field, leaf.value)).collect::<Vec<_>>().join(" · ")
 }
 
 impl Serialize for StoredKey {

@@ -1,15 +1,26 @@
-//! Every example in help, in the README and in `docs/neoctl.md` is a command that works.
+//! Every example in help, in the README and in the guides is run, and what it prints is compared
+//! with its file in `tests/examples`. There `[..]` stands for any text and `...` for any lines.
+//! `SNAPSHOTS=overwrite` writes those files.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
+use std::process::Command;
 
 use clap::CommandFactory as _;
 
 use crate::golden::neoctl_with;
 use crate::live::Live;
+use crate::real::Real;
 use crate::stores;
+
+/// How examples name a cluster.
+const META: &str = "neoctl --meta 10.0.0.1:8010 ";
+
+/// Commands that ask the stores, which then must be real.
+const OF_STORES: [&str; 8] =
+    ["bench", "raft", "recover", "peer", "transfer", "consistency", "check", "trace"];
 
 /// The examples of a command and of all below it: the lines of help that begin like one.
 fn examples(command: &clap::Command, found: &mut Vec<String>) {
@@ -22,7 +33,7 @@ fn examples(command: &clap::Command, found: &mut Vec<String>) {
 
 /// `  neoctl raft log    the last entries` without the remark.
 fn example(line: &str) -> Option<String> {
-    let line = line.trim_start();
+    let line = line.trim_start().trim_start_matches("$ ");
     let text = line.starts_with("neoctl ").then_some(line)?;
     Some(text.split("  ").next().unwrap_or(text).split(" #").next()?.trim().to_string())
 }
@@ -49,26 +60,112 @@ fn run(example: &str, dir: &Path) -> (u8, String, String) {
     if !line.contains("--dir") {
         arguments.insert(1, format!("--dir={}", dir.display()).into());
     }
+    if line.starts_with("neoctl tui") {
+        // It takes the place of its process.
+        let output =
+            Command::new(env!("CARGO_BIN_EXE_neoctl")).args(&arguments[1..]).output().unwrap();
+        let [stdout, stderr] =
+            [output.stdout, output.stderr].map(|it| String::from_utf8(it).unwrap());
+        return (output.status.code().unwrap().try_into().unwrap(), stdout, stderr);
+    }
     neoctl_with(arguments, stdin, &HashMap::new(), None)
 }
 
+/// All examples. The guides for clusters and the README's part on them take NEOKV_META as set.
+fn all() -> BTreeSet<String> {
+    let (cluster, inside) =
+        include_str!("../../../README.md").split_once("## Look inside").unwrap();
+    let of = |texts: &[&str]| {
+        texts.iter().flat_map(|text| text.lines()).filter_map(example).collect::<Vec<_>>()
+    };
+    let mut found = of(&[include_str!("../../../docs/neoctl.md"), inside]);
+    examples(&neoctl::args::Args::command(), &mut found);
+    found.extend(
+        of(&[include_str!("../../../docs/operate.md"), cluster])
+            .iter()
+            .map(|it| it.replacen("neoctl ", META, 1)),
+    );
+    assert!(found.len() > 100, "only {} examples were found", found.len());
+    found.into_iter().collect()
+}
+
+fn needs_stores(example: &str) -> bool {
+    example.contains("--meta") && OF_STORES.iter().any(|word| example.contains(word))
+}
+
+fn file_of(example: &str) -> String {
+    let short = example.replace("10.0.0.1:8010", "");
+    let words =
+        short.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty());
+    words.skip(1).collect::<Vec<_>>().join("-") + ".txt"
+}
+
+/// Compares what an example has printed, with names in place of what differs from run to run.
+fn compare(
+    example: &str,
+    (exit, stdout, stderr): (impl Into<i32>, String, String),
+    names: &[(&str, &str)],
+) {
+    let stderr: String = stderr.lines().map(|line| format!("2> {line}\n")).collect();
+    let printed = format!("$ {example}\nexit {}\n{stderr}{stdout}", exit.into());
+    let printed = names.iter().fold(printed, |printed, (text, name)| printed.replace(text, name));
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/examples").join(file_of(example));
+    let assert = snapbox::Assert::new()
+        .action_env(snapbox::assert::DEFAULT_ACTION_ENV)
+        .normalize_paths(false);
+    assert.eq(printed, snapbox::Data::read_from(&file, None));
+}
+
 #[test]
-fn every_example_in_help_works() {
+fn examples_on_a_directory() {
     let dir = tempfile::tempdir().unwrap();
     drop(stores::small(dir.path()));
-    let guide = include_str!("../../../docs/neoctl.md");
-    let mut found: Vec<String> = guide.lines().filter_map(example).collect();
-    examples(&neoctl::args::Args::command(), &mut found);
-    assert!(found.len() > 30, "only {} examples were found", found.len());
-    let live = Live::begin(&["a", "b", "c", "d"].map(str::to_owned));
-    for example in found {
-        let (exit, _, stderr) = match example.contains("--meta") {
-            true => run_live(&example, &live),
-            false => run(&example, dir.path()),
-        };
-        // The small store lacks some of the keys, Regions and entries: that is an answer.
-        assert!(exit <= 1, "{example}: exit {exit}\n{stderr}");
+    for example in all().iter().filter(|example| !example.contains("--meta")) {
+        compare(example, run(example, dir.path()), &[(dir.path().to_str().unwrap(), "$DIR")]);
     }
+}
+
+#[test]
+fn examples_on_the_meta_servers() {
+    let mut unchanged = None;
+    for example in
+        all().iter().filter(|example| example.contains("--meta") && !needs_stores(example))
+    {
+        let live = unchanged
+            .take()
+            .unwrap_or_else(|| Live::begin(&["a", "b", "c", "d"].map(str::to_owned)));
+        let is_change = example.ends_with(" -w") || example.ends_with(" --write");
+        live.set_silent(is_change);
+        compare(
+            example,
+            run_live(example, &live),
+            &[(&live.address, "$META"), (&format!("{:x}", live.id), "$CLUSTER")],
+        );
+        unchanged = (!is_change).then_some(live);
+    }
+}
+
+#[test]
+fn examples_on_real_stores() {
+    let real = Real::cluster(1);
+    real.transfer(2);
+    real.transfer(1);
+    for example in all().iter().filter(|example| needs_stores(example)) {
+        ["raft diff 2", "raft diff 3"].iter().for_each(|line| real.until(line, "agree"));
+        compare(
+            example,
+            real.run(example.strip_prefix(META).unwrap()),
+            &[(&real.0.target().cluster.meta[0], "$META")],
+        );
+    }
+}
+
+#[test]
+fn each_file_is_of_one_example() {
+    let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/examples").read_dir().unwrap();
+    let files: BTreeSet<_> =
+        files.map(|file| file.unwrap().file_name().into_string().unwrap()).collect();
+    assert_eq!((files.len(), files), (all().len(), all().iter().map(|it| file_of(it)).collect()));
 }
 
 #[test]
@@ -82,10 +179,6 @@ fn the_readme_is_right() {
     let readme = section.split("\n## ").next().unwrap();
     let found: Vec<String> = readme.lines().filter_map(example).collect();
     assert!(found.len() >= 4, "{found:?}");
-    for example in &found {
-        let (exit, _, stderr) = run(example, dir.path());
-        assert_eq!(exit, 0, "{example}: {stderr}");
-    }
     // What the README shows below the commands is what the last of them prints.
     let shown = readme.split("```text\n").nth(1).unwrap().split("```").next().unwrap();
     let (_, printed, _) = run(found.last().unwrap(), dir.path());

@@ -156,6 +156,7 @@ pub fn neoctl_with(
             stdout: &mut stdout,
             stderr: &mut stderr,
             columns,
+            lines: None,
             stderr_is_terminal: columns.is_some(),
             stdin_is_terminal: false,
             now_ms: NOW_MS,

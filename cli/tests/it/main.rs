@@ -1,15 +1,23 @@
 //! One test binary: linking RocksDB is slow.
 
 #[cfg(test)]
+mod clustered;
+#[cfg(test)]
 mod examples;
 #[cfg(test)]
 mod golden;
 #[cfg(test)]
 mod inverse;
 #[cfg(test)]
+mod lessons;
+#[cfg(test)]
 mod live;
 #[cfg(test)]
+mod online;
+#[cfg(test)]
 mod process;
+#[cfg(test)]
+mod real;
 #[cfg(test)]
 #[path = "../../../meta/tests/it/simulated.rs"]
 mod simulated;

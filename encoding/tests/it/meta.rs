@@ -16,6 +16,7 @@ fn records() -> Vec<(Name, Kind, &'static str)> {
         evict_leaders: true,
         left: true,
         directory: vec![5, 6].into(),
+        is_labelled: false,
     };
     let remove = proto::Remove { peer: 73, store: 3 };
     let steps = [

@@ -59,7 +59,7 @@ pub(super) fn check_logs(source: &Source, report: Report<'_>, problems: &mut Pro
         let range = span(region, before.map_or(0, |(index, _)| index.saturating_add(1)), u64::MAX);
         let walked = scan(source, Family::RaftLog, range, report, |key, value| {
             let entry = match is_meta {
-                true => LogEntry::decode_without_commands(key, value, &positions),
+                true => LogEntry::decode_of_meta(key, value, &positions),
                 false => LogEntry::decode(key, value, &positions),
             };
             let index = entry.index;

@@ -138,6 +138,6 @@ fn a_directory_without_a_store_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let error = Source::open(dir.path(), NOW_MS).err().unwrap();
     assert!(matches!(error, InspectError::Open { .. }), "{error:?}");
-    assert_eq!(error.dir(), dir.path());
+    assert_eq!(error.place(), dir.path().to_str().unwrap());
     assert!(std::fs::read_dir(dir.path()).unwrap().next().is_none(), "nothing is created");
 }

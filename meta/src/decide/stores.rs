@@ -60,7 +60,10 @@ pub fn announce(
     }
     let (drain, evict_leaders) =
         known.map_or((false, false), |known| (known.drain, known.evict_leaders));
-    let new = proto::Store { drain, evict_leaders, left: false, ..store };
+    let mut new = proto::Store { drain, evict_leaders, left: false, ..store };
+    if let Some(known) = known.filter(|known| known.is_labelled) {
+        (new.labels, new.is_labelled) = (known.labels.clone(), true);
+    }
     if known == Some(&new) {
         return Ok(false);
     }
@@ -91,6 +94,20 @@ pub fn wish(draft: &mut Draft<'_>, id: u64, wish: Wish) -> Result<(), Refusal> {
     if *known != new {
         draft.put(Name::Store(id), Kind::Store(new));
     }
+    Ok(())
+}
+
+/// People say where a store stands. With no labels, its own count again from its next start on.
+///
+/// # Errors
+///
+/// It is not known, or has left.
+pub fn label(draft: &mut Draft<'_>, id: u64, labels: &[proto::Label]) -> Result<(), Refusal> {
+    let mut new = proto::Store { is_labelled: !labels.is_empty(), ..present(draft, id)?.clone() };
+    if new.is_labelled {
+        new.labels = labels.to_vec();
+    }
+    draft.put(Name::Store(id), Kind::Store(new));
     Ok(())
 }
 

@@ -353,3 +353,14 @@ fn namespaces_differ_in_name_and_token() {
     let again = decide(&mut known, |draft| namespaces::remove(draft, 1));
     assert_eq!(again.unwrap_err(), "there is no namespace 1");
 }
+
+#[test]
+fn labels_that_people_have_set_outlast_a_restart() {
+    let mut known = furnished(3);
+    let labels = [proto::Label { name: "zone".into(), value: "z".into() }];
+    for (set, expected) in [(&labels[..], labels.to_vec()), (&[], store("a").labels)] {
+        decide(&mut known, |draft| stores::label(draft, 1, set)).unwrap();
+        decide(&mut known, |draft| stores::announce(draft, 1, store("a"), &UP)).unwrap();
+        assert_eq!(known.store(1).unwrap().labels, expected);
+    }
+}

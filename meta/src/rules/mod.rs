@@ -19,6 +19,7 @@
 //! it. Each proposal of `balance` lowers the sum of the squares of Regions by store, and each of
 //! `leaders` the one of leaders: they move something only between stores that differ by 2 or more.
 
+pub mod asked;
 pub mod balance;
 pub mod drain;
 pub mod leaders;
@@ -53,6 +54,11 @@ impl Proposal {
     pub(crate) fn new(region: &Region, steps: Vec<Step>, why: &str) -> Proposal {
         let reason = format!("region {}: {why}", region.id());
         Proposal { region: region.id(), epoch: region.descriptor.epoch, steps, reason }
+    }
+
+    /// When its operator is given up, if it begins now.
+    pub fn deadline(&self, region: &Region, now: Duration) -> Duration {
+        now.saturating_add(self.steps.iter().map(|step| step.time(region.bytes)).sum())
     }
 
     /// The operator that carries it out, or `None` if the Region has another shape by now.
@@ -93,13 +99,13 @@ impl Found {
 /// A rule.
 pub type Rule = fn(&Cluster, Duration) -> Found;
 
-/// All rules by name, the most urgent first.
-pub const ALL: &[(&str, Rule)] = &[
-    ("repair", repair::propose),
-    ("drain", drain::propose),
-    ("spread", spread::propose),
-    ("leaders", leaders::propose),
-    ("balance", balance::propose),
+/// All rules by name and with what they see to, the most urgent first.
+pub const ALL: &[(&str, Rule, &str)] = &[
+    ("repair", repair::propose, "every Region has its voters, on stores that are not lost"),
+    ("drain", drain::propose, "stores that are to be emptied get empty"),
+    ("spread", spread::propose, "replicas stand as far apart as the labels allow"),
+    ("leaders", leaders::propose, "stores lead equally many Regions"),
+    ("balance", balance::propose, "stores have equally many Regions"),
 ];
 
 /// The stores that are up.

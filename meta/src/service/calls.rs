@@ -11,11 +11,13 @@ use super::{MetaService, describe, routes, schema};
 use crate::api::change_request::Change;
 use crate::api::store_wish::Wish;
 use crate::api::{self, meta_server::Meta};
+use crate::cluster::Cluster;
 use crate::decide::stores::Wish as Wished;
 use crate::decide::{cluster, namespaces, operators, regions, servers, stores};
 use crate::records::{Draft, Records};
 use crate::registry::MetaError;
 use crate::reports::{RegionReport, StoreReport};
+use crate::rules::asked;
 
 /// Longest text of a request: an address, a label, a name.
 const LONGEST_TEXT: usize = 1024;
@@ -56,6 +58,17 @@ impl Meta for Arc<MetaService> {
         let described =
             describe::describe(&self.registry, &records, &self.lead.lock(), settings, self.now());
         Ok(Response::new(described))
+    }
+
+    async fn rules(
+        &self,
+        _: Request<api::RulesRequest>,
+    ) -> Result<Response<api::RulesReply>, Status> {
+        answer(
+            self.confirmed()
+                .await
+                .map(|records| describe::rules(&self.cluster(&records), self.now())),
+        )
     }
 
     async fn change(
@@ -177,14 +190,23 @@ impl MetaService {
         noted.await.map(drop)
     }
 
+    /// The cluster as the rules see it.
+    fn cluster(&self, records: &Records) -> Cluster {
+        self.lead.lock().reports.cluster(records, self.settings(records))
+    }
+
     /// People change what is wanted.
     async fn make_change(
         &self,
         request: api::ChangeRequest,
     ) -> Result<api::ChangeReply, MetaError> {
         let change = request.change.ok_or_else(|| refuse("the request names no change"))?;
-        if let Change::ReplaceServer(asked) = &change {
-            check_address(&asked.address)?;
+        match &change {
+            Change::ReplaceServer(asked) => check_address(&asked.address)?,
+            Change::Labels(asked) => check_labels(&asked.labels)?,
+            // It goes by the reports, which must be of this term.
+            Change::Region(_) => drop(self.confirmed().await?),
+            _ => {}
         }
         let changed = self.registry.edit(|draft| match &change {
             Change::Wish(wish) => {
@@ -200,6 +222,11 @@ impl MetaService {
                 let labels = asked.labels.as_ref().map(|labels| labels.names.as_slice());
                 labels.map_or(Ok(()), check_label_names)?;
                 cluster::change(draft, asked.replicas, labels)
+            }
+            Change::Labels(asked) => stores::label(draft, asked.store, &asked.labels),
+            Change::Region(change) => {
+                let operator = asked::operator(&self.cluster(draft.records()), change, self.now())?;
+                operators::begin(draft, &operator)
             }
             Change::Leave(store) => stores::leave(draft, *store),
             Change::PutNamespace(put) => {
@@ -246,8 +273,12 @@ fn check_join(request: &api::JoinRequest) -> Result<(), MetaError> {
     if request.directory.len() > LONGEST_TEXT {
         return Err(refuse("the mark of the data directory is too long"));
     }
+    check_labels(&request.labels)
+}
+
+fn check_labels(labels: &[proto::Label]) -> Result<(), MetaError> {
     let is_long = |label: &proto::Label| label.name.len().max(label.value.len()) > LONGEST_TEXT;
-    if request.labels.len() > MOST_LABELS || request.labels.iter().any(is_long) {
+    if labels.len() > MOST_LABELS || labels.iter().any(is_long) {
         return Err(refuse(format!("a store has at most {MOST_LABELS} labels, none of them long")));
     }
     Ok(())

@@ -37,6 +37,24 @@ pub(super) fn describe(
     }
 }
 
+/// The answer to Rules.
+pub(super) fn rules(cluster: &Cluster, now: std::time::Duration) -> api::RulesReply {
+    let rules = crate::rules::ALL.iter().map(|&(name, rule, aim)| {
+        let found = rule(cluster, now);
+        api::DescribedRule {
+            name: name.into(),
+            aim: aim.into(),
+            proposals: found.proposals.into_iter().map(|proposal| proposal.reason).collect(),
+            left_out: found
+                .left_out
+                .iter()
+                .map(|(id, why)| format!("region {id}: {why}"))
+                .collect(),
+        }
+    });
+    api::RulesReply { rules: rules.collect() }
+}
+
 /// The answer to Status.
 pub(super) fn status(registry: &Registry) -> api::StatusReply {
     let status = registry.status();

@@ -24,7 +24,7 @@ fn planned(text: &str, expected: &str) {
 /// Compares what one rule found.
 #[track_caller]
 fn found(name: &str, text: &str, expected: &str) {
-    let (_, rule) = rules::ALL.iter().find(|(known, _)| *known == name).unwrap();
+    let (_, rule, _) = rules::ALL.iter().find(|(known, ..)| *known == name).unwrap();
     let found = rule(&cluster(text), NOW);
     let mut actual: String = found.proposals.iter().map(show).collect();
     for (region, why) in found.left_out {
@@ -444,4 +444,39 @@ fn of_two_voters_that_are_drained_the_leader_stays_for_now() {
         "region 1: 2 voters, 1 wanted; the one on store 1 goes: store 1 is draining
          > remove 1",
     );
+}
+
+#[test]
+fn what_people_ask_for_is_done_unless_it_costs_the_majority() {
+    let no_majority = "without store 2 no majority of its voters is up and has the log";
+    for (peers, [add, lead, remove], expected) in [
+        ("1* 2 3", [0, 2, 0], "lead 2"),
+        ("1* 2 3", [0, 4, 0], "store 4 has no replica of it"),
+        ("1* 2! 3", [0, 2, 0], "store 2 is not up, or its replica has no vote or lacks entries"),
+        ("1* 2 3", [4, 0, 0], "add 4, promote 4"),
+        ("1* 2 3", [4, 0, 1], "add 4, promote 4, lead 2, remove 1"),
+        ("1* 2 3", [2, 0, 0], "store 2 has a replica of it already"),
+        ("1* 2 3", [5, 0, 0], "store 5 is down for 31 s"),
+        ("1* 2 3", [0, 0, 1], "lead 2, remove 1"),
+        ("1* 2 5", [0, 0, 5], "remove 5"),
+        ("1* 2 5", [0, 0, 2], no_majority),
+        ("2*", [0, 0, 2], no_majority),
+        ("1 2 3", [0, 2, 0], "no leader is known, so nobody can change it"),
+    ] {
+        let stores = "store 1\nstore 2\nstore 3\nstore 4\nstore 5 silent=31";
+        let [add, lead, remove] =
+            [add, lead, remove].map(|store| Some(store).filter(|it| *it != 0));
+        let asked = neokv_meta::api::ChangeRegion { region: 7, add, lead, remove };
+        let found = match rules::asked::operator(
+            &cluster(&format!("{stores}\nregion 7: {peers}")),
+            &asked,
+            NOW,
+        ) {
+            Ok(operator) => {
+                operator.steps.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+            }
+            Err(why) => why.replace("region 7: ", ""),
+        };
+        assert_eq!(found, expected, "{peers}: {asked:?}");
+    }
 }

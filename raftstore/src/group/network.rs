@@ -37,6 +37,7 @@ use openraft::raft::{
 use parking_lot::Mutex;
 
 use super::pace::Pace;
+use crate::inspection::{EventKind, Recorder};
 use crate::snapshot::{self, SendLimits, SnapshotData};
 use crate::transport::link::{Link, Sender};
 use crate::transport::{MessageKind, TransportError, wire};
@@ -54,6 +55,7 @@ pub(crate) struct PeerConnections {
     pub(crate) sender: Sender,
     pub(crate) sending: Arc<SendLimits>,
     pub(crate) pace: Arc<Pace>,
+    pub(crate) events: Arc<Recorder>,
     /// Told when another member does not know this peer.
     pub(crate) unlisted: Unlisted,
 }
@@ -71,6 +73,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerConnections {
             appends: MessageKind::Append,
             peer: target,
             pace: Arc::clone(&self.pace),
+            events: Arc::clone(&self.events),
             sending: Arc::clone(&self.sending),
             unlisted: Arc::clone(&self.unlisted),
         }
@@ -129,6 +132,7 @@ pub(crate) struct PeerConnection {
     appends: MessageKind,
     peer: u64,
     pace: Arc<Pace>,
+    events: Arc<Recorder>,
     sending: Arc<SendLimits>,
     unlisted: Unlisted,
 }
@@ -199,6 +203,11 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
                 let result = answer.into_stream_result(before, last);
                 if let (MessageKind::Append, Ok(Some(matched))) = (connection.appends, &result) {
                     connection.pace.acknowledged(connection.peer, matched.index);
+                    connection.events.step(
+                        EventKind::Acknowledged,
+                        matched.index,
+                        Some(connection.peer),
+                    );
                 }
                 Ok(result)
             }
@@ -239,6 +248,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
             // The peer is gone from the group, or we no longer lead.
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = sending => sent
+                .inspect(|_| self.events.record(EventKind::SnapshotSent, 0, Some(self.peer)))
                 .map(SnapshotResponse::new)
                 .map_err(|error| StreamingError::Unreachable(Unreachable::new(&error))),
         }

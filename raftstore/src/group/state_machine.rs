@@ -18,6 +18,7 @@ use tokio::sync::oneshot;
 
 use crate::apply::{Applier, Chunk, Lane};
 use crate::blocking::blocking;
+use crate::inspection::EventKind;
 use crate::log::LogWriter;
 use crate::machine::StateMachine;
 use crate::snapshot::{SnapshotData, Snapshots};
@@ -159,7 +160,10 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Adapter<M> {
         };
         outcome.inspect_err(|error| {
             self.applier.stop(&format!("a snapshot could not be installed: {error}"));
-        })
+        })?;
+        let published = &self.applier.parts().published;
+        published.events.record(EventKind::SnapshotInstalled, published.applied_index(), None);
+        Ok(())
     }
 
     async fn get_current_snapshot(

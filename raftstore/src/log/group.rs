@@ -35,6 +35,7 @@ use super::on_disk::{damaged, damaged_store, ends, log_range, record, trusted};
 use super::tail::{Tail, TailBudget};
 use crate::blocking::blocking;
 use crate::error::StoreError;
+use crate::inspection::EventKind;
 use crate::published::Published;
 use crate::types::Origin::Disk;
 use crate::types::{Entry, LogId, Vote, entry_in, entry_weight, log_id_in, vote_in};
@@ -185,6 +186,14 @@ impl GroupLog {
     /// The vote is durable.
     pub(crate) fn voted(&self, vote: Vote) {
         self.state.lock().vote = Some(vote);
+        let peer = vote.leader_id.voted_for;
+        let kind = match (peer == self.peer, vote.committed) {
+            (true, false) => EventKind::Campaigns,
+            (true, true) => EventKind::Leads,
+            (false, false) => EventKind::Votes,
+            (false, true) => EventKind::Follows,
+        };
+        self.published.events.record(kind, vote.leader_id.term, Some(peer));
         if self.is_own(&vote) {
             self.published.lead(vote.leader_id.term);
         }
@@ -199,6 +208,7 @@ impl GroupLog {
         let mut state = self.state.lock();
         state.committed_moved |= state.committed != committed;
         state.committed = committed;
+        self.published.events.step(EventKind::Committed, committed.map_or(0, |id| id.index), None);
     }
 
     /// The committed log id.
@@ -225,6 +235,7 @@ impl GroupLog {
         let committed = state.committed_to_write();
         state.validate();
         if let Some(last) = state.last {
+            self.published.events.step(EventKind::Appended, last.index, None);
             self.appended.send_replace(last.index);
         }
         AppendTicket { generation: state.generation, committed }
@@ -242,6 +253,7 @@ impl GroupLog {
         if state.generation != generation {
             return;
         }
+        self.published.events.step(EventKind::Stored, end.saturating_sub(1), None);
         state.stored_end = state.stored_end.max(end);
         let stored_end = state.stored_end;
         state.tail.evict(self.limits.bytes, stored_end);
@@ -271,6 +283,7 @@ impl GroupLog {
         state.tail.truncate(from);
         state.meter.truncate(keep.map(|id| id.index));
         if state.last > keep {
+            self.published.events.record(EventKind::Truncated, from, None);
             state.last = keep.or(state.purged);
         }
         state.stored_end = state.stored_end.min(from);

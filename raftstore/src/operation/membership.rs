@@ -40,6 +40,7 @@ use openraft::{ChangeMembers, ServerState};
 use super::{elsewhere, lifecycle, unknown_outcome};
 use crate::apply::OperationContext;
 use crate::error::StoreError;
+use crate::inspection::EventKind;
 use crate::machine::StateMachine;
 use crate::published::Published;
 use crate::region::Region;
@@ -298,6 +299,7 @@ pub(super) fn applied<M: StateMachine>(store: &Arc<Inner<M>>, new: &Arc<Descript
     // itself looks at both.
     let Some(region) = store.directory.get(new.id) else { return };
     region.adjust_ticks(new.peers.len());
+    region.published.events.record(EventKind::Membership, new.epoch.conf_ver, None);
     if region.shape.replica().state == ReplicaState::Tombstone {
         lifecycle::remove_soon(store, new.id);
     }

@@ -39,6 +39,7 @@ use openraft::raft::TransferLeaderRequest;
 use tokio::task::JoinHandle;
 
 use crate::group::Raft;
+use crate::inspection::EventKind;
 use crate::machine::StateMachine;
 use crate::metrics;
 use crate::random::place_of;
@@ -114,6 +115,7 @@ fn take_over<M: StateMachine>(inner: &Inner<M>, lost: u64) {
     for region in inner.directory.all_living() {
         let Some(succession) = Succession::of(&region, lost) else { continue };
         regions += 1;
+        region.published.events.record(EventKind::LeaderGone, 0, Some(succession.old));
         inner.handle.spawn(async move { succession.run(&region).await });
     }
     metrics::taken_over(regions);

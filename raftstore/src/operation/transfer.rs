@@ -30,6 +30,7 @@ use tokio::time::timeout;
 use super::takeover::campaign_at_once;
 use crate::error::StoreError;
 use crate::group::Raft;
+use crate::inspection::EventKind;
 use crate::machine::StateMachine;
 use crate::random::place_of;
 use crate::region::Region;
@@ -63,6 +64,10 @@ impl<M: StateMachine> Region<M> {
     /// no voter, does not answer, lacks a part of the log or did not take over. Then this replica
     /// goes on to lead, if its majority lets it.
     pub async fn transfer_leadership(&self, to: u64) -> Result<(), StoreError> {
+        self.transfer(to, EventKind::HandsOver).await
+    }
+
+    async fn transfer(&self, to: u64, cause: EventKind) -> Result<(), StoreError> {
         if !self.is_serving() {
             return Err(self.not_serving().into());
         }
@@ -89,6 +94,7 @@ impl<M: StateMachine> Region<M> {
         if !matches!(timeout(STEP, ready).await, Ok(Ok(_))) {
             return refused(format!("peer {to} does not have the whole log yet; try again"));
         }
+        self.published.events.record(cause, metrics.current_term, Some(to));
         let trigger = raft.trigger();
         trigger.transfer_leader(to).await.map_err(|fatal| self.group_error(&fatal))?;
         if self.is_led_elsewhere(raft).await {
@@ -147,7 +153,7 @@ impl<M: StateMachine> Region<M> {
             if !self.published.leads() {
                 return;
             }
-            if let Err(error) = self.transfer_leadership(to).await {
+            if let Err(error) = self.transfer(to, EventKind::HandsOverToStop).await {
                 tracing::info!(region = self.id, %error, "its leadership was not handed over");
             }
         }

@@ -44,6 +44,7 @@ use crate::blocking::{DroppedInBackground, blocking};
 use crate::digest;
 use crate::error::StoreError;
 use crate::group::Raft;
+use crate::inspection::EventKind;
 use crate::machine::StateMachine;
 use crate::records;
 use crate::region::Region;
@@ -156,6 +157,9 @@ impl Handler {
             // From a leader that wants this replica to take over.
             MessageKind::TransferLeader => {
                 let request = wire::transfer_in(message.body)?;
+                if *request.to_node_id() == region.peer {
+                    region.published.events.record(EventKind::AskedToLead, 0, Some(message.from));
+                }
                 let answer = raft.handle_transfer_leader(request).await;
                 Ok(wire::transfer_answer_out(&answer.map_err(|error| self.refused(&error))?))
             }

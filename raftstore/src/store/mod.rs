@@ -6,6 +6,7 @@
 
 pub(crate) mod directory;
 mod endpoint;
+mod inspected;
 pub(crate) mod janitor;
 mod restarts;
 mod slots;
@@ -29,6 +30,7 @@ use crate::config::{Config, Execution};
 use crate::digest::DigestLimits;
 use crate::error::StoreError;
 use crate::group::Periods;
+use crate::inspection::Sessions;
 use crate::log::writer::WriterParts;
 use crate::log::{LogWriter, TailBudget};
 use crate::machine::StateMachine;
@@ -91,6 +93,7 @@ pub(crate) struct Inner<M: StateMachine> {
     /// When the quiet period of recovered Regions with other voters is over.
     quiet: RwLock<BTreeMap<u64, Instant>>,
     pub(crate) restarts: Restarts,
+    sessions: Sessions,
 }
 
 impl<M: StateMachine> Store<M> {
@@ -170,6 +173,7 @@ impl<M: StateMachine> Store<M> {
         drop(regions);
         // A Region that was about to start finds the directory closed, and ends by itself.
         drop(self.0.lifecycle.lock().await);
+        self.0.sessions.close(&self.0.engine).await;
         let (pool, writer) = (self.0.pool.clone(), self.0.writer.clone());
         let runtime = self.0.runtime.lock().take();
         let threads = tokio::task::spawn_blocking(move || {
@@ -249,6 +253,7 @@ impl<M: StateMachine> Inner<M> {
             runtime: Mutex::new(runtime),
             quiet: RwLock::default(),
             callers: Arc::default(),
+            sessions: Sessions::new(),
             restarts: Restarts::new(config.restart_pause),
             config: Arc::new(config),
             engine,

@@ -16,6 +16,7 @@ use crate::config::Execution;
 use crate::digest::Digests;
 use crate::error::StoreError;
 use crate::group::{self, Adapter, LogStore, Pace, PeerConnections, Raft, Unlisted};
+use crate::inspection::{EventKind, Recorder};
 use crate::log::{GroupLog, TailLimits};
 use crate::machine::{Leadership, StateMachine};
 use crate::panics;
@@ -122,7 +123,11 @@ impl<M: StateMachine> Inner<M> {
     }
 
     fn published(&self, region: u64, applied: &Applied, peer: u64) -> Arc<Published> {
-        Arc::new(Published::new(start_point(applied, peer), self.leadership_watch(region)))
+        let mut published =
+            Published::new(start_point(applied, peer), self.leadership_watch(region));
+        published.events = Arc::new(Recorder::new(region, Arc::clone(&self.sessions.events)));
+        published.events.record(EventKind::Started, published.applied_index(), None);
+        Arc::new(published)
     }
 
     fn limits(&self) -> TailLimits {
@@ -247,6 +252,7 @@ impl<M: StateMachine> Inner<M> {
             sender: region.sender.clone(),
             sending: Arc::clone(&self.sending),
             pace: Arc::clone(&region.pace),
+            events: Arc::clone(&region.published.events),
             unlisted: self.unlisted(id, peer),
         };
         let may_be_quiet = recovered && !config.quiet().is_zero();

@@ -103,10 +103,10 @@ impl Membership {
     pub async fn begin(self, node: &Node) -> Result<Link, NodeError> {
         let Membership { client, announcement, routes, settings, transport, listen, .. } = self;
         let endpoint = Arc::new(NodeEndpoint::new(Arc::clone(node.context())));
-        let runtime = node.context().store.runtime();
+        let (runtime, inspection) = (node.context().store.runtime(), node.inspection());
         let server = runtime.spawn(async move {
             let address = listen.to_string();
-            GrpcServer::start(&address, settings, endpoint).await
+            GrpcServer::start_with(&address, settings, endpoint, Some(inspection)).await
         });
         let server =
             server.await.map_err(|error| NodeError::Cluster { why: error.to_string() })??;

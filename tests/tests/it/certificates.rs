@@ -63,6 +63,14 @@ fn a_cluster_with_certificates_keeps_others_out() {
     let region = Descriptor::decode(&known.regions[0].descriptor).unwrap().id;
     let addresses: Vec<String> = cluster.meta_addresses().split(',').map(str::to_owned).collect();
     Meta::new(&addresses, None).unwrap().compare(&known, region).unwrap_err();
+    for server in [&known.stores[0].store.as_ref().unwrap().store_address, &addresses[0]] {
+        for (flags, exit) in [(&flags[..], 0), (&[], 3)] {
+            let mut neoctl = std::process::Command::new(built_binary("neoctl").unwrap());
+            let output =
+                neoctl.args(["raft", "state", "--server", server]).args(flags).output().unwrap();
+            assert_eq!(output.status.code(), Some(exit), "{output:?}");
+        }
+    }
 
     let said = refusal(&cluster, &[]);
     assert!(said.contains("the store waits for the meta servers"), "{said}");

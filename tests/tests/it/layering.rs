@@ -18,9 +18,20 @@ const ARROWS: &[(&str, &[&str])] = &[
         "neokv-redis",
         &["neokv-encoding", "neokv-engine", "neokv-raftstore", "neokv-meta", "neokv-resp"],
     ),
-    ("neokv-inspect", &["neokv-encoding", "neokv-engine"]),
+    ("neokv-inspect", &["neokv-encoding", "neokv-engine", "neokv-resp"]),
     ("neokv-check", &[]),
-    ("neoctl", &["neokv-encoding", "neokv-inspect", "neokv-meta", "neokv-redis", "neokv-resp"]),
+    ("neotui", &["neokv-encoding", "neokv-inspect", "neoctl"]),
+    (
+        "neoctl",
+        &[
+            "neokv-encoding",
+            "neokv-engine",
+            "neokv-inspect",
+            "neokv-meta",
+            "neokv-redis",
+            "neokv-resp",
+        ],
+    ),
     ("neokv-tests", &["neokv-check", "neokv-encoding", "neokv-meta", "neokv-resp"]),
 ];
 
@@ -28,8 +39,12 @@ const ARROWS: &[(&str, &[&str])] = &[
 const HOMES: &[(&str, &[&str])] = &[
     ("rust-rocksdb", &["neokv-engine"]),
     ("openraft", &["neokv-raftstore"]),
-    ("tokio", &["neokv-raftstore", "neokv-redis", "neokv-meta", "neoctl", "neokv-tests"]),
-    ("clap", &["neokv-redis", "neokv-meta", "neoctl"]),
+    (
+        "tokio",
+        &["neokv-raftstore", "neokv-redis", "neokv-meta", "neokv-inspect", "neoctl", "neokv-tests"],
+    ),
+    ("clap", &["neokv-redis", "neokv-meta", "neoctl", "neotui"]),
+    ("ratatui", &["neotui"]),
 ];
 
 /// The dependencies of every workspace crate that are not for tests or build scripts.

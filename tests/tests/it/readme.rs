@@ -29,7 +29,7 @@ fn steps(readme: &str, title: &str) -> Vec<Step> {
     steps
 }
 
-/// The cluster of `scripts/cluster`. Its script stops the processes, so it must be asked to.
+/// The cluster of `make cluster`. Its `neoctl` stops the processes, so it must be asked to.
 struct Running(Server);
 
 impl Drop for Running {
@@ -41,13 +41,11 @@ impl Drop for Running {
 
 /// A cluster at ports that are free: five in a row are, where one is.
 fn start() -> (Running, u16) {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/cluster");
-    let programs = built_binary("neostore").unwrap();
-    let programs = programs.parent().unwrap().to_str().unwrap();
+    let command = vec![built_binary("neoctl").unwrap().into(), "playground".into()];
     loop {
         let port = free_port().unwrap();
-        let arguments = ["--port", &port.to_string(), "--bin", programs];
-        match Server::member(vec![script.clone().into()], &[], &arguments, None) {
+        let arguments = ["--port", &port.to_string()];
+        match Server::member(command.clone(), &[], &arguments, None) {
             Ok(server) => return (Running(server), port),
             // Somebody else has taken one of its ports.
             Err(error) if error.to_string().contains("is taken") => {}

@@ -94,6 +94,8 @@ impl Source {
             }
             let code = without_strings(line);
             let code = code.split("//").next().unwrap_or_default();
+            // That one is the name of a crate.
+            let code = &code.replace("tower::", "");
             for name in words(code).filter(|word| is_avoided(word)) {
                 faults.push(format!("{}:{number}: {name} is no word of the field", self.path));
             }

@@ -11,6 +11,7 @@ use neokv_inspect::key_dump::{Group, KeyDump, KeyState, Role, StoredRow};
 
 use crate::args::Annotate;
 use crate::output::json::Timestamp;
+use crate::output::stored_key::in_words;
 use crate::output::table::{self, Overflow, Page, Table};
 
 pub(super) fn write(dump: &KeyDump, annotate: Annotate, page: &mut Page) {
@@ -91,6 +92,9 @@ fn write_group(group: &Group, dump: &KeyDump, annotate: Annotate, page: &mut Pag
         page.blank();
         page.table(&list(group, dump));
     }
+    if (1..group.rows.len()).contains(&annotated) {
+        page.dim("the bytes of every row: --annotate all");
+    }
     if group.more {
         page.dim("more rows are stored: --limit N, --limit 0 for all");
     }
@@ -155,7 +159,9 @@ fn cells(row: &StoredRow, columns: usize) -> Vec<String> {
         Ok(Key::Subkey(SubkeyKey { version, subkey, .. })) => {
             vec![version.to_string(), subkey_text(row, &subkey), part_value(row)]
         }
-        Ok(Key::V1String(user) | Key::Metadata(user)) => vec![quoted(&user.key), in_words(row)],
+        Ok(Key::V1String(user) | Key::Metadata(user)) => {
+            vec![quoted(&user.key), in_words(&row.explained_value())]
+        }
         _ => vec![quoted(&row.key), quoted(&row.value)],
     };
     // Live rows share their version: the column is left out, and so is the value of a set's member.
@@ -164,14 +170,6 @@ fn cells(row: &StoredRow, columns: usize) -> Vec<String> {
     }
     cells.resize(columns, String::new());
     cells
-}
-
-/// The fields of a value side by side.
-fn in_words(row: &StoredRow) -> String {
-    let explained = row.explained_value();
-    let words: Vec<String> =
-        explained.leaves().map(|leaf| format!("{} {}", leaf.field, leaf.value)).collect();
-    words.join(" · ")
 }
 
 fn subkey_text(row: &StoredRow, subkey: &[u8]) -> String {

@@ -35,40 +35,68 @@ use neokv_meta::api::{ChangeSettings, DescribeReply, LabelNames};
 use super::doctor::{self, Findings};
 use super::slot::Slots;
 use super::slot_map::SlotMap;
-use crate::args::{Args, Meta, Namespace, Region, Store};
+use crate::args::{Args, Meta, Namespace, RegionChange, Store};
 use crate::cluster::Cluster;
 use crate::code::Exit;
 use crate::environment::Environment;
-use crate::error::CliError;
+use crate::error::{CliError, missing};
 use crate::guard::{Plan, WriteToken};
 use crate::output::header::{ClusterHeader, Header};
 use crate::output::json::{Number, Timestamp};
 use crate::output::{Answer, print};
 
-/// Commands about Regions.
+/// `region show`, and without an id `region list`.
 ///
 /// # Errors
 /// There is no answer.
 pub fn region(
     args: &Args,
-    region: &Region,
+    id: Option<u64>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     let cluster = open(args)?;
-    match region {
-        Region::List => {
-            answer(args, &cluster, environment, |known| Ok(regions::Regions::new(known)))
-        }
-        Region::Show { id } => {
-            answer(args, &cluster, environment, |known| regions::OneRegion::find(known, *id))
-        }
-        Region::Consistency { id } => {
-            let known = cluster.describe()?;
-            let compared = consistency::Compared::ask(&cluster, &known, *id, environment)?;
-            let header = header(&cluster, Some(&known), environment);
-            print(&compared, Some(&header), &args.output, environment)
+    match id {
+        None => answer(args, &cluster, environment, |known| Ok(regions::Regions::new(known))),
+        Some(id) => {
+            answer(args, &cluster, environment, |known| regions::OneRegion::find(known, id))
         }
     }
+}
+
+/// `region consistency`.
+///
+/// # Errors
+/// There is no answer.
+pub fn consistency(
+    args: &Args,
+    id: Option<u64>,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let cluster = open(args)?;
+    let known = cluster.describe()?;
+    let compared = consistency::Compared::ask(&cluster, &known, id, environment)?;
+    print(&compared, Some(&header(&cluster, Some(&known), environment)), &args.output, environment)
+}
+
+/// Begins an operator.
+///
+/// # Errors
+/// There is no answer, or the change is refused.
+pub fn change_region(
+    args: &Args,
+    change: RegionChange,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let cluster = open(args)?;
+    let known = cluster.describe()?;
+    let (asked, plan) = plan::region(change);
+    regions::OneRegion::find(&known, asked.region)?;
+    let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+        return Ok(Exit::Ok);
+    };
+    cluster.change(Change::Region(asked), token)?;
+    let begun = operators::Begun { region: Number(asked.region), effect: plan.effect };
+    print(&begun, Some(&header(&cluster, Some(&known), environment)), &args.output, environment)
 }
 
 /// Commands about stores.
@@ -93,9 +121,11 @@ pub fn store(
                 hint: "neoctl store show ID; neoctl store list has the ids".into(),
             });
         }
-        Store::Drain { id } | Store::Evict { id } | Store::Serve { id } | Store::Remove { id } => {
-            *id
-        }
+        Store::Label { id, .. }
+        | Store::Drain { id }
+        | Store::Evict { id }
+        | Store::Serve { id }
+        | Store::Remove { id } => *id,
     };
     if let Some(change) = stores::change(store) {
         let known = cluster.describe()?;
@@ -123,6 +153,10 @@ pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Resu
         Meta::Operators => {
             answer(args, &cluster, environment, |known| Ok(operators::Operators::new(known)))
         }
+        Meta::Schedulers => {
+            answer(args, &cluster, environment, |_| cluster.rules().map(operators::rules))
+        }
+        Meta::Schema => namespace(args, &Namespace::List, environment),
         Meta::Tso => {
             answer(args, &cluster, environment, |_| cluster.timestamp().map(tso::Taken::from))
         }
@@ -232,7 +266,7 @@ pub fn doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, Cl
     print(&Findings::new(found, further), Some(&header), &args.output, environment)
 }
 
-/// Asks whether a plan may be carried out. In a dry run the plan is printed, and that is all.
+/// Asks whether a change of this cluster may be carried out.
 fn allow(
     args: &Args,
     cluster: &Cluster,
@@ -240,22 +274,26 @@ fn allow(
     plan: &Plan,
     environment: &mut Environment<'_>,
 ) -> Result<Option<WriteToken>, CliError> {
-    let token = plan.allow(args.guard, environment)?;
-    if token.is_none() {
-        print(plan, Some(&header(cluster, Some(known), environment)), &args.output, environment)?;
-    }
-    Ok(token)
+    super::allow(args, plan, &header(cluster, Some(known), environment), environment)
 }
 
 /// The cluster that the command line or the environment names.
-fn open(args: &Args) -> Result<Cluster, CliError> {
-    let is_directory = !args.asks_cluster()?;
-    if is_directory && args.given.dir {
+pub(super) fn open(args: &Args) -> Result<Cluster, CliError> {
+    let is_directory = !args.target.asks_cluster()?;
+    if is_directory && args.target.given.dir {
         return Err(CliError::Usage {
             what: "a directory does not answer this".into(),
             why: "only the meta servers know the whole cluster".into(),
             hint: "--meta HOST:PORT,… instead of --dir".into(),
         });
+    }
+    if args.target.cluster.store.is_some() || args.target.cluster.server.is_some() {
+        let why = "only the meta servers know the whole cluster";
+        return Err(CliError::usage(
+            "one store does not answer this",
+            why,
+            "--meta HOST:PORT,… alone",
+        ));
     }
     if is_directory {
         return Err(CliError::Usage {
@@ -264,7 +302,7 @@ fn open(args: &Args) -> Result<Cluster, CliError> {
             hint: "--meta HOST:PORT,… or NEOKV_META: where neometa listens for stores".into(),
         });
     }
-    Cluster::open(&args.cluster)
+    Cluster::open(&args.target.cluster)
 }
 
 /// Prints what `ask` finds in the description of the cluster.
@@ -293,24 +331,4 @@ fn header(
         term: known.map(|known| Number(known.term)),
         read_at: Timestamp(environment.now_ms),
     })
-}
-
-/// What is not there, and which ids are.
-fn missing(
-    what: &str,
-    id: impl std::fmt::Display,
-    known: impl Iterator<Item = u64>,
-    hint: &'static str,
-) -> CliError {
-    /// Ids that the sentence names.
-    const NAMED: usize = 10;
-    let mut ids: Vec<String> = known.take(NAMED + 1).map(|id| id.to_string()).collect();
-    if let Some(last) = ids.get_mut(NAMED) {
-        *last = "…".into();
-    }
-    let why = match ids.is_empty() {
-        true => "the cluster has none".into(),
-        false => format!("the cluster has {}", ids.join(", ")),
-    };
-    CliError::Missing { what: format!("there is no {what} {id}"), why, hint }
 }

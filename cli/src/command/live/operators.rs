@@ -1,7 +1,7 @@
-//! `meta operators` and `meta cancel`: changes of Regions, step by step.
+//! `meta operators`, `schedulers` and `cancel`: changes of Regions, step by step.
 
 use neokv_encoding::meta::proto;
-use neokv_meta::api::DescribeReply;
+use neokv_meta::api::{DescribeReply, DescribedRule, RulesReply};
 use neokv_meta::decide::operators::read_step;
 use serde::Serialize;
 
@@ -9,6 +9,7 @@ use super::{missing, regions};
 use crate::error::CliError;
 use crate::output::Answer;
 use crate::output::json::{Number, Timestamp};
+use crate::output::listing::{Listed, Listing, cells};
 use crate::output::table::{Overflow, Page, Row, Table};
 
 /// What is under way.
@@ -110,5 +111,58 @@ impl Answer for Cancelled {
     fn page(&self, page: &mut Page) {
         page.text(&format!("Given up: {}", self.reason));
         page.text("If it is still needed, the next one begins within a second.");
+    }
+}
+
+/// A change that people have asked for.
+#[derive(Debug, Serialize)]
+pub(super) struct Begun {
+    pub(super) region: Number,
+    pub(super) effect: String,
+}
+
+impl Answer for Begun {
+    const SCHEMA: &'static str = "cluster-region-change";
+
+    fn page(&self, page: &mut Page) {
+        page.text(&format!("An operator has begun to {}.", self.effect));
+        page.dim(
+            "neoctl meta operators lists it until it is done. Then the rules go on: they keep the \
+             number of replicas, and the balance of leaders and Regions.",
+        );
+    }
+}
+
+/// One rule of the meta servers.
+#[derive(Debug, Serialize)]
+pub(super) struct Rule {
+    name: String,
+    aim: String,
+    proposals: Vec<String>,
+    left_out: Vec<String>,
+}
+
+pub(super) fn rules(reply: RulesReply) -> Listing<Rule> {
+    let rule =
+        |DescribedRule { name, aim, proposals, left_out }| Rule { name, aim, proposals, left_out };
+    reply.rules.into_iter().map(rule).collect()
+}
+
+impl Listed for Rule {
+    const SCHEMA: &'static str = "cluster-meta-schedulers";
+    const TITLES: &'static [&'static str] = &["rule", ">would", ">cannot", "what it sees to"];
+    const NONE: &'static str = "The meta servers name no rule.";
+    const REMARK: &'static str =
+        "the most urgent first · would, cannot: Regions that it wants to change";
+
+    fn cells(&self) -> Vec<String> {
+        let next =
+            self.proposals.iter().chain(&self.left_out).next().map(|next| format!(". Now, {next}"));
+        cells(&[
+            &self.name,
+            &self.proposals.len(),
+            &self.left_out.len(),
+            &(self.aim.clone() + &next.unwrap_or_default()),
+        ])
     }
 }

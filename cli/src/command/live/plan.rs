@@ -1,9 +1,9 @@
 //! What a change would do, in words: for `--dry-run`, and for whoever has not said `--write`.
 
-use neokv_meta::api::DescribeReply;
+use neokv_meta::api::{ChangeRegion, DescribeReply};
 
 use super::stores;
-use crate::args::{PutNamespace, Store};
+use crate::args::{PutNamespace, RegionChange, Store};
 use crate::error::CliError;
 use crate::guard::Plan;
 use crate::output::Answer;
@@ -17,9 +17,39 @@ pub(super) fn store(known: &DescribeReply, command: &Store, id: u64) -> Result<P
     Ok(match command {
         Store::Drain { .. } => Plan::new(format!("move all replicas off {store}")),
         Store::Evict { .. } => Plan::new(format!("move all leaders off {store}")),
+        Store::Label { .. } => Plan::new(format!("replace the labels of {store}")),
         Store::Remove { .. } => Plan::removal(format!("remove {store} for good"), id),
         _ => Plan::new(format!("let {store} take replicas and leaders")),
     })
+}
+
+/// Of a change of a Region, with what is asked of the meta servers.
+pub(super) fn region(change: RegionChange) -> (ChangeRegion, Plan) {
+    let (RegionChange::Transfer(place)
+    | RegionChange::AddPeer { place, .. }
+    | RegionChange::RemovePeer(place)) = change;
+    let (region, store) = (place.region, place.store);
+    let mut asked = ChangeRegion { region, ..ChangeRegion::default() };
+    let plan = match change {
+        RegionChange::Transfer(_) => {
+            asked.lead = Some(store);
+            Plan::new(format!("let store {store} lead Region {region}"))
+        }
+        RegionChange::AddPeer { replace, .. } => {
+            (asked.add, asked.remove) = (Some(store), replace);
+            let old =
+                replace.map(|old| format!(", in place of that on store {old}")).unwrap_or_default();
+            Plan::new(format!("give Region {region} a replica on store {store}{old}"))
+        }
+        RegionChange::RemovePeer(_) => {
+            asked.remove = Some(store);
+            Plan::removal(
+                format!("remove the replica of Region {region} from store {store}"),
+                region,
+            )
+        }
+    };
+    (asked, plan)
 }
 
 /// Of `meta settings`; `None` if it only looks.
@@ -49,6 +79,6 @@ impl Answer for Plan {
         if self.confirmation.is_some() {
             page.text("It cannot be taken back.");
         }
-        page.dim("Nothing was changed. The meta servers may still refuse it.");
+        page.dim("Nothing was changed. It may still be refused.");
     }
 }

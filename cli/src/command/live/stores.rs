@@ -8,10 +8,11 @@
 
 use std::collections::BTreeMap;
 
+use neokv_encoding::meta::proto::Label;
 use neokv_encoding::raft::Peer;
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::store_wish::Wish;
-use neokv_meta::api::{DescribeReply, DescribedStore, StoreWish};
+use neokv_meta::api::{DescribeReply, DescribedStore, StoreLabels, StoreWish};
 use serde::Serialize;
 
 use super::missing;
@@ -32,6 +33,11 @@ pub(super) fn change(command: &args::Store) -> Option<Change> {
         args::Store::Drain { id } => Some(wish(*id, Wish::Drain)),
         args::Store::Evict { id } => Some(wish(*id, Wish::EvictLeaders)),
         args::Store::Serve { id } => Some(wish(*id, Wish::Serve)),
+        args::Store::Label { id, labels } => {
+            let labels =
+                labels.iter().cloned().map(|(name, value)| Label { name, value }).collect();
+            Some(Change::Labels(StoreLabels { store: *id, labels }))
+        }
         args::Store::Remove { id } => Some(Change::Leave(*id)),
     }
 }

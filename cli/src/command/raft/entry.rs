@@ -1,18 +1,110 @@
 //! One log entry in JSON and in words.
 
 use bytes::Bytes;
-use neokv_encoding::hlc;
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{self, UserKey};
 use neokv_encoding::proto::{AdminCommand, WriteCommand, admin_command, write_command};
 use neokv_encoding::raft::{Membership, Payload};
 use neokv_encoding::region::Epoch;
+use neokv_encoding::{explain, hlc};
 use neokv_inspect::entry::LogEntry;
+use neokv_inspect::{Source, raft};
+use neokv_redis::command::{declare, table};
 use serde::Serialize;
 
+use crate::command::explain::Reading;
+use crate::error::CliError;
+use crate::output::Answer;
 use crate::output::command_line::typed;
 use crate::output::json::{EpochView, Number, Timestamp, UserBytes};
+use crate::output::table::Page;
 
 /// Keys of a purge that its line names.
 const NAMED_KEYS: usize = 4;
+
+/// One entry, byte by byte.
+#[derive(Debug, Serialize)]
+pub struct OneEntry {
+    region: Number,
+    index: Number,
+    /// What it does, a line per command.
+    lines: Vec<String>,
+    bytes: UserBytes,
+    reading: Reading,
+}
+
+/// Reads one entry.
+///
+/// # Errors
+/// The log does not have it.
+pub fn one(region: Option<u64>, index: u64, source: &Source) -> Result<OneEntry, CliError> {
+    let log = raft::log(
+        source,
+        &raft::LogQuery { region, from: Some(index), to: Some(index), limit: 1 },
+    )?;
+    let key = key::raft_log(log.state.region, index);
+    let bytes = source.get(Family::RaftLog, &key)?.ok_or_else(|| missing(&log.state, index))?;
+    Ok(OneEntry {
+        region: Number(log.state.region),
+        index: Number(index),
+        lines: log.entries.iter().flat_map(lines).collect(),
+        reading: explain::value(Family::RaftLog, &key, &bytes).into(),
+        bytes: UserBytes(bytes),
+    })
+}
+
+/// An index that is outside a log.
+pub(crate) fn missing(state: &raft::GroupState, index: u64) -> CliError {
+    let has = state.first.zip(state.last).map(|(first, last)| format!("it has {first} to {last}"));
+    CliError::Missing {
+        what: format!("the log of Region {} has no entry {index}", state.region),
+        why: has.unwrap_or_else(|| "it is empty".into()),
+        hint: "neoctl raft log; entries are purged some time after they were applied",
+    }
+}
+
+impl Answer for OneEntry {
+    const SCHEMA: &'static str = "raft-entry";
+
+    fn page(&self, page: &mut Page) {
+        page.heading(&format!("Entry {} of Region {}", self.index, self.region));
+        self.lines.iter().for_each(|line| page.hanging("  ", line));
+        page.blank();
+        page.explained(&self.reading.explained, &self.bytes.0);
+    }
+
+    fn raw(&self) -> Option<Vec<u8>> {
+        Some(self.bytes.0.to_vec())
+    }
+
+    fn problems(&self) -> Vec<String> {
+        Reading::problems_of(std::slice::from_ref(&self.reading))
+    }
+}
+
+/// The words of a client's command; none of a purge.
+#[must_use]
+pub fn words(command: &WriteCommand) -> &[Bytes] {
+    match &command.kind {
+        Some(write_command::Kind::Client(client)) => &client.args,
+        _ => &[],
+    }
+}
+
+/// The keys that a command names, by the server's own table of commands.
+#[must_use]
+pub fn keys(command: &WriteCommand) -> Vec<UserKey> {
+    let user = |key: &Bytes| UserKey::new(command.namespace, key.clone());
+    if let Some(write_command::Kind::Purge(purge)) = &command.kind {
+        return purge.keys.iter().map(|expired| user(&expired.key)).collect();
+    }
+    let declared = words(command).first().and_then(|name| table::lookup(name));
+    declared
+        .into_iter()
+        .flat_map(|it| declare::keys::keys(it.keys, words(command)))
+        .map(user)
+        .collect()
+}
 
 /// A log entry in JSON.
 #[derive(Serialize)]
@@ -79,12 +171,13 @@ impl<'a> From<&'a LogEntry> for EntryView<'a> {
 }
 
 /// blank, command, membership, admin; damaged if unknown.
-pub(super) fn kind(entry: &LogEntry) -> &'static str {
+#[must_use]
+pub fn kind(entry: &LogEntry) -> &'static str {
     entry.payload.as_ref().map_or("damaged", Payload::name)
 }
 
 /// Shape of the Region that an entry was proposed for.
-pub(super) fn epoch(entry: &LogEntry) -> Option<Epoch> {
+pub(crate) fn epoch(entry: &LogEntry) -> Option<Epoch> {
     match entry.payload.as_ref()? {
         Payload::Command { epoch, .. } | Payload::Admin { epoch, .. } => Some(*epoch),
         Payload::Blank | Payload::Membership(_) => None,
@@ -92,17 +185,27 @@ pub(super) fn epoch(entry: &LogEntry) -> Option<Epoch> {
 }
 
 /// Time of an entry's stamp.
-pub(super) fn time(entry: &LogEntry) -> Option<Timestamp> {
-    entry.request.as_ref().map(|request| Timestamp(hlc::ms(request.hlc)))
+#[must_use]
+pub fn time(entry: &LogEntry) -> Option<Timestamp> {
+    let of_meta = entry.meta_request.as_ref().map(|request| request.hlc);
+    entry
+        .request
+        .as_ref()
+        .map(|request| request.hlc)
+        .or(of_meta)
+        .map(|stamp| Timestamp(hlc::ms(stamp)))
 }
 
 /// What the entry does, a line per command.
-pub(super) fn lines(entry: &LogEntry) -> Vec<String> {
+#[must_use]
+pub fn lines(entry: &LogEntry) -> Vec<String> {
     let lines: Vec<String> = commands(entry).iter().map(line).collect();
     if lines.is_empty() { vec![effect(entry).unwrap_or_default()] } else { lines }
 }
 
-fn commands(entry: &LogEntry) -> &[WriteCommand] {
+/// The commands of an entry, in order.
+#[must_use]
+pub fn commands(entry: &LogEntry) -> &[WriteCommand] {
     entry.request.as_ref().map_or(&[], |request| &request.commands)
 }
 
@@ -112,6 +215,17 @@ fn effect(entry: &LogEntry) -> Option<String> {
         Payload::Blank => Some("(a new leader's first entry)".into()),
         Payload::Membership(membership) => Some(membership_line(membership)),
         Payload::Admin { command, .. } => Some(admin_line(command)),
+        Payload::Command { .. } if let Some(request) = &entry.meta_request => {
+            let changes = request.writes.iter().flat_map(|write| &write.changes);
+            let changes = changes.map(|it| {
+                format!(
+                    "{} {}",
+                    it.record.as_ref().map_or("remove", |_| "put"),
+                    it.name.escape_debug()
+                )
+            });
+            Some(changes.collect::<Vec<_>>().join(", "))
+        }
         Payload::Command { .. } => {
             let has_none = entry.request.as_ref().is_some_and(|one| one.commands.is_empty());
             has_none.then(|| "no commands".into())
@@ -120,7 +234,8 @@ fn effect(entry: &LogEntry) -> Option<String> {
 }
 
 /// A command as a person would type it.
-fn line(command: &WriteCommand) -> String {
+#[must_use]
+pub fn line(command: &WriteCommand) -> String {
     let text = match &command.kind {
         Some(write_command::Kind::Client(client)) => {
             let mut words = client.args.clone();
@@ -147,15 +262,11 @@ fn line(command: &WriteCommand) -> String {
 }
 
 fn command_view(command: &WriteCommand, version: Option<Number>) -> CommandView {
-    let args = match &command.kind {
-        Some(write_command::Kind::Client(client)) => client.args.as_slice(),
-        _ => &[],
-    };
     CommandView {
         text: line(command),
         namespace: command.namespace,
         version,
-        args: args.iter().cloned().map(UserBytes).collect(),
+        args: words(command).iter().cloned().map(UserBytes).collect(),
     }
 }
 

@@ -20,6 +20,7 @@ use super::settings::GrpcSettings;
 use super::socket::{Socket, Sockets};
 use super::tls::{self, GrpcError};
 use super::tools;
+use crate::inspection::{Inspection, WithInspection};
 use crate::metrics;
 use crate::transport::Endpoint;
 
@@ -46,6 +47,20 @@ impl GrpcServer {
         settings: GrpcSettings,
         endpoint: Arc<dyn Endpoint>,
     ) -> Result<GrpcServer, GrpcError> {
+        GrpcServer::start_with(address, settings, endpoint, None).await
+    }
+
+    /// As [`GrpcServer::start`], and tools are answered at the same address.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`GrpcServer::start`].
+    pub async fn start_with(
+        address: &str,
+        settings: GrpcSettings,
+        endpoint: Arc<dyn Endpoint>,
+        inspection: Option<Inspection>,
+    ) -> Result<GrpcServer, GrpcError> {
         let mut server = server(&settings);
         if let Some(tls) = tls::server(&settings)? {
             let unusable = |error: tonic::transport::Error| {
@@ -65,6 +80,7 @@ impl GrpcServer {
         let largest = settings.largest_frame();
         let handler = Handler { settings: Arc::new(settings), endpoint, stop: stopped.clone() };
         let service = StoresServer::new(handler).max_decoding_message_size(largest);
+        let service = WithInspection(service, inspection);
         let serving = tokio::spawn(async move {
             let until = ended(stopped);
             let served = server.serve_with_incoming_shutdown(service, incoming, until).await;

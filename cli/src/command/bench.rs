@@ -1,0 +1,180 @@
+//! `bench`: how many SETs and GETs a server or a cluster answers, and how long each takes.
+//!
+//! Each client is a thread that waits for its reply. The keys are `neoctl:bench:N` and expire by
+//! themselves, so a run that is interrupted leaves nothing for good.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ffi::OsString;
+use std::time::{Duration, Instant};
+
+use neokv_encoding::slot::slot_of;
+use serde::Serialize;
+
+use super::allow;
+use crate::args::{Args, Bench};
+use crate::code::Exit;
+use crate::environment::Environment;
+use crate::error::CliError;
+use crate::guard::{Plan, WriteToken};
+use crate::output::listing::{Listed, Listing, cells};
+use crate::output::print;
+use crate::redis::{self, Connection};
+use crate::survey::{SourceKind, Survey, Surveyor};
+
+/// How many replies took so many microseconds, with two digits kept.
+type Latencies = BTreeMap<u64, u64>;
+
+/// The numbers of one command.
+#[derive(Serialize)]
+struct Measured {
+    command: &'static str,
+    replies: u64,
+    /// Replies that were errors. They are not among the others.
+    errors: u64,
+    per_second: u64,
+    p50_us: u64,
+    p99_us: u64,
+    max_us: u64,
+}
+
+struct Load<'a> {
+    bench: Bench,
+    survey: &'a Survey,
+    password: Option<OsString>,
+    timeout: Duration,
+    /// Seconds until a key expires.
+    expiry: String,
+    _allowed: WriteToken,
+}
+
+pub(super) fn run(
+    args: &Args,
+    bench: Bench,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let survey = Surveyor::new(&args.target)?.survey(environment.now_ms)?;
+    if survey.kind == SourceKind::Files {
+        return Err(CliError::Redis {
+            address: survey.asked,
+            why: "no server answers on this directory".into(),
+        });
+    }
+    let expiry = (2 * bench.time.as_secs() + 60).to_string();
+    let plan = Plan::new(format!(
+        "write up to {} keys neoctl:bench:N, which expire after {expiry} s",
+        bench.keys
+    ));
+    let Some(token) = allow(args, &plan, &survey.header(), environment)? else {
+        return Ok(Exit::Ok);
+    };
+    let (password, timeout) =
+        ((environment.variable)(redis::PASSWORD), args.target.cluster.timeout);
+    let load = Load { bench, survey: &survey, password, timeout, expiry, _allowed: token };
+    let measured = ["SET", "GET"].into_iter().map(|command| {
+        environment
+            .progress(&format!("{command} with {} clients for {:?}", bench.clients, bench.time));
+        load.measure(command)
+    });
+    let measured: Result<Listing<_>, _> = measured.collect();
+    environment.progress("");
+    print(&measured?, Some(&survey.header()), &args.output, environment)
+}
+
+impl Load<'_> {
+    fn measure(&self, command: &'static str) -> Result<Measured, CliError> {
+        let (mut latencies, mut errors, began) = (Latencies::new(), 0, Instant::now());
+        std::thread::scope(|scope| {
+            let clients: Vec<_> = (0..self.bench.clients)
+                .map(|_| scope.spawn(|| self.client(command, began)))
+                .collect();
+            clients.into_iter().try_for_each(|client| {
+                let (own, failed) =
+                    client.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+                own.into_iter()
+                    .for_each(|(time, count)| *latencies.entry(time).or_default() += count);
+                errors += failed;
+                Ok::<(), CliError>(())
+            })
+        })?;
+        let replies: u64 = latencies.values().sum();
+        let [p50_us, p99_us, max_us] = [50, 99, 100].map(|percent| {
+            let mut faster = 0;
+            let reached = latencies.iter().find(|(_, count)| {
+                faster += *count;
+                faster * 100 >= replies * percent
+            });
+            reached.map_or(0, |(time, _)| *time)
+        });
+        Ok(Measured {
+            command,
+            replies,
+            errors,
+            per_second: replies * 1_000_000 / microseconds(began),
+            p50_us,
+            p99_us,
+            max_us,
+        })
+    }
+
+    /// One client's latencies and errors. It asks any store first, and learns from `MOVED`.
+    fn client(&self, command: &str, began: Instant) -> Result<(Latencies, u64), CliError> {
+        let any = self.survey.stores.values().flatten().next().cloned().unwrap_or_default().address;
+        let (mut leaders, mut connections) = (BTreeMap::new(), BTreeMap::new());
+        let (mut latencies, mut errors) = (Latencies::new(), 0);
+        let value = "x".repeat(self.bench.size.into());
+        while began.elapsed() < self.bench.time {
+            let key = format!("neoctl:bench:{}", fastrand::u32(..self.bench.keys));
+            let slot = slot_of(key.as_bytes());
+            let first_slot =
+                self.survey.region_of(slot).map_or(slot, |region| region.descriptor.slots.start);
+            let address = leaders.entry(first_slot).or_insert_with(|| any.clone());
+            let connection = match connections.entry(address.clone()) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(place) => {
+                    place.insert(Connection::open(address, self.password.as_ref(), self.timeout)?)
+                }
+            };
+            let sent = Instant::now();
+            let reply = match command {
+                "SET" => connection.call(&[command, &key, &value, "EX", &self.expiry])?,
+                _ => connection.call(&[command, &key])?,
+            };
+            let time = microseconds(sent);
+            match redis::moved(&reply) {
+                Some(leader) => *address = leader.to_owned(),
+                None if reply.is_error() => errors += 1,
+                None => {
+                    *latencies
+                        .entry(time.next_multiple_of(10_u64.pow(time.ilog10().saturating_sub(1))))
+                        .or_default() += 1
+                }
+            }
+        }
+        Ok((latencies, errors))
+    }
+}
+
+/// At least 1.
+fn microseconds(since: Instant) -> u64 {
+    u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX).max(1)
+}
+
+impl Listed for Measured {
+    const SCHEMA: &'static str = "bench";
+    const TITLES: &'static [&'static str] =
+        &["command", ">per second", ">p50 µs", ">p99 µs", ">max µs", ">errors"];
+    const NONE: &'static str = "Nothing was measured.";
+    const REMARK: &'static str = "p99: 99 of 100 replies came within this time";
+
+    fn cells(&self) -> Vec<String> {
+        cells(&[
+            &self.command,
+            &self.per_second,
+            &self.p50_us,
+            &self.p99_us,
+            &self.max_us,
+            &self.errors,
+        ])
+    }
+}

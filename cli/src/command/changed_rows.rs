@@ -1,0 +1,67 @@
+//! The rows that a command has written, as `trace` and `time` list them.
+
+use neokv_inspect::key_diff::Change;
+use neokv_inspect::key_dump::StoredRow;
+use serde::Serialize;
+
+use crate::output::json::UserBytes;
+use crate::output::listing::{self, Listed, cells};
+use crate::output::stored_key::{StoredKey, in_words};
+use crate::output::table::Page;
+
+/// Rows of one key and family that are compared.
+pub(super) const COMPARED: usize = 2000;
+
+/// Rows that a page lists.
+const SHOWN: usize = 20;
+
+/// One row.
+#[derive(Debug, Serialize)]
+pub(super) struct ChangedRow {
+    change: &'static str,
+    family: &'static str,
+    pub(super) key: StoredKey,
+    /// Null unless it was put.
+    pub(super) value: Option<UserBytes>,
+    #[serde(skip)]
+    in_words: String,
+}
+
+impl From<(Change, StoredRow)> for ChangedRow {
+    fn from((change, row): (Change, StoredRow)) -> ChangedRow {
+        let mut words = in_words(&row.explained_key());
+        if change == Change::Put && !row.value.is_empty() {
+            words = format!("{words} → {}", in_words(&row.explained_value()));
+        }
+        ChangedRow {
+            change: change.name(),
+            family: row.family.name(),
+            key: StoredKey { family: row.family, bytes: row.key },
+            value: (change == Change::Put).then_some(UserBytes(row.value)),
+            in_words: words,
+        }
+    }
+}
+
+impl Listed for ChangedRow {
+    const SCHEMA: &'static str = "rows";
+    const TITLES: &'static [&'static str] = &["row", "family", "key → value"];
+    const NONE: &'static str = "No row is different.";
+    const REMARK: &'static str = "";
+
+    fn cells(&self) -> Vec<String> {
+        cells(&[&self.change, &self.family, &self.in_words])
+    }
+}
+
+/// Writes the first rows. `is_cut`: a key has more rows than were compared.
+pub(super) fn table(rows: &[ChangedRow], is_cut: bool, page: &mut Page) {
+    let (shown, more) = rows.split_at(rows.len().min(SHOWN));
+    listing::table(shown, page);
+    if !more.is_empty() {
+        page.dim(&format!("{} more rows: -o json has them", more.len()));
+    }
+    if is_cut {
+        page.dim(&format!("only the first {COMPARED} rows of the key were compared"));
+    }
+}

@@ -1,0 +1,96 @@
+//! `flush` and `compact`: work on the files of one store. No value changes.
+//!
+//! A running server does the work itself. The directory of a stopped one is opened as by a server,
+//! under its lock. Either way it may be interrupted: RocksDB replaces files only when new ones are
+//! whole.
+
+use std::path::Path;
+
+use neokv_encoding::family::Family;
+use neokv_engine::{Engine, EngineError, KeyRange, Options};
+use neokv_inspect::InspectError;
+use neokv_inspect::online::Maintenance;
+
+use super::{allow, answer, storage};
+use crate::args::Args;
+use crate::code::Exit;
+use crate::environment::Environment;
+use crate::error::CliError;
+use crate::guard::{Plan, WriteToken};
+use crate::target::About;
+
+pub(super) fn flush(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    run(args, "bring all rows of this store into files".into(), &[], environment)
+}
+
+pub(super) fn compact(
+    args: &Args,
+    family: Option<Family>,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    match family {
+        Some(family) => {
+            run(args, format!("write the files of family {family} anew"), &[family], environment)
+        }
+        None => run(args, "write all files of this store anew".into(), &Family::ALL, environment),
+    }
+}
+
+/// Flushes, compacts these families, and prints all families as they are then.
+fn run(
+    args: &Args,
+    effect: String,
+    families: &[Family],
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    if args.target.replay {
+        return Err(CliError::usage(
+            "this does not go with --replay",
+            "that works on a copy",
+            "without it",
+        ));
+    }
+    let (session, header) = args
+        .target
+        .open(About::Store, environment.now_ms)
+        .map(|(source, header)| (source.session, header))?;
+    let Some(token) = allow(args, &Plan::new(effect), &header, environment)? else {
+        return Ok(Exit::Ok);
+    };
+    environment.progress("flushing");
+    let mut families = families
+        .iter()
+        .inspect(|family| environment.progress(&format!("compacting family {family}")));
+    if let Some(session) = session {
+        session.maintain(Maintenance::Flush)?;
+        families.try_for_each(|family| {
+            session.maintain(Maintenance::Compact(*family, KeyRange::all()))
+        })?;
+    } else {
+        let engine = claim(&args.target.dir, &token)?;
+        let done = engine.flush().and_then(|()| {
+            families.try_for_each(|family| engine.compact(*family, &KeyRange::all()))
+        });
+        done.map_err(|why| CliError::local("write the files", why))?;
+    }
+    environment.progress("");
+    answer(args, About::Store, environment, storage::families)
+}
+
+/// Opens the directory of a stopped store for writing. The caller has seen that it holds one.
+pub(super) fn claim(dir: &Path, _: &WriteToken) -> Result<Engine, CliError> {
+    Engine::open(dir, &Options::default()).map_err(|source| match source {
+        EngineError::Locked { .. } => in_use(dir),
+        source => InspectError::Open { place: dir.display().to_string(), source }.into(),
+    })
+}
+
+/// Why a directory is not written to.
+pub(super) fn in_use(dir: &Path) -> CliError {
+    let why = format!("a server holds the lock on {}", dir.display());
+    CliError::NotAllowed {
+        what: "the directory is in use",
+        why,
+        hint: "the same when that server is stopped",
+    }
+}

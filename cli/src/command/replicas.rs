@@ -1,0 +1,214 @@
+//! `region peers`, `region check` and `raft timeline`: what the replicas say themselves.
+
+use neokv_encoding::raft::PeerRole;
+use neokv_inspect::doctor::{Finding, Severity};
+use neokv_inspect::online::ReplicaStatus;
+use neokv_inspect::region::uncovered;
+use serde::Serialize;
+
+use super::doctor::Findings;
+use super::or_dash;
+use crate::error::CliError;
+use crate::output::Answer;
+use crate::output::json::{Number, Timestamp};
+use crate::output::listing::{self, Listed, Listing, cells};
+use crate::output::table::Page;
+use crate::survey::{Region, SourceKind, Survey};
+
+/// Entries that a replica may lack under load, and is still not called behind.
+const LAG: u64 = 1000;
+
+/// One replica. The numbers are null if it has not answered.
+#[derive(Serialize)]
+pub(super) struct Peer {
+    store: Number,
+    peer: Number,
+    role: String,
+    term: Option<Number>,
+    purged: Option<Number>,
+    applied: Option<Number>,
+    committed: Option<Number>,
+    last: Option<Number>,
+}
+
+pub(super) fn peers(survey: &Survey, id: u64) -> Result<Listing<Peer>, CliError> {
+    let region = survey.region(id)?;
+    let peers = region.descriptor.peers.iter().map(|peer| {
+        let replica = region.replicas.get(&peer.store);
+        let number = |of: fn(&ReplicaStatus) -> u64| replica.map(of).map(Number);
+        let silence = if survey.kind == SourceKind::Cluster { "no answer" } else { "not asked" };
+        Peer {
+            store: Number(peer.store),
+            peer: Number(peer.id),
+            role: replica.map_or(silence, |replica| &replica.role).into(),
+            term: number(|it| it.term),
+            purged: number(|it| it.purged),
+            applied: number(|it| it.applied),
+            committed: number(|it| it.committed),
+            last: number(|it| it.last),
+        }
+    });
+    Ok(peers.collect())
+}
+
+impl Listed for Peer {
+    const SCHEMA: &'static str = "region-peers";
+    const TITLES: &'static [&'static str] =
+        &[">store", ">peer", ">term", ">purged", ">applied", ">committed", ">last", "role"];
+    const NONE: &'static str = "This replica knows no peers yet: it waits for a snapshot.";
+    const REMARK: &'static str = "";
+
+    fn cells(&self) -> Vec<String> {
+        let numbers = [
+            Some(self.store),
+            Some(self.peer),
+            self.term,
+            self.purged,
+            self.applied,
+            self.committed,
+            self.last,
+        ];
+        numbers.map(or_dash).into_iter().chain([self.role.clone()]).collect()
+    }
+}
+
+pub(super) fn check(survey: &Survey) -> Findings {
+    let is_cluster = survey.kind == SourceKind::Cluster;
+    let mut findings: Vec<_> =
+        survey.regions.values().flat_map(|region| faults(region, is_cluster)).collect();
+    let mut regions: Vec<_> = survey.regions.values().map(|region| &region.descriptor).collect();
+    regions.sort_by_key(|region| region.slots.start);
+    for (left, right) in regions
+        .iter()
+        .zip(regions.iter().skip(1))
+        .filter(|(left, right)| left.slots.overlaps(&right.slots))
+    {
+        let what =
+            format!("Regions {} and {} both have slot {}", left.id, right.id, right.slots.start);
+        findings.push(Severity::Error.finding(what, "ask again: a split takes a moment"));
+    }
+    // One store of a cluster need not have all.
+    let severity = if is_cluster { Severity::Error } else { Severity::Note };
+    let gaps = uncovered(regions.iter().map(|region| region.slots)).into_iter();
+    findings.extend(
+        gaps.map(|gap| {
+            severity.finding(format!("no Region has the slots {gap}"), "neoctl slot map")
+        }),
+    );
+    Findings::new(findings, "The rows were not compared: neoctl region consistency does that.")
+}
+
+fn faults(region: &Region, is_cluster: bool) -> Vec<Finding> {
+    let of_peers = region.descriptor.peers.iter().filter_map(|peer| {
+        let (severity, what) = match region.replicas.get(&peer.store) {
+            None if is_cluster => (Severity::Warning, "gives no answer".into()),
+            Some(it) if !it.stopped.is_empty() => {
+                (Severity::Error, format!("has stopped: {}", it.stopped))
+            }
+            Some(it) if is_cluster && region.lag(it) > LAG => {
+                (Severity::Warning, format!("is {} entries behind", region.lag(it)))
+            }
+            _ if peer.role == PeerRole::Learner => (Severity::Note, "has no vote yet".into()),
+            _ => return None,
+        };
+        Some((severity, format!("the replica on store {} {what}", peer.store)))
+    });
+    let no_leader =
+        (is_cluster && region.leader().is_none()).then(|| (Severity::Error, "nobody leads".into()));
+    let id = region.descriptor.id;
+    let all = no_leader.into_iter().chain(of_peers);
+    all.map(|(severity, what)| {
+        severity.finding(format!("Region {id}: {what}"), format!("neoctl region peers {id}"))
+    })
+    .collect()
+}
+
+/// Elections and other events.
+#[derive(Serialize)]
+pub(super) struct Timelines {
+    leaders: Vec<Leader>,
+    events: Vec<Event>,
+}
+
+#[derive(Serialize)]
+struct Leader {
+    region: Number,
+    store: Option<Number>,
+    term: Number,
+    /// How the last election came about; null if no store remembers it.
+    why: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Event {
+    region: Number,
+    time: Timestamp,
+    store: Number,
+    kind: String,
+    what: String,
+}
+
+pub(super) fn timeline(survey: &Survey, id: Option<u64>) -> Result<Timelines, CliError> {
+    let regions = match id {
+        Some(id) => vec![survey.region(id)?],
+        None => survey.regions.values().collect(),
+    };
+    let leaders = regions.iter().map(|region| Leader {
+        region: Number(region.descriptor.id),
+        store: region.leader().map(Number),
+        term: Number(region.most(|replica| replica.term)),
+        why: region.timeline.why(u64::MAX),
+    });
+    let events = regions.iter().flat_map(|region| {
+        region.timeline.events.iter().map(|(store, event)| Event {
+            region: Number(event.region),
+            time: Timestamp(event.at_us / 1000),
+            store: Number(*store),
+            kind: event.kind().as_str_name().to_lowercase(),
+            what: region.timeline.sentence(event),
+        })
+    });
+    Ok(Timelines { leaders: leaders.collect(), events: events.collect() })
+}
+
+impl Listed for Leader {
+    const SCHEMA: &'static str = Timelines::SCHEMA;
+    const TITLES: &'static [&'static str] =
+        &[">Region", ">leader", ">term", "why: the last election"];
+    const NONE: &'static str = super::NO_REGION;
+    const REMARK: &'static str = "";
+
+    fn cells(&self) -> Vec<String> {
+        cells(&[&self.region, &or_dash(self.store), &self.term, &or_dash(self.why.as_ref())])
+    }
+}
+
+impl Listed for Event {
+    const SCHEMA: &'static str = Timelines::SCHEMA;
+    const TITLES: &'static [&'static str] = &["time (UTC)", "event"];
+    const NONE: &'static str = "Events are in the memory of running servers, and none has told \
+        any. neoctl raft log --kind blank lists the first entry of each leader.";
+    const REMARK: &'static str = "";
+
+    fn cells(&self) -> Vec<String> {
+        vec![self.time.of_day(), format!("store {} {}", self.store, self.what)]
+    }
+}
+
+impl Answer for Timelines {
+    const SCHEMA: &'static str = "raft-timeline";
+    const ROWS: Option<&'static str> = Some("events");
+
+    fn page(&self, page: &mut Page) {
+        listing::table(&self.leaders, page);
+        page.blank();
+        match self.leaders.len() > 1 && !self.events.is_empty() {
+            true => page.dim("--region ID lists the events of one Region"),
+            false => listing::table(&self.events, page),
+        }
+    }
+
+    fn is_negative(&self) -> bool {
+        self.events.is_empty()
+    }
+}

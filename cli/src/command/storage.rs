@@ -1,0 +1,370 @@
+//! `sst`, `cf stats`, `wal` and `region size`: how the rows of a store lie on its disk.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+
+use neokv_encoding::explain;
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{UserKey, slot_prefix};
+use neokv_engine::wal;
+use neokv_inspect::key_list::Part;
+use neokv_inspect::server::Server;
+use neokv_inspect::storage::{self, SstFile};
+use neokv_inspect::{InspectError, Source, region};
+use serde::Serialize;
+
+use super::{answer, limit, maintenance, or_dash};
+use crate::args::{Args, Cf, Sst, Storage};
+use crate::code::Exit;
+use crate::environment::Environment;
+use crate::error::CliError;
+use crate::output::amount::Size;
+use crate::output::header::Header;
+use crate::output::json::{Number, Timestamp, UserBytes};
+use crate::output::listing::{Listed, Listing, cells};
+use crate::output::stored_key::{StoredKey, in_words};
+use crate::output::{Answer, print};
+use crate::target::About;
+
+/// Runs a command about files.
+///
+/// # Errors
+/// There is no answer, or a change is refused.
+pub fn run(
+    args: &Args,
+    command: &Storage,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    match command {
+        Storage::Sst(Sst::List { family, key, namespace }) => {
+            let key = key.as_ref().map(|key| key.read("--key", environment)).transpose()?;
+            let user = key.map(|key| UserKey::new(*namespace, key));
+            let about = user.as_ref().map_or(About::Store, |user| About::Slot(user.slot));
+            answer(args, about, environment, |source| files(source, *family, user.as_ref()))
+        }
+        Storage::Sst(Sst::Props { file }) => {
+            answer(args, About::Store, environment, |source| properties(source, file))
+        }
+        Storage::Sst(Sst::Keys { file, slot, limit: most }) => {
+            answer(args, About::Store, environment, |source| {
+                rows(source, file, *slot, limit(*most))
+            })
+        }
+        Storage::Cf(Cf::Stats) => answer(args, About::Store, environment, families),
+        Storage::Wal { family, limit: most } => writes(args, *family, limit(*most), environment),
+        Storage::Flush => maintenance::flush(args, environment),
+        Storage::Compact { family } => maintenance::compact(args, *family, environment),
+    }
+}
+
+#[derive(Serialize)]
+struct File {
+    name: String,
+    family: &'static str,
+    level: u32,
+    bytes: Number,
+    first: StoredKey,
+    last: StoredKey,
+    #[serde(skip)]
+    slots: String,
+}
+
+fn files(
+    source: &Source,
+    family: Option<Family>,
+    user: Option<&UserKey>,
+) -> Result<Listing<File>, CliError> {
+    let mut files = storage::storage(source)?.files;
+    files.retain(|file| {
+        family.is_none_or(|it| it == file.family)
+            && user.is_none_or(|it| storage::may_hold(file, it))
+    });
+    let listed = files.into_iter().map(|file| {
+        let slots = or_dash(storage::slots_of(&file));
+        let [first, last] =
+            [file.first, file.last].map(|key| StoredKey { family: file.family, bytes: key.into() });
+        File {
+            name: file.name,
+            family: file.family.name(),
+            level: file.level,
+            bytes: Number(file.bytes),
+            first,
+            last,
+            slots,
+        }
+    });
+    Ok(listed.collect())
+}
+
+impl Listed for File {
+    const SCHEMA: &'static str = "sst-list";
+    const TITLES: &'static [&'static str] = &["file", "family", ">level", ">size", "slots"];
+    const NONE: &'static str =
+        "No such file. Young rows are in memory and in the logs; neoctl flush -w makes files.";
+    const REMARK: &'static str =
+        "a row hides those with its key in the files below · neoctl sst keys FILE";
+
+    fn cells(&self) -> Vec<String> {
+        cells(&[&self.name, &self.family, &self.level, &Size(self.bytes.0), &self.slots])
+    }
+}
+
+/// The file with this name or number.
+fn find(source: &Source, name: &str) -> Result<SstFile, CliError> {
+    let name =
+        name.parse::<u64>().map_or_else(|_| name.to_owned(), |number| format!("{number:06}.sst"));
+    storage::storage(source)?.files.into_iter().find(|file| file.name == name).ok_or_else(|| {
+        CliError::Missing {
+            what: format!("the store has no file {name}"),
+            why: "files come with flushes and go with compactions".into(),
+            hint: "neoctl sst list",
+        }
+    })
+}
+
+#[derive(Serialize)]
+struct Property {
+    name: String,
+    value: String,
+}
+
+fn properties(source: &Source, name: &str) -> Result<Listing<Property>, CliError> {
+    let file = find(source, name)?;
+    let key = |key| in_words(&explain::key(file.family, key));
+    let own = [
+        ("family", file.family.to_string()),
+        ("level", file.level.to_string()),
+        ("first key", key(&file.first)),
+        ("last key", key(&file.last)),
+    ];
+    let noted = storage::read(source, &file, &[], 1)?.properties;
+    // RocksDB tells sums over files, so only counts and sizes mean something.
+    let noted = noted.split("; ").filter_map(|pair| pair.rsplit_once('='));
+    let noted = noted
+        .filter(|(name, value)| name.starts_with('#') || (name.contains("size") && *value != "0"));
+    let noted =
+        noted.map(|(name, value)| (name.split(" (user").next().unwrap_or(name), value.to_owned()));
+    Ok(own
+        .into_iter()
+        .chain(noted)
+        .map(|(name, value)| Property { name: name.trim_start_matches("# ").into(), value })
+        .collect())
+}
+
+impl Listed for Property {
+    const SCHEMA: &'static str = "sst-props";
+    const TITLES: &'static [&'static str] = &["property", "value"];
+    const NONE: &'static str = "RocksDB tells nothing about this file.";
+    const REMARK: &'static str = "sizes in bytes; raw: before compression · deletions: tombstones";
+
+    fn cells(&self) -> Vec<String> {
+        cells(&[&self.name, &self.value])
+    }
+}
+
+#[derive(Serialize)]
+struct FileRow {
+    key: StoredKey,
+    value: UserBytes,
+}
+
+fn rows(
+    source: &Source,
+    name: &str,
+    slot: Option<u16>,
+    limit: usize,
+) -> Result<Listing<FileRow>, CliError> {
+    let file = find(source, name)?;
+    let from = slot.map(|slot| slot_prefix(slot).to_vec()).unwrap_or_default();
+    let rows = storage::read(source, &file, &from, limit.saturating_add(1))?.rows;
+    let row = |(bytes, value)| FileRow {
+        key: StoredKey { family: file.family, bytes },
+        value: UserBytes(value),
+    };
+    Ok(Listing { more: rows.len() > limit, ..rows.into_iter().take(limit).map(row).collect() })
+}
+
+impl Listed for FileRow {
+    const SCHEMA: &'static str = "sst-keys";
+    const TITLES: &'static [&'static str] = &[">value", "key"];
+    const NONE: &'static str = "The file has no such row; it may have tombstones.";
+    const REMARK: &'static str = "tombstones are not listed: neoctl sst props counts them";
+
+    fn cells(&self) -> Vec<String> {
+        cells(&[&Size(self.value.0.len() as u64), &self.key])
+    }
+}
+
+#[derive(Serialize)]
+pub(super) struct FamilyRow {
+    family: &'static str,
+    rows: Number,
+    file_bytes: Number,
+    /// Null unless the server is asked.
+    memtable_bytes: Option<Number>,
+    pending_compaction_bytes: Number,
+    files_by_level: BTreeMap<u32, u64>,
+}
+
+pub(super) fn families(source: &Source) -> Result<Listing<FamilyRow>, CliError> {
+    let storage = storage::storage(source)?;
+    let families = storage.families.iter().map(|stats| {
+        let mut files_by_level = BTreeMap::new();
+        for file in storage.files.iter().filter(|file| file.family == stats.family) {
+            *files_by_level.entry(file.level).or_default() += 1;
+        }
+        FamilyRow {
+            family: stats.family.name(),
+            rows: Number(stats.keys),
+            file_bytes: Number(stats.live_file_bytes),
+            memtable_bytes: source.session.as_ref().map(|_| Number(stats.memtable_bytes)),
+            pending_compaction_bytes: Number(stats.pending_compaction_bytes),
+            files_by_level,
+        }
+    });
+    Ok(families.collect())
+}
+
+impl Listed for FamilyRow {
+    const SCHEMA: &'static str = "cf-stats";
+    const TITLES: &'static [&'static str] =
+        &["family", ">rows", ">in files", ">memtables", ">to compact", "files"];
+    const NONE: &'static str = "The store names no family.";
+    const REMARK: &'static str =
+        "rows: RocksDB's estimate, without the row table · L0:2: two files at level 0";
+
+    fn cells(&self) -> Vec<String> {
+        let (files, due) = (Size(self.file_bytes.0), Size(self.pending_compaction_bytes.0));
+        let memory = or_dash(self.memtable_bytes.map(|it| Size(it.0)));
+        let levels: Vec<_> =
+            self.files_by_level.iter().map(|(level, files)| format!("L{level}:{files}")).collect();
+        cells(&[&self.family, &self.rows, &files, &memory, &due, &levels.join(" ")])
+    }
+}
+
+#[derive(Serialize)]
+struct Write {
+    file: Number,
+    /// Of its batch.
+    offset: Number,
+    sequence: Number,
+    synced: Option<Number>,
+    kind: &'static str,
+    family: &'static str,
+    key: StoredKey,
+    value_bytes: usize,
+}
+
+fn writes(
+    args: &Args,
+    family: Option<Family>,
+    limit: usize,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let (dir, cluster) = (&args.target.dir, &args.target.cluster);
+    if args.target.given.meta || cluster.store.is_some() || cluster.server.is_some() {
+        let hint = "--dir DIR, on the machine of the store; its server may run";
+        return Err(CliError::usage(
+            "a server does not answer this",
+            "it is read from the files",
+            hint,
+        ));
+    }
+    let (mut last, mut more) = (VecDeque::new(), false);
+    let problems = wal::dump::read(dir, &mut |batch| {
+        let writes = batch.writes.into_iter().zip(batch.sequence..u64::MAX);
+        for (write, sequence) in
+            writes.filter(|(write, _)| family.is_none_or(|it| it == write.family))
+        {
+            last.push_back(Write {
+                file: Number(batch.file),
+                offset: Number(batch.offset),
+                sequence: Number(sequence),
+                synced: batch.synced.map(Number),
+                kind: write.kind,
+                family: write.family.name(),
+                key: StoredKey { family: write.family, bytes: write.key.into() },
+                value_bytes: write.value_bytes,
+            });
+            more |= last.len() > limit && last.pop_front().is_some();
+        }
+    });
+    let place = dir.display().to_string();
+    let header = Header::Survey {
+        asked: format!("{place} ({})", Server::on(dir)),
+        read_at: Timestamp(environment.now_ms),
+    };
+    let problems = problems.map_err(|source| InspectError::Open { place, source })?;
+    print(&Listing { rows: last.into(), more, problems }, Some(&header), &args.output, environment)
+}
+
+impl Listed for Write {
+    const SCHEMA: &'static str = "wal";
+    const TITLES: &'static [&'static str] =
+        &["batch", ">number", ">synced", "write", "family", "key"];
+    const NONE: &'static str = "The write-ahead log has no such write.";
+    const REMARK: &'static str =
+        "batch: file@offset · synced: the last write that was on the disk before it";
+
+    fn cells(&self) -> Vec<String> {
+        cells(&[
+            &format!("{}@{}", self.file, self.offset),
+            &self.sequence,
+            &or_dash(self.synced),
+            &self.kind,
+            &self.family,
+            &self.key,
+        ])
+    }
+}
+
+#[derive(Serialize)]
+struct RegionSize {
+    region: Number,
+    keys: Option<Number>,
+    bytes: Number,
+    bytes_by_family: BTreeMap<&'static str, Number>,
+}
+
+/// The Regions of these parts, the largest first.
+pub(super) fn region_sizes(parts: &[Part<'_>]) -> Result<impl Answer + use<>, CliError> {
+    let mut sizes = Listing::from_iter([]);
+    for &(source, slots) in parts {
+        let living =
+            source.regions.iter().filter(|it| !it.is_tombstone()).filter_map(|it| it.descriptor());
+        for descriptor in living.filter(|it| it.slots.overlaps(&slots)) {
+            let counted = region::show(source, descriptor.id)?;
+            let size = |family: Family| {
+                Ok((family.name(), Number(storage::file_bytes(source, family, descriptor.slots)?)))
+            };
+            let bytes_by_family: BTreeMap<_, _> =
+                Family::DATA.into_iter().map(size).collect::<Result<_, CliError>>()?;
+            let bytes =
+                Number(bytes_by_family.values().fold(0, |sum, bytes| bytes.0.saturating_add(sum)));
+            sizes.rows.push(RegionSize {
+                region: Number(descriptor.id),
+                keys: counted.keys.map(Number),
+                bytes,
+                bytes_by_family,
+            });
+            sizes.problems.extend(counted.problems);
+        }
+    }
+    sizes.rows.sort_by_key(|size| Reverse((size.bytes, size.keys)));
+    Ok(sizes)
+}
+
+impl Listed for RegionSize {
+    const SCHEMA: &'static str = "region-size";
+    const TITLES: &'static [&'static str] = &[">Region", ">keys", ">in files", "by family"];
+    const NONE: &'static str = super::NO_REGION;
+    const REMARK: &'static str =
+        "RocksDB's estimate, compressed; rows that are only in memory do not count";
+
+    fn cells(&self) -> Vec<String> {
+        let families = self.bytes_by_family.iter().filter(|(_, bytes)| bytes.0 > 0);
+        let families: Vec<_> =
+            families.map(|(family, bytes)| format!("{family} {}", Size(bytes.0))).collect();
+        cells(&[&self.region, &or_dash(self.keys), &Size(self.bytes.0), &families.join(", ")])
+    }
+}

@@ -1,0 +1,263 @@
+//! Servers on this machine, with all data and logs in one folder: for `neoctl playground`, and for
+//! the lessons.
+//!
+//! ```text
+//!   folder/store-1/{data,log,pid}              for clients        among themselves
+//!   folder/meta-1/…                 store N    port + N-1         port + N-1 + 100
+//!                                   meta N     port + N-1 + 200   port + N-1 + 300
+//! ```
+
+mod process;
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use neokv_redis::process::StopSignals;
+
+use self::process::Scratch;
+pub use self::process::{Process, program};
+use crate::args::Args;
+use crate::code::Exit;
+use crate::environment::Environment;
+use crate::error::CliError;
+use crate::output;
+use crate::redis::Connection;
+use crate::target::Target;
+
+/// How long anything may take that must happen, on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+/// After so long a server that somebody has killed starts again.
+const PAUSE: Duration = Duration::from_secs(20);
+
+/// Most stores, and most meta servers.
+const MEMBERS: u16 = 5;
+
+/// See the module. Dropping it kills the servers.
+pub struct Playground {
+    // Dropped in this order.
+    processes: BTreeMap<String, Process>,
+    _scratch: Option<Scratch>,
+    dir: PathBuf,
+    port: u16,
+    meta: Vec<String>,
+}
+
+impl Playground {
+    /// Without servers, at free ports and in a folder that goes with it.
+    ///
+    /// # Errors
+    /// There is no such folder, or no free port.
+    pub fn temporary() -> Result<Playground, CliError> {
+        let scratch =
+            Scratch::new().map_err(|why| CliError::local("make a temporary folder", why))?;
+        Ok(Playground::new(scratch.path().into(), scratch.port, Some(scratch)))
+    }
+
+    fn new(dir: PathBuf, port: u16, scratch: Option<Scratch>) -> Playground {
+        Playground { processes: BTreeMap::new(), _scratch: scratch, dir, port, meta: Vec::new() }
+    }
+
+    /// Starts `neokv` as store 1, with further options.
+    ///
+    /// # Errors
+    /// It does not start.
+    pub fn start_alone(&mut self, options: &[&str]) -> Result<(), CliError> {
+        let options =
+            options.iter().map(ToString::to_string).chain([format!("--port={}", self.port)]);
+        self.add("store-1".into(), "neokv", options.collect())
+    }
+
+    /// Starts so many meta servers and three stores, and waits until they serve. The first start
+    /// makes so many Regions.
+    ///
+    /// # Errors
+    /// One of them does not start.
+    pub fn start_cluster(&mut self, metas: u16, regions: u16) -> Result<(), CliError> {
+        let begun = self.dir.join("begun");
+        for id in 1..=metas {
+            let mut options = vec![
+                format!("--id={id}"),
+                format!("--bind={}", self.address(200 + id)),
+                format!("--listen={}", self.address(300 + id)),
+                format!("--initial-regions={regions}"),
+                "--disconnected-after=5".into(),
+                "--down-after=60".into(),
+            ];
+            options
+                .extend((1..=metas).map(|id| format!("--member={id}={}", self.address(300 + id))));
+            self.meta.push(self.address(200 + id));
+            // Only a member that has never voted may begin.
+            options.extend((!begun.exists()).then(|| "--begin".into()));
+            self.add(format!("meta-{id}"), "neometa", options)?;
+        }
+        self.processes
+            .values_mut()
+            .for_each(|meta| meta.options.retain(|option| option != "--begin"));
+        std::fs::write(&begun, "")
+            .map_err(|why| CliError::local(format!("write {}", begun.display()), why))?;
+        // One after the other, so that their ids are their numbers.
+        (1..=3).try_for_each(|number| self.add_store(number))?;
+        let serves = |number| {
+            let info = Connection::open(&self.address(number), None, PATIENCE)
+                .and_then(|mut it| it.call(&["CLUSTER", "INFO"]));
+            info.is_ok_and(|info| {
+                info.as_text().is_some_and(|text| text.contains("cluster_state:ok"))
+            })
+        };
+        until("the cluster serves", || Ok((1..=3).all(serves).then_some(())))
+    }
+
+    /// Starts one more store, with a number up to five.
+    ///
+    /// # Errors
+    /// It does not start.
+    pub fn add_store(&mut self, number: u16) -> Result<(), CliError> {
+        let port = self.port + number - 1;
+        let options = [
+            format!("--meta={}", self.meta.join(",")),
+            format!("--port={port}"),
+            format!("--store-port={}", port + 100),
+        ];
+        self.add(format!("store-{number}"), "neostore", options.into())
+    }
+
+    fn add(
+        &mut self,
+        name: String,
+        program: &'static str,
+        options: Vec<String>,
+    ) -> Result<(), CliError> {
+        let process = Process::new(self.dir.join(&name), program, options);
+        self.processes.entry(name).or_insert(process).start()
+    }
+
+    /// Where Redis clients reach the store with this number.
+    #[must_use]
+    pub fn address(&self, number: u16) -> String {
+        format!("127.0.0.1:{}", self.port + number - 1)
+    }
+
+    /// What tools ask.
+    #[must_use]
+    pub fn target(&self) -> Target {
+        match self.meta.is_empty() {
+            true => Target::of_dir(self.dir.join("store-1/data")),
+            false => Target::of_cluster(self.meta.clone()),
+        }
+    }
+
+    /// The process of a server, as `store-2`.
+    ///
+    /// # Errors
+    /// There is none of this name.
+    pub fn process(&mut self, name: &str) -> Result<&mut Process, CliError> {
+        self.processes
+            .get_mut(name)
+            .ok_or_else(|| CliError::local(format!("find {name}"), "it was never started"))
+    }
+
+    /// Starts again what somebody has killed, to show that the others go on. What ends by itself is
+    /// a failure.
+    async fn look_after(&mut self, environment: &mut Environment<'_>) -> Result<(), CliError> {
+        let mut ended: BTreeMap<String, Instant> = BTreeMap::new();
+        loop {
+            tokio::time::sleep(PAUSE / 100).await;
+            for (name, process) in &mut self.processes {
+                if process.was_ended()? {
+                    environment.note(&format!(
+                        "{name} was ended; the others go on. It starts again in {PAUSE:?}"
+                    ));
+                    ended.insert(name.clone(), Instant::now());
+                } else if ended.get(name).is_some_and(|since| since.elapsed() > PAUSE) {
+                    environment.note(&format!("{name} starts again"));
+                    ended.remove(name);
+                    process.spawn()?;
+                }
+            }
+        }
+    }
+
+    /// What to try, and a last line for scripts.
+    fn welcome(&self) -> String {
+        let (dir, port, meta) = (self.dir.display(), self.port, self.meta.join(","));
+        let programs = program("neoctl");
+        let programs = programs.parent().unwrap_or(&programs).display();
+        format!(
+            "The cluster serves on the ports {port} to {}. Data and logs are in {dir}.
+
+In another terminal:
+
+    redis-cli -c -p {port} SET greeting hello
+    export PATH=$PATH:{programs} NEOKV_META={meta}
+    neoctl tui
+    kill -9 $(cat {dir}/store-2/pid)    # the others go on; it starts again after {PAUSE:?}
+
+Ctrl-C stops the cluster; the next start finds the data again.
+CLUSTER_READY port={port}
+",
+            port + 2
+        )
+    }
+}
+
+/// `neoctl playground`.
+///
+/// # Errors
+/// A port is taken, or a server does not start or ends by itself.
+pub fn run(args: &Args, port: u16, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    if let Some(taken) = taken(port, 3) {
+        let why = format!("port {taken} is taken, perhaps by a cluster that runs already");
+        return Err(CliError::usage("the cluster cannot start", why, "another --port"));
+    }
+    let dir =
+        if args.target.given.dir { args.target.dir.clone() } else { "./neokv-cluster".into() };
+    environment.note(&format!("three meta servers and three stores start in {}", dir.display()));
+    let mut playground = Playground::new(dir, port, None);
+    playground.start_cluster(3, 16)?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(CliError::Runtime)?;
+    let outcome = runtime.block_on(async {
+        let mut signals = StopSignals::install().map_err(CliError::Runtime)?;
+        output::write(playground.welcome().as_bytes(), environment)?;
+        tokio::select! {
+            biased;
+            _ = signals.next() => Ok(()),
+            failed = playground.look_after(environment) => failed,
+        }
+    });
+    environment.note("the cluster stops");
+    playground.processes.values().for_each(Process::ask_to_stop);
+    playground.processes.values_mut().for_each(Process::wait_or_kill);
+    outcome.map(|()| Exit::Ok)
+}
+
+/// A port that so many stores and meta servers need, and on which somebody listens.
+fn taken(first: u16, members: u16) -> Option<u16> {
+    let mut ports =
+        [0, 100, 200, 300].into_iter().flat_map(|above| (first + above..).take(members.into()));
+    // Not by listening: a program that another thread starts would keep that port for a moment.
+    ports.find(|port| TcpStream::connect((Ipv4Addr::LOCALHOST, *port)).is_ok())
+}
+
+/// Looks again and again until something is so.
+///
+/// # Errors
+/// A look fails, or two minutes have passed.
+pub fn until<T>(
+    what: &str,
+    mut look: impl FnMut() -> Result<Option<T>, CliError>,
+) -> Result<T, CliError> {
+    let began = Instant::now();
+    while began.elapsed() < PATIENCE {
+        if let Some(found) = look()? {
+            return Ok(found);
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    Err(CliError::local(format!("wait until {what}"), format!("{PATIENCE:?} have passed")))
+}

@@ -1,0 +1,117 @@
+//! A Redis client, for `trace`, `bench` and the lessons.
+
+use std::ffi::OsString;
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use neokv_resp::client::{Decoder, Value, encode_command};
+
+use crate::error::CliError;
+
+/// The environment variable with a password, or with the token of a namespace.
+pub const PASSWORD: &str = "NEOKV_PASSWORD";
+
+/// A connection to one store.
+pub struct Connection {
+    address: String,
+    socket: TcpStream,
+    input: BytesMut,
+}
+
+impl Connection {
+    /// Connects, and gives the password if there is one. Each reply may take `timeout`.
+    ///
+    /// # Errors
+    /// The store cannot be reached, or does not let this client in.
+    pub fn open(
+        address: &str,
+        password: Option<&OsString>,
+        timeout: Duration,
+    ) -> Result<Connection, CliError> {
+        let socket = connect(address, timeout).map_err(|why| failed(address, why))?;
+        let mut connection = Connection { address: address.into(), socket, input: BytesMut::new() };
+        let first = match password {
+            Some(password) => connection.call(&[b"AUTH", password.as_encoded_bytes()])?,
+            None => connection.call(&["PING"])?,
+        };
+        if let Value::Error(why) = first { Err(failed(address, why)) } else { Ok(connection) }
+    }
+
+    /// Sends a command, and waits for its reply.
+    ///
+    /// # Errors
+    /// None came. An error that the store answers is a reply.
+    pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, CliError> {
+        self.send(words)?;
+        self.receive().map_err(|why| failed(&self.address, why))
+    }
+
+    /// Sends a command, and does not wait.
+    pub(crate) fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<(), CliError> {
+        self.socket.write_all(&encode(words)).map_err(|why| failed(&self.address, why))
+    }
+
+    fn receive(&mut self) -> io::Result<Value> {
+        let (mut decoder, mut piece) = (Decoder::default(), [0; 4096]);
+        loop {
+            if let Some(reply) = decoder.next(&mut self.input).map_err(io::Error::other)? {
+                return Ok(reply);
+            }
+            match self.socket.read(&mut piece) {
+                Ok(0) => return Err(io::Error::other("it has closed the connection")),
+                Ok(read) => self.input.extend_from_slice(piece.split_at(read).0),
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    return Err(io::ErrorKind::TimedOut.into());
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+}
+
+fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
+    let mut socket = Err(io::Error::other("this server has no Redis port without TLS"));
+    if !address.is_empty() {
+        for found in address.to_socket_addrs()? {
+            socket = socket.or_else(|_| TcpStream::connect_timeout(&found, timeout));
+        }
+    }
+    let socket = socket?;
+    socket.set_nodelay(true)?;
+    socket.set_read_timeout(Some(timeout))?;
+    socket.set_write_timeout(Some(timeout))?;
+    Ok(socket)
+}
+
+fn failed(address: &str, why: impl ToString) -> CliError {
+    CliError::Redis { address: address.into(), why: why.to_string() }
+}
+
+/// A command as it is sent.
+pub(crate) fn encode(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
+    let mut bytes = BytesMut::new();
+    encode_command(words, &mut bytes);
+    bytes.into()
+}
+
+/// Where a reply sends its client, if it does.
+pub(crate) fn moved(reply: &Value) -> Option<&str> {
+    let Value::Error(text) = reply else { return None };
+    text.strip_prefix("MOVED ")?.rsplit(' ').next()
+}
+
+/// A reply of RESP2 in one line, in the words of `redis-cli`.
+pub(crate) fn in_words(reply: &Value) -> String {
+    match reply {
+        Value::Simple(text) => text.clone(),
+        Value::Error(text) => format!("(error) {text}"),
+        Value::Integer(number) => format!("(integer) {number}"),
+        Value::Bulk(bytes) => format!("\"{}\"", bytes.escape_ascii()),
+        Value::Array(items) => {
+            format!("[{}]", items.iter().map(in_words).collect::<Vec<_>>().join(", "))
+        }
+        _ => "(nil)".into(),
+    }
+}

@@ -1,0 +1,292 @@
+//! How every replica is at one moment, as each store says itself.
+//!
+//! ```text
+//!   meta servers ── stores, Regions ──┐
+//!   every store ─── roles, indexes, events ──▶ Survey
+//! ```
+//!
+//! A [`Surveyor`] keeps its sessions and the events that it has heard. So the next survey costs
+//! each store one call that reads no row, and what a store has said outlives it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use neokv_encoding::region::Descriptor;
+use neokv_inspect::online::{Clients, Event, ReplicaStatus, Session, StoreStatus};
+use neokv_inspect::timeline::Timeline;
+use neokv_inspect::{Source, raft};
+
+use crate::cluster::Cluster;
+use crate::error::CliError;
+use crate::output::header::Header;
+use crate::output::json::Timestamp;
+use crate::target::{About, Target};
+
+/// See the module.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Survey {
+    /// When it was made, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// Who was asked, in words.
+    pub asked: String,
+    /// What that is.
+    pub kind: SourceKind,
+    /// Why the meta servers give no answer. Stores and Regions are then those of their last one.
+    pub problem: Option<String>,
+    /// The stores by id; `None` for one that gives no answer.
+    pub stores: BTreeMap<u64, Option<Clients>>,
+    /// The Regions by id.
+    pub regions: BTreeMap<u64, Region>,
+}
+
+/// What a survey is of.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum SourceKind {
+    /// The files of one store.
+    #[default]
+    Files,
+    /// One running server.
+    Server,
+    /// All stores of a cluster.
+    Cluster,
+}
+
+/// One Region of a survey.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Region {
+    /// The newest shape that anybody knows.
+    pub descriptor: Descriptor,
+    /// The replicas that answer, by store.
+    pub replicas: BTreeMap<u64, ReplicaStatus>,
+    /// What has happened to it.
+    pub timeline: Arc<Timeline>,
+}
+
+impl Region {
+    /// The store whose replica leads the newest term.
+    #[must_use]
+    pub fn leader(&self) -> Option<u64> {
+        let term = self.most(|replica| replica.term);
+        self.replicas
+            .iter()
+            .find(|(_, it)| it.role == "leader" && it.term == term)
+            .map(|(store, _)| *store)
+    }
+
+    /// The greatest such number among its replicas.
+    pub fn most(&self, number: impl Fn(&ReplicaStatus) -> u64) -> u64 {
+        self.replicas.values().map(number).max().unwrap_or(0)
+    }
+
+    /// Committed entries that a replica has not applied.
+    #[must_use]
+    pub fn lag(&self, replica: &ReplicaStatus) -> u64 {
+        self.most(|replica| replica.committed).saturating_sub(replica.applied)
+    }
+}
+
+impl Survey {
+    /// The Region that has a slot.
+    #[must_use]
+    pub fn region_of(&self, slot: u16) -> Option<&Region> {
+        let found = self.regions.values().filter(|region| region.descriptor.slots.contains(slot));
+        found.max_by_key(|region| region.descriptor.epoch.version)
+    }
+
+    /// The Region with this id.
+    ///
+    /// # Errors
+    /// There is none.
+    pub fn region(&self, id: u64) -> Result<&Region, CliError> {
+        let ids = self.regions.keys().copied();
+        self.regions
+            .get(&id)
+            .ok_or_else(|| crate::error::missing("Region", id, ids, "neoctl region list"))
+    }
+
+    /// What an answer from it begins with.
+    #[must_use]
+    pub fn header(&self) -> Header {
+        Header::Survey { asked: self.asked.clone(), read_at: Timestamp(self.at_ms) }
+    }
+
+    /// Takes in what somebody says that a Region is.
+    fn note(&mut self, descriptor: &[u8]) -> Option<&mut Region> {
+        let descriptor = Descriptor::decode(descriptor).ok()?;
+        let (replicas, timeline) = Default::default();
+        let region = self.regions.entry(descriptor.id).or_insert_with(|| Region {
+            descriptor: descriptor.clone(),
+            replicas,
+            timeline,
+        });
+        let age = |it: &Descriptor| (it.epoch.version, it.epoch.conf_ver);
+        if age(&descriptor) > age(&region.descriptor) {
+            region.descriptor = descriptor;
+        }
+        Some(region)
+    }
+
+    fn add(&mut self, status: StoreStatus) {
+        self.stores.insert(status.store, Some(status.clients.unwrap_or_default()));
+        for replica in status.replicas {
+            if let Some(region) = self.note(&replica.descriptor) {
+                region.replicas.insert(
+                    status.store,
+                    ReplicaStatus { descriptor: Default::default(), ..replica },
+                );
+            }
+        }
+    }
+}
+
+/// Makes one survey after the other.
+pub struct Surveyor {
+    target: Target,
+    cluster: Option<Cluster>,
+    /// By store; `None` stands for the only one.
+    sessions: BTreeMap<Option<u64>, Watched>,
+    timelines: BTreeMap<u64, Arc<Timeline>>,
+    /// The survey of a directory without a server, and when that was changed last.
+    dead: Option<(SystemTime, Survey)>,
+}
+
+/// A session, and the number of the last event that it has told.
+struct Watched(Session, u64);
+
+type Heard = (Watched, StoreStatus, Vec<Event>);
+
+impl Surveyor {
+    /// Nobody is asked yet.
+    ///
+    /// # Errors
+    /// The options do not go together.
+    pub fn new(target: &Target) -> Result<Surveyor, CliError> {
+        let cluster = target.asks_cluster()?.then(|| Cluster::open(&target.cluster)).transpose()?;
+        let (sessions, timelines) = Default::default();
+        Ok(Surveyor { target: target.clone(), cluster, sessions, timelines, dead: None })
+    }
+
+    /// Asks everybody.
+    ///
+    /// # Errors
+    /// The one store gives no answer, or the meta servers have never given one.
+    pub fn survey(&mut self, at_ms: u64) -> Result<Survey, CliError> {
+        let mut survey =
+            if self.cluster.is_some() { self.of_cluster()? } else { self.of_store(at_ms)? };
+        self.timelines.retain(|id, _| survey.regions.contains_key(id));
+        for (id, region) in &mut survey.regions {
+            let timeline = self.timelines.entry(*id).or_default();
+            let listed = region.descriptor.peers.iter().map(|peer| (peer.id, peer.store));
+            for (peer, store) in
+                listed.chain(region.replicas.iter().map(|(store, it)| (it.peer, *store)))
+            {
+                if !timeline.peers.contains_key(&peer) {
+                    Arc::make_mut(timeline).peers.insert(peer, store);
+                }
+            }
+            region.timeline = Arc::clone(timeline);
+        }
+        Ok(Survey { at_ms, ..survey })
+    }
+
+    fn of_cluster(&mut self) -> Result<Survey, CliError> {
+        let asked = format!("{} (live cluster)", self.target.cluster.meta.join(","));
+        let mut survey = Survey { asked, kind: SourceKind::Cluster, ..Survey::default() };
+        match self.cluster.as_ref().map(Cluster::describe).transpose() {
+            Ok(known) => self.target.remember(known.unwrap_or_default()),
+            Err(error) if self.target.surveyed().is_some() => {
+                survey.problem = Some(error.to_string())
+            }
+            Err(error) => return Err(error),
+        }
+        let known = self.target.known()?;
+        for region in &known.regions {
+            survey.note(&region.descriptor);
+        }
+        let present =
+            known.stores.iter().filter(|it| it.store.as_ref().is_some_and(|store| !store.left));
+        survey.stores = present.map(|store| (store.id, None)).collect();
+        // All at once: one that hangs takes the whole timeout.
+        let mut sessions = std::mem::take(&mut self.sessions);
+        let heard: Vec<(u64, Heard)> = std::thread::scope(|scope| {
+            let asking = survey.stores.keys().map(|&id| {
+                let (watched, target) =
+                    (sessions.remove(&Some(id)), self.target.on_store(Some(id)));
+                scope.spawn(move || Some((id, hear(watched, &target).ok()??)))
+            });
+            asking
+                .collect::<Vec<_>>()
+                .into_iter()
+                .filter_map(|thread| thread.join().ok()?)
+                .collect()
+        });
+        heard.into_iter().for_each(|(id, heard)| self.take_in(Some(id), heard, &mut survey));
+        Ok(survey)
+    }
+
+    fn of_store(&mut self, at_ms: u64) -> Result<Survey, CliError> {
+        if let Some(heard) = hear(self.sessions.remove(&None), &self.target)? {
+            let asked = format!("{} (asked the server, pid {})", heard.0.0.place, heard.1.pid);
+            let mut survey = Survey { asked, kind: SourceKind::Server, ..Survey::default() };
+            self.take_in(None, heard, &mut survey);
+            return Ok(survey);
+        }
+        // Each start of a server makes files, and so changes this time.
+        let changed = self.target.dir.metadata().and_then(|dir| dir.modified()).ok();
+        if let Some((_, survey)) = self.dead.as_ref().filter(|(seen, _)| Some(*seen) == changed) {
+            return Ok(survey.clone());
+        }
+        let mut files = self.target.clone();
+        files.offline = true;
+        let (source, _) = files.open(About::Store, at_ms)?;
+        let mut survey =
+            Survey { asked: format!("{} ({})", source.place, source.server), ..Survey::default() };
+        survey.add(recorded(&source)?);
+        self.dead =
+            changed.filter(|_| !source.server.running).map(|changed| (changed, survey.clone()));
+        Ok(survey)
+    }
+
+    fn take_in(&mut self, id: Option<u64>, (watched, status, events): Heard, survey: &mut Survey) {
+        for event in events {
+            Arc::make_mut(self.timelines.entry(event.region).or_default()).add(status.store, event);
+        }
+        self.sessions.insert(id, watched);
+        survey.add(status);
+    }
+}
+
+/// Asks a store, in a new session if the last one is over. `None` if there are only its files.
+fn hear(watched: Option<Watched>, target: &Target) -> Result<Option<Heard>, CliError> {
+    let ask = |Watched(session, last)| {
+        let (status, events) = session.status(last)?;
+        Ok((Watched(session, events.last().map_or(last, |event| event.number)), status, events))
+    };
+    match watched.map(ask) {
+        Some(Ok(heard)) => Ok(Some(heard)),
+        _ => target.session(About::Store)?.map(|session| ask(Watched(session, 0))).transpose(),
+    }
+}
+
+/// What the records of a store say about its replicas. They have no roles.
+fn recorded(source: &Source) -> Result<StoreStatus, CliError> {
+    let replicas =
+        source.regions.iter().zip(raft::states(source, None)?).filter_map(|(records, state)| {
+            let positions = state.positions();
+            Some(ReplicaStatus {
+                region: records.id,
+                peer: records.replica().filter(|_| !records.is_tombstone())?.peer,
+                descriptor: records.descriptor()?.encode().into(),
+                role: "on disk".into(),
+                term: state.vote.map_or(0, |vote| vote.term),
+                purged: positions.purged.unwrap_or(0),
+                applied: positions.applied.unwrap_or(0),
+                committed: positions.committed.unwrap_or(0),
+                last: state.last.or(positions.purged).unwrap_or(0),
+                stopped: String::new(),
+            })
+        });
+    let store = source.identity.map_or(0, |identity| identity.store_id);
+    Ok(StoreStatus { store, replicas: replicas.collect(), ..StoreStatus::default() })
+}

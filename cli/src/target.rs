@@ -1,0 +1,302 @@
+//! Who is asked: the options that name a source, and the store that follows from them.
+//!
+//! | options | answers |
+//! | --- | --- |
+//! | `--dir` | the server that runs on it; its files if none answers, or with `--offline` |
+//! | `--server` | the server at this address |
+//! | `--meta` and `--store` | that store of the cluster |
+//! | `--meta` | the meta servers; about keys and logs, the leaders of their Regions |
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args};
+use neokv_encoding::region::Descriptor;
+use neokv_encoding::slot::SlotRange;
+use neokv_inspect::key_list::Part;
+use neokv_inspect::online::Session;
+use neokv_inspect::{InspectError, Source};
+use neokv_meta::api::DescribeReply;
+use neokv_meta::decide::regions::owners;
+
+use crate::cluster::{self, Cluster};
+use crate::error::{CliError, missing};
+use crate::output::GLOBAL;
+use crate::output::header::{Header, StoreHeader};
+use crate::replay;
+
+/// Where answers come from.
+#[derive(Clone, Debug, Args)]
+#[group(skip)]
+pub struct Target {
+    /// Data directory of the store
+    #[arg(
+        long,
+        global = true,
+        value_name = "DIR",
+        display_order = GLOBAL,
+        env = "NEOKV_DIR",
+        hide_env_values = true,
+        default_value = "./neokv-data"
+    )]
+    pub dir: PathBuf,
+    /// Read its files, and do not ask the server that runs on it
+    #[arg(long, global = true, display_order = GLOBAL)]
+    pub offline: bool,
+    /// Apply the log first, in a copy: the state that the next start would reach
+    #[arg(long, global = true, display_order = GLOBAL)]
+    pub replay: bool,
+    /// The live cluster
+    #[command(flatten)]
+    pub cluster: cluster::Options,
+    /// What of it was on the command line
+    #[arg(skip)]
+    pub given: Given,
+    /// What the meta servers have told the last survey. Clones share it, and so find the stores
+    /// also while no meta server answers.
+    #[arg(skip)]
+    surveyed: Arc<Mutex<Option<Arc<DescribeReply>>>>,
+}
+
+/// Which sources of answers were named on the command line, and not by the environment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Given {
+    /// The directory of a store: `--dir`, or an option that needs one.
+    pub dir: bool,
+    /// A live cluster: `--meta`.
+    pub meta: bool,
+}
+
+/// What a question is about. In a cluster that tells which store is asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum About {
+    /// A store as a whole.
+    Store,
+    /// A Region; `None` for the only one.
+    Region(Option<u64>),
+    /// The keys of a slot.
+    Slot(u16),
+}
+
+/// The stores that together have some slots.
+pub struct Keyspace {
+    /// Who answers.
+    pub header: Header,
+    sources: BTreeMap<u64, Source>,
+    parts: Vec<(u64, SlotRange)>,
+}
+
+impl Keyspace {
+    /// Who is asked about which slots, in their order.
+    #[must_use]
+    pub fn parts(&self) -> Vec<Part<'_>> {
+        self.parts
+            .iter()
+            .filter_map(|(store, slots)| Some((self.sources.get(store)?, *slots)))
+            .collect()
+    }
+}
+
+impl Target {
+    /// The directory of a store, whatever the environment says.
+    #[must_use]
+    pub fn of_dir(dir: PathBuf) -> Target {
+        let (cluster, surveyed) = Default::default();
+        Target {
+            dir,
+            offline: false,
+            replay: false,
+            cluster,
+            given: Given { dir: true, meta: false },
+            surveyed,
+        }
+    }
+
+    /// The cluster of these meta servers, whatever the environment says.
+    #[must_use]
+    pub fn of_cluster(meta: Vec<String>) -> Target {
+        let cluster = cluster::Options { meta, ..Default::default() };
+        Target {
+            cluster,
+            given: Given { dir: false, meta: true },
+            ..Target::of_dir(PathBuf::new())
+        }
+    }
+
+    /// The same, with this store of the cluster asked.
+    #[must_use]
+    pub fn on_store(&self, store: Option<u64>) -> Target {
+        let store = store.or(self.cluster.store);
+        Target { cluster: cluster::Options { store, ..self.cluster.clone() }, ..self.clone() }
+    }
+
+    /// Notes which of its options were on this command line.
+    pub fn note_given(&mut self, matches: &ArgMatches) {
+        let given = |name| matches.value_source(name) == Some(ValueSource::CommandLine);
+        self.given =
+            Given { dir: given("dir") || self.replay || self.offline, meta: given("meta") };
+    }
+
+    /// Whether a command that both can answer asks the cluster as a whole, and not one store.
+    ///
+    /// # Errors
+    /// The options name several sources.
+    pub fn asks_cluster(&self) -> Result<bool, CliError> {
+        let cluster::Options { meta, server, store, .. } = &self.cluster;
+        let named = [self.given.dir, self.given.meta || store.is_some(), server.is_some()];
+        if named.iter().filter(|is_named| **is_named).count() > 1 {
+            return Err(CliError::usage(
+                "the options name several sources",
+                "an answer comes from a directory, from a cluster, or from one server",
+                "one of --dir, --meta and --server",
+            ));
+        }
+        Ok(!self.given.dir && !meta.is_empty() && server.is_none() && store.is_none())
+    }
+
+    /// What the meta servers know.
+    ///
+    /// # Errors
+    /// None of them answers.
+    pub fn known(&self) -> Result<Arc<DescribeReply>, CliError> {
+        self.surveyed().map_or_else(|| Ok(Arc::new(Cluster::open(&self.cluster)?.describe()?)), Ok)
+    }
+
+    pub(crate) fn surveyed(&self) -> Option<Arc<DescribeReply>> {
+        self.surveyed.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn remember(&self, known: DescribeReply) {
+        *self.surveyed.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(known));
+    }
+
+    /// A session with the server that has the answer; `None` if the files of a directory have it.
+    ///
+    /// # Errors
+    /// The options do not tell which server it is, or it gives no answer.
+    pub fn session(&self, about: About) -> Result<Option<Session>, CliError> {
+        if self.asks_cluster()? || self.cluster.store.is_some() {
+            let known = self.known()?;
+            let store = self.cluster.store.map_or_else(|| leader(&known, about), Ok)?;
+            return self.session_with(&known, store).map(Some);
+        }
+        match &self.cluster.server {
+            Some(address) => self.cluster.session(address).map(Some),
+            None if self.offline || self.replay => Ok(None),
+            None => Ok(Session::local(&self.dir, self.cluster.timeout).ok()),
+        }
+    }
+
+    fn session_with(&self, known: &DescribeReply, store: u64) -> Result<Session, CliError> {
+        let session = self.cluster.session(address(known, store)?)?;
+        // A new store may have the address of one that is lost.
+        match session.status(u64::MAX)?.0.store {
+            found if found == store => Ok(session),
+            found => Err(InspectError::Server {
+                place: session.place,
+                why: format!("store {found} is there, not {store}"),
+            }
+            .into()),
+        }
+    }
+
+    /// Opens the store that has the answer.
+    ///
+    /// # Errors
+    /// Those of [`Target::session`], or the directory cannot be opened.
+    pub fn open(&self, about: About, now_ms: u64) -> Result<(Source, Header), CliError> {
+        let (source, replayed) = match self.session(about)? {
+            Some(session) => (Source::online(&session, now_ms)?, None),
+            None if self.replay => {
+                replay::open(&self.dir, now_ms).map(|(source, entries)| (source, Some(entries)))?
+            }
+            None => (Source::open(&self.dir, now_ms)?, None),
+        };
+        let region = match about {
+            About::Store => None,
+            About::Region(region) => region,
+            About::Slot(slot) => source.region_of(slot).map(|region| region.id),
+        };
+        let header = Header::Store(StoreHeader::new(&source, replayed).about(region));
+        Ok((source, header))
+    }
+
+    /// Opens one store, or in a cluster all that lead some of these slots.
+    ///
+    /// # Errors
+    /// Those of [`Target::open`].
+    pub fn keyspace(&self, slots: SlotRange, now_ms: u64) -> Result<Keyspace, CliError> {
+        if !self.asks_cluster()? {
+            let (source, header) = self.open(About::Store, now_ms)?;
+            return Ok(Keyspace { header, sources: [(0, source)].into(), parts: vec![(0, slots)] });
+        }
+        let known = self.known()?;
+        let (regions, leaders): (Vec<_>, BTreeMap<_, _>) =
+            regions(&known).map(|(it, leader)| (it.clone(), (it.id, leader))).unzip();
+        let (mut sources, mut parts) = (BTreeMap::new(), Vec::new());
+        for (part, region) in owners(&regions).into_iter().filter(|(part, _)| part.overlaps(&slots))
+        {
+            let store = leaders
+                .get(&region.id)
+                .copied()
+                .flatten()
+                .ok_or(CliError::NoLeader { region: region.id })?;
+            if let Entry::Vacant(place) = sources.entry(store) {
+                place.insert(Source::online(&self.session_with(&known, store)?, now_ms)?);
+            }
+            // A store that has given the Region away since would answer that there are no keys.
+            let has = |slot| sources.get(&store).is_some_and(|it| it.region_of(slot).is_some());
+            if !has(part.start) || !has(part.end.saturating_sub(1)) {
+                return Err(CliError::NoLeader { region: region.id });
+            }
+            parts.push((store, part));
+        }
+        let stores = sources.values().map(|source| StoreHeader::new(source, None)).collect();
+        Ok(Keyspace { header: Header::Leaders { stores }, sources, parts })
+    }
+}
+
+/// The Regions of a cluster, each with the store that leads it.
+fn regions(known: &DescribeReply) -> impl Iterator<Item = (Descriptor, Option<u64>)> {
+    known.regions.iter().filter_map(|region| {
+        let descriptor = Descriptor::decode(&region.descriptor).ok()?;
+        let leader =
+            descriptor.peers.iter().find(|peer| peer.id == region.leader).map(|peer| peer.store);
+        Some((descriptor, leader))
+    })
+}
+
+/// The store that leads what a question is about.
+fn leader(known: &DescribeReply, about: About) -> Result<u64, CliError> {
+    let ids = regions(known).map(|(region, _)| region.id);
+    let which = |what, hint| CliError::usage(what, "a cluster has several", hint);
+    let (region, leader) = match about {
+        About::Store => Err(which("which store?", "--store ID, one of neoctl store list")),
+        About::Region(None) => {
+            let only = regions(known).next().filter(|_| known.regions.len() == 1);
+            only.ok_or_else(|| {
+                which("which Region?", "--region ID; neoctl slot of KEY tells that of a key")
+            })
+        }
+        About::Region(Some(id)) => regions(known)
+            .find(|(region, _)| region.id == id)
+            .ok_or_else(|| missing("Region", id, ids, "neoctl region list")),
+        About::Slot(slot) => {
+            let found = regions(known).filter(|(region, _)| region.slots.contains(slot));
+            let newest = found.max_by_key(|(region, _)| region.epoch.version);
+            newest.ok_or_else(|| missing("Region for slot", slot, ids, "neoctl doctor"))
+        }
+    }?;
+    leader.ok_or(CliError::NoLeader { region: region.id })
+}
+
+/// Where tools and other stores reach a store.
+fn address(known: &DescribeReply, id: u64) -> Result<&str, CliError> {
+    let found =
+        known.stores.iter().find(|store| store.id == id).and_then(|store| store.store.as_ref());
+    let ids = known.stores.iter().map(|store| store.id);
+    Ok(&found.ok_or_else(|| missing("store", id, ids, "neoctl store list"))?.store_address)
+}

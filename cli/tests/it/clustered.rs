@@ -1,0 +1,115 @@
+//! A real cluster: leaders and replicas move as they are asked to, and a lost majority is
+//! recovered.
+
+use neoctl::playground::until;
+
+use crate::real::{Real, column};
+
+impl Real {
+    /// Lets a store lead Region 4.
+    pub fn transfer(&self, store: u64) {
+        self.until(&format!("region transfer 4 {store} -w"), "has begun");
+        self.until("meta operators", "Nothing is under way");
+        self.until("slot map", &format!("{store}(leader)"));
+    }
+
+    fn write(&self, line: &str) {
+        until(line, || Ok((self.redis(line) == "OK").then_some(()))).unwrap();
+    }
+
+    fn kill(&mut self, store: u16) {
+        self.0.process(&format!("store-{store}")).unwrap().kill();
+    }
+
+    fn start(&mut self, store: u16) {
+        self.0.process(&format!("store-{store}")).unwrap().start().unwrap();
+    }
+}
+
+#[test]
+fn keys_come_from_the_leaders_of_all_regions() {
+    let real = Real::cluster(3);
+    ["a", "b", "c"].iter().for_each(|key| real.write(&format!("SET {key} 1")));
+    assert_eq!(column(&real.json("keys list")["keys"], "/key/decoded"), ["b", "c", "a"]);
+    assert_eq!(real.json("keys list --limit 2")["more"], true);
+    assert_eq!(real.json("keys count")["keys"], 3);
+    assert_eq!(column(&real.json("region size")["rows"], "/keys"), ["1", "1", "1"]);
+    real.says("raft log", 2, "which Region?");
+    real.says("cf stats", 2, "which store?");
+    real.says("cf stats --store 77", 1, "the cluster has 1, 2, 3");
+    real.says(
+        &format!("--server {} raft log --limit 0", real.0.target().cluster.meta[0]),
+        0,
+        "put {meta}cluster",
+    );
+}
+
+#[test]
+fn a_leader_and_a_replica_move_and_the_timeline_tells_why() {
+    let mut real = Real::cluster(1);
+    real.transfer(1);
+    real.transfer(2);
+    real.says("raft timeline", 0, "store 1 handed over, as the meta servers asked");
+    let steps = column(&real.json("trace -w SET a 1")["write"]["steps"], "/kind");
+    let place = |kind| steps.iter().position(|step| step == kind).unwrap();
+    assert!(
+        place("acknowledged") < place("committed") && place("committed") < place("applied"),
+        "{steps:?}"
+    );
+    real.says("trace -w --store 3 SET a 2", 1, "MOVED");
+
+    real.says("region remove-peer 4 3 -w", 4, "not confirmed");
+    real.until("region remove-peer 4 3 -w --yes", "has begun");
+    real.until("raft timeline", "store 3 installs a snapshot");
+    real.until("region list", " 1-6 ");
+    real.until("region check", "Nothing wrong");
+    real.says("get a --store 3", 0, "\"1\"");
+
+    real.kill(2);
+    real.until("raft timeline", "the process of store 2 ended");
+    real.says("region check", 1, "the replica on store 2 gives no answer");
+    real.says("get a --store 2", 3, "NEO-C-0006");
+}
+
+#[test]
+fn a_region_goes_on_from_its_last_replica_although_that_missed_a_change_of_peers() {
+    let mut real = Real::cluster(1);
+    real.transfer(2);
+    real.write("SET kept 1");
+    real.until("get kept --store 1", "\"1\"");
+    real.says("recover plan --lost 2,3", 4, "store 2 is not lost");
+    // Without store 1 the others go on, and give the Region a peer in place of that on store 3.
+    real.kill(1);
+    real.until("trace -w SET gone 1", "OK");
+    real.0.add_store(4).unwrap();
+    let fourth = column(&real.json("store list")["stores"], "/id").pop().unwrap();
+    real.until(&format!("region add-peer 4 {fourth} --replace 3 -w"), "has begun");
+    real.until("region list", " 1-6 ");
+    real.kill(2);
+    real.kill(4);
+    let (copy, dir) = (tempfile::tempdir().unwrap(), real.0.process("store-1").unwrap().data());
+    std::process::Command::new("cp").arg("-rT").args([&dir, copy.path()]).status().unwrap();
+    real.start(1);
+
+    let lost = format!("--lost 2,{fourth}");
+    let apply = format!("recover apply {} {lost}", dir.display());
+    real.until(&format!("recover plan {lost}"), "Stop store 1");
+    real.says("recover plan --lost 2", 4, &format!("store {fourth} may have a newer log"));
+    real.says(&format!("recover apply {} {lost} -w --yes", copy.path().display()), 4, "is a copy");
+    real.says(&format!("{apply} -w --yes"), 4, "in use");
+    real.kill(1);
+    real.says(&format!("recover plan {lost}"), 4, "store 1 may have a newer log");
+    real.says(&apply, 4, "--write");
+    real.says(&format!("{apply} -w"), 4, "not confirmed");
+    real.says(&format!("{apply} --dry-run"), 0, "the only voter of Regions 4");
+    real.says(&format!("{apply} -w --yes"), 0, "Start store 1");
+    real.start(1);
+    real.write("SET after 1");
+    assert_eq!(real.redis("GET kept"), "1");
+    real.says(&format!("recover plan {lost}"), 1, "no Region to recover");
+
+    // The meta servers believe it, and add replicas again.
+    real.0.add_store(5).unwrap();
+    real.until("region consistency", "3 replicas");
+    real.says("verify --store 1", 0, "All rows agree");
+}

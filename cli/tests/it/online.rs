@@ -1,0 +1,228 @@
+//! One running server, asked through its inspection service.
+
+use std::io::{BufRead as _, BufReader};
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::process::{Command, Stdio};
+use std::thread;
+
+use neoctl::playground::until;
+use neokv_inspect::online::Session;
+use neokv_inspect::{Source, value};
+
+use crate::real::{Real, TIMEOUT, column};
+use crate::stores::user;
+
+#[test]
+fn what_was_acknowledged_is_shown_at_once_and_whole_while_others_write() {
+    let mut real = Real::alone(&["--write-behind=1mb"]);
+    let mut other = real.connect();
+    real.redis("ZADD busy 0 0");
+    // Until the server is gone.
+    let writer = thread::spawn(move || {
+        (0_u64..)
+            .take_while(|n| {
+                other.call(&["ZADD", "busy", &n.to_string(), &(n % 300).to_string()]).is_ok()
+            })
+            .count()
+    });
+    let commands = [
+        ("APPEND string #", "GET string", None),
+        ("SETRANGE long 2#000 #", "GET long", None),
+        ("HSET hash # v#", "HGETALL hash", Some(2)),
+        ("LPUSH list #", "LRANGE list 0 -1", Some(1)),
+        ("SADD set #", "SMEMBERS set", Some(1)),
+        ("ZADD zset -#.5 #", "ZRANGE zset 0 -1 WITHSCORES", Some(2)),
+    ];
+    for (round, (write, read, lines_per_row)) in
+        (0..5).flat_map(|round| commands.map(|it| (round, it)))
+    {
+        real.redis(&write.replace('#', &round.to_string()));
+        let (key, expected) = (read.split(' ').nth(1).unwrap(), real.redis(read));
+        assert_eq!(real.run(&format!("get {key} -o raw")).1.trim_end(), expected, "{read}");
+        let dump = real.json(&format!("dump-key {key}"));
+        assert_eq!(dump["type"], real.redis(&format!("TYPE {key}")));
+        if let Some(lines) = lines_per_row {
+            assert_eq!(
+                dump["groups"][1]["rows"].as_array().unwrap().len() * lines,
+                expected.lines().count()
+            );
+        }
+        // Both indexes and the record are of one state, or these find a problem.
+        real.json("dump-key busy --limit 0");
+        real.json("verify");
+    }
+    real.0.process("store-1").unwrap().kill();
+    assert!(writer.join().unwrap() > 0);
+}
+
+#[test]
+fn the_server_and_its_files_give_the_same_answers() {
+    let mut real = Real::alone(&["--initial-regions=2"]);
+    let (mut client, value) = (real.connect(), "v".repeat(3000));
+    for number in (0..200).map(|number| number.to_string()) {
+        client.call(&["HSET", "hash", &number, &value]).unwrap();
+        client.call(&["SET", &number, "x"]).unwrap();
+    }
+    // Orphans, over which a dump has to jump.
+    let _ = ["SADD set a b c d e", "DEL set", "SADD set f g h i"].map(|line| real.redis(line));
+    assert_eq!(
+        column(&real.json("dump-key set --limit 2")["groups"], "/role"),
+        ["live", "live", "orphan"]
+    );
+    real.says("compact", 4, "--write");
+    real.says("compact --offline -w", 4, "in use");
+    real.says("compact -w", 0, "asked the server");
+    let files = column(&real.json("sst list --key hash --family subkey")["rows"], "/name");
+    let [rows, properties] =
+        ["keys --limit 0", "props"].map(|verb| format!("sst {verb} {}", files[0]));
+    let lines = [
+        &rows,
+        &properties,
+        "keys list --limit 0",
+        "dump-key hash --limit 0",
+        "raft log --region 1 --limit 0",
+        "verify",
+        "keys big",
+    ];
+    let online = lines.map(|line| real.json(line));
+    assert_eq!(online[0]["rows"].as_array().unwrap().len(), 204);
+    real.0.process("store-1").unwrap().kill();
+    for (line, online) in lines.iter().zip(online) {
+        assert!(real.json(line) == online, "{line}");
+    }
+    real.says("compact -w", 0, "no server on it");
+    real.0.process("store-1").unwrap().start().unwrap();
+    assert_eq!(real.redis("DBSIZE"), "202");
+}
+
+#[test]
+fn a_json_value_is_indented_too() {
+    let real = Real::alone(&[]);
+    real.redis(r#"MSET whole {"a":["\u009b"]} cut {"a":"#);
+    real.says("get whole", 0, "Read as JSON\n{\n  \"a\": [\n    \"\u{fffd}\"\n  ]\n}\n");
+    assert!(!real.run("get cut").1.contains("JSON"));
+}
+
+#[test]
+fn time_tells_each_value_that_a_client_has_seen() {
+    let real = Real::alone(&[]);
+    let writes = [
+        "SADD s a b c d e f",
+        "SPOP s 2",
+        "SADD t x",
+        "SMOVE t s x",
+        "INCR s",
+        "FLUSHALL",
+        "SADD s z",
+    ];
+    let seen = writes.map(|write| (real.redis(write), real.redis("SMEMBERS s")).1);
+    for (index, seen) in (7..).zip(seen) {
+        assert_eq!(real.run(&format!("time s --at {index} -o raw")).1.trim_end(), seen, "{index}");
+    }
+    assert_eq!(
+        column(&real.json("time s")["entries"], "/index"),
+        ["7", "8", "10", "11", "12", "13"]
+    );
+    assert_eq!(
+        column(&real.json("time s --at 8")["at"]["rows"], "/change"),
+        ["put", "deleted", "deleted"]
+    );
+    real.says("time s --at 99", 1, "it has 6 to 13");
+}
+
+#[test]
+fn time_shows_no_value_that_depends_on_purged_entries() {
+    let real = Real::alone(&["--raft-log-entries=200"]);
+    let mut client = real.connect();
+    real.redis("MSET n 100 m 100");
+    (0..200).for_each(|_| drop(client.call(&["INCR", "other"]).unwrap()));
+    real.until("time n", "None.");
+    let _ =
+        ["INCR n", "SET n 1 NX", "SET n 1 EX 0", "SET n 5", "INCR n", "INCR n", "INCR m", "INCR m"]
+            .map(|it| real.redis(it));
+    let values = |key| {
+        column(&real.json(&format!("time {key}"))["entries"], "/value/elements/0/value/decoded")
+    };
+    assert_eq!(values("n"), ["null", "null", "null", "5", "6", "7"]);
+    assert_eq!(values("m"), ["null", "102"]);
+}
+
+#[test]
+fn a_trace_sends_a_write_once_and_only_if_it_may() {
+    let real = Real::alone(&[]);
+    real.says("trace INCR n", 4, "it would send INCR n");
+    real.says("trace --dry-run -w INCR n", 0, "nothing was sent");
+    real.says("trace -w FLUSHALL", 2, "no command with a key");
+    real.says("bench", 4, "neoctl:bench:N");
+    let write = real.json("trace -w --flush INCR n")["write"].take();
+    assert_eq!((real.redis("GET n"), real.redis("DBSIZE")), ("1".into(), "1".into()));
+    assert_eq!(column(&write["steps"], "/kind"), ["appended", "stored", "committed", "applied"]);
+    assert_eq!(column(&write["rows"], "/family"), ["metadata", "slot_stats"]);
+    assert!(column(&write["places"], "/file").iter().all(|file| file.contains(".sst")), "{write}");
+    assert_eq!(write["entry"], real.json(&format!("raft entry {}", write["index"]))["bytes"]);
+    real.says("trace -w SADD n x", 1, "No row is different");
+    real.says("trace GET n", 0, "A read needs no entry");
+    real.says("-v get n", 0, "Get(Get { family: \"metadata\"");
+}
+
+#[test]
+fn a_followed_log_prints_each_entry_once() {
+    let real = Real::alone(&[]);
+    let mut follower = real
+        .command("raft log -f -o jsonl")
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let lines = BufReader::new(follower.stdout.take().unwrap()).lines().map_while(Result::ok);
+    let lines: Vec<_> = lines.take(4).inspect(|_| drop(real.redis("INCR n"))).collect();
+    follower.kill().and_then(|()| follower.wait()).unwrap();
+    assert_eq!(
+        column(&serde_json::from_str(&format!("[{}]", lines.join(","))).unwrap(), "/index"),
+        ["6", "7", "8", "9"]
+    );
+}
+
+#[test]
+fn sessions_are_few_keep_their_state_and_do_not_hold_up_a_stop() {
+    let real = Real::alone(&[]);
+    let dir = real.0.target().dir;
+    let sessions: Vec<_> = (0..40).filter_map(|_| Session::local(&dir, TIMEOUT).ok()).collect();
+    assert_eq!(sessions.len(), 32);
+    real.says("region list", 0, "server running");
+    let before = Source::online(&sessions[0], 0).unwrap();
+    real.redis("SET a 1");
+    let has_it =
+        |source: &Source| value::get(source, user("a"), 1).map(|found| found.value.is_some());
+    assert!(
+        !has_it(&before).unwrap() && has_it(&Source::online(&sessions[1], 0).unwrap()).unwrap()
+    );
+    let pid = rustix::process::Pid::from_raw(before.server.pid.unwrap().cast_signed());
+    rustix::process::kill_process(pid.unwrap(), rustix::process::Signal::TERM).unwrap();
+    until("the session ends", || Ok(has_it(&before).err())).unwrap();
+    real.until("get a", "no server on it");
+    real.says("get a", 0, "\"1\"");
+}
+
+#[test]
+fn the_local_socket_takes_no_other_user() {
+    if !rustix::process::geteuid().is_root() {
+        return eprintln!("skipped: only root can be another user");
+    }
+    let real = Real::alone(&[]);
+    let marker = real.0.target().dir.join("NEOKV").metadata().unwrap();
+    let name = neokv_encoding::marker::socket_name(marker.dev(), marker.ino());
+    // A server of HTTP/2 speaks first.
+    let script = "import socket, sys; s = socket.socket(socket.AF_UNIX); \
+        s.connect('\\0' + sys.argv[1]); print(len(s.recv(1)))";
+    let heard = [0, 65534].map(|user| {
+        let mut python = Command::new("python3");
+        python
+            .args(["-c", script, &name[1..]])
+            .env("PATH", "/usr/bin:/usr/local/bin")
+            .current_dir("/");
+        String::from_utf8(python.uid(user).output().unwrap().stdout).unwrap()
+    });
+    assert_eq!(heard, ["1\n", "0\n"]);
+}

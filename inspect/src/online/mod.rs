@@ -1,0 +1,243 @@
+//! A session with the inspection service of a running `neokv`, `neostore` or `neometa`.
+//!
+//! ```text
+//!   Session::local(directory) ─┐              ┌─▶ Source::online: rows, those in memory too
+//!   Session::remote(address) ──┴─▶ Session ───┴─▶ roles, events, the steps of entries, flush
+//! ```
+//!
+//! Calls block. After a call that got no answer the session is over: open another one. Each call is
+//! a debug event of `tracing`.
+
+mod rows;
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hyper_util::rt::TokioIo;
+use neokv_encoding::family::Family;
+use neokv_encoding::marker;
+use neokv_engine::{EngineError, KeyRange};
+use tokio::net::UnixStream;
+use tokio::runtime::{Builder, Runtime};
+use tokio::sync::mpsc;
+use tonic::Streaming;
+pub use tonic::transport::ClientTlsConfig;
+use tonic::transport::{Channel, Endpoint};
+
+use crate::error::{InspectError, ReadError};
+use crate::proto::inspection_client::InspectionClient;
+use crate::proto::question::Kind;
+use crate::proto::{Answer, Empty, Failure, Question};
+pub use crate::proto::{Clients, Event, EventKind, ReplicaStatus, StoreStatus};
+
+/// Largest answer. One row may be a log entry with the largest argument that a server takes.
+const LARGEST: usize = 2 << 30;
+
+/// How long a server may work on its files.
+const MAINTENANCE: Duration = Duration::from_secs(24 * 3600);
+
+/// It has a thread, because connections must answer pings between two calls.
+static RUNTIME: LazyLock<std::io::Result<Runtime>> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build());
+
+type Failed = Box<dyn std::error::Error + Send + Sync>;
+
+/// Work on the files of a store. It changes no value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Maintenance {
+    /// The rows of the row table go to RocksDB.
+    WriteBehind,
+    /// All rows go to files.
+    Flush,
+    /// The files of a range are written anew, without what is deleted.
+    Compact(Family, KeyRange),
+}
+
+/// See the module. Clones are the same session.
+#[derive(Clone)]
+pub struct Session {
+    /// The directory or the address, as it was given.
+    pub place: String,
+    timeout: Duration,
+    /// `None` once it is over.
+    streams: Arc<Mutex<Option<Streams>>>,
+}
+
+struct Streams {
+    questions: mpsc::Sender<Question>,
+    answers: Streaming<Answer>,
+}
+
+impl Session {
+    /// With the server that runs on a directory of this machine. Each answer may take `timeout`.
+    ///
+    /// # Errors
+    /// None runs, it does not serve yet, or it belongs to another user.
+    pub fn local(dir: &Path, timeout: Duration) -> Result<Session, InspectError> {
+        let marker = dir.join(marker::FILE_NAME);
+        let connector = tower::service_fn(move |_| {
+            let marker = marker.metadata();
+            async move {
+                let marker = marker?;
+                let socket =
+                    UnixStream::connect(marker::socket_name(marker.dev(), marker.ino())).await?;
+                // Anybody can listen under such a name.
+                if ![marker.uid(), 0].contains(&socket.peer_cred()?.uid()) {
+                    return Err(std::io::Error::other(
+                        "another user listens in the server's place",
+                    ));
+                }
+                Ok(TokioIo::new(socket))
+            }
+        });
+        Session::open(dir.display().to_string(), timeout, async {
+            Ok(Endpoint::from_static("http://localhost").connect_with_connector(connector).await?)
+        })
+    }
+
+    /// With the server that stores reach at this address, `host:port`.
+    ///
+    /// # Errors
+    /// It cannot be reached, or refuses.
+    pub fn remote(
+        address: &str,
+        tls: Option<ClientTlsConfig>,
+        timeout: Duration,
+    ) -> Result<Session, InspectError> {
+        Session::open(address.to_owned(), timeout, async {
+            let endpoint = match tls {
+                Some(tls) => {
+                    Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)?
+                }
+                None => Endpoint::from_shared(format!("http://{address}"))?,
+            };
+            Ok(endpoint.connect().await?)
+        })
+    }
+
+    fn open(
+        place: String,
+        timeout: Duration,
+        channel: impl Future<Output = Result<Channel, Failed>>,
+    ) -> Result<Session, InspectError> {
+        let streams = within(timeout, async {
+            let mut client =
+                InspectionClient::new(channel.await?).max_decoding_message_size(LARGEST);
+            let (questions, mut asked) = mpsc::channel(1);
+            let answers = client
+                .session(futures_util::stream::poll_fn(move |cx| asked.poll_recv(cx)))
+                .await?;
+            Ok(Streams { questions, answers: answers.into_inner() })
+        });
+        let streams = streams.map_err(|error| error.of("a session", &place))?;
+        Ok(Session { place, timeout, streams: Arc::new(Mutex::new(Some(streams))) })
+    }
+
+    /// How the store is, and its events with a greater number than `after`.
+    ///
+    /// # Errors
+    /// There is no answer.
+    pub fn status(&self, after: u64) -> Result<(StoreStatus, Vec<Event>), InspectError> {
+        let answer =
+            self.ask(Kind::Status(after)).map_err(|error| error.of("the status", &self.place))?;
+        Ok((answer.status.unwrap_or_default(), answer.events))
+    }
+
+    /// The steps that the entries of a Region have made since the first such call.
+    ///
+    /// # Errors
+    /// There is no answer, or no such Region.
+    pub fn trace(&self, region: u64) -> Result<Vec<Event>, InspectError> {
+        Ok(self
+            .ask(Kind::Trace(region))
+            .map_err(|error| error.of("the trace", &self.place))?
+            .events)
+    }
+
+    /// The value that RocksDB has now, without what waits in the row table.
+    ///
+    /// # Errors
+    /// There is no answer.
+    pub fn get_behind(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, InspectError> {
+        self.row(family, key, true).map_err(|error| error.of(family.name(), &self.place))
+    }
+
+    /// Has the server work on its files, and waits until it has.
+    ///
+    /// # Errors
+    /// There is no answer, or the work has failed.
+    pub fn maintain(&self, work: Maintenance) -> Result<(), InspectError> {
+        let question = match work {
+            Maintenance::WriteBehind => Kind::WriteBehind(Empty {}),
+            Maintenance::Flush => Kind::Flush(Empty {}),
+            Maintenance::Compact(family, range) => Kind::Compact(rows::range(family, range)),
+        };
+        let patient = Session { timeout: MAINTENANCE, ..self.clone() };
+        patient.ask(question).map(drop).map_err(|error| error.of("the files", &self.place))
+    }
+
+    /// The next read sees the store as it is then.
+    pub(crate) fn release(&self) -> Result<(), ReadError> {
+        self.ask(Kind::Release(Empty {})).map(drop)
+    }
+
+    fn ask(&self, question: Kind) -> Result<Answer, ReadError> {
+        let mut answer = self.exchange(question)?;
+        answer.failure.take().map_or(Ok(answer), |failure| Err(failure.into()))
+    }
+
+    /// An answer, which may hold a failure.
+    fn exchange(&self, question: Kind) -> Result<Answer, ReadError> {
+        let mut kept = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        let began = Instant::now();
+        let answer = within(self.timeout, async {
+            // Put back with the answer only: a late one would pass for that to the next question.
+            let mut streams = kept.take().ok_or("the session is over")?;
+            streams
+                .questions
+                .send(Question { kind: Some(question.clone()) })
+                .await
+                .or(Err("the connection is closed"))?;
+            let answer = streams.answers.message().await?.ok_or("it has ended the session")?;
+            *kept = Some(streams);
+            Ok(answer)
+        });
+        tracing::debug!("{}: {question:?}: {:.1?}", self.place, began.elapsed());
+        answer
+    }
+}
+
+impl From<Failure> for ReadError {
+    fn from(Failure { why, is_damage }: Failure) -> ReadError {
+        match is_damage {
+            true => EngineError::Corruption { file: None, detail: why }.into(),
+            false => ReadError::Server(why),
+        }
+    }
+}
+
+/// Waits for work on a connection. Of a failure the first cause is told: the layers above it say
+/// only that they have failed.
+fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, Failed>>,
+) -> Result<T, ReadError> {
+    let runtime = RUNTIME.as_ref().map_err(|error| ReadError::Server(error.to_string()))?;
+    let done = runtime.block_on(async { tokio::time::timeout(limit, work).await });
+    done.unwrap_or_else(|_| Err(format!("it has said nothing for {limit:?}").into())).map_err(
+        |error| {
+            let mut cause: &(dyn std::error::Error + 'static) = &*error;
+            while let Some(earlier) = cause.source() {
+                cause = earlier;
+            }
+            ReadError::Server(
+                cause
+                    .downcast_ref::<tonic::Status>()
+                    .map_or_else(|| cause.to_string(), |it| it.message().into()),
+            )
+        },
+    )
+}

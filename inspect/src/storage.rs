@@ -1,0 +1,106 @@
+//! How the rows of a store lie on its disk: families, files, and the share of slots.
+
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{UserKey, decode_slot_stats, slot_bounds};
+use neokv_encoding::slot::{SLOTS, SlotRange};
+use neokv_encoding::slot_stats::SlotStats;
+use neokv_engine::KeyRange;
+pub use neokv_engine::sst::SstFile;
+
+pub use crate::backend::{SstContent, Storage};
+use crate::error::InspectError;
+use crate::key_list::Part;
+use crate::scan::scan;
+use crate::source::Source;
+
+/// The families and their files.
+///
+/// # Errors
+/// They cannot be listed.
+pub fn storage(source: &Source) -> Result<Storage, InspectError> {
+    source.backend.storage().map_err(|error| error.of("the list of files", &source.place))
+}
+
+/// The properties of a file, and so many of its rows from a key on.
+///
+/// # Errors
+/// The file is damaged, or a compaction has replaced it.
+pub fn read(
+    source: &Source,
+    file: &SstFile,
+    from: &[u8],
+    limit: usize,
+) -> Result<SstContent, InspectError> {
+    source
+        .backend
+        .read_sst(&file.name, from, limit)
+        .map_err(|error| source.failed(file.family, error))
+}
+
+/// The newest file that has this very row.
+///
+/// # Errors
+/// A file cannot be read.
+pub fn find(
+    source: &Source,
+    family: Family,
+    key: &[u8],
+    value: &[u8],
+) -> Result<Option<SstFile>, InspectError> {
+    for file in storage(source)?.files.into_iter().filter(|file| file.covers(family, key)) {
+        if let Some((_, found)) = read(source, &file, key, 1)?.rows.pop().filter(|row| row.0 == key)
+        {
+            return Ok((found == value).then_some(file));
+        }
+    }
+    Ok(None)
+}
+
+/// The slots from the first to the last key of a file; `None` if its keys begin with no slot.
+#[must_use]
+pub fn slots_of(file: &SstFile) -> Option<SlotRange> {
+    // The end of a deleted range may stand in place of the last key.
+    let slot = |key: &[u8]| Some(u16::from_be_bytes(*key.first_chunk()?).min(SLOTS - 1));
+    SlotRange::new(slot(&file.first)?, slot(&file.last)? + 1)
+        .filter(|_| Family::DATA.contains(&file.family))
+}
+
+/// Whether a read of a user key has to ask a file: its record or parts are in the file's range.
+#[must_use]
+pub fn may_hold(file: &SstFile, user: &UserKey) -> bool {
+    let has_parts = matches!(file.family, Family::Subkey | Family::ZsetScore)
+        && file.first < user.subkey_prefix(u64::MAX)
+        && user.subkey_prefix(0) <= file.last;
+    has_parts || file.covers(Family::Metadata, &user.metadata())
+}
+
+/// Bytes that some slots have in the files of a family of data, about.
+///
+/// # Errors
+/// RocksDB cannot tell.
+pub fn file_bytes(source: &Source, family: Family, slots: SlotRange) -> Result<u64, InspectError> {
+    let (start, end) = slot_bounds(slots);
+    source
+        .backend
+        .file_bytes(family, KeyRange::new(start, end))
+        .map_err(|error| source.failed(family, error))
+}
+
+/// How many keys each of the 16384 slots has. A count that is damaged is 0.
+///
+/// # Errors
+/// The counts cannot be read.
+pub fn keys_by_slot(parts: &[Part<'_>]) -> Result<Vec<u64>, InspectError> {
+    let mut keys = vec![0_u64; SLOTS.into()];
+    for &(source, slots) in parts {
+        let (start, end) = slot_bounds(slots);
+        scan(source, Family::SlotStats, KeyRange::new(start, end), &mut |_| {}, |key, value| {
+            if let (Ok((slot, _)), Ok(stats)) = (decode_slot_stats(key), SlotStats::decode(value))
+                && let Some(sum) = keys.get_mut(usize::from(slot))
+            {
+                *sum = sum.saturating_add(stats.keys);
+            }
+        })?;
+    }
+    Ok(keys)
+}

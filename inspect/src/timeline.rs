@@ -1,0 +1,200 @@
+//! What has happened to one Region on all its stores, in words, and why its leader changed.
+//!
+//! ```text
+//!   store 2   follows store 1 ── sees that store 1 is gone ── asks for votes ──────── leads
+//!   store 3   follows store 1 ── sees that store 1 is gone ────────── votes ───────── follows
+//!
+//!   why       the process of store 1 ended → store 2 asked for votes in term 2 → store 3 voted
+//!             for it → it leads
+//! ```
+//!
+//! Events of different stores are in the order of their machines' clocks. The cause of an election
+//! follows from the events of its winner; that of a hand-over, from those of the old leader.
+
+use std::collections::BTreeMap;
+
+use crate::online::{Event, EventKind};
+
+/// Most events of a Region that are kept.
+const KEPT: usize = 1000;
+
+/// The events of one Region.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Timeline {
+    /// Each with its store, the oldest first.
+    pub events: Vec<(u64, Event)>,
+    /// The store of every peer that was seen.
+    pub peers: BTreeMap<u64, u64>,
+}
+
+impl Timeline {
+    /// Takes an event of a store in, unless it is there.
+    pub fn add(&mut self, store: u64, event: Event) {
+        let place = |(store, event): &(u64, Event)| (event.at_us, *store, event.number);
+        if let Err(at) = self.events.binary_search_by_key(&place(&(store, event)), place) {
+            self.events.insert(at, (store, event));
+            self.events.drain(..self.events.len().saturating_sub(KEPT));
+        }
+    }
+
+    /// What the replica has done, as it follows "store 2".
+    #[must_use]
+    pub fn sentence(&self, event: &Event) -> String {
+        let (position, other) = (event.position, self.name(event.peer));
+        match event.kind() {
+            EventKind::Started if position == 0 => "starts empty".into(),
+            EventKind::Started => format!("starts with the log applied up to {position}"),
+            EventKind::Stopped => "stops".into(),
+            EventKind::Campaigns => format!("asks for votes in term {position}"),
+            EventKind::Votes => format!("votes → {other} in term {position}"),
+            EventKind::Leads => format!("leads term {position}"),
+            EventKind::Follows => format!("follows {other} in term {position}"),
+            EventKind::LeaderGone => format!("sees that the process of {other} is gone"),
+            EventKind::AskedToLead => format!("is asked to lead ← {other}"),
+            EventKind::HandsOver => format!("hands over → {other}, as the meta servers ask"),
+            EventKind::HandsOverToStop => format!("hands over → {other}, before it stops"),
+            EventKind::Truncated => {
+                format!("removes its entries from {position} on: the leader has others")
+            }
+            EventKind::SnapshotSent => format!("has sent a snapshot → {other}"),
+            EventKind::SnapshotInstalled => format!("installs a snapshot up to entry {position}"),
+            EventKind::Membership => format!("applies a change of the peers: conf_ver {position}"),
+            EventKind::Appended => "appends it to its log".into(),
+            EventKind::Stored => "has it in its write-ahead log, synced as --sync says".into(),
+            EventKind::Acknowledged => format!("hears that {other} has it on its disk"),
+            EventKind::Committed => "commits it: a majority has it".into(),
+            EventKind::Applied => "has applied it: the rows are in the row table".into(),
+            EventKind::Unknown => "does what this release does not know".into(),
+        }
+    }
+
+    /// Why the leader of this moment leads; `None` if no store remembers an election by then.
+    #[must_use]
+    pub fn why(&self, at_us: u64) -> Option<String> {
+        let is_led = |event: &Event| matches!(event.kind(), EventKind::Leads | EventKind::Follows);
+        let known = self.events.iter().filter(|(_, event)| event.at_us <= at_us && is_led(event));
+        let &(winner, won) =
+            known.max_by_key(|(_, event)| (event.position, event.kind() == EventKind::Leads))?;
+        let (term, name) = (won.position, self.name(won.peer));
+        if won.kind() == EventKind::Follows {
+            return Some(format!(
+                "{name} won term {term}; it does not answer, or has forgotten why"
+            ));
+        }
+        let before = || {
+            self.events.iter().rev().filter(|(_, event)| event.at_us <= won.at_us && *event != won)
+        };
+        let own = before().filter(|(store, _)| *store == winner);
+        let mut steps: Vec<String> =
+            own.filter_map(|(_, event)| self.cause(&won, event)).take(1).collect();
+        steps.push(format!("{name} asked for votes in term {term}"));
+        let is_vote = |event: &Event| {
+            (event.kind(), event.position, event.peer) == (EventKind::Votes, term, won.peer)
+        };
+        let voters =
+            before().filter(|(_, event)| is_vote(event)).map(|(store, _)| format!("store {store}"));
+        steps.extend(
+            voters
+                .reduce(|later, earlier| format!("{earlier} and {later}"))
+                .map(|all| format!("{all} voted for it")),
+        );
+        Some(steps.join(" → ") + " → it leads")
+    }
+
+    /// What has made a replica campaign, if this is the last such event before it did.
+    fn cause(&self, won: &Event, event: &Event) -> Option<String> {
+        let (name, other) = (self.name(won.peer), self.name(event.peer));
+        Some(match event.kind() {
+            EventKind::LeaderGone => format!("the process of {other} ended"),
+            EventKind::AskedToLead => {
+                format!("{other} handed over, {}", self.why_handed_over(won))
+            }
+            EventKind::Follows => format!("{other} was silent for an election timeout"),
+            EventKind::Leads => format!("{name} lost its lead, and no other took it"),
+            EventKind::Started => format!("{name} started and heard of no leader"),
+            _ => return None,
+        })
+    }
+
+    fn why_handed_over(&self, won: &Event) -> &'static str {
+        let is_about = |event: &Event| {
+            (event.peer, event.position.saturating_add(1)) == (won.peer, won.position)
+        };
+        let mut events = self.events.iter().rev().filter(|(_, event)| is_about(event));
+        let told = events.find_map(|(_, event)| match event.kind() {
+            EventKind::HandsOver => Some(
+                "as the meta servers asked: they even out leaders, and pass on what people ask",
+            ),
+            EventKind::HandsOverToStop => Some("because it was being stopped"),
+            _ => None,
+        });
+        told.unwrap_or("and no longer tells why, as after a stop")
+    }
+
+    fn name(&self, peer: u64) -> String {
+        self.peers
+            .get(&peer)
+            .map_or_else(|| format!("peer {peer}"), |store| format!("store {store}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::EventKind::*;
+    use super::*;
+
+    /// Store 2 wins term 2 after these events of its own. Store n has peer 10 + n.
+    fn election(before: &[EventKind]) -> Timeline {
+        let mut timeline = Timeline { peers: [(11, 1), (12, 2)].into(), ..Timeline::default() };
+        let won =
+            [(2, Campaigns, 2, 12), (3, Votes, 2, 12), (2, Leads, 2, 12), (3, Follows, 2, 12)];
+        let events = before.iter().map(|kind| (2, *kind, 1, 11)).chain(won);
+        for (at_us, (store, kind, position, peer)) in (1..).zip(events) {
+            let event =
+                Event { number: at_us, at_us, region: 1, kind: kind.into(), position, peer };
+            // A new session tells all events again.
+            (0..2).for_each(|_| timeline.add(store, event));
+        }
+        timeline
+    }
+
+    #[test]
+    fn the_last_cause_before_an_election_is_its_reason() {
+        for (before, cause) in [
+            (&[Follows, LeaderGone][..], "the process of store 1 ended"),
+            (&[LeaderGone, Follows, Campaigns], "store 1 was silent for an election timeout"),
+            (&[Follows, Started], "store 2 started and heard of no leader"),
+            (
+                &[Follows, AskedToLead],
+                "store 1 handed over, and no longer tells why, as after a stop",
+            ),
+        ] {
+            let rest = "store 2 asked for votes in term 2 → store 3 voted for it → it leads";
+            assert_eq!(election(before).why(u64::MAX).unwrap(), format!("{cause} → {rest}"));
+        }
+    }
+
+    #[test]
+    fn the_old_leader_tells_why_it_handed_over() {
+        for (kind, term, words) in [
+            (HandsOver, 1, "meta servers asked"),
+            (HandsOverToStop, 1, "being stopped"),
+            (HandsOver, 0, "no longer tells"),
+        ] {
+            let mut timeline = election(&[Follows, AskedToLead]);
+            timeline
+                .add(1, Event { kind: kind.into(), position: term, peer: 12, ..Event::default() });
+            assert!(timeline.why(u64::MAX).unwrap().contains(words));
+        }
+    }
+
+    #[test]
+    fn nothing_is_made_up_about_a_winner_that_says_nothing() {
+        let timeline = election(&[Started, Follows]);
+        assert_eq!(timeline.why(1), None);
+        assert_eq!(
+            timeline.why(2).unwrap(),
+            "store 1 won term 1; it does not answer, or has forgotten why"
+        );
+    }
+}

@@ -1,0 +1,150 @@
+//! The inspection service: what tools ask of a running store (`proto/inspection.proto`).
+//!
+//! ```text
+//!   tool on this machine ── local socket, named after the directory ──┐
+//!   tool anywhere ───────── the port for stores, or of the meta API ──┴─▶ session ─▶ its thread
+//! ```
+//!
+//! # Who may ask
+//!
+//! A tool sees every key of every namespace, without a password. So the local socket takes only the
+//! server's own user and root, who can read the directory anyway. The ports take whom they take for
+//! stores: with certificates, those who show one. Redis clients have no way to it.
+//!
+//! # What it costs
+//!
+//! A session has a thread of its own, so Raft never waits for its reads. Sessions are few, answers
+//! are short, and a tool that falls silent loses its session and the state that it has kept.
+
+mod events;
+mod local;
+mod routes;
+mod session;
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::stream::{self, BoxStream, StreamExt};
+use neokv_engine::Engine;
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
+use tokio::time::timeout;
+use tonic::{Request, Response, Status, Streaming};
+
+pub(crate) use self::events::{Events, Recorder};
+pub use self::proto::Clients;
+use self::proto::{Answer, Question, inspection_server};
+pub(crate) use self::proto::{EventKind, ReplicaStatus};
+pub use self::routes::WithInspection;
+use self::session::Session;
+
+/// The messages and the server of `proto/inspection.proto`.
+mod proto {
+    tonic::include_proto!("neokv.inspection");
+}
+
+/// Most sessions of a store.
+const SESSIONS: u16 = 32;
+
+/// How long a session waits for the next question, and until an answer is taken.
+const IDLE: Duration = Duration::from_secs(60);
+
+/// How long the end of a store waits for answers that are being made.
+const END: Duration = Duration::from_secs(30);
+
+/// A store, whatever its state machine is.
+pub(crate) trait Inspected: Send + Sync {
+    fn id(&self) -> u64;
+    fn engine(&self) -> &Engine;
+    fn sessions(&self) -> &Sessions;
+    fn replicas(&self) -> Vec<ReplicaStatus>;
+    fn recorder(&self, region: u64) -> Option<Arc<Recorder>>;
+}
+
+/// What the sessions of one store share.
+pub(crate) struct Sessions {
+    pub(crate) events: Arc<Events>,
+    started_us: u64,
+    free: Arc<Semaphore>,
+    is_closed: watch::Sender<bool>,
+}
+
+impl Sessions {
+    pub(crate) fn new() -> Sessions {
+        Sessions {
+            events: Arc::default(),
+            started_us: events::now_us(),
+            free: Arc::new(Semaphore::new(SESSIONS.into())),
+            is_closed: watch::Sender::new(false),
+        }
+    }
+
+    /// Ends all sessions, and waits until they have let go of the engine.
+    pub(crate) async fn close(&self, engine: &Engine) {
+        self.is_closed.send_replace(true);
+        if self.free.available_permits() < SESSIONS.into() {
+            engine.cancel_compactions();
+        }
+        let _all = timeout(END, self.free.acquire_many(SESSIONS.into())).await;
+        self.free.close();
+    }
+
+    /// Returns when the store ends, or is gone.
+    fn closed(&self) -> impl Future<Output = ()> + use<> {
+        let mut is_closed = self.is_closed.subscribe();
+        async move { drop(is_closed.wait_for(|is_closed| *is_closed).await) }
+    }
+}
+
+/// The service of one store, from [`Store::inspection`](crate::Store::inspection). It does not keep
+/// the store open.
+#[derive(Clone)]
+pub struct Inspection {
+    pub(crate) store: Weak<dyn Inspected>,
+    pub(crate) clients: Arc<dyn Fn() -> Option<Clients> + Send + Sync>,
+}
+
+#[tonic::async_trait]
+impl inspection_server::Inspection for Inspection {
+    type SessionStream = BoxStream<'static, Result<Answer, Status>>;
+
+    async fn session(
+        &self,
+        request: Request<Streaming<Question>>,
+    ) -> Result<Response<Self::SessionStream>, Status> {
+        let store = self.store.upgrade().ok_or_else(|| Status::unavailable("the store stops"))?;
+        let permit = Arc::clone(&store.sessions().free).try_acquire_owned().map_err(|_| {
+            Status::resource_exhausted(format!(
+                "the store stops, or has {SESSIONS} sessions of tools already"
+            ))
+        })?;
+        let (closed, clients) = (store.sessions().closed(), Arc::clone(&self.clients));
+        let (ask, mut asked) = mpsc::channel::<(Question, oneshot::Sender<Answer>)>(1);
+        let (tell, mut told) = mpsc::channel(1);
+        std::thread::Builder::new().name("inspection".into()).spawn(move || {
+            let mut session = Session::new(&*store, &*clients);
+            while let Some((question, place)) = asked.blocking_recv() {
+                drop(place.send(session.answer(question)));
+            }
+            // The permit last: whoever waits for it closes the engine.
+            drop(session);
+            drop((store, permit));
+        })?;
+        // The thread waits for no socket. The time that it takes for an answer is not idle time.
+        let mut questions = request.into_inner();
+        let pass_on = async move {
+            while let Ok(Ok(Some(question))) = timeout(IDLE, questions.message()).await
+                && let (place, answer) = oneshot::channel()
+                && ask.send((question, place)).await.is_ok()
+                && let Ok(answer) = answer.await
+                && tell.send_timeout(answer, IDLE).await.is_ok()
+            {}
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = pass_on => {}
+                () = closed => {}
+            }
+        });
+        Ok(Response::new(stream::poll_fn(move |cx| told.poll_recv(cx)).map(Ok).boxed()))
+    }
+}

@@ -1,0 +1,159 @@
+//! The answers of one session. All of it runs on the session's thread, and may wait for the disk.
+
+use bytes::Bytes;
+use neokv_encoding::family::Family;
+use neokv_engine::sst::SstFile;
+use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read as _, Result, Snapshot, Space};
+
+use super::Inspected;
+use super::events::{Trace, now_us};
+use super::proto::question::Kind;
+use super::proto::{self, Answer, Clients, Disk, Failure, Question, Range, Row, StoreStatus};
+
+/// An answer ends with the row that brings it over so many bytes. Heartbeats may share the thread
+/// that sends it.
+const PAGE_BYTES: usize = 256 << 10;
+
+/// What a session keeps between two questions.
+pub(super) struct Session<'a> {
+    store: &'a dyn Inspected,
+    clients: &'a dyn Fn() -> Option<Clients>,
+    snapshot: Option<Snapshot<'a>>,
+    trace: Option<Trace>,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(
+        store: &'a dyn Inspected,
+        clients: &'a dyn Fn() -> Option<Clients>,
+    ) -> Session<'a> {
+        Session { store, clients, snapshot: None, trace: None }
+    }
+
+    pub(super) fn answer(&mut self, question: Question) -> Answer {
+        let mut answer = Answer::default();
+        // Rows that were read before a failure stay in the answer.
+        answer.failure = self.fill(question, &mut answer).err().map(|error| match error {
+            EngineError::Corruption { detail, .. } => Failure { why: detail, is_damage: true },
+            other => Failure { why: other.to_string(), is_damage: false },
+        });
+        answer
+    }
+
+    fn fill(&mut self, question: Question, answer: &mut Answer) -> Result<()> {
+        let engine = self.store.engine();
+        match question.kind.ok_or_else(|| unknown("question"))? {
+            Kind::Status(after) => {
+                answer.status = Some(self.status());
+                answer.events = self.store.sessions().events.after(after);
+            }
+            Kind::Get(get) => {
+                let value = match get.behind {
+                    true => engine.get_behind(family(&get.family)?, &get.key)?,
+                    false => self.snapshot().get(family(&get.family)?, &get.key)?,
+                };
+                answer.rows.extend(value.map(|value| row(&get.key, &value)));
+            }
+            Kind::Scan(scan) => {
+                let (family, range) = range(&scan.range.unwrap_or_default())?;
+                let mut cursor = match scan.reverse {
+                    true => self.snapshot().cursor(family, range, Direction::Reverse)?,
+                    false => self.snapshot().scan(family, range)?,
+                };
+                let mut add = page(answer, scan.rows);
+                while cursor.next()?.is_some_and(|(key, value)| add(key, value)) {}
+            }
+            Kind::Release(_) => self.snapshot = None,
+            Kind::Storage(_) => {
+                answer.families = Family::ALL.map(|family| family_stats(engine, family)).into();
+                answer.files = engine.sst_files()?.into_iter().map(sst_file).collect();
+            }
+            Kind::ReadSst(read) => {
+                let properties =
+                    engine.read_sst(&read.name, &read.from, &mut page(answer, read.rows))?;
+                answer.properties = properties;
+            }
+            Kind::Size(asked) => answer.size = engine.file_bytes(&[range(&asked)?])?,
+            Kind::Trace(region) => {
+                let recorder = self.store.recorder(region).ok_or_else(|| unknown("Region"))?;
+                answer.events = self.trace.insert(Trace::begin(recorder)).steps();
+            }
+            Kind::WriteBehind(_) => engine.drain()?,
+            Kind::Flush(_) => engine.flush()?,
+            Kind::Compact(asked) => {
+                // What a snapshot sees would stay.
+                self.snapshot = None;
+                let (family, range) = range(&asked)?;
+                engine.compact(family, &range)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn snapshot(&mut self) -> &Snapshot<'a> {
+        self.snapshot.get_or_insert_with(|| self.store.engine().snapshot())
+    }
+
+    fn status(&self) -> StoreStatus {
+        let disk = |Space { free, total, low, full }| Disk { free, total, low, full };
+        StoreStatus {
+            store: self.store.id(),
+            pid: std::process::id(),
+            started_us: self.store.sessions().started_us,
+            now_us: now_us(),
+            clients: (self.clients)(),
+            disk: self.store.engine().space().ok().map(disk),
+            replicas: self.store.replicas(),
+        }
+    }
+}
+
+/// Adds a row to the answer, and tells whether it has room for another one.
+fn page(answer: &mut Answer, rows: u32) -> impl FnMut(&[u8], &[u8]) -> bool {
+    let mut bytes = 0;
+    move |key, value| {
+        answer.rows.push(row(key, value));
+        bytes += size_of::<Row>() + key.len() + value.len();
+        answer.more = answer.rows.len() >= rows as usize || bytes >= PAGE_BYTES;
+        !answer.more
+    }
+}
+
+fn row(key: &[u8], value: &[u8]) -> Row {
+    Row { key: Bytes::copy_from_slice(key), value: Bytes::copy_from_slice(value) }
+}
+
+fn unknown(what: &str) -> EngineError {
+    EngineError::Invalid { detail: format!("this store knows no such {what}") }
+}
+
+fn family(name: &str) -> Result<Family> {
+    Family::from_name(name).ok_or_else(|| unknown("family"))
+}
+
+fn range(asked: &Range) -> Result<(Family, KeyRange)> {
+    let range = KeyRange::new(asked.start.clone(), asked.end.clone());
+    if range.is_empty() {
+        return Err(unknown("range: it must end behind its start"));
+    }
+    Ok((family(&asked.family)?, range))
+}
+
+fn family_stats(engine: &Engine, family: Family) -> proto::FamilyStats {
+    let stats = engine.family_stats(family);
+    proto::FamilyStats {
+        family: family.name().into(),
+        keys: stats.keys,
+        live_file_bytes: stats.live_file_bytes,
+        total_file_bytes: stats.total_file_bytes,
+        memtable_bytes: stats.memtable_bytes,
+        level0_files: stats.level0_files,
+        pending_compaction_bytes: stats.pending_compaction_bytes,
+    }
+}
+
+fn sst_file(file: SstFile) -> proto::SstFile {
+    let SstFile { name, family, level, bytes, entries, first, last, sequence } = file;
+    let (family, first, last) = (family.name().into(), first.into(), last.into());
+    proto::SstFile { name, family, level, bytes, entries, first, last, sequence }
+}

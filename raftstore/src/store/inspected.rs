@@ -1,0 +1,61 @@
+//! A store as the inspection service sees it.
+
+use std::sync::{Arc, Weak};
+
+use neokv_encoding::raft::LogId;
+use neokv_engine::Engine;
+
+use super::{Inner, Store};
+use crate::inspection::{Clients, Inspected, Inspection, Recorder, ReplicaStatus, Sessions};
+use crate::machine::StateMachine;
+
+impl<M: StateMachine> Store<M> {
+    /// The service for tools. `clients` tells about the store's clients, if it has any.
+    pub fn inspection(
+        &self,
+        clients: impl Fn() -> Option<Clients> + Send + Sync + 'static,
+    ) -> Inspection {
+        let store: Weak<Inner<M>> = Arc::downgrade(&self.0);
+        Inspection { store, clients: Arc::new(clients) }
+    }
+}
+
+impl<M: StateMachine> Inspected for Inner<M> {
+    fn id(&self) -> u64 {
+        self.config.store_id
+    }
+
+    fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    fn sessions(&self) -> &Sessions {
+        &self.sessions
+    }
+
+    fn replicas(&self) -> Vec<ReplicaStatus> {
+        let index = |id: Option<LogId>| id.map_or(0, |id| id.index);
+        let replicas = self.directory.all_living().into_iter().map(|region| {
+            let status = region.status();
+            // The numbers are read one after the other, and the applied one last.
+            let applied = index(status.applied);
+            ReplicaStatus {
+                region: region.id,
+                peer: region.peer,
+                descriptor: status.descriptor.encode().into(),
+                role: status.role.name().into(),
+                term: status.term,
+                purged: index(status.purged),
+                applied,
+                committed: index(status.committed).max(applied),
+                last: status.last_index.unwrap_or(0).max(applied),
+                stopped: status.stopped.as_deref().unwrap_or_default().into(),
+            }
+        });
+        replicas.collect()
+    }
+
+    fn recorder(&self, region: u64) -> Option<Arc<Recorder>> {
+        Some(Arc::clone(&self.directory.living(region)?.published.events))
+    }
+}

@@ -1,0 +1,138 @@
+//! The command line. Sources and profiles are those of `neoctl`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{CommandFactory as _, FromArgMatches as _, Parser};
+use neoctl::capture::Capture;
+use neoctl::target::Target;
+use neoctl::{CliError, environment, profile};
+use ratatui::layout::Size;
+
+use crate::export::Format;
+use crate::keymap::Keymap;
+use crate::model::Model;
+use crate::screen::Screen;
+use crate::theme::Theme;
+
+const EXAMPLES: &str = "\
+Examples:
+  neotui                          the server or the files of ./neokv-data
+  neotui --meta 10.0.0.1:8010     a live cluster
+  neotui --screen learn           lessons; they need no server of yours
+  neotui --once --size 80x24 --press 'g greeting enter'
+
+Press ? for the keys, and q to quit.";
+
+/// Shows a cluster, a server or the directory of a store, live in a terminal
+#[derive(Debug, Parser)]
+#[command(
+    name = "neotui",
+    version,
+    before_help = EXAMPLES,
+    help_template = "{about}\n\n{before-help}{usage-heading} {usage}\n\n{all-args}",
+    term_width = 80
+)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    target: Target,
+    /// Take the source from a table of ~/.config/neokv/neoctl.toml
+    #[arg(long, value_name = "NAME", env = "NEOKV_PROFILE", hide_env_values = true)]
+    profile: Option<String>,
+    /// Allow changes: traces of writes, and commands of neoctl with --write
+    #[arg(short, long)]
+    write: bool,
+    /// The first screen
+    #[arg(long, value_enum, default_value_t)]
+    screen: Screen,
+    /// Colours [default: dark; mono with NO_COLOR]
+    #[arg(long, value_enum, env = "NEOKV_THEME", hide_env_values = true)]
+    theme: Option<Theme>,
+    /// Draw with ASCII only
+    #[arg(long)]
+    ascii: bool,
+    /// Other keys, as lines like: pause = "P f5"
+    #[arg(long, value_name = "FILE", env = "NEOKV_KEYMAP", hide_env_values = true)]
+    keymap: Option<PathBuf>,
+    /// Pause between two looks at the stores
+    #[arg(long, value_name = "TIME", default_value = "1s")]
+    #[arg(value_parser = neoctl::cluster::duration)]
+    pub(crate) interval: Duration,
+    /// Print one screen and end, as where there is no terminal
+    #[arg(long)]
+    pub(crate) once: bool,
+    /// Columns and lines of that screen
+    #[arg(long, value_name = "COLUMNSxLINES", default_value = "120x40", value_parser = size)]
+    size: Size,
+    /// Keys to press and words to type before it is printed
+    #[arg(long, value_name = "KEYS", default_value = "", hide_default_value = true)]
+    pub(crate) press: String,
+    /// Its form
+    #[arg(long, value_enum, value_name = "FORM", default_value = "text")]
+    pub(crate) export: Format,
+    /// Panic after the first frame, to show that the terminal is restored
+    #[arg(long, hide = true)]
+    pub(crate) panic: bool,
+}
+
+impl Args {
+    /// Those of this process. Help and mistakes end it.
+    pub(crate) fn read() -> Result<Args, CliError> {
+        // A screen should show soon that somebody is silent.
+        let command = Args::command().mut_arg("timeout", |timeout| timeout.default_value("2s"));
+        let mut matches = command.clone().get_matches();
+        if let Some(name) = matches.get_one::<String>("profile") {
+            matches = environment::with_process(|environment| {
+                profile::apply(command, name, environment)
+            })?
+            .get_matches();
+        }
+        let mut args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+        args.target.note_given(&matches);
+        Ok(args)
+    }
+
+    /// The state before anything is known.
+    pub(crate) fn model(&self) -> Result<Model, CliError> {
+        let mut keymap = Keymap::default();
+        if let Some(file) = &self.keymap {
+            let patched = std::fs::read_to_string(file)
+                .map_err(|why| why.to_string())
+                .and_then(|text| keymap.patch(&text));
+            let what = format!("cannot use the keymap {}", file.display());
+            patched.map_err(|why| {
+                CliError::usage(what, why, "lines like pause = \"P f5\"; the palette has the names")
+            })?;
+        }
+        let no_color = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
+        let theme = self.theme.unwrap_or(if no_color { Theme::Mono } else { Theme::Dark });
+        Ok(Model {
+            size: self.size,
+            theme,
+            keymap,
+            screen: self.screen,
+            may_write: self.write,
+            is_ascii: self.ascii,
+            ..Model::default()
+        })
+    }
+
+    /// How commands of `neoctl` are run.
+    pub(crate) fn capture(&self) -> Capture {
+        let password = std::env::var_os(neoctl::redis::PASSWORD);
+        Capture {
+            target: self.target.clone(),
+            columns: self.size.width.into(),
+            may_write: self.write,
+            password,
+        }
+    }
+}
+
+fn size(text: &str) -> Result<Size, &'static str> {
+    let side = |text: &str| text.parse().ok().filter(|side| (1..=1000).contains(side));
+    let size = text
+        .split_once('x')
+        .and_then(|(width, height)| Some(Size::new(side(width)?, side(height)?)));
+    size.ok_or("write it as 120x40, each from 1 to 1000")
+}

@@ -1,0 +1,46 @@
+//! Log: the entries of one replica, each byte by byte and with the rows that it has written.
+
+use super::{Content, Pick, Row, key_arguments, or_dash};
+use crate::model::{Focus, Model};
+use crate::query::{Answer, Query};
+use crate::theme::Look;
+
+pub(super) fn fill(content: &mut Content, model: &Model) {
+    let Focus { region, index, log_to, ref key, .. } = model.focus;
+    content.title =
+        format!("Log of Region {region}{}", if log_to.is_none() { ", followed" } else { "" });
+    let query = Query::Log { region, store: model.asked_store(), to: log_to };
+    let Some(Answer::Log(entries)) = content.ask(model, query) else { return };
+    let rows = entries.iter().map(|entry| {
+        let focused = entry.keys.iter().find(|named| Some(*named) == key.as_ref());
+        let look = if entry.is_damaged {
+            Look::Problem
+        } else {
+            focused.map_or(Look::Plain, |_| Look::Accent)
+        };
+        Row::new(
+            Pick::Entry(entry.index, focused.or(entry.keys.first()).cloned()),
+            &[&entry.index, &or_dash(entry.term), &entry.state.name()],
+        )
+        .and(model.theme.span(look, &entry.summary))
+    });
+    let writer =
+        entries.iter().rfind(|entry| key.as_ref().is_some_and(|key| entry.keys.contains(key)));
+    let wanted = index.or(writer.or(entries.last()).map(|entry| entry.index));
+    content.list(
+        model,
+        &["index", "term", "state", "what it does"],
+        rows,
+        |pick| matches!(pick, Pick::Entry(index, _) if Some(*index) == wanted),
+    );
+    if let Some(Pick::Entry(index, key)) = content.pick().cloned() {
+        content.command(model, "bytes", format!("raft entry {index} --region {region}"));
+        match key {
+            Some(key) => {
+                content.command(model, "rows", format!("time {} --at {index}", key_arguments(&key)))
+            }
+            None => content.text(model, "rows", |page| page.text("This entry names no key.")),
+        }
+    }
+    content.diffs(model);
+}

@@ -1,0 +1,203 @@
+//! The one table of actions and their keys. The footer, help, the palette and `docs/neotui.md`
+//! follow from it.
+
+use std::collections::BTreeMap;
+
+use clap::ValueEnum as _;
+
+use crate::export::Format;
+use crate::screen::Screen::{self, Keys, Learn, Log, Overview, Raft, Regions, Slots, Sst, Trace};
+
+/// Keys that have a name and no character.
+const NAMED: &str =
+    "enter esc tab space backspace delete up down left right home end pageup pagedown";
+
+/// What a key does. The table says it in words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Show(Screen),
+    Open,
+    Back,
+    /// By so many rows.
+    Move(isize),
+    /// By so many panes.
+    Page(isize),
+    /// By so many points of the map.
+    Side(isize),
+    /// To the part of a long list before or behind the one that is loaded.
+    Load(isize),
+    Region(isize),
+    Store,
+    Pane,
+    Zoom,
+    View,
+    Diff,
+    Order,
+    Ask(Prompt),
+    Choose(usize),
+    Pause,
+    Scrub(isize),
+    Refresh,
+    Theme,
+    Export(Format),
+    Quit,
+}
+
+/// What a line that is being typed is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Prompt {
+    Help,
+    Palette,
+    Filter,
+    GoTo,
+    Trace,
+}
+
+/// One row of the table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Binding {
+    /// In the footer, in the palette and in a file with other keys.
+    pub name: &'static str,
+    /// With blanks between them.
+    pub keys: String,
+    /// Where it counts; none for everywhere.
+    pub screens: &'static [Screen],
+    /// What it does.
+    pub help: &'static str,
+    pub(crate) action: Action,
+}
+
+/// The footer shows the first ones that count, as far as it has room.
+#[rustfmt::skip]
+const TABLE: &[(&str, &str, &[Screen], Action, &str)] = {
+    use Action::*;
+    const OF_REGION: &[Screen] = &[Overview, Raft, Log, Slots];
+    const OVER_TIME: &[Screen] = &[Overview, Regions, Raft];
+    const LISTS: &[Screen] = &[Overview, Regions, Log, Keys, Sst];
+    &[
+    ("help", "?", &[], Ask(Prompt::Help), "list the keys; type to search them"),
+    ("quit", "q ctrl-c", &[], Quit, "end the program"),
+    ("open", "enter", &[], Open, "go to what the selection leads to; start a trace or a lesson"),
+    ("a", "a", &[Learn], Choose(0), "predict the first choice"),
+    ("b", "b", &[Learn], Choose(1), "predict the second choice"),
+    ("c", "c", &[Learn], Choose(2), "predict the third choice"),
+    ("d", "d", &[Learn], Choose(3), "predict the fourth choice"),
+    ("find", "g", &[], Ask(Prompt::GoTo), "find a key: its slot, Region, store and bytes"),
+    ("view", "v", &[], View, "other details; of a key also the log entries that wrote it"),
+    ("diff", "d", &[Raft, Log], Diff, "compare the log with that of another peer"),
+    ("order", "o", &[Regions, Slots], Order, "sort by another column, or colour by another number"),
+    ("filter", "/", LISTS, Ask(Prompt::Filter), "keep the rows that match: fuzzy, 'exact, !not"),
+    ("next-region", "n", OF_REGION, Region(1), "select the next Region"),
+    ("pane", "tab", &[], Pane, "move between the list and the details"),
+    ("palette", ":", &[], Ask(Prompt::Palette), "run an action by name, or a command of neoctl"),
+    ("pause", "space", &[], Pause, "stop the screen, or go back to now"),
+    ("earlier", "left h", OVER_TIME, Scrub(-1), "scrub back in time"),
+    ("back", "esc backspace", &[], Back, "end a filter, zoom or lesson; else undo the last jump"),
+    ("zoom", "z", &[], Zoom, "give the details the whole screen"),
+    ("store", "s", &[Raft, Log, Keys, Sst], Store, "ask the next store"),
+    ("later", "right l", OVER_TIME, Scrub(1), "scrub forward in time"),
+    ("overview", "1", &[], Show(Overview), "stores, their load, and what is wrong"),
+    ("regions", "2", &[], Show(Regions), "Regions with their slots, leaders and peers"),
+    ("raft", "3", &[], Show(Raft), "roles over time, and why the leader changed"),
+    ("log", "4", &[], Show(Log), "entries of the Region's log, decoded"),
+    ("keys", "5", &[], Show(Keys), "user keys, byte by byte"),
+    ("slots", "6", &[], Show(Slots), "all 16384 slots as a map"),
+    ("trace", "7", &[], Show(Trace), "one Redis command through all layers"),
+    ("learn", "8", &[], Show(Learn), "lessons, and a quiz about this store"),
+    ("sst", "9", &[], Show(Sst), "the files of the store"),
+    ("down", "j down", &[], Move(1), "one row down"),
+    ("up", "k up", &[], Move(-1), "one row up"),
+    ("left", "h left", &[Slots], Side(-1), "one point to the left"),
+    ("right", "l right", &[Slots], Side(1), "one point to the right"),
+    ("page-down", "ctrl-d pagedown", &[], Page(1), "one pane down"),
+    ("page-up", "ctrl-u pageup", &[], Page(-1), "one pane up"),
+    ("first", "home", &[], Move(isize::MIN), "to the first row"),
+    ("last", "G end", &[], Move(isize::MAX), "to the last row; a log is followed from then on"),
+    ("load-more", "]", &[Log, Keys], Load(1), "load the rows behind these"),
+    ("load-before", "[", &[Log, Keys], Load(-1), "load the rows before these"),
+    ("previous-region", "p", OF_REGION, Region(-1), "select the Region before"),
+    ("refresh", "r", &[], Refresh, "ask again now; what is costly is asked seldom"),
+    ("theme", "t", &[], Theme, "other colours"),
+    ("export-text", "x", &[], Export(Format::Text), "write the screen to a file, as text"),
+    ("export-ansi", "", &[], Export(Format::Ansi), "write the screen to a file, with colours"),
+    ("export-json", "", &[], Export(Format::Json), "write the screen to a file, for scripts"),
+    ("export-svg", "X", &[], Export(Format::Svg), "write the screen to a file, as a picture"),
+    ]
+};
+
+/// The table, with the user's changes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Keymap(pub Vec<Binding>);
+
+impl Default for Keymap {
+    fn default() -> Keymap {
+        Keymap(
+            TABLE
+                .iter()
+                .map(|&(name, keys, screens, action, help)| Binding {
+                    name,
+                    keys: keys.into(),
+                    screens,
+                    help,
+                    action,
+                })
+                .collect(),
+        )
+    }
+}
+
+impl Keymap {
+    /// What counts on a screen.
+    pub(crate) fn on(&self, screen: Screen) -> impl Iterator<Item = &Binding> {
+        self.0
+            .iter()
+            .filter(move |binding| binding.screens.is_empty() || binding.screens.contains(&screen))
+    }
+
+    pub(crate) fn find(&self, screen: Screen, key: &str) -> Option<&Binding> {
+        self.on(screen).find(|binding| binding.keys.split_whitespace().any(|bound| bound == key))
+    }
+
+    /// The first key of an action, for hints.
+    pub(crate) fn key(&self, action: Action) -> &str {
+        let binding = self.0.iter().find(|binding| binding.action == action);
+        binding.and_then(|binding| binding.keys.split_whitespace().next()).unwrap_or_default()
+    }
+
+    /// Gives actions other keys, from TOML like `pause = "P f5"`.
+    ///
+    /// # Errors
+    /// A sentence: there is no such action or key, or a key would do two things on one screen.
+    pub fn patch(&mut self, text: &str) -> Result<(), String> {
+        for (name, keys) in toml::from_str::<BTreeMap<String, String>>(text)
+            .map_err(|error| error.message().to_owned())?
+        {
+            let binding = self.0.iter_mut().find(|binding| binding.name == name);
+            binding.ok_or_else(|| format!("there is no action {name}"))?.keys = keys;
+        }
+        for &screen in Screen::value_variants() {
+            for (binding, key) in
+                self.on(screen).flat_map(|it| it.keys.split_whitespace().map(move |key| (it, key)))
+            {
+                if !is_key(key) {
+                    return Err(format!("there is no key {key}"));
+                }
+                if let Some(other) = self.find(screen, key).filter(|other| *other != binding) {
+                    return Err(format!(
+                        "{key} is the key of both {} and {}",
+                        other.name, binding.name
+                    ));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Whether a word is one key.
+pub(crate) fn is_key(word: &str) -> bool {
+    let word = word.strip_prefix("ctrl-").unwrap_or(word);
+    word.chars().count() == 1
+        || NAMED.split(' ').any(|name| name == word)
+        || (1..=12).any(|it| word == format!("f{it}"))
+}

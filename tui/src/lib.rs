@@ -1,0 +1,92 @@
+//! `neotui`: a cluster, a server or the directory of a dead one, live in a terminal.
+//!
+//! ```text
+//!   keys, mouse ──┐                      ┌─▶ Model ─▶ view ─▶ cells ─▶ terminal, or export
+//!   surveys ──────┼─▶ Message ─▶ update ─┤
+//!   answers ──────┘                      └─▶ Effect ─▶ threads that ask ─▶ answers
+//! ```
+//!
+//! [`update::update`] and [`view::view`] do no IO and read no clock, so the screen never waits and
+//! a script of key presses tests all of it.
+//!
+//! Each screen is a list and the details of its selection. All screens share one [`model::Focus`]:
+//! a key, its slot, its Region, a store. So to change the screen is to jump to what is related.
+//! Most details are pages of `neoctl`, under the command that prints them.
+//!
+//! # The modules
+//!
+//! Each uses only those above it; a test of the workspace holds that.
+//!
+//! | module | what it is |
+//! | --- | --- |
+//! | [`screen`] | which screens there are |
+//! | [`theme`] | what things look like |
+//! | [`export`] | cells as text, ANSI, JSON and SVG |
+//! | [`keymap`] | the one table of actions and their keys |
+//! | [`query`] | what screens ask of a store, and the code that asks |
+//! | [`model`] | all state |
+//! | `layout` | where the parts of a screen are |
+//! | `content` | what each screen shows, one file each |
+//! | `menu` | the entries of help and palette |
+//! | [`update`] | what a message changes |
+//! | [`view`] | from the model to cells |
+//! | [`once`] | without a terminal, and without threads |
+//! | `terminal` | with both |
+//! | `args` | the command line |
+
+mod args;
+mod content;
+pub mod export;
+pub mod keymap;
+mod layout;
+mod menu;
+pub mod model;
+pub mod once;
+pub mod query;
+pub mod screen;
+mod terminal;
+pub mod theme;
+pub mod update;
+pub mod view;
+
+use std::io::{self, IsTerminal as _, Write as _};
+
+use neoctl::output::paint::Paint;
+use neoctl::survey::Surveyor;
+use neoctl::{CliError, environment};
+
+use self::args::Args;
+use self::once::Once;
+use self::update::Message;
+
+/// The program. It ends without the destructors of C++, because a thread may still read RocksDB.
+pub fn main() -> ! {
+    let code = match Args::read().and_then(|args| run(&args)) {
+        Ok(code) => code,
+        Err(CliError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => 0,
+        Err(error) => {
+            let _closed = io::stderr()
+                .write_all(neoctl::output::report(&error, Paint::new(false)).as_bytes());
+            error.code().exit.code().into()
+        }
+    };
+    signal_hook::low_level::exit(code)
+}
+
+fn run(args: &Args) -> Result<i32, CliError> {
+    let (model, capture) = (args.model()?, args.capture());
+    let mut surveyor = Surveyor::new(&capture.target)?;
+    let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
+    if !args.once && !is_dumb && io::stdin().is_terminal() && io::stdout().is_terminal() {
+        let options = terminal::Options { interval: args.interval, panics: args.panic };
+        return terminal::run(model, capture, surveyor, options)
+            .map_err(|why| CliError::local("use the terminal", why));
+    }
+    let now_ms = environment::now_ms();
+    let mut once = Once { model, ask: Box::new(move |query| query.ask(&capture, now_ms)) };
+    once.send(Message::Surveyed(now_ms, Ok(surveyor.survey(now_ms)?)));
+    args.press.split_whitespace().for_each(|keys| once.press(keys));
+    let printed = args.export.write(&view::cells(&once.model), once.model.theme);
+    environment::with_process(|environment| neoctl::output::write(printed.as_bytes(), environment))
+        .map(|()| 0)
+}

@@ -1,0 +1,5 @@
+//! `neotui`: see the library's documentation, or `neotui --help`.
+
+fn main() {
+    neotui::main()
+}

@@ -1,0 +1,132 @@
+//! What screens ask of a store beside the survey, and the code that asks. That blocks.
+
+use neoctl::CliError;
+use neoctl::capture::{self, Capture};
+use neoctl::command::raft::entry;
+use neoctl::target::About;
+use neokv_encoding::explain::columns::cut;
+use neokv_encoding::key::UserKey;
+use neokv_encoding::slot::{SLOTS, SlotRange};
+use neokv_inspect::entry::{EntryState, LogEntry};
+use neokv_inspect::key_list::{self, KeyList, KeyQuery};
+use neokv_inspect::raft::{self, LogQuery};
+use neokv_inspect::storage::{self, SstFile};
+
+/// Entries that are loaded at once.
+pub(crate) const ENTRIES: u16 = 50;
+
+/// Keys that are loaded at once.
+const KEYS: usize = 500;
+
+/// A question. `store` names a store of a cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant tells its fields")]
+pub enum Query {
+    /// The page of a command of `neoctl`, in so many columns.
+    Page { line: String, columns: u16 },
+    /// The last entries of a Region's log, or those up to an index.
+    Log { region: u64, store: Option<u64>, to: Option<u64> },
+    /// The first keys from a slot on.
+    Keys { from: u16, store: Option<u64> },
+    /// How many keys each slot has.
+    Slots,
+    /// The files of a store.
+    Files { store: Option<u64> },
+}
+
+/// The answer to the [`Query`] of the same name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    /// Painted. Also the answer to any question that has failed.
+    Page(String),
+    /// The oldest first.
+    Log(Vec<Entry>),
+    /// In the order of the store.
+    Keys(KeyList),
+    /// By slot.
+    Slots(Vec<u64>),
+    /// By family, the newest first.
+    Files(Vec<SstFile>),
+}
+
+/// What a list needs of a log entry, which may have megabytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    pub(crate) index: u64,
+    pub(crate) term: Option<u64>,
+    pub(crate) state: EntryState,
+    pub(crate) summary: String,
+    pub(crate) is_damaged: bool,
+    pub(crate) keys: Vec<UserKey>,
+}
+
+impl Query {
+    /// Asks, and waits for the answer.
+    #[must_use]
+    pub fn ask(&self, capture: &Capture, now_ms: u64) -> Answer {
+        self.try_ask(capture, now_ms)
+            .unwrap_or_else(|error| Answer::Page(capture::error_page(&error)))
+    }
+
+    fn try_ask(&self, capture: &Capture, now_ms: u64) -> Result<Answer, CliError> {
+        let open = |store| {
+            capture.target.on_store(store).open(About::Store, now_ms).map(|(source, _)| source)
+        };
+        Ok(match *self {
+            Query::Page { ref line, columns } => {
+                let page =
+                    Capture { columns: columns.into(), ..capture.clone() }.page(line, now_ms)?;
+                // A pane is short, so the answer comes first.
+                let (header, answer) = capture::split_header(&page);
+                Answer::Page(format!("{answer}\n{header}"))
+            }
+            Query::Log { region, store, to } => {
+                let query =
+                    LogQuery { region: Some(region), from: None, to, limit: ENTRIES.into() };
+                Answer::Log(
+                    raft::log(&open(store)?, &query)?.entries.iter().map(Entry::from).collect(),
+                )
+            }
+            Query::Keys { from, store } => {
+                let slots = SlotRange { start: from, end: SLOTS };
+                let query =
+                    KeyQuery { slots, namespace: None, prefix: Default::default(), limit: KEYS };
+                Answer::Keys(key_list::list_of(
+                    &capture.target.on_store(store).keyspace(slots, now_ms)?.parts(),
+                    &query,
+                )?)
+            }
+            Query::Slots => Answer::Slots(storage::keys_by_slot(
+                &capture.target.keyspace(SlotRange::ALL, now_ms)?.parts(),
+            )?),
+            Query::Files { store } => Answer::Files(storage::storage(&open(store)?)?.files),
+        })
+    }
+}
+
+impl From<&LogEntry> for Entry {
+    fn from(logged: &LogEntry) -> Entry {
+        let commands = entry::commands(logged);
+        let summary = match (logged.problems.first(), commands) {
+            (Some(problem), _) => format!("⚠ {problem}"),
+            (None, [first, _, ..]) => {
+                format!("({} commands) {}", commands.len(), entry::line(first))
+            }
+            (None, _) => entry::lines(logged).concat(),
+        };
+        // Copies, or each key would keep its whole entry in memory.
+        let keys = commands
+            .iter()
+            .flat_map(entry::keys)
+            .take(KEYS)
+            .map(|user| UserKey { key: user.key.to_vec().into(), ..user });
+        Entry {
+            index: logged.index,
+            term: logged.term,
+            state: logged.state,
+            summary: cut(&summary, 200),
+            is_damaged: !logged.problems.is_empty(),
+            keys: keys.collect(),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! The program in a terminal: one loop that draws, and threads for all that may wait.
+//!
+//! ```text
+//!   keys ────┐
+//!   signals ─┼─▶ one channel ─▶ update, for all that has come ─▶ draw
+//!   workers ─┘                     └─▶ effects ─▶ workers
+//! ```
+//!
+//! The terminal is restored however the program ends: by a key, a signal, or a panic of any thread.
+
+mod workers;
+
+use std::io::{self, Write as _};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+use std::time::Duration;
+
+use neoctl::capture::Capture;
+use neoctl::survey::Surveyor;
+use ratatui::DefaultTerminal;
+use ratatui::crossterm::event::{self, Event, KeyCode, KeyModifiers, MouseButton, MouseEventKind};
+use ratatui::crossterm::{cursor, execute, style};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+use signal_hook::iterator::Signals;
+
+use self::workers::Workers;
+use crate::model::Model;
+use crate::update::{Effect, Message, Mouse, update};
+use crate::view::view;
+
+/// The exit code of a panic in Rust.
+const PANICKED: i32 = 101;
+
+/// A message, or the exit code with which to end.
+type Input = Result<Message, i32>;
+
+pub(crate) struct Options {
+    /// Pause between two surveys.
+    pub(crate) interval: Duration,
+    /// Whether to panic after the first frame.
+    pub(crate) panics: bool,
+}
+
+/// Runs until the user quits. Returns the exit code.
+pub(crate) fn run(
+    model: Model,
+    capture: Capture,
+    surveyor: Surveyor,
+    options: Options,
+) -> io::Result<i32> {
+    // With NO_COLOR crossterm 0.29 would reset all styles, the selection too. The theme has none.
+    style::force_color_output(true);
+    let (tell, told) = mpsc::channel();
+    listen(&tell)?;
+    let report = std::panic::take_hook();
+    let mut terminal = ratatui::try_init()?;
+    std::panic::set_hook(Box::new(move |panic| {
+        restore();
+        report(panic);
+        signal_hook::low_level::exit(PANICKED);
+    }));
+    let mut workers = Workers::start(tell, capture, surveyor, options.interval);
+    let code = execute!(io::stdout(), event::EnableMouseCapture)
+        .and_then(|()| draw(&mut terminal, model, &told, &mut workers, options.panics));
+    restore();
+    workers.stop();
+    // It would complain on a terminal that is gone.
+    std::mem::forget(terminal);
+    code
+}
+
+fn draw(
+    terminal: &mut DefaultTerminal,
+    mut model: Model,
+    told: &Receiver<Input>,
+    workers: &mut Workers,
+    panics: bool,
+) -> io::Result<i32> {
+    loop {
+        terminal.draw(|frame| {
+            model.size = frame.area().as_size();
+            view(&model, frame.buffer_mut());
+        })?;
+        assert!(!panics, "--panic was given");
+        for input in
+            [told.recv().map_err(io::Error::other)?].into_iter().chain(told.try_iter().take(64))
+        {
+            let message = match input {
+                Ok(message) => message,
+                Err(code) => return Ok(code),
+            };
+            for effect in update(&mut model, message) {
+                if effect == Effect::Quit {
+                    return Ok(0);
+                }
+                workers.carry_out(effect, &model);
+            }
+        }
+    }
+}
+
+fn restore() {
+    // A terminal that is gone needs nothing.
+    let _gone = (
+        execute!(io::stdout(), event::DisableMouseCapture, cursor::Show),
+        ratatui::try_restore(),
+        io::stdout().flush(),
+    );
+}
+
+/// Starts the threads that wait for signals and for the terminal.
+fn listen(tell: &Sender<Input>) -> io::Result<()> {
+    let (mut signals, of_signals, of_keys) =
+        (Signals::new([SIGHUP, SIGINT, SIGTERM])?, tell.clone(), tell.clone());
+    thread::spawn(move || {
+        signals.forever().all(|signal| of_signals.send(Err(128 + signal)).is_ok())
+    });
+    thread::spawn(move || {
+        while event::read()
+            .is_ok_and(|event| messages(&event).into_iter().all(|it| of_keys.send(Ok(it)).is_ok()))
+        {
+        }
+        of_keys.send(Err(128 + SIGHUP)).is_ok()
+    });
+    Ok(())
+}
+
+fn messages(event: &Event) -> Vec<Message> {
+    match *event {
+        Event::Key(key) if key.is_press() => {
+            let name = match key.code {
+                KeyCode::Char(' ') => "space".into(),
+                KeyCode::Char(letter) => letter.to_string(),
+                KeyCode::F(number) => format!("f{number}"),
+                named => format!("{named:?}").to_lowercase(),
+            };
+            let name = if key.modifiers.contains(KeyModifiers::CONTROL) {
+                format!("ctrl-{name}")
+            } else {
+                name
+            };
+            // Esc and a key just after it look like that key with Alt.
+            let escape = key.modifiers.contains(KeyModifiers::ALT).then(|| "esc".into());
+            escape.into_iter().chain([name]).map(Message::Key).collect()
+        }
+        Event::Mouse(event) => {
+            let mouse = match event.kind {
+                MouseEventKind::Down(MouseButton::Left) => Mouse::Click,
+                MouseEventKind::Moved => Mouse::Hover,
+                MouseEventKind::ScrollDown => Mouse::Wheel(1),
+                MouseEventKind::ScrollUp => Mouse::Wheel(-1),
+                _ => return Vec::new(),
+            };
+            vec![Message::Mouse(mouse, (event.column, event.row).into())]
+        }
+        Event::Resize(width, height) => vec![Message::Resized((width, height).into())],
+        _ => Vec::new(),
+    }
+}

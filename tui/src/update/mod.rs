@@ -1,0 +1,249 @@
+//! What a message changes. No IO happens here: what needs any is returned as an [`Effect`].
+//!
+//! Nobody says "load this". After each message the screen tells which answers it lacks or has too
+//! old, and the first of them is asked for.
+
+mod actions;
+mod mouse;
+mod typing;
+
+use std::sync::Arc;
+
+use neoctl::survey::Survey;
+use ratatui::layout::{Position, Size};
+
+use crate::content::{Content, Pick};
+use crate::export::Format;
+use crate::keymap::{Action, Prompt};
+use crate::model::{Answered, Model};
+use crate::query::{Answer, Query};
+use crate::screen::Screen;
+
+/// Most surveys that are kept to scrub through, and most Regions in all of them together.
+const SURVEYS: usize = 600;
+const REGIONS: usize = 50_000;
+
+/// Most answers that are kept.
+const ANSWERS: usize = 16;
+
+/// An answer is asked for again after so many times the time that it took. So to watch costs a
+/// store a small share of its time, however large or busy it is.
+const THRIFT: u64 = 100;
+
+/// An error is, after so many milliseconds at most: its time was spent waiting.
+const RETRY_MS: u64 = 2000;
+
+/// Something that has happened.
+#[derive(Debug)]
+pub enum Message {
+    /// A key, as the keymap names it.
+    Key(String),
+    /// The mouse, in a cell.
+    Mouse(Mouse, Position),
+    /// The terminal has another size.
+    Resized(Size),
+    /// The survey of a moment, in milliseconds since 1970, or why there is none.
+    Surveyed(u64, Result<Survey, String>),
+    /// The answer to [`Effect::Ask`], and the milliseconds that it took.
+    Answered(Query, Answer, u64),
+    /// The answer to the [`Effect::Run`] with this number.
+    Ran(usize, Answer),
+    /// The [`Effect::Teach`] with this number goes on.
+    Taught(u64, Taught),
+    /// Something to tell the user.
+    Notice(String),
+}
+
+/// What the mouse has done.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mouse {
+    /// Its first button was pressed.
+    Click,
+    /// It was moved.
+    Hover,
+    /// Its wheel was turned down by so many steps.
+    Wheel(isize),
+}
+
+/// A step of a lesson.
+#[derive(Debug)]
+pub enum Taught {
+    /// It shows a painted page.
+    Page(String),
+    /// It waits for one of so many choices.
+    Choices(usize),
+    /// It is over.
+    End,
+}
+
+/// Something that needs IO.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Ask for what the screen lacks. It changes nothing.
+    Ask(Query),
+    /// Run what the user has typed, under this number.
+    Run(usize, Query),
+    /// Begin a lesson.
+    Teach {
+        /// What its messages name it by.
+        number: u64,
+        /// Its place in the course, from 0. Behind the last one is the quiz.
+        lesson: usize,
+        /// Columns of its pages.
+        columns: u16,
+    },
+    /// Tell the lesson the prediction.
+    Choose(usize),
+    /// End the lesson.
+    Dismiss,
+    /// Write the screen to a file.
+    Export(Format),
+    /// End the program.
+    Quit,
+}
+
+/// Takes a message in.
+pub fn update(model: &mut Model, message: Message) -> Vec<Effect> {
+    let mut effects = Vec::new();
+    match message {
+        Message::Key(key) => effects.extend(press(model, &key)),
+        Message::Mouse(mouse, at) => effects.extend(mouse::act(model, mouse, at)),
+        Message::Resized(size) => model.size = size,
+        Message::Surveyed(at_ms, survey) => surveyed(model, at_ms, survey),
+        Message::Answered(query, answer, took_ms) => answered(model, query, answer, took_ms),
+        Message::Ran(number, answer) => {
+            if let (Some((_, page)), Answer::Page(answer)) = (model.runs.get_mut(number), answer) {
+                *page = Some(answer);
+            }
+        }
+        Message::Taught(number, taught) => {
+            match (model.lesson.as_mut().filter(|_| number == model.lessons_begun), taught) {
+                (Some(lesson), Taught::Page(page)) => lesson.text += &page,
+                (Some(lesson), Taught::Choices(choices)) => lesson.choices = choices,
+                (Some(lesson), Taught::End) => lesson.is_over = true,
+                (None, _) => {}
+            }
+        }
+        Message::Notice(notice) => model.notice = Some(notice),
+    }
+    effects.extend(settle(model).map(Effect::Ask));
+    effects
+}
+
+fn press(model: &mut Model, key: &str) -> Option<Effect> {
+    model.notice = None;
+    if let Some(line) = model.typing.take() {
+        return typing::press(model, line, key);
+    }
+    match model.keymap.find(model.screen, key) {
+        Some(binding) => actions::act(model, binding.action),
+        None => refuse(
+            model,
+            format!(
+                "{key} does nothing here; {} lists the keys",
+                model.keymap.key(Action::Ask(Prompt::Help))
+            ),
+        ),
+    }
+}
+
+/// Says why nothing happens.
+fn refuse(model: &mut Model, why: impl ToString) -> Option<Effect> {
+    model.notice = Some(why.to_string());
+    None
+}
+
+fn surveyed(model: &mut Model, at_ms: u64, survey: Result<Survey, String>) {
+    let last = model.surveys.last().map(Arc::as_ref);
+    // What was there stays on the screen, as silent.
+    let survey = survey.unwrap_or_else(|problem| {
+        let mut survey =
+            Survey { at_ms, problem: Some(problem), ..last.cloned().unwrap_or_default() };
+        survey.stores.values_mut().for_each(|clients| *clients = None);
+        survey.regions.values_mut().for_each(|region| region.replicas.clear());
+        survey
+    });
+    // When somebody comes or goes, every answer is old.
+    let heard = |it: &Survey| (it.kind, it.problem.is_some(), it.stores.values().flatten().count());
+    if last.map(heard) != Some(heard(&survey)) {
+        model.answers.iter_mut().for_each(|answered| answered.due_ms = 0);
+    }
+    let kept = SURVEYS.min(REGIONS / survey.regions.len().max(1)).max(2);
+    model.surveys.push(Arc::new(survey));
+    model.surveys.drain(..model.surveys.len().saturating_sub(kept));
+    if model.region().is_none() && model.paused.is_none() {
+        let of_slot = model.survey().and_then(|survey| survey.region_of(model.focus.slot));
+        match (of_slot, model.focus.slot) {
+            (Some(region), _) => model.focus.region = region.descriptor.id,
+            (None, 0) => model.focus_region(
+                model.survey().and_then(|it| it.regions.keys().next().copied()).unwrap_or(0),
+            ),
+            (None, _) => {}
+        }
+    }
+}
+
+fn answered(model: &mut Model, query: Query, answer: Answer, took_ms: u64) {
+    let is_error = |page: &str| page.lines().next().is_some_and(|it| it.contains("error[NEO-"));
+    let has_failed = matches!(&answer, Answer::Page(page) if is_error(page));
+    let pause =
+        took_ms.saturating_mul(THRIFT).clamp(1, if has_failed { RETRY_MS } else { u64::MAX });
+    let due_ms = now_ms(model).saturating_add(pause);
+    model.answers.retain(|known| known.query != query);
+    model.answers.push_front(Answered { query, answer, due_ms });
+    // Pages make room before lists: each step through a list brings one.
+    if model.answers.len() > ANSWERS {
+        let page = model.answers.iter().rposition(|it| matches!(it.query, Query::Page { .. }));
+        model.answers.remove(page.filter(|place| *place > ANSWERS / 2).unwrap_or(ANSWERS));
+    }
+    model.is_asking = false;
+}
+
+/// The time of the newest survey: the only clock here.
+fn now_ms(model: &Model) -> u64 {
+    model.surveys.last().map_or(0, |survey| survey.at_ms)
+}
+
+/// Brings the focus and what is shown together. Returns what has to be asked next.
+fn settle(model: &mut Model) -> Option<Query> {
+    let (mut content, before) = (Content::of(model), model.focus.clone());
+    let loaded_to = match content.query.as_ref().and_then(|query| model.answer(query)) {
+        Some(Answer::Keys(list)) if list.more => list.keys.last().map(|last| last.user.slot),
+        _ => None,
+    };
+    match content.pick() {
+        // The keys that are loaded must reach the focused slot.
+        _ if model.screen == Screen::Keys
+            && (before.slot < before.keys_from
+                || loaded_to.is_some_and(|last| last < before.slot)) =>
+        {
+            model.focus.keys_from = before.slot;
+        }
+        Some(Pick::Store(store)) if model.store() != Some(*store) => model.focus_store(*store),
+        Some(Pick::Region(id)) => model.focus_region(*id),
+        Some(Pick::Key(key)) => model.focus_key(key.clone()),
+        _ => {}
+    }
+    if model.focus != before {
+        content = Content::of(model);
+    }
+    let areas = content.areas(model);
+    let (selected, height) =
+        (content.selected.unwrap_or(model.offset), usize::from(areas.rows().height).max(1));
+    model.offset = model
+        .offset
+        .clamp((selected + 1).saturating_sub(height), selected)
+        .min(content.rows.len().saturating_sub(height));
+
+    let is_due = |it: &Answered| model.paused.is_none() && it.due_ms <= now_ms(model);
+    let shown = content
+        .query
+        .clone()
+        .into_iter()
+        .chain(content.view_query(model).filter(|_| !areas.details.is_empty()));
+    let mut lacking =
+        shown.filter(|query| model.answers.iter().find(|it| it.query == *query).is_none_or(is_due));
+    let next = lacking.next().filter(|_| !model.is_asking);
+    model.is_asking |= next.is_some();
+    next
+}

@@ -1,0 +1,14 @@
+//! One test binary: linking RocksDB is slow.
+
+#[cfg(test)]
+mod golden;
+#[cfg(test)]
+mod promises;
+#[cfg(test)]
+#[path = "../../../inspect/tests/it/stores.rs"]
+#[expect(dead_code, reason = "screens need only some of these stores")]
+mod stores;
+#[cfg(test)]
+mod story;
+#[cfg(test)]
+mod tmux;

@@ -1,0 +1,94 @@
+//! Surveys of a cluster that loses a leader, written out: screens of a real one are never the same
+//! twice. `tmux` has the real one.
+
+use std::sync::Arc;
+
+use neoctl::survey::{Region, SourceKind, Survey};
+use neokv_encoding::raft::{Peer, PeerRole};
+use neokv_encoding::region::{Descriptor, Epoch, RegionState};
+use neokv_encoding::slot::SlotRange;
+use neokv_inspect::online::EventKind::{Campaigns, Follows, LeaderGone, Leads, Started, Votes};
+use neokv_inspect::online::{Clients, Event, ReplicaStatus};
+use neokv_inspect::timeline::Timeline;
+
+use crate::stores::NOW_MS;
+
+/// Store n leads Region n. Store 1 is away from second 6 to 9, and then behind.
+pub fn survey(second: u64) -> Survey {
+    let clients =
+        |store| Clients { address: String::new(), commands: store * second * second * 100 };
+    Survey {
+        at_ms: NOW_MS + second * 1000,
+        asked: "10.0.0.1:8010 (live cluster)".into(),
+        kind: SourceKind::Cluster,
+        problem: None,
+        stores: (1..=3)
+            .map(|store| (store, answers(store, second).then(|| clients(store))))
+            .collect(),
+        regions: [(1, 0, 4096), (2, 4096, 9000), (3, 9000, 16384)]
+            .map(|(id, start, end)| (id, region(id, SlotRange { start, end }, second)))
+            .into(),
+    }
+}
+
+fn answers(store: u64, second: u64) -> bool {
+    store != 1 || !(6..10).contains(&second)
+}
+
+fn region(id: u64, slots: SlotRange, second: u64) -> Region {
+    let (leader, term) = if id == 1 && second >= 6 { (2, 2) } else { (id, 1) };
+    let replica = |store| {
+        let applied = 100 + id * 50 * if store == 1 { second.min(6) } else { second };
+        let role = if store == leader { "leader" } else { "follower" }.into();
+        ReplicaStatus {
+            role,
+            term,
+            purged: 90,
+            applied,
+            committed: applied,
+            last: applied + 1,
+            ..ReplicaStatus::default()
+        }
+    };
+    let mut timeline =
+        Timeline { peers: (1..=3).map(|store| (10 + store, store)).collect(), events: Vec::new() };
+    let events = [
+        (0, 2, Follows, 1, 11),
+        (5400, 2, LeaderGone, 0, 11),
+        (5401, 2, Campaigns, 2, 12),
+        (5403, 3, Votes, 2, 12),
+        (5405, 2, Leads, 2, 12),
+        (9500, 1, Started, 350, 0),
+    ];
+    for (ms, store, kind, position, peer) in
+        events.into_iter().filter(|it| id == 1 && it.0 <= second * 1000)
+    {
+        timeline.add(
+            store,
+            Event {
+                number: ms,
+                at_us: (NOW_MS + ms) * 1000,
+                region: id,
+                kind: kind.into(),
+                position,
+                peer,
+            },
+        );
+    }
+    let peers =
+        (1..=3).map(|store| Peer { id: 10 + store, store, role: PeerRole::Voter }).collect();
+    Region {
+        descriptor: Descriptor {
+            id,
+            slots,
+            epoch: Epoch { version: 1, conf_ver: 1 },
+            peers,
+            state: RegionState::Normal,
+        },
+        replicas: (1..=3)
+            .filter(|store| answers(*store, second))
+            .map(|store| (store, replica(store)))
+            .collect(),
+        timeline: Arc::new(timeline),
+    }
+}

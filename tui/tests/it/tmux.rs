@@ -1,0 +1,254 @@
+//! The real program in a real terminal, on real servers.
+
+use std::process::Command;
+
+use neoctl::playground::{Playground, program, until};
+use tempfile::TempDir;
+
+use crate::stores;
+
+/// A tmux server of its own, with a shell in its own folder.
+struct Terminal(TempDir);
+
+impl Terminal {
+    fn new() -> Terminal {
+        let terminal = Terminal(tempfile::tempdir().unwrap());
+        terminal.tmux(&["new-session", "-d", "-x", "100", "-y", "30", "sh"]);
+        let programs = program("neotui");
+        terminal.enter(&format!(
+            "PATH={}:$PATH; unset NO_COLOR; modes=$(stty -g); echo be''gun",
+            programs.parent().unwrap().display()
+        ));
+        terminal.shows("begun");
+        terminal
+    }
+
+    /// With the small store where the programs look first.
+    fn on_directory() -> Terminal {
+        let terminal = Terminal::new();
+        drop(stores::small(&terminal.0.path().join("neokv-data")));
+        terminal
+    }
+
+    fn tmux(&self, words: &[&str]) -> String {
+        let mut tmux = Command::new("tmux");
+        tmux.args(["-u", "-f", "/dev/null", "-S"]).arg(self.0.path().join("socket")).args(words);
+        let output = tmux
+            .current_dir(self.0.path())
+            .env("LC_ALL", "C.UTF-8")
+            .env("SHELL", "/bin/sh")
+            .output()
+            .unwrap();
+        String::from_utf8_lossy(&output.stdout).into()
+    }
+
+    fn press(&self, keys: &str) {
+        self.tmux(&[vec!["send-keys"], keys.split(' ').collect()].concat());
+    }
+
+    fn enter(&self, line: &str) {
+        self.tmux(&["send-keys", line, "Enter"]);
+    }
+
+    /// Starts a program, and afterwards tells its exit code and whether the modes are as before.
+    fn start(&self, line: &str) {
+        self.enter(&format!("{line}; echo exit=$? modes=$([ $modes = $(stty -g) ] && echo same)"));
+    }
+
+    #[track_caller]
+    fn shows(&self, words: &str) -> String {
+        let screen = || self.tmux(&["capture-pane", "-p"]);
+        let Ok(found) = until(words, || Ok(Some(screen()).filter(|screen| screen.contains(words))))
+        else {
+            panic!("no {words:?} in\n{}", screen());
+        };
+        found
+    }
+
+    #[track_caller]
+    fn is_restored(&self, exit: u8) {
+        assert!(!self.shows(&format!("exit={exit} modes=same")).contains("Overview"));
+        assert_eq!(
+            self.tmux(&["display", "-p", "#{alternate_on} #{mouse_any_flag} #{cursor_flag}"]),
+            "0 0 1\n"
+        );
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        self.tmux(&["kill-server"]);
+    }
+}
+
+#[test]
+fn a_leader_moves_and_the_cluster_goes_and_comes_back() {
+    let (terminal, mut cluster) = (Terminal::new(), Playground::temporary().unwrap());
+    cluster.start_cluster(1, 1).unwrap();
+    terminal.start(&format!("neoctl --meta {} tui --write", cluster.target().cluster.meta[0]));
+    terminal.shows("Nothing wrong was found");
+    terminal.press("7 Enter SET Space greeting Space hello Enter");
+    terminal.shows("The client sends bytes");
+    terminal.press("g greeting Enter");
+    terminal.shows("67 72 65 65 74 69 6e 67");
+    terminal.press("v v");
+    terminal.shows("SET greeting hello");
+
+    terminal.press("3");
+    let screen = terminal.shows(" (leader)");
+    let leader = screen.split(" (leader)").next().unwrap().chars().last().unwrap();
+    cluster.process(&format!("store-{leader}")).unwrap().kill();
+    terminal.shows(&format!("why: the process of store {leader} ended"));
+    terminal.shows("L✗");
+
+    let all = ["meta-1", "store-1", "store-2", "store-3"];
+    all.iter().for_each(|name| cluster.process(name).unwrap().kill());
+    terminal.shows("WAITING");
+    terminal.press("?");
+    terminal.shows("end the program");
+    terminal.press("?");
+    all.iter().for_each(|name| cluster.process(name).unwrap().start().unwrap());
+    terminal.shows("started and heard of no leader");
+    terminal.shows("LIVE");
+    terminal.press("q");
+    terminal.is_restored(0);
+}
+
+#[test]
+fn a_server_dies_and_its_files_are_shown() {
+    let (terminal, mut alone) = (Terminal::new(), Playground::temporary().unwrap());
+    terminal.start(&format!("neotui --dir {}", alone.target().dir.display()));
+    terminal.shows("WAITING");
+    alone.start_alone(&[]).unwrap();
+    terminal.shows("LIVE");
+    for line in ["trace Space INCR Space n", "trace Space -w Space INCR Space n"] {
+        terminal.press(&format!(": {line} Enter"));
+        terminal.shows(&line.replace(" Space", ""));
+        terminal.shows("NEO-U-0004");
+    }
+    alone.process("store-1").unwrap().kill();
+    terminal.shows("FILES");
+    terminal.press("4");
+    assert!(!terminal.shows("a new leader's first entry").contains("INCR"));
+}
+
+#[test]
+fn it_follows_the_size_and_the_mouse_and_exports() {
+    let terminal = Terminal::on_directory();
+    terminal.start("neotui");
+    terminal.shows("2 Regions");
+    terminal.tmux(&["resize-window", "-x", "40", "-y", "10"]);
+    terminal.shows("1 Overview 2 3 4");
+    terminal.tmux(&["send-keys", "-l", "\x1b[<0;18;1M"]);
+    terminal.shows("user:{42}");
+    terminal.press("x");
+    terminal.shows("the screen is in neotui-");
+    terminal.press("C-c");
+    terminal.is_restored(0);
+    terminal.enter("head -n 1 neotui-*.txt");
+    terminal.shows("1 2 3 4 5 Keys 6");
+}
+
+#[test]
+fn a_panic_and_a_signal_restore_the_terminal() {
+    let terminal = Terminal::on_directory();
+    terminal.start("RUST_BACKTRACE=0 neotui --panic");
+    terminal.is_restored(101);
+    terminal.shows("--panic was given");
+    terminal.start("sh -c 'echo $$ >pid; exec neotui'");
+    terminal.shows("FILES");
+    Command::new("sh")
+        .args(["-c", "kill $(cat pid)"])
+        .current_dir(terminal.0.path())
+        .status()
+        .unwrap();
+    terminal.is_restored(143);
+}
+
+#[test]
+fn without_colour_the_selection_shows() {
+    for (value, has_colour) in [("1", false), ("", true)] {
+        let terminal = Terminal::on_directory();
+        terminal.start(&format!("NO_COLOR={value} neotui --screen keys"));
+        terminal.shows("metadata key");
+        let styled = terminal.tmux(&["capture-pane", "-p", "-e"]);
+        let before_mark = styled.split_once('▸').unwrap().0.rsplit('│').next().unwrap();
+        assert!(
+            before_mark.contains("7m") && styled.contains("[38;5;") == has_colour,
+            "{styled:?}"
+        );
+    }
+}
+
+#[test]
+fn a_lesson_is_played() {
+    let terminal = Terminal::new();
+    terminal.start("neotui --screen learn");
+    terminal.shows("Keys and their order");
+    terminal.press("Enter");
+    assert!(!terminal.shows("a letter predicts").contains("keys list"));
+    terminal.press("G b");
+    terminal.shows("keys list");
+    terminal.shows("a letter predicts");
+    terminal.press("G a");
+    terminal.shows("esc ends");
+    terminal.press("G");
+    terminal.shows("The end: 1 of 2 right");
+}
+
+#[test]
+fn neoctl_pages_what_is_longer_than_the_terminal() {
+    let terminal = Terminal::on_directory();
+    terminal.enter("export PAGER='sed s/^/paged:/'; clear");
+    terminal.start("neoctl dump-key board --no-pager; neoctl get greeting");
+    assert!(!terminal.shows("exit=0").contains("paged:"));
+    terminal.enter("neoctl dump-key board");
+    terminal.shows("paged:");
+}
+
+/// Without a terminal each of them prints one screen.
+#[test]
+fn the_examples_of_help_and_guide_work() {
+    let folder = tempfile::tempdir().unwrap();
+    drop(stores::small(&folder.path().join("neokv-data")));
+    let run = |line: &str| {
+        let line = line
+            .replacen("neotui", env!("CARGO_BIN_EXE_neotui"), 1)
+            .replace("10.0.0.1:8010", "127.0.0.1:1");
+        let output =
+            Command::new("sh").args(["-c", &line]).current_dir(folder.path()).output().unwrap();
+        (
+            output.status.code().unwrap(),
+            String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+        )
+    };
+    let guide = include_str!("../../../docs/neotui.md");
+    let texts = run("neotui -h").1 + guide;
+    for example in texts.lines().map(str::trim).filter(|line| line.starts_with("neotui ")) {
+        let (code, printed) = run(example.split("  ").next().unwrap());
+        let (exit, words) = match example.split(' ').nth(1).unwrap() {
+            "--meta" => (3, "error[NEO-C-0001]"),
+            "--screen" => (0, "Lazy deletion"),
+            // All but the line with the time.
+            "--once" => (
+                0,
+                guide
+                    .split("```text\n")
+                    .nth(1)
+                    .unwrap()
+                    .split("```")
+                    .next()
+                    .unwrap()
+                    .splitn(3, '\n')
+                    .last()
+                    .unwrap(),
+            ),
+            _ => (0, "./neokv-data (no server on it)"),
+        };
+        assert!(
+            code == exit && printed.contains(words) && !printed.contains('\x1b'),
+            "{example}: {code}\n{printed}"
+        );
+    }
+    assert!(run("neotui --ascii --screen keys").1.is_ascii());
+}
