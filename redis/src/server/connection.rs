@@ -174,14 +174,20 @@ impl Connection {
         self.run_batch().await?;
         self.flush()?;
         self.check_buffers()?;
-        self.stats.flush(&self.context.stats);
-        self.client.note(self.clock, self.last_command, self.input.len(), self.output.len());
+        self.publish();
         if self.session.closing {
             return Err(CloseReason::Finished);
         }
         // Other connections get the thread even if this client always sends more.
         tokio::task::coop::consume_budget().await;
         self.receive().await
+    }
+
+    /// Lets INFO and CLIENT LIST see what this connection has done. Called before it waits for its
+    /// client, which may take any time.
+    pub(super) fn publish(&mut self) {
+        self.stats.flush(&self.context.stats);
+        self.client.note(self.clock, self.last_command, self.input.len(), self.output.len());
     }
 
     /// Waits until bytes have arrived, and reads them. Unsent replies are sent meanwhile.
@@ -197,7 +203,11 @@ impl Connection {
             }
             self.return_buffers();
             match self.wait().await {
-                WaitOutcome::Ready => self.flush()?,
+                WaitOutcome::Ready if self.output.is_empty() => self.flush()?,
+                WaitOutcome::Ready => {
+                    self.flush()?;
+                    self.publish();
+                }
                 WaitOutcome::Killed => return Err(CloseReason::Killed),
                 WaitOutcome::Idle => return Err(CloseReason::Idle),
             }

@@ -60,7 +60,7 @@ impl Connection {
             if self.read_some()? == ReadOutcome::Bytes {
                 continue;
             }
-            self.client.note(self.clock, self.last_command, self.input.len(), self.output.len());
+            self.publish();
             // A client that has closed its sending side and takes no replies for a while is gone.
             let timeout = if self.end_of_stream { CLOSE_TIMEOUT } else { Duration::MAX };
             match tokio::time::timeout(timeout, self.wait())

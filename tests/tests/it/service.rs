@@ -350,7 +350,8 @@ fn silent_client(server: &Server) -> TcpStream {
         encode_command(&["GET", "big"], &mut requests);
     }
     silent.write_all(&requests).unwrap();
-    until("replies that wait", || info(&mut c, "stats", "total_net_output_bytes") > 1 << 20);
+    // A connection adds its counts to the server's when it begins to wait.
+    until("replies that wait", || ask(&mut c, "INFO commandstats").contains("cmdstat_get:"));
     silent
 }
 
@@ -359,6 +360,26 @@ fn a_client_that_does_not_read_cannot_keep_the_server_from_stopping() {
     let mut server = neokv(&[]);
     let _silent = silent_client(&server);
     assert_eq!(server.terminate().unwrap().code(), Some(0));
+}
+
+/// The sizes go in steps, so that one of them is a little more than the socket takes at once.
+#[test]
+fn replies_that_a_client_has_taken_late_are_no_longer_listed() {
+    let server = neokv(&[]);
+    let mut c = server.connect().unwrap();
+    check(&mut c, &[("SETRANGE big 8388607 v", "8388608")]);
+    for size in (1..=64).map(|step: usize| step << 17) {
+        let mut late = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
+        let address = format!(" addr={} ", late.local_addr().unwrap());
+        let mut is_listed_with = |field| {
+            let list = c.call(&["CLIENT", "LIST"]).unwrap();
+            text(&list).lines().any(|line| line.contains(&address) && line.contains(field))
+        };
+        write!(late, "GETRANGE big 0 {}\r\n", size - 1).unwrap();
+        until("the command", || is_listed_with("cmd=getrange"));
+        late.read_exact(&mut vec![0; format!("${size}\r\n\r\n").len() + size]).unwrap();
+        until("an empty output", || is_listed_with("omem=0 "));
+    }
 }
 
 #[test]
