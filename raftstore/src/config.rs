@@ -124,6 +124,9 @@ pub struct Config {
     pub election_min: Duration,
     /// Longest election timeout; also the time for which followers keep their promise to a leader.
     pub election_max: Duration,
+    /// When the process of their leader is gone, voters campaign in turns of this length. An
+    /// election that takes longer, as on busy disks, may fail; then the election timeout follows.
+    pub takeover_turn: Duration,
     /// For this long after its start a recovered replica with other voters neither votes nor
     /// campaigns, because it has forgotten which leader it promised to follow. `None` means
     /// `election_max`, and so does less than that with `lease_reads`. A lone voter needs no such
@@ -193,6 +196,7 @@ impl Config {
             heartbeat: Duration::from_millis(500),
             election_min: Duration::from_millis(1500),
             election_max: Duration::from_millis(2000),
+            takeover_turn: Duration::from_millis(100),
             quiet_period: None,
             lease_reads: false,
             read_timeout: Duration::from_secs(2),

@@ -18,7 +18,8 @@
 //! Voters that campaign at the same time split the votes. So each has its turn, by peer id,
 //! beginning with another one in every Region: no store gets all leaders. The first one may lack
 //! entries that the next one has, and gets no vote then. It has raised the term, and so the next
-//! one may need a second attempt.
+//! one may need a second attempt. A Region that has no leader after all turns is left to Raft's
+//! timers.
 //!
 //! # Why the promise to the old leader may be broken
 //!
@@ -46,9 +47,6 @@ use crate::random::place_of;
 use crate::region::Region;
 use crate::store::Inner;
 use crate::types::Vote;
-
-/// How long the turn of one voter lasts: enough for an election, unless the disks are busy.
-const TURN: Duration = Duration::from_millis(100);
 
 /// How often it is looked which stores have replicas of the Regions here.
 const LOOK: Duration = Duration::from_secs(1);
@@ -149,12 +147,13 @@ impl<M: StateMachine> Succession<M> {
 
     /// Campaigns when it is this replica's turn, unless there is a leader by then.
     async fn run(self, region: &Region<M>) {
+        let turn = region.config.takeover_turn;
         // The first one alone finds the term as it was.
-        let (mut attempts, turn) = match self.place {
+        let (mut attempts, delay) = match self.place {
             0 => (1, Duration::ZERO),
-            place => (2, TURN * (2 * place - 1)),
+            place => (2, turn * (2 * place - 1)),
         };
-        let mut pause = region.lease.unwrap_or_default() + turn;
+        let mut pause = region.lease.unwrap_or_default() + delay;
         let mut supported = None;
         while attempts > 0 {
             let wait = self.raft.wait(Some(pause));
@@ -163,7 +162,7 @@ impl<M: StateMachine> Succession<M> {
             if led.is_ok() {
                 return;
             }
-            pause = TURN;
+            pause = turn;
             let vote = self.raft.metrics().borrow_watched().vote;
             // Who was given our vote gets a turn more: it may have won by it.
             if !vote.committed && vote.leader_id.voted_for != region.peer && supported != Some(vote)

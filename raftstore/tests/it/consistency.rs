@@ -11,7 +11,7 @@ use neokv_raftstore::{Consistency, ReplicaDigest};
 
 use crate::crash::image;
 use crate::node::Node;
-use crate::threads::{Cluster, quick, until};
+use crate::threads::{Cluster, steady, until};
 use crate::toy::{Command, user_key};
 
 /// Compares the replicas of Region 1, whoever leads it.
@@ -82,7 +82,7 @@ async fn equal_replicas_are_equal_under_load_and_after_kills_and_snapshots() {
     assert_eq!((digests(&found).0.len(), digests(&found).1), (2, 1));
     led.region().compact_log(0, 0).await.unwrap();
     cluster.network.heal_all();
-    let back = Node::open(dir, id, cluster.network.for_store(id), quick).await;
+    let back = Node::open(dir, id, cluster.network.for_store(id), steady).await;
     cluster.network.join(id, &back.store.endpoint());
     cluster.nodes.push(back);
     cluster.compare().await;

@@ -11,7 +11,7 @@ use neokv_raftstore::transport::local::LocalTransport;
 use crate::installs::{hold_install, install_file, key_in, lone, slots};
 use crate::node::{Node, region_on, write};
 use crate::small_disk::small_disk;
-use crate::threads::{quick, until};
+use crate::threads::{steady, until};
 use crate::toy::{Command, sum};
 
 /// Takes all that is left of the disk. The result gives it back.
@@ -61,7 +61,7 @@ async fn a_store_ends_while_a_vote_waits_for_space() {
     let dir = close(two).await;
 
     std::fs::remove_file(filler).unwrap();
-    let two = Node::open(dir, 2, network.for_store(2), quick).await;
+    let two = Node::open(dir, 2, network.for_store(2), steady).await;
     network.join(2, &two.store.endpoint());
     let here = two.region();
     until("a leader", || there.is_serving() || here.is_serving()).await;
@@ -102,7 +102,7 @@ async fn an_install_for_which_the_disk_fills_after_its_begin_is_finished_by_a_re
     assert!(install_file(&snapshots).is_some(), "it is not finished");
 
     std::fs::remove_file(filler).unwrap();
-    let two = Node::open(dir, 2, network.for_store(2), quick).await;
+    let two = Node::open(dir, 2, network.for_store(2), steady).await;
     // Nobody has sent it again: the start has finished it.
     assert_eq!((sum(&two.engine, key), install_file(&snapshots)), (7, None));
     assert_eq!(two.region().descriptor().slots, slots(0, 8192));
@@ -121,7 +121,7 @@ fn voters() -> Descriptor {
 async fn two_stores(small: &Path) -> (LocalTransport, [Node; 2]) {
     let network = LocalTransport::new();
     let open = async |id, dir: tempfile::TempDir| {
-        let node = Node::open(dir, id, network.for_store(id), quick).await;
+        let node = Node::open(dir, id, network.for_store(id), steady).await;
         network.join(id, &node.store.endpoint());
         node
     };

@@ -12,7 +12,7 @@ use neokv_raftstore::transport::grpc::{AddressTable, GrpcServer, GrpcSettings, G
 use neokv_raftstore::{Config, ProposeError, Region, StoreError};
 
 use crate::node::{Node, region_on, write};
-use crate::threads::until;
+use crate::threads::{assert_same, steady, until, wait_for};
 use crate::toy::{Command, Reply, Toy, is_filled, slot, sum};
 
 /// A store with its two ends.
@@ -28,19 +28,13 @@ fn settings(store: u64) -> GrpcSettings {
     settings
 }
 
-/// Elections that a machine under load does not begin by itself.
-fn steady(config: &mut Config) {
-    config.heartbeat = Duration::from_millis(100);
-    config.election_min = Duration::from_millis(1000);
-    config.election_max = Duration::from_millis(1500);
-    config.quiet_period = Some(Duration::ZERO);
-}
-
 /// Nobody is elected because of a silence.
 fn patient(config: &mut Config) {
     steady(config);
     config.election_min = Duration::from_secs(3600);
     config.election_max = Duration::from_secs(7200);
+    // No timer follows a takeover that fails, so a turn must be enough on a machine under load.
+    config.takeover_turn = Duration::from_secs(3);
 }
 
 impl Member {
@@ -80,19 +74,13 @@ impl Member {
 /// The one that serves.
 async fn leader(members: &[Member]) -> usize {
     let serving = || members.iter().position(|member| member.node.region().is_serving());
-    until("a leader", || serving().is_some()).await;
-    serving().unwrap()
+    wait_for("a leader", serving).await
 }
 
 /// Waits until all have applied what `from` has, byte by byte.
 async fn compare(from: &Node, members: &[Member]) {
-    let applied = from.region().status().applied;
-    let status = |member: &Member| member.node.region().status().applied;
-    until("all applied", || members.iter().all(|member| status(member) >= applied)).await;
-    let expected = from.contents(1);
     for member in members {
-        assert!(member.node.contents(1) == expected, "store {}", member.id());
-        member.node.check_memory();
+        assert_same(from, &member.node).await;
     }
 }
 
@@ -160,9 +148,12 @@ async fn led_by_one(regions: u16, tune: fn(&mut Config)) -> Vec<Member> {
         }
     }
     for region in members[0].node.store.regions() {
+        // A campaign ends the one before it, so each gets more time than the last.
+        let mut limit = Duration::from_millis(200);
         while !region.is_serving() {
             lead_by_one(&members, &region).await;
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            let _ = tokio::time::timeout(limit, region.wait_serving()).await;
+            limit *= 2;
         }
     }
     members

@@ -12,7 +12,7 @@ use neokv_raftstore::StoreError;
 use neokv_raftstore::transport::local::LocalTransport;
 
 use crate::node::{Node, region_on, write};
-use crate::threads::{quick, until};
+use crate::threads::{assert_same, steady, until};
 use crate::toy::{Command, Reply, slot, sum};
 
 /// Region `id` over these slots, with one peer on one store.
@@ -90,7 +90,7 @@ async fn two_stores() -> (LocalTransport, [Node; 2]) {
     let network = LocalTransport::new();
     let open = async |id| {
         let dir = tempfile::tempdir().unwrap();
-        let node = Node::open(dir, id, network.for_store(id), quick).await;
+        let node = Node::open(dir, id, network.for_store(id), steady).await;
         network.join(id, &node.store.endpoint());
         node
     };
@@ -140,8 +140,7 @@ async fn while_a_snapshot_is_installed_the_other_regions_go_on() {
     adding.await.unwrap().unwrap();
     until("the snapshot is installed", || joining.status().applied >= sent.status().applied).await;
     assert_eq!(sum(&to.engine, moved), 7);
-    assert!(from.contents(1) == to.contents(1));
-    to.check_memory();
+    assert_same(from, to).await;
     drop((sent, other, joining, third, fifth));
     for node in nodes {
         node.close().await;
@@ -181,7 +180,7 @@ async fn a_replica_that_is_destroyed_during_its_install_is_gone() {
     adding.abort();
     drop(joining);
     let dir = to.close().await;
-    let to = Node::open(dir, 2, network.for_store(2), quick).await;
+    let to = Node::open(dir, 2, network.for_store(2), steady).await;
     assert_eq!((to.store.regions().len(), to.count_rows()), (0, 0));
     to.close().await;
     from.close().await;

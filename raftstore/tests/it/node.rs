@@ -95,22 +95,23 @@ impl Node {
         }
     }
 
-    /// A Region's data and applied record, byte by byte. Empty if there is no replica.
+    /// A Region's data and applied record, byte by byte and as of one moment. The applied record
+    /// comes last. Empty if there is no replica.
     pub fn contents(&self, region: u64) -> Vec<(Family, Vec<u8>, Vec<u8>)> {
         let Some(region) = self.store.region(region) else { return Vec::new() };
         let (region, descriptor) = (region.id(), region.descriptor());
         let (start, end) = slot_bounds(descriptor.slots);
-        let mut rows = Vec::new();
+        let (snapshot, mut rows) = (self.engine.snapshot(), Vec::new());
         for family in Family::DATA {
             let range = KeyRange::new(start.clone(), end.clone());
-            let mut cursor = self.engine.cursor(family, range, Direction::Forward).unwrap();
+            let mut cursor = snapshot.cursor(family, range, Direction::Forward).unwrap();
             while let Some((key, value)) = cursor.next().unwrap() {
                 rows.push((family, key.to_vec(), value.to_vec()));
             }
         }
         for kind in [RegionKind::Descriptor, RegionKind::Applied] {
             let key = key::region(region, kind);
-            if let Some(record) = self.engine.get(Family::Region, &key).unwrap() {
+            if let Some(record) = snapshot.get(Family::Region, &key).unwrap() {
                 rows.push((Family::Region, key.to_vec(), record.to_vec()));
             }
         }

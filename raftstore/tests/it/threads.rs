@@ -14,22 +14,45 @@ pub struct Cluster {
     pub nodes: Vec<Node>,
 }
 
-pub fn quick(config: &mut Config) {
-    config.heartbeat = Duration::from_millis(50);
-    config.election_min = Duration::from_millis(150);
-    config.election_max = Duration::from_millis(300);
+/// Elections that a machine under load does not begin by itself.
+pub fn steady(config: &mut Config) {
+    config.heartbeat = Duration::from_millis(100);
+    config.election_min = Duration::from_millis(1000);
+    config.election_max = Duration::from_millis(1500);
     config.quiet_period = Some(Duration::ZERO);
 }
 
-/// Waits until a condition holds. The limit is no measure, it only ends a test that hangs.
-pub async fn until(what: &str, condition: impl Fn() -> bool) {
+/// Looks until it finds something. The limit is no measure, it only ends a test that hangs.
+pub async fn wait_for<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
     let wait = async {
-        while !condition() {
+        loop {
+            if let Some(found) = look() {
+                return found;
+            }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
     let waited = tokio::time::timeout(Duration::from_secs(60), wait).await;
-    waited.unwrap_or_else(|_| panic!("never: {what}"));
+    waited.unwrap_or_else(|_| panic!("never: {what}"))
+}
+
+/// Waits until a condition holds.
+pub async fn until(what: &str, condition: impl Fn() -> bool) {
+    wait_for(what, || condition().then_some(())).await;
+}
+
+/// Waits until a replica of Region 1 has applied what `leader` has, and compares them byte by byte.
+pub async fn assert_same(leader: &Node, other: &Node) {
+    let applied = leader.region().status().applied;
+    until("all applied", || other.region().status().applied >= applied).await;
+    // Elections and comparisons add entries while no client writes. Replicas are equal only at the
+    // same entry, so that is waited for. A difference in the other rows fails at once.
+    let at_one_entry = || {
+        let (expected, found) = (leader.contents(1), other.contents(1));
+        (expected.last() == found.last()).then_some(expected == found)
+    };
+    assert!(wait_for("equal applied records", at_one_entry).await, "store {}", other.store.id());
+    other.check_memory();
 }
 
 impl Cluster {
@@ -39,7 +62,7 @@ impl Cluster {
         for id in 1..=3 {
             let dir = tempfile::tempdir().unwrap();
             let tune = |config: &mut Config| {
-                quick(config);
+                steady(config);
                 tune(config);
             };
             let node = Node::open(dir, id, network.for_store(id), tune).await;
@@ -58,22 +81,14 @@ impl Cluster {
             let mut nodes = self.nodes.iter().filter(|node| node.store.id() != but);
             nodes.find(|node| node.region().is_serving())
         };
-        until("a leader", || serving().is_some()).await;
-        serving().unwrap()
+        wait_for("a leader", serving).await
     }
 
     /// Waits until all have applied what the leader has, byte by byte.
     pub async fn compare(&self) {
         let leader = self.leader(0).await;
-        let applied = leader.region().status().applied;
-        until("all applied", || {
-            self.nodes.iter().all(|node| node.region().status().applied >= applied)
-        })
-        .await;
-        let expected = leader.contents(1);
         for node in &self.nodes {
-            assert!(node.contents(1) == expected, "store {}", node.store.id());
-            node.check_memory();
+            assert_same(leader, node).await;
         }
     }
 

@@ -319,13 +319,16 @@ fn value(n: u64) -> Vec<u8> {
     noise(n, 1_000)
 }
 
-/// A server with [`KEYS`] values, stopped in order.
-fn stopped_with_values() -> Server {
+/// A server with [`KEYS`] values, stopped in order. A timer writes rows behind, so only the values
+/// of one command are sure to share a file.
+fn stopped_with_values(per_command: u64) -> Server {
     let mut server = neokv(&[]);
     let mut c = server.connect().unwrap();
-    for n in 0..KEYS {
-        let reply = c.call(&[b"SET", format!("key:{n}").as_bytes(), &value(n)]).unwrap();
-        assert_eq!(reply, Value::Simple("OK".into()));
+    for command in 0..KEYS / per_command {
+        let keys = command * per_command..(command + 1) * per_command;
+        let mut words = vec![b"MSET".to_vec()];
+        words.extend(keys.flat_map(|n| [format!("key:{n}").into_bytes(), value(n)]));
+        assert_eq!(c.call(&words).unwrap(), Value::Simple("OK".into()));
     }
     assert!(server.terminate().unwrap().success());
     server
@@ -335,7 +338,7 @@ fn stopped_with_values() -> Server {
 /// has begun must have ended before the process leaves.
 #[test]
 fn a_damaged_record_of_a_region_is_refused_by_name() {
-    let server = stopped_with_values();
+    let server = stopped_with_values(1);
     let (file, mut bytes) = largest_file(server.data(), &of_family("region"));
     // In the first block, which holds the records.
     bytes[10] ^= 0x10;
@@ -352,7 +355,7 @@ fn a_damaged_record_of_a_region_is_refused_by_name() {
 /// start does not read them, and damage in them does not keep the data from being served.
 #[test]
 fn a_damaged_block_of_the_applied_log_costs_nothing_acknowledged() {
-    let mut server = stopped_with_values();
+    let mut server = stopped_with_values(1);
     damage(server.data(), &of_family("raft_log"));
     server.restart().unwrap();
     let mut c = server.connect().unwrap();
@@ -365,7 +368,7 @@ fn a_damaged_block_of_the_applied_log_costs_nothing_acknowledged() {
 
 #[test]
 fn a_damaged_block_is_an_error_that_names_its_file_and_no_wrong_answer() {
-    let mut server = stopped_with_values();
+    let mut server = stopped_with_values(KEYS);
     let name = &damage(server.data(), WRITTEN_BEHIND);
     server.restart().unwrap();
     let mut c = server.connect().unwrap();
