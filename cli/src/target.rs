@@ -10,7 +10,9 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::PathBuf;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
@@ -27,6 +29,9 @@ use crate::error::{CliError, missing};
 use crate::output::GLOBAL;
 use crate::output::header::{Header, StoreHeader};
 use crate::replay;
+
+/// How often a store is asked something while others are read.
+const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// Where answers come from.
 #[derive(Clone, Debug, Args)]
@@ -90,13 +95,24 @@ pub struct Keyspace {
 }
 
 impl Keyspace {
-    /// Who is asked about which slots, in their order.
-    #[must_use]
-    pub fn parts(&self) -> Vec<Part<'_>> {
-        self.parts
-            .iter()
-            .filter_map(|(store, slots)| Some((self.sources.get(store)?, *slots)))
-            .collect()
+    /// Hands `read` who is asked about which slots, in their order.
+    ///
+    /// A store ends a session that is silent for a minute, and a scan may stay longer on another
+    /// store. So every store gets a question now and then, until `read` returns. After that none
+    /// does: a pager that stays open must not make stores keep old rows.
+    pub fn read<T>(&self, read: impl FnOnce(&[Part<'_>]) -> T) -> T {
+        let part = |(store, slots): &(u64, SlotRange)| Some((self.sources.get(store)?, *slots));
+        let parts: Vec<Part<'_>> = self.parts.iter().filter_map(part).collect();
+        let sessions: Vec<_> = self.sources.values().filter_map(|it| it.session.as_ref()).collect();
+        std::thread::scope(|scope| {
+            let (_reading, ended) = mpsc::channel::<()>();
+            scope.spawn(move || {
+                while ended.recv_timeout(KEEPALIVE) == Err(RecvTimeoutError::Timeout) {
+                    sessions.iter().for_each(|session| session.keepalive());
+                }
+            });
+            read(&parts)
+        })
     }
 }
 

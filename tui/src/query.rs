@@ -91,14 +91,12 @@ impl Query {
                 let slots = SlotRange { start: from, end: SLOTS };
                 let query =
                     KeyQuery { slots, namespace: None, prefix: Default::default(), limit: KEYS };
-                Answer::Keys(key_list::list_of(
-                    &capture.target.on_store(store).keyspace(slots, now_ms)?.parts(),
-                    &query,
-                )?)
+                let keyspace = capture.target.on_store(store).keyspace(slots, now_ms)?;
+                Answer::Keys(keyspace.read(|parts| key_list::list_of(parts, &query))?)
             }
-            Query::Slots => Answer::Slots(storage::keys_by_slot(
-                &capture.target.keyspace(SlotRange::ALL, now_ms)?.parts(),
-            )?),
+            Query::Slots => Answer::Slots(
+                capture.target.keyspace(SlotRange::ALL, now_ms)?.read(storage::keys_by_slot)?,
+            ),
             Query::Files { store } => Answer::Files(storage::storage(&open(store)?)?.files),
         })
     }

@@ -139,11 +139,16 @@ fn run_slot(args: &Args, slot: &Slot, environment: &mut Environment<'_>) -> Resu
 fn run_keys(args: &Args, keys: &Keys, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
     let query = &keys::query(keys, environment)?;
     let keyspace = args.target.keyspace(query.slots, environment.now_ms)?;
-    let (parts, header, options) = (keyspace.parts(), Some(&keyspace.header), &args.output);
-    let mut measure =
-        || scan(environment, |report| neokv_inspect::key_sizes::measure(&parts, query, report));
+    let (header, options) = (Some(&keyspace.header), &args.output);
+    let mut measure = || {
+        scan(environment, |report| {
+            keyspace.read(|parts| neokv_inspect::key_sizes::measure(parts, query, report))
+        })
+    };
     match keys {
-        Keys::List { .. } => print(&keys::list(query, &parts)?, header, options, environment),
+        Keys::List { .. } => {
+            print(&keyspace.read(|parts| keys::list(query, parts))?, header, options, environment)
+        }
         Keys::Count(_) => print(&key_sizes::count(measure()), header, options, environment),
         Keys::Sizes(_) => print(&key_sizes::sizes(measure()), header, options, environment),
         Keys::Big { .. } => print(&key_sizes::big(measure()), header, options, environment),
@@ -193,7 +198,7 @@ fn run_region(
         Region::Size => {
             let keyspace = args.target.keyspace(SlotRange::ALL, environment.now_ms)?;
             print(
-                &storage::region_sizes(&keyspace.parts())?,
+                &keyspace.read(storage::region_sizes)?,
                 Some(&keyspace.header),
                 &args.output,
                 environment,

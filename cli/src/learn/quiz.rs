@@ -55,7 +55,7 @@ impl Quiz<'_> {
                 prefix: Bytes::new(),
                 limit: READ - keys.len(),
             };
-            keys.extend(key_list::list_of(&keyspace.parts(), &query)?.keys);
+            keys.extend(keyspace.read(|parts| key_list::list_of(parts, &query))?.keys);
         }
         let drawn = self
             .random

@@ -5,9 +5,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::thread;
+use std::time::Duration;
 
 use neoctl::playground::until;
+use neokv_encoding::slot::SlotRange;
+use neokv_inspect::key_list::Part;
 use neokv_inspect::online::Session;
+use neokv_inspect::storage::keys_by_slot;
 use neokv_inspect::{Source, value};
 
 use crate::real::{Real, TIMEOUT, column};
@@ -225,4 +229,22 @@ fn the_local_socket_takes_no_other_user() {
         String::from_utf8(python.uid(user).output().unwrap().stdout).unwrap()
     });
     assert_eq!(heard, ["1\n", "0\n"]);
+}
+
+#[test]
+fn a_silent_session_ends_unless_a_scan_of_other_stores_is_under_way() {
+    let real = Real::alone(&[]);
+    real.redis("SET before 1");
+    let open = || real.0.target().keyspace(SlotRange::ALL, 0).unwrap();
+    let count = |parts: &[Part<'_>]| keys_by_slot(parts).map(|keys| keys.iter().sum::<u64>());
+    let (scanning, finished) = (open(), open());
+    assert_eq!(finished.read(count).unwrap(), 1);
+    real.redis("SET after 1");
+    let counted = scanning.read(|parts| {
+        // Longer than a server waits. Asking whether it still does would make it wait anew.
+        thread::sleep(Duration::from_secs(70));
+        count(parts)
+    });
+    assert_eq!(counted.unwrap(), 1, "as of the beginning of the scan");
+    finished.read(count).unwrap_err();
 }

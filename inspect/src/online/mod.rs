@@ -146,6 +146,16 @@ impl Session {
         Ok((answer.status.unwrap_or_default(), answer.events))
     }
 
+    /// Tells the server that the session is still needed: it ends one that is silent for a minute.
+    /// If there is no answer, the next call fails.
+    pub fn keepalive(&self) {
+        // A call that is under way says the same, and a scan may hold the lock nearly all the time.
+        let is_idle = self.streams.try_lock().is_ok();
+        if is_idle {
+            drop(self.status(u64::MAX));
+        }
+    }
+
     /// The steps that the entries of a Region have made since the first such call.
     ///
     /// # Errors
