@@ -107,7 +107,12 @@ impl Playground {
                 info.as_text().is_some_and(|text| text.contains("cluster_state:ok"))
             })
         };
-        until("the cluster serves", || Ok((1..=3).all(serves).then_some(())))
+        until("the cluster serves", || Ok((1..=3).all(serves).then_some(())))?;
+        // Tools ask the meta servers, which hear of a leader a moment after its election.
+        until("the meta servers know all leaders", || {
+            let known = self.target().known().ok();
+            Ok(known.filter(|known| known.regions.iter().all(|it| it.leader != 0)).map(drop))
+        })
     }
 
     /// Starts one more store, with a number up to five.

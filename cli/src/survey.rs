@@ -16,6 +16,7 @@ use neokv_encoding::region::Descriptor;
 use neokv_inspect::online::{Clients, Event, ReplicaStatus, Session, StoreStatus};
 use neokv_inspect::timeline::Timeline;
 use neokv_inspect::{Source, raft};
+use neokv_meta::api::DescribeReply;
 
 use crate::cluster::Cluster;
 use crate::error::CliError;
@@ -147,6 +148,8 @@ pub struct Surveyor {
     /// By store; `None` stands for the only one.
     sessions: BTreeMap<Option<u64>, Watched>,
     timelines: BTreeMap<u64, Arc<Timeline>>,
+    /// By Region, the peer that has told the last survey that it leads.
+    leaders: BTreeMap<u64, u64>,
     /// The survey of a directory without a server, and when that was changed last.
     dead: Option<(SystemTime, Survey)>,
 }
@@ -163,8 +166,8 @@ impl Surveyor {
     /// The options do not go together.
     pub fn new(target: &Target) -> Result<Surveyor, CliError> {
         let cluster = target.asks_cluster()?.then(|| Cluster::open(&target.cluster)).transpose()?;
-        let (sessions, timelines) = Default::default();
-        Ok(Surveyor { target: target.clone(), cluster, sessions, timelines, dead: None })
+        let (sessions, timelines, leaders) = Default::default();
+        Ok(Surveyor { target: target.clone(), cluster, sessions, timelines, leaders, dead: None })
     }
 
     /// Asks everybody.
@@ -194,7 +197,7 @@ impl Surveyor {
         let asked = format!("{} (live cluster)", self.target.cluster.meta.join(","));
         let mut survey = Survey { asked, kind: SourceKind::Cluster, ..Survey::default() };
         match self.cluster.as_ref().map(Cluster::describe).transpose() {
-            Ok(known) => self.target.remember(known.unwrap_or_default()),
+            Ok(known) => self.remember(known.unwrap_or_default()),
             Err(error) if self.target.surveyed().is_some() => {
                 survey.problem = Some(error.to_string())
             }
@@ -222,7 +225,22 @@ impl Surveyor {
                 .collect()
         });
         heard.into_iter().for_each(|(id, heard)| self.take_in(Some(id), heard, &mut survey));
+        let leader = |it: &Region| Some((it.descriptor.id, it.replicas.get(&it.leader()?)?.peer));
+        self.leaders = survey.regions.values().filter_map(leader).collect();
+        self.remember(Arc::unwrap_or_clone(known));
         Ok(survey)
+    }
+
+    /// Sends later questions to the leaders that a survey shows. The meta servers hear of a new
+    /// leader only with its next report.
+    fn remember(&self, mut known: DescribeReply) {
+        for region in &mut known.regions {
+            let id = Descriptor::decode(&region.descriptor).ok().map(|descriptor| descriptor.id);
+            if let Some(peer) = id.and_then(|id| self.leaders.get(&id)) {
+                region.leader = *peer;
+            }
+        }
+        self.target.remember(known);
     }
 
     fn of_store(&mut self, at_ms: u64) -> Result<Survey, CliError> {

@@ -2,6 +2,8 @@
 //! recovered.
 
 use neoctl::playground::until;
+use neoctl::survey::Surveyor;
+use neoctl::target::About;
 
 use crate::real::{Real, column};
 
@@ -69,6 +71,22 @@ fn a_leader_and_a_replica_move_and_the_timeline_tells_why() {
     real.until("raft timeline", "the process of store 2 ended");
     real.says("region check", 1, "the replica on store 2 gives no answer");
     real.says("get a --store 2", 3, "NEO-C-0006");
+}
+
+#[test]
+fn after_a_survey_questions_go_to_a_leader_that_the_meta_servers_do_not_know() {
+    let mut real = Real::cluster(1);
+    real.transfer(1);
+    let mut target = real.0.target();
+    // Each survey waits so long for the meta server that is gone.
+    target.cluster.timeout = std::time::Duration::from_secs(2);
+    let mut surveyor = Surveyor::new(&target).unwrap();
+    until("a survey", || Ok(surveyor.survey(0).ok())).unwrap();
+    real.0.process("meta-1").unwrap().kill();
+    real.kill(1);
+    let leader = until("a new leader", || Ok(surveyor.survey(0)?.region(4)?.leader())).unwrap();
+    let (source, _) = until("its answer", || Ok(target.open(About::Slot(0), 0).ok())).unwrap();
+    assert_eq!(source.identity.unwrap().store_id, leader);
 }
 
 #[test]
