@@ -79,6 +79,9 @@ impl Live {
         });
         let node = Some(node);
         let live = Live { address, id, client, stores, tasks, node, runtime, _folder: folder };
+        live.wait_for("a report of every store", |known| {
+            known.stores.iter().all(|store| store.capacity > 0)
+        });
         if hosts.len() >= 3 {
             live.wait_for("leaders of all Regions", |known| {
                 let has_leader = |region: &neokv_meta::api::DescribedRegion| region.leader != 0;

@@ -25,7 +25,7 @@ mod columns;
 pub mod figures;
 pub mod larger;
 mod page_cache;
-mod procfs;
+pub mod procfs;
 pub mod regions;
 pub mod restart;
 pub mod single;

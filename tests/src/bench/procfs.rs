@@ -59,6 +59,21 @@ pub fn own_processor_time() -> io::Result<Duration> {
     understood_at("/proc/self/stat", processor_time_in)
 }
 
+/// The same of one thread of a server.
+pub fn thread_processor_time(server: &Server, thread: u32) -> io::Result<Duration> {
+    understood(server, &format!("task/{thread}/stat"), processor_time_in)
+}
+
+/// The ids of the threads that have this name now.
+pub fn threads_named(server: &Server, name: &str) -> io::Result<Vec<u32>> {
+    let has_name = |thread: &u32| {
+        let compare = |text: &str| Some(text.trim_end() == name);
+        // A thread may have ended since.
+        understood(server, &format!("task/{thread}/comm"), compare).unwrap_or(false)
+    };
+    Ok(switches(server)?.into_keys().filter(has_name).collect())
+}
+
 /// The context switches of every thread that runs now.
 pub fn switches(server: &Server) -> io::Result<Switches> {
     let mut found = Switches::new();

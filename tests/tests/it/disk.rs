@@ -394,15 +394,20 @@ fn a_damaged_block_is_an_error_that_names_its_file_and_no_wrong_answer() {
         &[(&format!("STRLEN key:{healthy}"), "1000"), ("SET new 1", "OK"), ("GET new", "\"1\"")],
     );
     // A write that must read the block cannot be applied. Skipping it would make this replica
-    // differ from its log, so the Region stops; whatever is answered from then on is right or names
-    // the file.
-    for line in [format!("APPEND key:{} x", damaged[0]), "SET new 2".into(), "INCR n".into()] {
-        let reply = ask(&mut c, &line);
-        assert!(reply.starts_with('-') && reply.contains(name), "{line}: {reply}");
+    // differ from its log, so the Region stops, and a moment later the server. Whatever is answered
+    // until then is right or names the file.
+    let reply = ask(&mut c, &format!("APPEND key:{} x", damaged[0]));
+    assert!(reply.starts_with('-') && reply.contains(name), "{reply}");
+    for words in [&["SET", "new", "2"][..], &["INCR", "n"], &["STRLEN", &format!("key:{healthy}")]]
+    {
+        match c.call(words) {
+            Ok(Value::Error(text)) => assert!(text.contains(name), "{words:?}: {text}"),
+            Ok(reply) => assert_eq!((words[0], reply), ("STRLEN", Value::Integer(1000))),
+            Err(_) => break,
+        }
     }
-    let length = ask(&mut c, &format!("STRLEN key:{healthy}"));
-    assert!(length == "1000" || (length.starts_with('-') && length.contains(name)), "{length}");
-    check(&mut c, &[("PING", "PONG")]);
+    until("the end of the process", || server.exited().unwrap().is_some());
+    assert_eq!(server.exited().unwrap().unwrap().code(), Some(1));
     assert!(server.log().contains(name), "the log names the file");
 }
 

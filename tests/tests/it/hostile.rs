@@ -3,11 +3,11 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use neokv_resp::client::{Value, encode_command};
+use neokv_tests::bench::procfs;
 use neokv_tests::client::Connection;
 use neokv_tests::process::Server;
 
@@ -502,11 +502,19 @@ fn idle_clients_are_closed_and_busy_ones_are_not() {
     check(&mut busy, &[("PING", "PONG")]);
 }
 
-/// One command may look up a million keys. Two clients that do nothing else occupy no thread that
-/// serves others.
+/// One command may look up a million keys. The threads that serve connections only parse it, which
+/// is about a tenth of the work. Shares of processor time do not depend on what else runs.
 #[test]
 fn commands_over_many_keys_do_not_hold_up_other_clients() {
     let server = neokv(&["--threads", "2"]);
+    // Before the first command: threads for long reads come later, and have the same name.
+    let named = || procfs::threads_named(&server, "front").unwrap();
+    until("both threads", || named().len() == 2);
+    let threads = named();
+    let used = || {
+        let of_thread = |thread: &u32| procfs::thread_processor_time(&server, *thread).unwrap();
+        (threads.iter().map(of_thread).sum::<Duration>(), procfs::processor_time(&server).unwrap())
+    };
     let mut c = server.connect().unwrap();
     check(&mut c, &[("HSET hash f v", "1"), ("SADD set m", "1"), ("ZADD zset 1 m", "1")]);
     let names: Vec<String> = (0..400_000).map(|n| format!("name:{n}")).collect();
@@ -519,37 +527,12 @@ fn commands_over_many_keys_do_not_hold_up_other_clients() {
         &["ZMSCORE", "zset"],
     ] {
         let command = [start, &names.iter().map(String::as_str).collect::<Vec<_>>()].concat();
-        let stop = AtomicBool::new(false);
-        let (mut longest_ping, mut fastest_command) = (Duration::ZERO, Duration::MAX);
-        std::thread::scope(|scope| {
-            let clients: Vec<_> = (0..2)
-                .map(|_| {
-                    let (mut connection, command) = (server.connect().unwrap(), &command);
-                    scope.spawn(move || {
-                        let fastest = (0..4).map(|_| {
-                            let begin = Instant::now();
-                            assert!(!connection.call(command).unwrap().is_error());
-                            begin.elapsed()
-                        });
-                        fastest.min().unwrap()
-                    })
-                })
-                .collect();
-            scope.spawn(|| {
-                while !stop.load(Ordering::SeqCst) {
-                    let begin = Instant::now();
-                    check(&mut c, &[("PING", "PONG")]);
-                    longest_ping = longest_ping.max(begin.elapsed());
-                }
-            });
-            for client in clients {
-                fastest_command = fastest_command.min(client.join().unwrap());
-            }
-            stop.store(true, Ordering::SeqCst);
-        });
-        assert!(
-            longest_ping < fastest_command / 2,
-            "{start:?}: a PING took {longest_ping:?}, a command {fastest_command:?}"
-        );
+        let before = used();
+        for _ in 0..4 {
+            assert!(!c.call(&command).unwrap().is_error());
+        }
+        let after = used();
+        let (serving, all) = (after.0 - before.0, after.1 - before.1);
+        assert!(serving < all / 2, "{start:?}: {serving:?} of {all:?} on threads of connections");
     }
 }
