@@ -13,11 +13,14 @@ mod traffic;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser};
+use clap::builder::{
+    FalseyValueParser, OsStringValueParser, PossibleValuesParser, TypedValueParser,
+};
 use clap::{Args as ClapArgs, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{RaftStateKind, RegionKind, UserKey};
+use neokv_encoding::metadata::DataType;
 use neokv_encoding::slot::SLOTS;
 
 pub use self::directory::{Annotate, DumpKey, Get, KeyFilter, Keys, Raft, RaftLog, Time};
@@ -27,7 +30,7 @@ pub use self::encode::{
 pub use self::interactive::Interactive;
 pub use self::live::{Meta, Namespace, PutNamespace, Recover, Region, RegionChange, Store};
 pub use self::storage::{Cf, Sst, Storage};
-pub use self::traffic::{Bench, RedisCommand, Trace};
+pub use self::traffic::{Bench, RedisCommand, Top, Trace};
 use crate::bytes_input::BytesArg;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -62,7 +65,7 @@ A place in a log is written TERM-INDEX: applied 4-10 is entry 10, of term 4.
 Exit codes: 0 answered, 1 not found, different or not well, 2 wrong usage,
 3 cannot open the store or reach the cluster, 4 the change is refused, 5 damaged
 or not understood (what could be read is printed), 6 no leader or no answer in
-time. neoctl explain NEO- describes the codes of errors.";
+time, 130 interrupted. neoctl explain NEO- describes the codes of errors.";
 
 /// Decodes and explains every byte that NeoKV stores, and operates a live cluster
 #[derive(Clone, Debug, Parser)]
@@ -101,6 +104,7 @@ pub struct Args {
     pub watch: Option<Duration>,
     /// Tell of each call to a server, on stderr
     #[arg(short, long, global = true, display_order = output::GLOBAL + 6)]
+    #[arg(env = "NEOKV_VERBOSE", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub verbose: bool,
     /// What may be changed
     #[command(flatten)]
@@ -229,7 +233,8 @@ Examples:
 Examples:
   neoctl slot of greeting
   neoctl --meta 10.0.0.1:8010 slot of greeting
-  neoctl --meta 10.0.0.1:8010 slot map")]
+  neoctl --meta 10.0.0.1:8010 slot map
+  neoctl --meta 10.0.0.1:8010 slot heat --by writes")]
     Slot(Slot),
     /// Divide the keyspace of a live cluster: parts that do not see each other
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
@@ -343,7 +348,7 @@ impl User {
 /// Commands about slots.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Slot {
-    /// Compute the slots of keys; with --meta also tell who serves them
+    /// Compute the slots of keys; with --dir or --meta also their Regions
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl slot of greeting
@@ -355,7 +360,15 @@ Examples:
         keys: Vec<BytesArg>,
     },
     /// List all slots with the Regions that have them, and those that none has
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 slot map")]
     Map,
+    /// List the slots that get the most commands now
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 slot heat --by writes")]
+    Heat(Top),
 }
 
 fn bytes() -> impl TypedValueParser<Value = BytesArg> {
@@ -370,6 +383,12 @@ fn slot() -> impl TypedValueParser<Value = u16> {
 fn family() -> impl TypedValueParser<Value = Family> {
     PossibleValuesParser::new(Family::ALL.map(Family::name))
         .try_map(|name| Family::from_name(&name).ok_or("no such family"))
+}
+
+fn data_type() -> impl TypedValueParser<Value = DataType> {
+    PossibleValuesParser::new(DataType::ALL.map(DataType::name)).try_map(|name| {
+        DataType::ALL.into_iter().find(|kind| kind.name() == name).ok_or("no such type")
+    })
 }
 
 fn raft_state_kind() -> impl TypedValueParser<Value = RaftStateKind> {

@@ -73,16 +73,9 @@ impl BytesArg {
         let (form, text) = split(&self.0);
         let input = if text == b"-" { Some(read_all(environment.stdin)?) } else { None };
         let text = input.as_deref().unwrap_or(text);
-        let bytes = match form {
-            Form::Hex => read_hex(text),
-            Form::Base64 => {
-                BASE64_STANDARD.decode(without_blanks(text)).map_err(BytesError::Base64)
-            }
-            Form::Utf8 => Ok(text.to_vec()),
-            // Standard input without a prefix may be any file: its backslashes are bytes.
-            Form::Bare if input.is_some() => Ok(text.to_vec()),
-            Form::Escaped | Form::Bare => unescape(text),
-        };
+        // Standard input without a prefix may be any file: its backslashes are bytes.
+        let bytes =
+            decode(if form == Form::Bare && input.is_some() { Form::Utf8 } else { form }, text);
         if form == Form::Bare && looks_like_hex(text) {
             let shown = String::from_utf8_lossy(text.get(..24).unwrap_or(text)).into_owned();
             environment.note(&format!(
@@ -92,6 +85,24 @@ impl BytesArg {
         }
         let failed = |error: BytesError| CliError::Bytes { argument, why: error.to_string() };
         bytes.map(Bytes::from).map_err(failed)
+    }
+}
+
+/// The bytes of a text in any of the forms, where there is no standard input.
+///
+/// # Errors
+/// It is not written as its form says.
+pub fn parse(text: &str) -> Result<Vec<u8>, BytesError> {
+    let (form, text) = split(text.as_ref());
+    decode(form, text)
+}
+
+fn decode(form: Form, text: &[u8]) -> Result<Vec<u8>, BytesError> {
+    match form {
+        Form::Hex => read_hex(text),
+        Form::Base64 => BASE64_STANDARD.decode(without_blanks(text)).map_err(BytesError::Base64),
+        Form::Utf8 => Ok(text.to_vec()),
+        Form::Escaped | Form::Bare => unescape(text),
     }
 }
 

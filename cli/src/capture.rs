@@ -53,10 +53,7 @@ impl Capture {
         if args.target.given.dir
             && !words.iter().any(|it| it.as_encoded_bytes().starts_with(b"--dir"))
         {
-            if self.target.asks_cluster()?
-                || self.target.cluster.server.is_some()
-                || self.target.cluster.store.is_some()
-            {
+            if self.target.is_remote()? {
                 return Err(wrong("--offline and --replay need --dir here"));
             }
             args.target.dir.clone_from(&self.target.dir);
@@ -91,7 +88,7 @@ impl Capture {
 /// The painted page of an error.
 #[must_use]
 pub fn error_page(error: &CliError) -> String {
-    output::report(error, Paint::new(true))
+    output::report(error, None, Paint::new(true))
 }
 
 /// The lines of a page that name its source, and the others.

@@ -45,6 +45,7 @@ pub struct Options {
     pub meta: Vec<String>,
     /// Ask this store of the cluster, and not the leader
     #[arg(long, global = true, help_heading = HEADING, display_order = ORDER, value_name = "ID")]
+    #[arg(env = "NEOKV_STORE", hide_env_values = true)]
     pub store: Option<u64>,
     /// Ask one server without --meta: neostore at its store port, neometa at its --bind
     #[arg(
@@ -54,6 +55,7 @@ pub struct Options {
         display_order = ORDER,
         value_name = "HOST:PORT"
     )]
+    #[arg(env = "NEOKV_SERVER", hide_env_values = true)]
     pub server: Option<String>,
     /// Certificate of the cluster's authority, as PEM
     #[arg(

@@ -21,6 +21,8 @@ pub enum Exit {
     NotUnderstood,
     /// The cluster has no answer now: no leader, or not in time.
     NoAnswer,
+    /// Ctrl-C has ended the work; what was found by then was printed.
+    Interrupted,
 }
 
 impl Exit {
@@ -35,6 +37,7 @@ impl Exit {
             Exit::Refused => 4,
             Exit::NotUnderstood => 5,
             Exit::NoAnswer => 6,
+            Exit::Interrupted => 130,
         }
     }
 }

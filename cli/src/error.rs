@@ -7,6 +7,7 @@
 //!   try:   the data directory of the server: neoctl --dir DIR …
 //! ```
 
+use std::cmp::Ordering::{Greater, Less};
 use std::io;
 use std::path::PathBuf;
 
@@ -143,17 +144,25 @@ impl CliError {
         }
     }
 
-    /// Where it failed, if that is a place.
+    /// Where it failed; `None` for the source that was asked.
     #[must_use]
     pub fn place(&self) -> Option<String> {
         match self {
             // The usage of --region is wrong in any directory.
-            CliError::Inspect(InspectError::SeveralRegions { .. }) => None,
+            CliError::Inspect(InspectError::SeveralRegions { .. })
+            | CliError::Bytes { .. }
+            | CliError::Usage { .. } => Some("the command line".into()),
             CliError::Inspect(error) => Some(error.place().into()),
             CliError::Redis { address, .. } => Some(address.clone()),
             CliError::Replay { dir, .. } => Some(format!("a copy of {}", dir.display())),
             CliError::Cluster { servers, .. } => Some(servers.clone()),
-            _ => None,
+            CliError::Local { .. }
+            | CliError::Runtime(_)
+            | CliError::Input(_)
+            | CliError::Output(_) => Some("this machine".into()),
+            CliError::NotAllowed { .. } | CliError::Missing { .. } | CliError::NoLeader { .. } => {
+                None
+            }
         }
     }
 
@@ -287,19 +296,35 @@ fn hint_for(error: &InspectError) -> String {
 /// What is not there, and which ids are.
 pub(crate) fn missing(
     what: &str,
-    id: impl std::fmt::Display,
+    id: impl Into<u64>,
     known: impl Iterator<Item = u64>,
     hint: &'static str,
 ) -> CliError {
-    /// Ids that the sentence names.
-    const NAMED: usize = 10;
-    let mut ids: Vec<String> = known.take(NAMED + 1).map(|id| id.to_string()).collect();
-    if let Some(last) = ids.get_mut(NAMED) {
-        *last = "…".into();
-    }
-    let why = match ids.is_empty() {
-        true => "the cluster has none".into(),
-        false => format!("the cluster has {}", ids.join(", ")),
-    };
+    let id = id.into();
+    let why = format!("the cluster has {}", nearest(id, known));
     CliError::Missing { what: format!("there is no {what} {id}"), why, hint }
+}
+
+/// The ids that are nearest to one, in their order: `…, 52, 56, 60`.
+pub(crate) fn nearest(id: u64, known: impl Iterator<Item = u64>) -> String {
+    const NAMED: usize = 10;
+    let mut ids: Vec<u64> = known.collect();
+    ids.sort_by_key(|other| other.abs_diff(id));
+    let others = ids.split_off(ids.len().min(NAMED));
+    ids.sort_unstable();
+    let more = |side| others.iter().any(|other| other.cmp(&id) == side).then(|| "…".to_owned());
+    let words = more(Less).into_iter().chain(ids.iter().map(u64::to_string)).chain(more(Greater));
+    words.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "none".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::nearest;
+
+    #[test]
+    fn the_nearest_ids_are_named() {
+        assert_eq!(nearest(99, 1..20), "…, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19");
+        assert_eq!(nearest(0, 1..20), "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, …");
+        assert_eq!([nearest(9, 1..3), nearest(9, 0..0)], ["1, 2", "none"]);
+    }
 }

@@ -37,9 +37,11 @@
 //! | [`output`] | answers and their printers |
 //! | [`target`] | which store is asked |
 //! | [`survey`] | how every replica is at one moment |
+//! | [`load`] | how many commands each slot gets |
 //! | [`redis`] | a Redis client |
 //! | [`args`] | the command line |
 //! | [`profile`] | options under a name |
+//! | [`completion`] | what a shell offers for Tab |
 //! | [`command`] | the commands: each makes one typed answer |
 //! | [`watch`] | the same command again and again |
 //! | [`capture`] | the page of a command as a text, for lessons and `neotui` |
@@ -71,10 +73,12 @@ pub mod capture;
 pub mod cluster;
 pub mod code;
 pub mod command;
+pub mod completion;
 pub mod environment;
 pub mod error;
 pub mod guard;
 pub mod learn;
+pub mod load;
 pub mod output;
 pub mod playground;
 pub mod profile;
@@ -98,6 +102,7 @@ use output::paint::Paints;
 /// The program: arguments, streams and time of this process.
 #[must_use]
 pub fn main() -> ExitCode {
+    completion::answer_shell();
     let exit = environment::with_process(|environment| run(std::env::args_os(), environment));
     ExitCode::from(exit.code())
 }
@@ -108,17 +113,20 @@ pub fn run(
     environment: &mut Environment<'_>,
 ) -> Exit {
     let line: Vec<OsString> = arguments.into_iter().collect();
-    let args = match Args::read(Args::command(), &line) {
+    let mut args = match Args::read(Args::command(), &line) {
         Ok(args) => args,
         Err(error) => return usage(&error, environment),
     };
     let answered =
-        match &args.profile {
+        match args.profile.clone() {
             None => answer(&args, &line, environment),
             // The line is read once more, with other defaults.
-            Some(name) => profile::apply(Args::command(), name, environment).and_then(|command| {
+            Some(name) => profile::apply(Args::command(), &name, environment).and_then(|command| {
                 match Args::read(command, &line) {
-                    Ok(args) => answer(&args, &line, environment),
+                    Ok(again) => {
+                        args = again;
+                        answer(&args, &line, environment)
+                    }
                     Err(error) => Ok(usage(&error, environment)),
                 }
             }),
@@ -128,7 +136,11 @@ pub fn run(
         Err(CliError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => Exit::Ok,
         Err(error) => {
             let paint = Paints::choose(args.output.color, environment).stderr;
-            let report = output::report(&error, paint);
+            let asked = match args.command {
+                Command::Interactive(Interactive::Learn { .. }) => "the lessons".into(),
+                _ => args.target.place(),
+            };
+            let report = output::report(&error, Some(asked), paint);
             // If stderr is closed as well, the exit code is what is left to say it.
             let _closed = environment.stderr.write_all(report.as_bytes());
             error.code().exit
@@ -144,7 +156,8 @@ fn answer(
     if args.verbose {
         let calls = tracing_subscriber::fmt().with_env_filter("neoctl=debug,neokv_inspect=debug");
         let calls = calls.without_time().with_level(false).with_target(false).with_ansi(false);
-        let _set_before = calls.with_writer(std::io::stderr).try_init();
+        // It would tell stderr that stderr is closed, and panic.
+        let _set_before = calls.log_internal_errors(false).with_writer(std::io::stderr).try_init();
     }
     match (&args.command, args.watch) {
         (_, Some(pause)) => watch::run(args, pause, environment),

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use neokv_redis::process::StopSignals;
+use serde::Serialize;
 
 use self::process::Scratch;
 pub use self::process::{Process, program};
@@ -22,7 +23,10 @@ use crate::args::Args;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
-use crate::output;
+use crate::guard::Plan;
+use crate::output::stream::Stream;
+use crate::output::table::Page;
+use crate::output::{self, Answer};
 use crate::redis::Connection;
 use crate::target::Target;
 
@@ -184,13 +188,27 @@ impl Playground {
             }
         }
     }
+}
+
+/// A cluster that serves.
+#[derive(Serialize)]
+struct Ready {
+    dir: String,
+    /// The Redis port of the first store.
+    port: u16,
+    /// As `--meta` takes it.
+    meta: String,
+}
+
+impl Answer for Ready {
+    const SCHEMA: &'static str = "playground";
 
     /// What to try, and a last line for scripts.
-    fn welcome(&self) -> String {
-        let (dir, port, meta) = (self.dir.display(), self.port, self.meta.join(","));
+    fn page(&self, page: &mut Page) {
+        let Ready { dir, port, meta } = self;
         let programs = program("neoctl");
         let programs = programs.parent().unwrap_or(&programs).display();
-        format!(
+        page.verbatim(&format!(
             "The cluster serves on the ports {port} to {}. Data and logs are in {dir}.
 
 In another terminal:
@@ -201,10 +219,9 @@ In another terminal:
     kill -9 $(cat {dir}/store-2/pid)    # the others go on; it starts again after {PAUSE:?}
 
 Ctrl-C stops the cluster; the next start finds the data again.
-CLUSTER_READY port={port}
-",
+CLUSTER_READY port={port}",
             port + 2
-        )
+        ));
     }
 }
 
@@ -213,12 +230,16 @@ CLUSTER_READY port={port}
 /// # Errors
 /// A port is taken, or a server does not start or ends by itself.
 pub fn run(args: &Args, port: u16, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    let dir =
+        if args.target.given.dir { args.target.dir.clone() } else { "./neokv-cluster".into() };
+    if args.guard.dry_run {
+        let effect = format!("start six servers in {}, from port {port} on", dir.display());
+        return output::print(&Plan::new(effect), None, &args.output, environment);
+    }
     if let Some(taken) = taken(port, 3) {
         let why = format!("port {taken} is taken, perhaps by a cluster that runs already");
         return Err(CliError::usage("the cluster cannot start", why, "another --port"));
     }
-    let dir =
-        if args.target.given.dir { args.target.dir.clone() } else { "./neokv-cluster".into() };
     environment.note(&format!("three meta servers and three stores start in {}", dir.display()));
     let mut playground = Playground::new(dir, port, None);
     playground.start_cluster(3, 16)?;
@@ -228,7 +249,8 @@ pub fn run(args: &Args, port: u16, environment: &mut Environment<'_>) -> Result<
         .map_err(CliError::Runtime)?;
     let outcome = runtime.block_on(async {
         let mut signals = StopSignals::install().map_err(CliError::Runtime)?;
-        output::write(playground.welcome().as_bytes(), environment)?;
+        let (dir, meta) = (playground.dir.display().to_string(), playground.meta.join(","));
+        Stream::new(args.output).print(&Ready { dir, port, meta }, None, environment)?;
         tokio::select! {
             biased;
             _ = signals.next() => Ok(()),

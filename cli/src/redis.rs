@@ -102,6 +102,12 @@ pub(crate) fn moved(reply: &Value) -> Option<&str> {
     text.strip_prefix("MOVED ")?.rsplit(' ').next()
 }
 
+/// Whether a reply says that no leader serves the key now.
+pub(crate) fn is_unserved(reply: &Value) -> bool {
+    let Value::Error(text) = reply else { return false };
+    text.starts_with("TRYAGAIN") || text.starts_with("CLUSTERDOWN")
+}
+
 /// A reply of RESP2 in one line, in the words of `redis-cli`.
 pub(crate) fn in_words(reply: &Value) -> String {
     match reply {

@@ -88,6 +88,17 @@ impl Region {
 }
 
 impl Survey {
+    /// The stores that have answered.
+    pub fn answering(&self) -> impl Iterator<Item = u64> {
+        self.stores.iter().filter(|(_, clients)| clients.is_some()).map(|(store, _)| *store)
+    }
+
+    /// A sentence for each of the others.
+    pub fn silent(&self) -> impl Iterator<Item = String> {
+        let silent = self.stores.iter().filter(|(_, clients)| clients.is_none());
+        silent.map(|(store, _)| format!("store {store} gives no answer, and is left out"))
+    }
+
     /// The Region that has a slot.
     #[must_use]
     pub fn region_of(&self, slot: u16) -> Option<&Region> {
@@ -299,6 +310,8 @@ fn recorded(source: &Source) -> Result<StoreStatus, CliError> {
                 role: "on disk".into(),
                 term: state.vote.map_or(0, |vote| vote.term),
                 purged: positions.purged.unwrap_or(0),
+                // A snapshot has no record. The log is purged only up to one.
+                snapshot: positions.purged.unwrap_or(0),
                 applied: positions.applied.unwrap_or(0),
                 committed: positions.committed.unwrap_or(0),
                 last: state.last.or(positions.purged).unwrap_or(0),

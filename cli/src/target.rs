@@ -8,12 +8,12 @@
 //! | `--meta` | the meta servers; about keys and logs, the leaders of their Regions |
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use clap::builder::FalseyValueParser;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use neokv_encoding::region::Descriptor;
@@ -50,9 +50,11 @@ pub struct Target {
     pub dir: PathBuf,
     /// Read its files, and do not ask the server that runs on it
     #[arg(long, global = true, display_order = GLOBAL)]
+    #[arg(env = "NEOKV_OFFLINE", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub offline: bool,
     /// Apply the log first, in a copy: the state that the next start would reach
     #[arg(long, global = true, display_order = GLOBAL)]
+    #[arg(env = "NEOKV_REPLAY", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub replay: bool,
     /// The live cluster
     #[command(flatten)]
@@ -149,11 +151,20 @@ impl Target {
         Target { cluster: cluster::Options { store, ..self.cluster.clone() }, ..self.clone() }
     }
 
-    /// Notes which of its options were on this command line.
+    /// Notes which of its options were on this command line. If that names a source, the
+    /// environment adds no store and no other kind of source.
     pub fn note_given(&mut self, matches: &ArgMatches) {
         let given = |name| matches.value_source(name) == Some(ValueSource::CommandLine);
-        self.given =
-            Given { dir: given("dir") || self.replay || self.offline, meta: given("meta") };
+        let of_dir = given("dir") || given("offline") || given("replay");
+        let (of_cluster, of_server) = (given("meta") || given("store"), given("server"));
+        if of_cluster || of_server {
+            (self.offline, self.replay) = (given("offline"), given("replay"));
+        }
+        self.cluster.store.take_if(|_| (of_dir || of_cluster || of_server) && !given("store"));
+        self.cluster.server.take_if(|_| (of_dir || of_cluster) && !of_server);
+        // Of a server and a cluster in the environment neither comes first: that is refused.
+        let has_both = !of_server && self.cluster.server.is_some() && !self.cluster.meta.is_empty();
+        self.given = Given { dir: of_dir, meta: given("meta") || has_both };
     }
 
     /// Whether a command that both can answer asks the cluster as a whole, and not one store.
@@ -171,6 +182,26 @@ impl Target {
             ));
         }
         Ok(!self.given.dir && !meta.is_empty() && server.is_none() && store.is_none())
+    }
+
+    /// Whether the source is named by an address, and not by a directory.
+    ///
+    /// # Errors
+    /// The options name several sources.
+    pub fn is_remote(&self) -> Result<bool, CliError> {
+        Ok(self.asks_cluster()? || self.cluster.server.is_some() || self.cluster.store.is_some())
+    }
+
+    /// The source in words, for errors.
+    #[must_use]
+    pub fn place(&self) -> String {
+        let cluster::Options { meta, server, store, .. } = &self.cluster;
+        match (server, store) {
+            (Some(server), _) => server.clone(),
+            (_, Some(store)) => format!("store {store} of {}", meta.join(",")),
+            _ if self.given.dir || meta.is_empty() => self.dir.display().to_string(),
+            _ => meta.join(","),
+        }
     }
 
     /// What the meta servers know.
@@ -204,6 +235,47 @@ impl Target {
             None if self.offline || self.replay => Ok(None),
             None => Ok(Session::local(&self.dir, self.cluster.timeout).ok()),
         }
+    }
+
+    /// Asks running stores, all at once. Returns their answers, and a sentence for each that gives
+    /// none. Outside a cluster there is one store.
+    ///
+    /// # Errors
+    /// None of them answers.
+    pub fn ask_stores<T: Send>(
+        &self,
+        stores: impl IntoIterator<Item = u64>,
+        ask: impl Fn(&Session) -> Result<T, InspectError> + Sync,
+    ) -> Result<(BTreeMap<u64, T>, Vec<String>), CliError> {
+        let is_cluster = self.asks_cluster()?;
+        let ask = &|store| {
+            let session = self.on_store(is_cluster.then_some(store)).session(About::Store)?;
+            let session = session.ok_or_else(|| CliError::Missing {
+                what: "the files of a store do not tell this".into(),
+                why: "it is in the memory of a running server".into(),
+                hint: "a directory whose server runs, or --meta",
+            })?;
+            Ok::<T, CliError>(ask(&session)?)
+        };
+        let (mut answers, mut errors) = (BTreeMap::new(), Vec::new());
+        std::thread::scope(|scope| {
+            let threads = stores.into_iter().map(|store| (store, scope.spawn(move || ask(store))));
+            for (store, thread) in threads.collect::<Vec<_>>() {
+                match thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
+                    Ok(answer) => drop(answers.insert(store, answer)),
+                    Err(error) => errors.push((store, error)),
+                }
+            }
+        });
+        if answers.is_empty()
+            && let Some((_, error)) = errors.pop()
+        {
+            return Err(error);
+        }
+        let silent = errors
+            .iter()
+            .map(|(store, error)| format!("store {store} gives no answer: {}", error.why()));
+        Ok((answers, silent.collect()))
     }
 
     fn session_with(&self, known: &DescribeReply, store: u64) -> Result<Session, CliError> {
@@ -240,10 +312,11 @@ impl Target {
         Ok((source, header))
     }
 
-    /// Opens one store, or in a cluster all that lead some of these slots.
+    /// Opens one store, or in a cluster all that lead some of these slots. Slots whose leader gives
+    /// no answer are left out, and the header names them.
     ///
     /// # Errors
-    /// Those of [`Target::open`].
+    /// Those of [`Target::open`], if no slot is left.
     pub fn keyspace(&self, slots: SlotRange, now_ms: u64) -> Result<Keyspace, CliError> {
         if !self.asks_cluster()? {
             let (source, header) = self.open(About::Store, now_ms)?;
@@ -252,26 +325,41 @@ impl Target {
         let known = self.known()?;
         let (regions, leaders): (Vec<_>, BTreeMap<_, _>) =
             regions(&known).map(|(it, leader)| (it.clone(), (it.id, leader))).unzip();
-        let (mut sources, mut parts) = (BTreeMap::new(), Vec::new());
+        let (mut opened, mut parts, mut gaps) = (BTreeMap::new(), Vec::new(), Vec::new());
         for (part, region) in owners(&regions).into_iter().filter(|(part, _)| part.overlaps(&slots))
         {
-            let store = leaders
-                .get(&region.id)
-                .copied()
-                .flatten()
-                .ok_or(CliError::NoLeader { region: region.id })?;
-            if let Entry::Vacant(place) = sources.entry(store) {
-                place.insert(Source::online(&self.session_with(&known, store)?, now_ms)?);
-            }
+            let leader = leaders.get(&region.id).copied().flatten().map(|store| {
+                let open = || {
+                    Ok::<_, CliError>(Source::online(&self.session_with(&known, store)?, now_ms)?)
+                };
+                (store, &*opened.entry(store).or_insert_with(open))
+            });
             // A store that has given the Region away since would answer that there are no keys.
-            let has = |slot| sources.get(&store).is_some_and(|it| it.region_of(slot).is_some());
-            if !has(part.start) || !has(part.end.saturating_sub(1)) {
-                return Err(CliError::NoLeader { region: region.id });
+            let has = |source: &Source| {
+                [part.start, part.end.saturating_sub(1)]
+                    .iter()
+                    .all(|slot| source.region_of(*slot).is_some())
+            };
+            match leader {
+                Some((store, Ok(source))) if has(source) => parts.push((store, part)),
+                _ => gaps.push((part, region.id)),
             }
-            parts.push((store, part));
         }
+        if parts.is_empty()
+            && let Some(&(_, region)) = gaps.first()
+        {
+            return Err(opened
+                .into_values()
+                .find_map(Result::err)
+                .unwrap_or(CliError::NoLeader { region }));
+        }
+        let sources: BTreeMap<_, _> =
+            opened.into_iter().filter_map(|(store, source)| Some((store, source.ok()?))).collect();
         let stores = sources.values().map(|source| StoreHeader::new(source, None)).collect();
-        Ok(Keyspace { header: Header::Leaders { stores }, sources, parts })
+        let gaps = gaps.iter().map(|(slots, region)| {
+            format!("slots {slots} are left out: no leader of Region {region} answers")
+        });
+        Ok(Keyspace { header: Header::Leaders { stores, gaps: gaps.collect() }, sources, parts })
     }
 }
 

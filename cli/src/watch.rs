@@ -13,6 +13,7 @@ use crate::command::raft::{self, Followed};
 use crate::environment::{self, Environment};
 use crate::error::CliError;
 use crate::output::paint::Paints;
+use crate::output::stream::Stream;
 use crate::output::{self, Form};
 use crate::target::About;
 
@@ -42,6 +43,7 @@ pub fn run(
         environment.note("--watch prints each answer as one line of JSON where no terminal is");
         args.output.form = Form::JsonLine;
     }
+    let mut stream = Stream::new(args.output);
     loop {
         // The answer before stays on the screen until this one is whole.
         let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
@@ -59,9 +61,12 @@ pub fn run(
                 return Err(error);
             }
             let paint = Paints::choose(args.output.color, environment).stderr;
-            stderr.extend(output::report(&error, paint).bytes());
+            stderr.extend(output::report(&error, Some(args.target.place()), paint).bytes());
         }
-        output::write(&[if is_terminal { CLEAR } else { &[] }, &stdout].concat(), environment)?;
+        match is_terminal {
+            true => output::write(&[CLEAR, &stdout].concat(), environment)?,
+            false => stream.write(&stdout, environment)?,
+        }
         // If stderr is closed, the answers may still be read.
         let _closed = environment.stderr.write_all(&stderr);
         thread::sleep(pause);
@@ -79,10 +84,7 @@ pub fn follow(
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     const PAUSE: Duration = Duration::from_millis(250);
-    let mut options = output::Options { no_pager: true, ..args.output };
-    if options.form == Form::Json {
-        options.form = Form::JsonLine;
-    }
+    let mut stream = Stream::new(args.output);
     let (mut log, mut is_first) = (log.clone(), true);
     loop {
         let opened = args.target.open(About::Region(log.region), environment::now_ms());
@@ -100,12 +102,7 @@ pub fn follow(
                 let last = cut.map(|entry| entry.index).or(positions.committed).unwrap_or(0);
                 (log.from, log.limit) = (log.from.max(Some(last.saturating_add(1))), 0);
                 if is_first || !found.0.entries.is_empty() {
-                    output::print(
-                        &Followed(found),
-                        is_first.then_some(&header),
-                        &options,
-                        environment,
-                    )?;
+                    stream.print(&Followed(found), is_first.then_some(&header), environment)?;
                 }
             }
             Err(error) if is_first => return Err(error),

@@ -46,8 +46,7 @@ fn main() -> Result<(), Box<dyn Error>> {
             println!("  entry {} is {}: {:?}", entry.index, entry.state.name(), entry.payload);
         }
     }
-    let query =
-        KeyQuery { slots: SlotRange::ALL, namespace: None, prefix: Default::default(), limit: 1 };
+    let query = KeyQuery { limit: 1, ..KeyQuery::default() };
     for listed in key_list::list(&source, &query)?.keys {
         println!("the first key: {listed:?}");
         for group in key_dump::dump(&source, listed.user, 3)?.groups {

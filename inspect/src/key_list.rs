@@ -2,17 +2,20 @@
 //!
 //! A key is what family `metadata` has a record of. Strings of the older format, which have none,
 //! are not listed; [`crate::key_dump`] finds them by name. A search for a prefix or a namespace
-//! reads every key of its slots until the limit is reached.
+//! reads every key of its slots until the limit is reached. A walk that ends early names the next
+//! key, and [`KeyQuery::from`] goes on there.
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, slot_bounds};
-use neokv_encoding::metadata::{DataType, Metadata};
+use neokv_encoding::metadata::{DataType, Metadata, MetadataRef};
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::{Direction, KeyRange};
+pub use neokv_engine::Direction;
+use neokv_engine::KeyRange;
 
 use crate::error::InspectError;
 use crate::key_dump::KeyState;
+use crate::scan::Problems;
 use crate::source::Source;
 
 /// Which keys to list.
@@ -24,32 +27,76 @@ pub struct KeyQuery {
     pub namespace: Option<u32>,
     /// Only keys that begin with these bytes.
     pub prefix: Bytes,
+    /// Only keys of this type.
+    pub kind: Option<DataType>,
+    /// Where the walk begins. Forwards this key is included, backwards not. It need not exist.
+    pub from: Option<UserKey>,
+    /// Where it goes from there.
+    pub direction: Direction,
     /// Most keys to list.
     pub limit: usize,
 }
 
-impl KeyQuery {
-    /// Where those of its keys are in family `metadata` that are in these slots, if any can be.
-    pub(crate) fn range(&self, slots: SlotRange) -> Option<KeyRange> {
-        let both = SlotRange::new(slots.start.max(self.slots.start), slots.end.min(self.slots.end));
-        let (start, end) = slot_bounds(both.filter(|both| !both.is_empty())?);
-        Some(KeyRange::new(start, end))
-    }
-
-    /// Whether a key of that range is one of them.
-    pub(crate) fn names(&self, user: &UserKey) -> bool {
-        self.namespace.is_none_or(|namespace| namespace == user.namespace)
-            && user.key.starts_with(&self.prefix)
+/// All keys.
+impl Default for KeyQuery {
+    fn default() -> KeyQuery {
+        KeyQuery {
+            slots: SlotRange::ALL,
+            namespace: None,
+            prefix: Bytes::new(),
+            kind: None,
+            from: None,
+            direction: Direction::Forward,
+            limit: usize::MAX,
+        }
     }
 }
 
+impl KeyQuery {
+    /// Where those of its keys are in family `metadata` that are in these slots, if any can be.
+    fn range(&self, slots: SlotRange) -> Option<KeyRange> {
+        let both = SlotRange::new(slots.start.max(self.slots.start), slots.end.min(self.slots.end));
+        let (start, end) = slot_bounds(both.filter(|both| !both.is_empty())?);
+        let mut range = KeyRange::new(start, end);
+        match (self.from.as_ref().map(UserKey::metadata), self.direction) {
+            (Some(from), Direction::Forward) => range.start = range.start.max(from),
+            (Some(from), Direction::Reverse) => range.end = range.end.min(from),
+            (None, _) => {}
+        }
+        Some(range).filter(|range| !range.is_empty())
+    }
+
+    /// Whether a key of that range is one of them. One whose type cannot be read may be.
+    fn names(&self, user: &UserKey, record: &[u8]) -> bool {
+        self.namespace.is_none_or(|namespace| namespace == user.namespace)
+            && user.key.starts_with(&self.prefix)
+            && self.kind.is_none_or(|kind| {
+                MetadataRef::decode(record).ok().is_none_or(|it| it.kind() == kind)
+            })
+    }
+}
+
+/// What a walk does with a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// It takes it, if the query names it.
+    Take,
+    /// It leaves it out.
+    Skip,
+    /// It ends before it.
+    Stop,
+}
+
+/// Sees each key that a walk reads: to show progress, to filter, or to end it.
+pub type Observer<'a> = &'a mut dyn FnMut(&UserKey) -> Step;
+
 /// Some keys of a store.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyList {
-    /// The keys, in the order of the store.
+    /// The keys, in the order of the walk.
     pub keys: Vec<ListedKey>,
-    /// Whether keys were left out because of the limit.
-    pub more: bool,
+    /// The key before which the limit or the observer has ended the walk.
+    pub next: Option<UserKey>,
     /// What cannot be read, one sentence each.
     pub problems: Vec<String>,
 }
@@ -74,7 +121,7 @@ pub struct ListedKey {
 /// # Errors
 /// The family cannot be read at all. Damage behind the first key is a problem of the answer.
 pub fn list(source: &Source, query: &KeyQuery) -> Result<KeyList, InspectError> {
-    list_of(&[(source, SlotRange::ALL)], query)
+    list_of(&[(source, SlotRange::ALL)], query, &mut |_| Step::Take)
 }
 
 /// A store, and the slots that it is asked about. The keys of a cluster are in several such parts.
@@ -84,50 +131,58 @@ pub type Part<'a> = (&'a Source, SlotRange);
 ///
 /// # Errors
 /// Those of [`list`].
-pub fn list_of(parts: &[Part<'_>], query: &KeyQuery) -> Result<KeyList, InspectError> {
-    let mut list = KeyList { keys: Vec::new(), more: false, problems: Vec::new() };
-    for &(source, slots) in parts {
-        if let Some(range) = query.range(slots).filter(|_| !list.more) {
-            extend(&mut list, source, range, query)?;
-        }
-    }
+pub fn list_of(
+    parts: &[Part<'_>],
+    query: &KeyQuery,
+    observer: Observer<'_>,
+) -> Result<KeyList, InspectError> {
+    let (mut list, mut problems) = (KeyList::default(), Problems::default());
+    list.next = walk(parts, query, observer, &mut problems, |user, record, now_ms, _| {
+        list.push(user, record, now_ms);
+    })?;
+    list.problems.extend(problems.sentences());
     Ok(list)
 }
 
-fn extend(
-    list: &mut KeyList,
-    source: &Source,
-    range: KeyRange,
+/// Hands `visit` each key of a query with its record and the time of the read. Returns the next key
+/// if the walk has ended early.
+pub(crate) fn walk(
+    parts: &[Part<'_>],
     query: &KeyQuery,
-) -> Result<(), InspectError> {
-    let mut cursor = source.cursor(Family::Metadata, range, Direction::Forward)?;
-    loop {
-        let (key, value) = match cursor.next() {
-            Ok(Some(row)) => row,
-            Ok(None) => break,
-            Err(error) => {
-                list.problems.push(source.failed(Family::Metadata, error).in_one_line());
-                break;
-            }
-        };
-        let user = match UserKey::decode_metadata(key) {
-            Ok(user) => user,
-            Err(error) => {
-                let key = key.escape_ascii();
-                list.problems.push(format!("family metadata, key \"{key}\": {error}"));
-                continue;
-            }
-        };
-        if !query.names(&user) {
-            continue;
-        }
-        if list.keys.len() == query.limit {
-            list.more = true;
-            break;
-        }
-        list.push(user, value, source.read_at_ms);
+    observer: Observer<'_>,
+    problems: &mut Problems,
+    mut visit: impl FnMut(UserKey, &[u8], u64, &mut Problems),
+) -> Result<Option<UserKey>, InspectError> {
+    let (mut parts, mut taken) = (parts.to_vec(), 0);
+    if query.direction == Direction::Reverse {
+        parts.reverse();
     }
-    Ok(())
+    for (source, slots) in parts {
+        let Some(range) = query.range(slots) else { continue };
+        let mut cursor = source.cursor(Family::Metadata, range, query.direction)?;
+        let failed = |error| source.failed(Family::Metadata, error);
+        while let Some((key, record)) = problems.note(cursor.next().map_err(failed)).flatten() {
+            let user = match UserKey::decode_metadata(key) {
+                Ok(user) => user,
+                Err(error) => {
+                    problems.unreadable(Family::Metadata, key, &error);
+                    continue;
+                }
+            };
+            match observer(&user) {
+                Step::Stop => return Ok(Some(user)),
+                Step::Take if query.names(&user, record) => {
+                    if taken == query.limit {
+                        return Ok(Some(user));
+                    }
+                    taken += 1;
+                    visit(user, record, source.read_at_ms, problems);
+                }
+                Step::Take | Step::Skip => {}
+            }
+        }
+    }
+    Ok(None)
 }
 
 impl KeyList {

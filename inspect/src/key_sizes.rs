@@ -10,14 +10,16 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::{DataType, MetadataRef};
 
 use crate::key_dump::KeyState;
-use crate::key_list::{KeyQuery, Part};
-use crate::scan::{Problems, Report, scan};
+use crate::key_list::{KeyQuery, Observer, Part, walk};
+use crate::scan::Problems;
 
 /// The keys of a store in numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeySizes {
     /// The types of which there are keys.
     pub types: Vec<TypeSizes>,
+    /// The key before which the observer has ended the walk.
+    pub next: Option<UserKey>,
     /// What cannot be read, one sentence each.
     pub problems: Vec<String>,
 }
@@ -42,30 +44,24 @@ pub struct TypeSizes {
 }
 
 /// Measures the keys that a query names. Its limit is that of the largest keys of each type.
-pub fn measure(parts: &[Part<'_>], query: &KeyQuery, report: Report<'_>) -> KeySizes {
+pub fn measure(parts: &[Part<'_>], query: &KeyQuery, observer: Observer<'_>) -> KeySizes {
     let mut types = DataType::ALL.map(TypeSizes::new).to_vec();
     let mut problems = Problems::default();
-    for &(source, slots) in parts {
-        let Some(range) = query.range(slots) else { continue };
-        let walked = scan(source, Family::Metadata, range, report, |key, value| {
-            match (UserKey::decode_metadata(key), MetadataRef::decode(value)) {
-                (Ok(user), _) if !query.names(&user) => {}
-                (Ok(user), Ok(record)) => {
-                    if let Some(sizes) = types.iter_mut().find(|sizes| sizes.kind == record.kind())
-                    {
-                        sizes.add(user, &record, source.read_at_ms, query.limit);
-                    }
-                }
-                (Err(error), _) | (_, Err(error)) => {
-                    problems.unreadable(Family::Metadata, key, &error)
+    let all = KeyQuery { limit: usize::MAX, ..query.clone() };
+    let walked = walk(parts, &all, observer, &mut problems, |user, record, now_ms, problems| {
+        match MetadataRef::decode(record) {
+            Ok(record) => {
+                if let Some(sizes) = types.iter_mut().find(|sizes| sizes.kind == record.kind()) {
+                    sizes.add(user, &record, now_ms, query.limit);
                 }
             }
-        });
-        problems.note(walked);
-    }
+            Err(error) => problems.unreadable(Family::Metadata, &user.metadata(), &error),
+        }
+    });
+    let next = problems.note(walked).flatten();
     types.retain(|sizes| sizes.keys > 0);
     types.iter_mut().for_each(|sizes| sizes.keep_largest(query.limit));
-    KeySizes { types, problems: problems.sentences() }
+    KeySizes { types, next, problems: problems.sentences() }
 }
 
 impl TypeSizes {

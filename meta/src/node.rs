@@ -183,7 +183,7 @@ impl Node {
                 .map_err(|error| GrpcError::Certificates(error.to_string()))?;
         }
         let service = MetaService::new(self.registry.clone(), self.config.wishes());
-        let inspection = self.store.inspection(|| None);
+        let inspection = self.store.inspection(None);
         inspection.clone().serve_locally();
         let api = WithInspection(service.server(), Some(inspection));
         let mut stop = self.stop.subscribe();

@@ -24,7 +24,6 @@ mod error;
 #[cfg(test)]
 mod tests;
 
-use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -32,7 +31,7 @@ use std::time::Duration;
 
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::Engine;
-use neokv_raftstore::inspection::{Clients, Inspection};
+use neokv_raftstore::inspection::Inspection;
 use neokv_raftstore::{ReadError, Region, Store, SyncMode};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -176,15 +175,7 @@ impl Node {
     #[must_use]
     pub fn inspection(&self) -> Inspection {
         let context = Arc::downgrade(&self.context);
-        self.context.store.inspection(move || {
-            let context = context.upgrade()?;
-            let config = &context.settings.config;
-            let bound = || {
-                Some(SocketAddr::new(*config.bind.first()?, context.identity.port()).to_string())
-            };
-            let address = config.port.and_then(|_| config.advertise.clone().or_else(bound));
-            Some(Clients { address: address.unwrap_or_default(), commands: context.stats.calls() })
-        })
+        self.context.store.inspection(Some(context))
     }
 
     /// Where clients come to, while it serves.

@@ -9,12 +9,14 @@
 //!                    ConnectionStats { set: 1 call, 90 µs } ──add──► ServerStats.commands[set]
 //! ```
 //!
-//! [`ServerStats`] holds one row of atomics per command of the table, allocated at the start.
+//! [`ServerStats`] holds one row of atomics per command of the table and one per slot, allocated at
+//! the start.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use neokv_encoding::slot::SLOTS;
 use parking_lot::Mutex;
 
 /// At most so many different error codes are told apart; a client can invent none, but bugs could.
@@ -36,6 +38,19 @@ pub struct ServerStats {
     pub output_limit_closed: AtomicU64,
     commands: Vec<CommandStats>,
     errors: Mutex<BTreeMap<String, u64>>,
+    /// Commands by slot. These are never reset: tools take the difference of two looks.
+    reads: Vec<AtomicU64>,
+    writes: Vec<AtomicU64>,
+}
+
+/// What a command does with a slot.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Use {
+    /// It reads a key.
+    #[default]
+    Read,
+    /// It may change a key.
+    Write,
 }
 
 /// The counters of one command.
@@ -77,6 +92,8 @@ impl ServerStats {
             output_limit_closed: AtomicU64::new(0),
             commands: names.into_iter().map(CommandStats::new).collect(),
             errors: Mutex::new(BTreeMap::new()),
+            reads: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            writes: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
         }
     }
 
@@ -91,6 +108,19 @@ impl ServerStats {
     #[must_use]
     pub fn calls(&self) -> u64 {
         self.commands.iter().map(|row| row.calls.load(Ordering::Relaxed)).sum()
+    }
+
+    /// How many such commands each slot has had since the start.
+    #[must_use]
+    pub fn slots(&self, kind: Use) -> Vec<u64> {
+        self.by_slot(kind).iter().map(|count| count.load(Ordering::Relaxed)).collect()
+    }
+
+    fn by_slot(&self, kind: Use) -> &[AtomicU64] {
+        match kind {
+            Use::Read => &self.reads,
+            Use::Write => &self.writes,
+        }
     }
 
     /// Error replies by code (`ERR`, `WRONGTYPE`, …), ordered by it.
@@ -173,6 +203,9 @@ pub struct ConnectionStats {
     calls: u64,
     nanos: u64,
     failed: u64,
+    /// The last commands about keys did the same with one slot; so many were they.
+    slot: (u16, Use),
+    slot_calls: u64,
     input: u64,
     output: u64,
 }
@@ -193,6 +226,15 @@ impl ConnectionStats {
         stats.count_error(text);
     }
 
+    /// Counts a command whose first key is in this slot.
+    pub fn count_slot(&mut self, stats: &ServerStats, slot: u16, kind: Use) {
+        if self.slot != (slot, kind) {
+            self.flush_slot(stats);
+            self.slot = (slot, kind);
+        }
+        self.slot_calls += 1;
+    }
+
     /// Counts bytes received.
     pub fn received(&mut self, bytes: usize) {
         self.input += bytes as u64;
@@ -206,6 +248,7 @@ impl ConnectionStats {
     /// Adds everything to the shared counters.
     pub fn flush(&mut self, stats: &ServerStats) {
         self.flush_command(stats);
+        self.flush_slot(stats);
         for (mine, shared) in
             [(&mut self.input, &stats.input_bytes), (&mut self.output, &stats.output_bytes)]
         {
@@ -220,6 +263,15 @@ impl ConnectionStats {
         if self.position != position {
             self.flush_command(stats);
             self.position = position;
+        }
+    }
+
+    fn flush_slot(&mut self, stats: &ServerStats) {
+        let (slot, kind) = self.slot;
+        if self.slot_calls != 0
+            && let Some(shared) = stats.by_slot(kind).get(usize::from(slot))
+        {
+            shared.fetch_add(std::mem::take(&mut self.slot_calls), Ordering::Relaxed);
         }
     }
 

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use clap::builder::FalseyValueParser;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use neoctl::capture::Capture;
 use neoctl::target::Target;
@@ -44,12 +45,14 @@ pub(crate) struct Args {
     write: bool,
     /// The first screen
     #[arg(long, value_enum, default_value_t)]
+    #[arg(env = "NEOKV_SCREEN", hide_env_values = true)]
     screen: Screen,
     /// Colours [default: dark; mono with NO_COLOR]
     #[arg(long, value_enum, env = "NEOKV_THEME", hide_env_values = true)]
     theme: Option<Theme>,
     /// Draw with ASCII only
     #[arg(long)]
+    #[arg(env = "NEOKV_ASCII", hide_env_values = true, value_parser = FalseyValueParser::new())]
     ascii: bool,
     /// Other keys, as lines like: pause = "P f5"
     #[arg(long, value_name = "FILE", env = "NEOKV_KEYMAP", hide_env_values = true)]
@@ -57,6 +60,7 @@ pub(crate) struct Args {
     /// Pause between two looks at the stores
     #[arg(long, value_name = "TIME", default_value = "1s")]
     #[arg(value_parser = neoctl::cluster::duration)]
+    #[arg(env = "NEOKV_INTERVAL", hide_env_values = true)]
     pub(crate) interval: Duration,
     /// Print one screen and end, as where there is no terminal
     #[arg(long)]

@@ -23,6 +23,7 @@
 //! | [`theme`] | what things look like |
 //! | [`export`] | cells as text, ANSI, JSON and SVG |
 //! | [`keymap`] | the one table of actions and their keys |
+//! | `fuzzy` | what filters and menus match |
 //! | [`query`] | what screens ask of a store, and the code that asks |
 //! | [`model`] | all state |
 //! | `layout` | where the parts of a screen are |
@@ -37,6 +38,7 @@
 mod args;
 mod content;
 pub mod export;
+mod fuzzy;
 pub mod keymap;
 mod layout;
 mod menu;
@@ -66,7 +68,7 @@ pub fn main() -> ! {
         Err(CliError::Output(error)) if error.kind() == io::ErrorKind::BrokenPipe => 0,
         Err(error) => {
             let _closed = io::stderr()
-                .write_all(neoctl::output::report(&error, Paint::new(false)).as_bytes());
+                .write_all(neoctl::output::report(&error, None, Paint::new(false)).as_bytes());
             error.code().exit.code().into()
         }
     };

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use crate::content::fuzzy;
+use crate::fuzzy::fuzzy;
 use crate::keymap::{Binding, Prompt};
 use crate::model::{Model, Typing};
 

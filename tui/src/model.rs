@@ -1,6 +1,6 @@
 //! All state of the program.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use neoctl::survey::{Region, SourceKind, Survey};
@@ -10,7 +10,7 @@ use ratatui::layout::Size;
 use tui_input::Input;
 
 use crate::keymap::{Keymap, Prompt};
-use crate::query::{Answer, Query};
+use crate::query::{Answer, KeysAt, Query};
 use crate::screen::Screen;
 use crate::theme::Theme;
 
@@ -36,6 +36,8 @@ pub struct Model {
     /// How often each screen's view and order were changed.
     pub(crate) views: BTreeMap<Screen, usize>,
     pub(crate) orders: BTreeMap<Screen, usize>,
+    /// Branches of the tree of keys that are one row, each as the names that lead to it.
+    pub(crate) folded: BTreeSet<Vec<String>>,
     pub(crate) filter: String,
     pub(crate) typing: Option<Typing>,
     /// Stands in place of the footer until the next key.
@@ -71,8 +73,7 @@ pub struct Focus {
     pub(crate) file: Option<String>,
     pub(crate) run: usize,
     pub(crate) lesson: usize,
-    /// The slot at which the list of keys begins.
-    pub(crate) keys_from: u16,
+    pub(crate) keys_at: KeysAt,
     /// The index at which the list of entries ends; `None` follows the log.
     pub(crate) log_to: Option<u64>,
 }
@@ -175,8 +176,8 @@ impl Model {
 
     pub(crate) fn focus_region(&mut self, region: u64) {
         if self.focus.region != region {
-            let Focus { slot, store, run, lesson, keys_from, .. } = self.focus;
-            self.focus = Focus { region, slot, run, lesson, keys_from, ..Focus::default() };
+            let Focus { slot, store, run, lesson, keys_at, .. } = std::mem::take(&mut self.focus);
+            self.focus = Focus { region, slot, run, lesson, keys_at, ..Focus::default() };
             let Some(found) = self.region().map(|it| &it.descriptor) else { return };
             let store = store.filter(|store| found.peers.iter().any(|peer| peer.store == *store));
             (self.focus.slot, self.focus.store) = (found.slots.start, store);

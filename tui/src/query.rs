@@ -3,20 +3,46 @@
 use neoctl::CliError;
 use neoctl::capture::{self, Capture};
 use neoctl::command::raft::entry;
-use neoctl::target::About;
+use neoctl::load::Load;
+use neoctl::target::{About, Keyspace};
 use neokv_encoding::explain::columns::cut;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::slot::{SLOTS, SlotRange};
+use neokv_encoding::slot::SlotRange;
 use neokv_inspect::entry::{EntryState, LogEntry};
-use neokv_inspect::key_list::{self, KeyList, KeyQuery};
+use neokv_inspect::key_list::{self, Direction, KeyList, KeyQuery, Step};
 use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::storage::{self, SstFile};
+
+use crate::fuzzy::fuzzy;
 
 /// Entries that are loaded at once.
 pub(crate) const ENTRIES: u16 = 50;
 
 /// Keys that are loaded at once.
 const KEYS: usize = 500;
+
+/// Most keys that one search reads: about a second of work.
+const SEARCHED: usize = 1_000_000;
+
+/// Which keys are loaded.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum KeysAt {
+    /// The first of all.
+    #[default]
+    Start,
+    /// Those from this one on.
+    From(UserKey),
+    /// The last ones before this one.
+    Before(UserKey),
+}
+
+/// Keys that follow each other in the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyPage {
+    /// Where it begins; `None` at the start.
+    pub(crate) first: Option<UserKey>,
+    pub(crate) list: KeyList,
+}
 
 /// A question. `store` names a store of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,10 +52,12 @@ pub enum Query {
     Page { line: String, columns: u16 },
     /// The last entries of a Region's log, or those up to an index.
     Log { region: u64, store: Option<u64>, to: Option<u64> },
-    /// The first keys from a slot on.
-    Keys { from: u16, store: Option<u64> },
+    /// Some of the keys that match a filter.
+    Keys { at: KeysAt, filter: String, store: Option<u64> },
     /// How many keys each slot has.
     Slots,
+    /// How many commands these stores get for each slot.
+    Load { stores: Vec<u64> },
     /// The files of a store.
     Files { store: Option<u64> },
 }
@@ -42,9 +70,11 @@ pub enum Answer {
     /// The oldest first.
     Log(Vec<Entry>),
     /// In the order of the store.
-    Keys(KeyList),
-    /// By slot.
-    Slots(Vec<u64>),
+    Keys(KeyPage),
+    /// By slot, and sentences about what is missing.
+    Slots(Vec<u64>, Vec<String>),
+    /// Since the start of the stores; the model makes it that since the answer before.
+    Load(Load),
     /// By family, the newest first.
     Files(Vec<SstFile>),
 }
@@ -87,19 +117,44 @@ impl Query {
                     raft::log(&open(store)?, &query)?.entries.iter().map(Entry::from).collect(),
                 )
             }
-            Query::Keys { from, store } => {
-                let slots = SlotRange { start: from, end: SLOTS };
-                let query =
-                    KeyQuery { slots, namespace: None, prefix: Default::default(), limit: KEYS };
-                let keyspace = capture.target.on_store(store).keyspace(slots, now_ms)?;
-                Answer::Keys(keyspace.read(|parts| key_list::list_of(parts, &query))?)
+            Query::Keys { ref at, ref filter, store } => {
+                let keyspace = capture.target.on_store(store).keyspace(SlotRange::ALL, now_ms)?;
+                Answer::Keys(keys(&keyspace, at, filter)?)
             }
-            Query::Slots => Answer::Slots(
-                capture.target.keyspace(SlotRange::ALL, now_ms)?.read(storage::keys_by_slot)?,
-            ),
+            Query::Slots => {
+                let keyspace = capture.target.keyspace(SlotRange::ALL, now_ms)?;
+                Answer::Slots(keyspace.read(storage::keys_by_slot)?, keyspace.header.problems())
+            }
+            Query::Load { ref stores } => {
+                Answer::Load(Load::ask(&capture.target, stores.iter().copied())?)
+            }
             Query::Files { store } => Answer::Files(storage::storage(&open(store)?)?.files),
         })
     }
+}
+
+fn keys(keyspace: &Keyspace, at: &KeysAt, filter: &str) -> Result<KeyPage, CliError> {
+    let (from, direction) = match at.clone() {
+        KeysAt::Start => (None, Direction::Forward),
+        KeysAt::From(key) => (Some(key), Direction::Forward),
+        KeysAt::Before(key) => (Some(key), Direction::Reverse),
+    };
+    let query = KeyQuery { from, direction, limit: KEYS, ..KeyQuery::default() };
+    let (mut score, mut left) = (fuzzy(filter), 0..SEARCHED);
+    let mut observer = |user: &UserKey| match left.next() {
+        Some(_) => score(&String::from_utf8_lossy(&user.key)).map_or(Step::Skip, |_| Step::Take),
+        None => Step::Stop,
+    };
+    let mut list = keyspace.read(|parts| key_list::list_of(parts, &query, &mut observer))?;
+    list.problems.extend(keyspace.header.problems());
+    if direction == Direction::Forward {
+        return Ok(KeyPage { first: query.from, list });
+    }
+    // The page begins just behind the key at which the walk backwards has ended.
+    list.keys.reverse();
+    let first = std::mem::replace(&mut list.next, query.from);
+    let first = first.map(|user| UserKey { key: [&user.key[..], &[0]].concat().into(), ..user });
+    Ok(KeyPage { first, list })
 }
 
 impl From<&LogEntry> for Entry {

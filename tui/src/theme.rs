@@ -107,12 +107,13 @@ impl Theme {
 
 /// What stands for a character where there is only ASCII.
 pub(crate) fn ascii(symbol: &str) -> &str {
-    const KINDS: [(&str, &str); 12] = [
+    const KINDS: [(&str, &str); 13] = [
         ("─", "-"),
         ("│", "|"),
-        ("┌┐└┘├┬", "+"),
-        ("→›▸", ">"),
-        ("←", "<"),
+        ("┌┐└┘├┤┬", "+"),
+        ("→›▸▶", ">"),
+        ("←◀", "<"),
+        ("×", "x"),
         ("↓", "v"),
         ("·…", "."),
         ("▁▂░", "_"),

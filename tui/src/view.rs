@@ -282,7 +282,7 @@ fn typed(model: &Model, typing: &Typing, area: Rect, cells: &mut Buffer) {
         (Prompt::GoTo, Screen::Slots) => "key or slot: ",
         (Prompt::GoTo, Screen::Log) => "key or index: ",
         (Prompt::GoTo, Screen::Regions | Screen::Raft) => "key or Region: ",
-        (Prompt::GoTo, _) => "key: ",
+        (Prompt::GoTo | Prompt::Hash, _) => "key: ",
     };
     let (cursor, theme) = (typing.input.cursor(), model.theme);
     let hidden = (question.len() + cursor + 1).saturating_sub(area.width.into());

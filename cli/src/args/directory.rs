@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use neokv_encoding::metadata::DataType;
 
-use super::{TEMPLATE, User, bytes, number, slot};
+use super::{TEMPLATE, User, bytes, data_type, number, slot};
 use crate::bytes_input::BytesArg;
 
 /// Arguments of `get`.
@@ -82,6 +83,30 @@ Examples:
         #[arg(long, value_parser = number)]
         region: Option<u64>,
     },
+    /// Show the rows that one entry has written, and the values that they make
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl raft replay 3")]
+    Replay {
+        /// Its index
+        #[arg(value_parser = number)]
+        index: u64,
+        /// The Region; needed if there are several
+        #[arg(long, value_parser = number)]
+        region: Option<u64>,
+    },
+    /// Draw the messages between the replicas of a Region, with their answers
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 raft messages --region 4")]
+    Messages {
+        /// The Region; needed if there are several
+        #[arg(long, value_parser = number)]
+        region: Option<u64>,
+        /// Leave out later terms
+        #[arg(long, value_parser = number)]
+        term: Option<u64>,
+    },
     /// Tell why each leader leads; of one Region also its votes, snapshots and repairs
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -147,7 +172,9 @@ pub enum Keys {
 Examples:
   neoctl keys list
   neoctl keys list --prefix user: --limit 0
-  neoctl keys list --slot 8000")]
+  neoctl keys list --slot 8000
+  neoctl keys list --type string --limit 1
+  neoctl keys list --from hex:31aa000000006772656574696e67")]
     List {
         /// Which keys
         #[command(flatten)]
@@ -157,10 +184,19 @@ Examples:
         limit: usize,
     },
     /// Count the keys of each type
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl keys count --prefix user:")]
     Count(KeyFilter),
     /// Show how many keys of each type have which size
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl keys sizes")]
     Sizes(KeyFilter),
     /// List the largest keys of each type
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl keys big --limit 3")]
     Big {
         /// Which keys
         #[command(flatten)]
@@ -183,4 +219,10 @@ pub struct KeyFilter {
     /// Only keys that begin with these bytes
     #[arg(long, value_name = "BYTES", value_parser = bytes())]
     pub prefix: Option<BytesArg>,
+    /// Only keys of this type
+    #[arg(long = "type", value_name = "TYPE", value_parser = data_type())]
+    pub kind: Option<DataType>,
+    /// Go on where the limit or Ctrl-C has ended an answer, which names the cursor
+    #[arg(long, value_name = "CURSOR", value_parser = bytes())]
+    pub from: Option<BytesArg>,
 }

@@ -3,7 +3,9 @@
 use clap::{Args as ClapArgs, Subcommand};
 use neokv_encoding::key::{RaftStateKind, RegionKind};
 
-use super::{RedisCommand, User, bytes, number, raft_state_kind, region_kind, score, slot};
+use super::{
+    RedisCommand, TEMPLATE, User, bytes, number, raft_state_kind, region_kind, score, slot,
+};
 use crate::bytes_input::BytesArg;
 
 /// What `encode` can make.
@@ -24,8 +26,14 @@ pub enum Encode {
 #[derive(Clone, Debug, Subcommand)]
 pub enum DataKey {
     /// Key of a user key's record (family metadata)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode metadata-key user:{42}")]
     MetadataKey(User),
     /// Key of a hash field, a set or zset member (family subkey)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode subkey user:{42} 7 name")]
     Subkey {
         /// Whose part it is
         #[command(flatten)]
@@ -38,6 +46,9 @@ pub enum DataKey {
         subkey: BytesArg,
     },
     /// Key of a list element (family subkey)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode element todo 7 0x8000000000000000")]
     Element {
         /// Whose part it is
         #[command(flatten)]
@@ -50,6 +61,9 @@ pub enum DataKey {
         position: u64,
     },
     /// Key of a zset member by score (family zset_score)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode score-key board 7 -- -1.5 ada")]
     ScoreKey {
         /// Whose part it is
         #[command(flatten)]
@@ -65,6 +79,9 @@ pub enum DataKey {
         member: BytesArg,
     },
     /// Key of a user key's expiry (family expire)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode expire-key greeting 1700000000000")]
     ExpireKey {
         /// Whose expiry it is
         #[command(flatten)]
@@ -74,6 +91,9 @@ pub enum DataKey {
         expire_ms: u64,
     },
     /// Key of the key count of a slot (family slot_stats)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode slot-stats-key 8000")]
     SlotStatsKey {
         /// The slot
         #[arg(value_parser = slot())]
@@ -83,6 +103,9 @@ pub enum DataKey {
         namespace: u32,
     },
     /// Key of a phase-1 string, the older format (family subkey)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode v1-key greeting")]
     V1Key(User),
 }
 
@@ -90,6 +113,9 @@ pub enum DataKey {
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum SystemKey {
     /// Key of a log entry (family raft_log)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode raft-log-key 1 42")]
     RaftLogKey {
         /// Region id
         #[arg(value_parser = number)]
@@ -99,6 +125,9 @@ pub enum SystemKey {
         index: u64,
     },
     /// Key of a Region's Raft state (family raft_state)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode raft-state-key 1 vote")]
     RaftStateKey {
         /// Region id
         #[arg(value_parser = number)]
@@ -108,6 +137,9 @@ pub enum SystemKey {
         record: RaftStateKind,
     },
     /// Key of a Region's record (family region)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode region-key 1 descriptor")]
     RegionKey {
         /// Region id
         #[arg(value_parser = number)]
@@ -117,10 +149,19 @@ pub enum SystemKey {
         record: RegionKind,
     },
     /// Key of the store's identity (family default)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode identity-key")]
     IdentityKey,
     /// Key of the mark that files with written rows are being taken in (family default)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode behind-key")]
     BehindKey,
     /// Key of the mark that a Region's data is being replaced (family default)
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode ingest-key 1")]
     IngestKey {
         /// Region id
         #[arg(value_parser = number)]
@@ -132,10 +173,19 @@ pub enum SystemKey {
 #[derive(Clone, Debug, Subcommand)]
 pub enum EncodedValue {
     /// Metadata value of a string
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode string hello")]
     String(StringValue),
     /// Metadata value of a hash
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode hash --version 7 --size 2")]
     Hash(CollectionValue),
     /// Metadata value of a list
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode list --version 7 --size 2")]
     List {
         /// Expiry and version
         #[command(flatten)]
@@ -148,20 +198,38 @@ pub enum EncodedValue {
         size: u64,
     },
     /// Metadata value of a set
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode set --version 7 --size 2")]
     Set(CollectionValue),
     /// Metadata value of a zset
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode zset --version 7 --size 2")]
     Zset(CollectionValue),
     /// Value of a zset member: its score
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode score 1.5")]
     Score {
         /// Score; inf and -inf are scores too
         #[arg(value_parser = score, allow_negative_numbers = true)]
         score: f64,
     },
     /// Value of a phase-1 string
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode v1-string hello")]
     V1String(StringValue),
     /// A command in the Redis protocol
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode resp GET greeting")]
     Resp(RedisCommand),
     /// A log entry with one command, for the first epoch of a Region
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode entry --index 42 SET greeting hello")]
     Entry {
         /// Term of the leader
         #[arg(long, value_parser = number, default_value = "1")]
@@ -177,6 +245,9 @@ pub enum EncodedValue {
         command: RedisCommand,
     },
     /// The slot of a key, as every data key begins
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl encode slot greeting")]
     Slot {
         /// The user key
         #[arg(value_name = "KEY", value_parser = bytes())]

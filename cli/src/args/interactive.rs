@@ -38,6 +38,9 @@ Examples:
     ///
     /// Data and logs are in ./neokv-cluster, or in --dir. The next start goes on with them. A
     /// server that you kill starts again after 20 seconds.
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl playground --port 9001 --dry-run")]
     Playground {
         /// Redis port of the first store; others follow it, and 100, 200 and 300 above
         #[arg(long, default_value_t = 7001, value_parser = value_parser!(u16).range(1..=65_000))]

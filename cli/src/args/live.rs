@@ -4,12 +4,15 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::{TEMPLATE, number};
+use super::{TEMPLATE, Top, number};
 
 /// Commands about stores.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Store {
     /// List the stores of a live cluster
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 store list")]
     List,
     /// Show one store of a live cluster; or, without --meta, whose directory this is
     #[command(help_template = TEMPLATE, before_help = "\
@@ -26,18 +29,27 @@ Examples:
     ///
     /// It serves until they have moved. Then it can be switched off, and leave for good: neoctl
     /// store remove.
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 store drain 4 --write")]
     Drain {
         /// Id of the store
         #[arg(value_name = "ID", value_parser = number)]
         id: u64,
     },
     /// Let a store lead nothing, for a restart or repair; it keeps its replicas
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 store evict 4 --write")]
     Evict {
         /// Id of the store
         #[arg(value_name = "ID", value_parser = number)]
         id: u64,
     },
     /// Let a store take replicas and leaders again, after drain or evict
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 store serve 4 --dry-run")]
     Serve {
         /// Id of the store
         #[arg(value_name = "ID", value_parser = number)]
@@ -58,6 +70,9 @@ Examples:
     /// Let a drained store leave the cluster for good
     ///
     /// It is refused while a Region has a replica on the store. The id is never used again.
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 store remove 4 -w")]
     Remove {
         /// Id of the store
         #[arg(value_name = "ID", value_parser = number)]
@@ -69,14 +84,29 @@ Examples:
 #[derive(Clone, Debug, Subcommand)]
 pub enum Meta {
     /// Ask every meta server that --meta names how it is
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 meta members")]
     Members,
     /// List the changes of Regions that are under way, with their steps and reasons
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 meta operators")]
     Operators,
     /// List the rules that begin such changes, and what each would do now
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 meta schedulers")]
     Schedulers,
     /// List the namespaces with their limits
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 meta schema")]
     Schema,
     /// Take a timestamp from the timestamp oracle, and show its parts
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 meta tso")]
     Tso,
     /// Show how replicas are placed, or change that
     #[command(help_template = TEMPLATE, before_help = "\
@@ -92,6 +122,9 @@ Examples:
         labels: Option<Vec<String>>,
     },
     /// Give up the change of a Region; if it is still needed, another one will begin
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 meta cancel 5 --dry-run")]
     Cancel {
         /// Id of the Region
         #[arg(value_name = "REGION", value_parser = number)]
@@ -103,6 +136,9 @@ Examples:
 #[derive(Clone, Debug, Subcommand)]
 pub enum Namespace {
     /// List the namespaces
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 namespace list")]
     List,
     /// Make a namespace, or change its name, token and limits
     ///
@@ -114,6 +150,9 @@ Examples:
   neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --new-token --write")]
     Put(PutNamespace),
     /// Remove a namespace: its token is void, its keys stay and nobody sees them
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 namespace remove 7 --dry-run")]
     Remove {
         /// Id of the namespace
         #[arg(value_name = "ID")]
@@ -145,8 +184,15 @@ pub struct PutNamespace {
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum Region {
     /// List the Regions
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl region list
+  neoctl --meta 10.0.0.1:8010 region list")]
     List,
     /// Show one Region
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl region show 1")]
     Show {
         /// Region id
         #[arg(value_name = "ID", value_parser = number)]
@@ -162,10 +208,33 @@ Examples:
         id: u64,
     },
     /// Find Regions without a leader, replicas that are silent or behind, slots without a Region
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 region check")]
     Check,
     /// List the Regions by their bytes in files, with their keys
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl region size")]
     Size,
+    /// List the Regions that get the most reads or writes now
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 region top --by reads")]
+    Top(Top),
+    /// List a Region between those that have the slots before and behind it
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl region sibling 1")]
+    Sibling {
+        /// Region id
+        #[arg(value_name = "ID", value_parser = number)]
+        id: u64,
+    },
     /// Compare what the replicas hold, of one Region or of all; needs --meta
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 region consistency")]
     Consistency {
         /// Region id
         #[arg(value_name = "ID", value_parser = number)]
@@ -197,6 +266,9 @@ Examples:
         replace: Option<u64>,
     },
     /// Remove the replica of a Region from a store
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 region remove-peer 4 3 --dry-run")]
     RemovePeer(OnStore),
 }
 
@@ -215,6 +287,9 @@ pub struct OnStore {
 #[derive(Clone, Debug, Subcommand)]
 pub enum Recover {
     /// Tell which Regions have no majority, and which store has the most of each
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 recover plan --lost 2,3")]
     Plan {
         /// The stores whose disks are gone for good
         #[arg(long, required = true, value_name = "ID,…", value_delimiter = ',')]
@@ -223,6 +298,9 @@ pub enum Recover {
     /// Make a stopped store the only voter of the Regions that the plan gives it
     ///
     /// Acknowledged writes that only the lost stores had are gone afterwards.
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 recover apply /var/lib/neokv --lost 2,3 --dry-run")]
     Apply {
         /// Data directory of the store
         #[arg(value_name = "DIR")]

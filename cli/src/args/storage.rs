@@ -19,7 +19,7 @@ Examples:
 Examples:
   neoctl cf stats")]
     Cf(Cf),
-    /// List the last writes in the write-ahead log of a directory
+    /// List the last writes in the write-ahead log of a store
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl wal --family raft_log --limit 3")]
@@ -51,6 +51,9 @@ Examples:
 #[derive(Clone, Debug, Subcommand)]
 pub enum Sst {
     /// List the files by family, in the order in which reads ask them
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl sst list --key greeting")]
     List {
         /// Only the files of this family
         #[arg(long, value_parser = family())]
@@ -63,11 +66,17 @@ pub enum Sst {
         namespace: u32,
     },
     /// Show what RocksDB has noted in a file about it
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl sst props 42")]
     Props {
         /// Its name, or its number
         file: String,
     },
     /// List the rows of a file, also those that newer files hide
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl sst keys 42 --limit 5")]
     Keys {
         /// Its name, or its number
         file: String,
@@ -84,5 +93,8 @@ pub enum Sst {
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum Cf {
     /// Show rows, files by level, and memory of each
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl cf stats")]
     Stats,
 }

@@ -1,4 +1,4 @@
-//! Arguments of the commands that are Redis clients.
+//! Arguments of the commands that are Redis clients, or count what those send.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use crate::bytes_input::BytesArg;
 use crate::cluster::duration;
 use crate::environment::Environment;
 use crate::error::CliError;
+use crate::load::Commands;
 
 /// The words of a Redis command.
 #[derive(Clone, Debug, Args)]
@@ -61,4 +62,18 @@ pub struct Bench {
     /// Bytes of a value
     #[arg(long, default_value_t = 64, value_name = "N")]
     pub size: u16,
+}
+
+/// Arguments of `slot heat` and `region top`.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Top {
+    /// The commands to sort by
+    #[arg(long, value_enum, default_value_t = Commands::All)]
+    pub by: Commands,
+    /// How long they are counted
+    #[arg(long, default_value = "1s", value_name = "TIME", value_parser = duration)]
+    pub time: Duration,
+    /// Most rows to list; 0 lists all
+    #[arg(long, default_value_t = 10, value_name = "N")]
+    pub limit: usize,
 }

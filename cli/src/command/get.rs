@@ -9,9 +9,9 @@ use neokv_resp::format_double;
 use serde::Serialize;
 
 use crate::error::CliError;
-use crate::output::Answer;
 use crate::output::json::{Timestamp, UserBytes};
 use crate::output::table::Page;
+use crate::output::{Answer, viewer};
 
 /// A key with its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -84,17 +84,6 @@ fn elements(value: Value) -> Vec<Element> {
     }
 }
 
-/// A JSON object or array of up to 1 MiB, in indented lines.
-fn as_json(string: &[u8]) -> Option<String> {
-    let is_candidate = matches!(string.first(), Some(b'{' | b'[')) && string.len() <= 1 << 20;
-    let json: serde_json::Value = serde_json::from_slice(is_candidate.then_some(string)?).ok()?;
-    // JSON leaves some characters as they are that a terminal would obey.
-    Some(
-        format!("{json:#}")
-            .replace(|letter: char| letter.is_control() && letter != '\n', "\u{fffd}"),
-    )
-}
-
 impl Got {
     pub(super) fn has_expired(&self) -> bool {
         self.state == KeyState::Expired.name()
@@ -130,9 +119,10 @@ impl Answer for Got {
     fn page(&self, page: &mut Page) {
         let strings = self.strings();
         let digits = strings.len().to_string().len();
+        let head =
+            |number| if self.is_string { String::new() } else { format!("{number:digits$}) ") };
         for (number, string) in (1_u64..).zip(&strings) {
-            let head = if self.is_string { String::new() } else { format!("{number:digits$}) ") };
-            page.verbatim(&format!("{head}{string}"));
+            page.verbatim(&format!("{}{string}", head(number)));
         }
         if strings.is_empty() && self.problems.is_empty() {
             page.text("(nil)");
@@ -142,11 +132,14 @@ impl Answer for Got {
                 self.expire.map_or_else(|| "no expiry".into(), |at| format!("expiry {at}"));
             page.parts(&[kind.into(), self.state.into(), expiry]);
         }
-        if let Some(json) = strings.first().filter(|_| self.is_string).and_then(|it| as_json(&it.0))
-        {
+        let mut room = viewer::LARGEST;
+        for (number, string) in (1_u64..).zip(&strings) {
+            let Some(left) = room.checked_sub(string.0.len()) else { continue };
+            let Some((format, text)) = viewer::structured(&string.0) else { continue };
+            room = left;
             page.blank();
-            page.heading("Read as JSON");
-            json.lines().for_each(|line| page.verbatim(line));
+            page.heading(&format!("{}Read as {format}", head(number)));
+            text.lines().for_each(|line| page.verbatim(line));
         }
         if self.more {
             page.dim("it has more elements: --limit N, --limit 0 for all");

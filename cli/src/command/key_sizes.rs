@@ -4,6 +4,7 @@ use neokv_encoding::metadata::DataType;
 use neokv_inspect::key_sizes::{KeySizes, TypeSizes};
 use serde::Serialize;
 
+use super::cursor;
 use crate::output::Answer;
 use crate::output::json::{Number, UserBytes};
 use crate::output::table::{Overflow, Page, Row, Table};
@@ -123,6 +124,9 @@ struct Measured<C> {
     /// Keys of all types.
     keys: Number,
     rows: Vec<TypeRow<C>>,
+    /// Where the walk goes on, if it was interrupted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
     #[serde(skip)]
     problems: Vec<String>,
 }
@@ -136,13 +140,17 @@ struct TypeRow<C> {
 }
 
 impl<C> Measured<C> {
-    fn new(KeySizes { types, problems }: KeySizes, rows: fn(&TypeSizes) -> Vec<C>) -> Measured<C> {
+    fn new(
+        KeySizes { types, next, problems }: KeySizes,
+        rows: fn(&TypeSizes) -> Vec<C>,
+    ) -> Measured<C> {
         let rows = types.iter().flat_map(|sizes| {
             rows(sizes).into_iter().map(|columns| TypeRow { kind: sizes.kind.name(), columns })
         });
         Measured {
             keys: Number(types.iter().map(|sizes| sizes.keys).sum()),
             rows: rows.collect(),
+            cursor: next.as_ref().map(cursor),
             problems,
         }
     }
@@ -154,7 +162,7 @@ impl<C: Columns> Answer for Measured<C> {
 
     fn page(&self, page: &mut Page) {
         if self.rows.is_empty() {
-            page.text("no such keys");
+            page.text(if self.cursor.is_some() { "no such keys so far" } else { "no such keys" });
         } else {
             let row = |row: &TypeRow<C>| {
                 let cells = row.columns.cells().into_iter().map(ToString::to_string);
@@ -168,6 +176,10 @@ impl<C: Columns> Answer for Measured<C> {
                 "keys in all: {}; expired ones count until they are removed",
                 self.keys
             ));
+        }
+        if let Some(cursor) = &self.cursor {
+            page.heading("Interrupted: these are not all keys. The others are read with");
+            page.verbatim(&format!("--from {cursor}"));
         }
         self.problems.iter().for_each(|problem| page.problem(problem));
     }

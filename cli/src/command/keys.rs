@@ -1,23 +1,91 @@
-//! `keys list`: the user keys of a store.
+//! `keys`: walks over the user keys of a store or a cluster, and the answer of `keys list`.
+//!
+//! A walk tells a terminal how far it is. Ctrl-C there ends it with what it has found so far and a
+//! cursor; a second Ctrl-C ends the program at once.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use neokv_encoding::slot::SlotRange;
-use neokv_inspect::key_list::{self, KeyList, KeyQuery, ListedKey, Part};
+use neokv_encoding::key::UserKey;
+use neokv_encoding::slot::{SLOTS, SlotRange};
+use neokv_inspect::key_list::{self, KeyList, KeyQuery, ListedKey, Observer, Part, Step};
+use neokv_inspect::key_sizes::measure;
 use serde::{Serialize, Serializer};
+use signal_hook::consts::SIGINT;
+use signal_hook::flag;
 
-use super::{limit, or_dash};
-use crate::args;
+use super::{cursor, key_sizes, limit, or_dash};
+use crate::args::{self, Args};
+use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
-use crate::output::Answer;
 use crate::output::json::{Number, Timestamp, UserBytes};
 use crate::output::table::{Overflow, Page, Row, Table};
+use crate::output::{Answer, print};
+
+/// Keys between two reports of progress.
+const REPORTED: u64 = 1 << 16;
+
+pub(super) fn run(
+    args: &Args,
+    keys: &args::Keys,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let query = &query(keys, environment)?;
+    match keys {
+        args::Keys::List { .. } => walk(args, query, environment, |parts, observer| {
+            Ok(Keys(key_list::list_of(parts, query, observer)?))
+        }),
+        args::Keys::Count(_) => walk(args, query, environment, |parts, observer| {
+            Ok(key_sizes::count(measure(parts, query, observer)))
+        }),
+        args::Keys::Sizes(_) => walk(args, query, environment, |parts, observer| {
+            Ok(key_sizes::sizes(measure(parts, query, observer)))
+        }),
+        args::Keys::Big { .. } => walk(args, query, environment, |parts, observer| {
+            Ok(key_sizes::big(measure(parts, query, observer)))
+        }),
+    }
+}
+
+/// Prints what `read` finds.
+fn walk<A: Answer>(
+    args: &Args,
+    query: &KeyQuery,
+    environment: &mut Environment<'_>,
+    read: impl FnOnce(&[Part<'_>], Observer<'_>) -> Result<A, CliError>,
+) -> Result<Exit, CliError> {
+    let start =
+        query.from.as_ref().map_or(0, |from| from.slot).clamp(query.slots.start, query.slots.end);
+    let keyspace = args.target.keyspace(SlotRange { start, ..query.slots }, environment.now_ms)?;
+    // Ctrl-C sets this. Once it is set, Ctrl-C does what it always does.
+    let is_over = Arc::new(AtomicBool::new(false));
+    if environment.stderr_is_terminal && args.watch.is_none() {
+        flag::register_conditional_default(SIGINT, Arc::clone(&is_over))
+            .and_then(|_| flag::register(SIGINT, Arc::clone(&is_over)))
+            .map_err(|why| CliError::local("catch Ctrl-C", why))?;
+    }
+    let mut keys = 0;
+    let mut observer = |user: &UserKey| {
+        keys += 1;
+        if keys % REPORTED == 0 {
+            environment.progress(&format!("{keys} keys read, at slot {} of {SLOTS}", user.slot));
+        }
+        if is_over.load(Ordering::Relaxed) { Step::Stop } else { Step::Take }
+    };
+    let answer = keyspace.read(|parts| read(parts, &mut observer));
+    let is_interrupted = is_over.swap(true, Ordering::Relaxed);
+    environment.progress("");
+    if is_interrupted {
+        environment.note("interrupted: this is what was read by then");
+    }
+    let exit = print(&answer?, Some(&keyspace.header), &args.output, environment)?;
+    Ok(if is_interrupted { Exit::Interrupted } else { exit })
+}
 
 /// What the arguments ask for.
-///
-/// # Errors
-/// Bytes that are not written as they should be.
-pub fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeyQuery, CliError> {
+fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeyQuery, CliError> {
     let (args, limit) = match keys {
         args::Keys::List { filter, limit: most } | args::Keys::Big { filter, limit: most } => {
             (filter, limit(*most))
@@ -30,25 +98,25 @@ pub fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<Key
         Some(start) => SlotRange { start, end: start + 1 },
         None => SlotRange::ALL,
     };
+    let from = args.from.as_ref().map(|cursor| {
+        UserKey::decode_metadata(&cursor.read("--from", environment)?).map_err(|why| {
+            CliError::usage("this is no cursor", why, "the one that the last answer has named")
+        })
+    });
     Ok(KeyQuery {
         slots,
         namespace: args.namespace,
         prefix: prefix.transpose()?.unwrap_or_default(),
+        kind: args.kind,
+        from: from.transpose()?,
         limit,
+        ..KeyQuery::default()
     })
 }
 
 /// Some keys of a store.
 #[derive(Debug)]
-pub struct Keys(KeyList);
-
-/// Lists keys.
-///
-/// # Errors
-/// The keys cannot be read.
-pub fn list(query: &KeyQuery, parts: &[Part<'_>]) -> Result<Keys, CliError> {
-    Ok(Keys(key_list::list_of(parts, query)?))
-}
+struct Keys(KeyList);
 
 /// One key in JSON.
 #[derive(Serialize)]
@@ -81,16 +149,18 @@ impl From<&ListedKey> for KeyView {
     }
 }
 
-/// `{keys: […], more}`.
+/// `{keys: […], more, cursor}`.
 impl Serialize for Keys {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         #[derive(Serialize)]
         struct View {
             keys: Vec<KeyView>,
             more: bool,
+            cursor: Option<String>,
         }
         let keys = self.0.keys.iter().map(KeyView::from).collect();
-        View { keys, more: self.0.more }.serialize(serializer)
+        View { keys, more: self.0.next.is_some(), cursor: self.0.next.as_ref().map(cursor) }
+            .serialize(serializer)
     }
 }
 
@@ -100,14 +170,15 @@ impl Answer for Keys {
 
     fn page(&self, page: &mut Page) {
         if self.0.keys.is_empty() {
-            page.text("no such keys");
+            page.text(if self.0.next.is_some() { "no such keys so far" } else { "no such keys" });
         } else {
             let rows = self.0.keys.iter().map(|listed| Row::new(cells(listed))).collect();
             let titles = vec![">slot", ">namespace", "type", ">size", "state", "expires", "key"];
             page.table(&Table { titles, rows, overflow: Overflow::Cut });
         }
-        if self.0.more {
-            page.dim("more keys are in the store: --limit N, --limit 0 for all");
+        if let Some(next) = &self.0.next {
+            page.dim("there are more keys: --limit N, --limit 0 for all, or go on with");
+            page.verbatim(&format!("--from {}", cursor(next)));
         }
         for problem in &self.0.problems {
             page.problem(problem);

@@ -1,25 +1,12 @@
-//! `completions` and `man`: both follow from the declaration of the command line.
+//! `man`: the page follows from the declaration of the command line.
 
 use clap::CommandFactory as _;
-use clap_complete::Shell;
 use clap_mangen::Man;
 
 use crate::args::Args;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
-use crate::output;
-
-/// Prints the script with which a shell completes commands.
-///
-/// # Errors
-/// It cannot be printed.
-pub fn completions(shell: Shell, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    // The generator panics if it cannot write, so it writes to memory.
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut Args::command(), "neoctl", &mut script);
-    output::write(&script, environment).map(|()| Exit::Ok)
-}
 
 /// Prints the manual page of a command in roff; without words that of the program.
 ///

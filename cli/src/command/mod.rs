@@ -18,6 +18,7 @@ pub mod live;
 pub mod log_diff;
 pub mod maintenance;
 pub mod manual;
+pub mod messages;
 pub mod raft;
 pub mod recover;
 pub mod region;
@@ -27,15 +28,17 @@ pub mod slot_map;
 pub mod storage;
 pub mod store;
 pub mod time;
+pub mod top;
 pub mod trace;
 pub mod verify;
 
+use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::SlotRange;
 use neokv_inspect::Source;
 use neokv_inspect::progress::Progress;
 use neokv_inspect::scan::{Report, Scanned};
 
-use crate::args::{Args, Command, Keys, Raft, Region, Slot, Store};
+use crate::args::{Args, Command, Raft, Region, Slot, Store};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -82,7 +85,7 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
                 get::get(user, limit(get.limit), source)
             })
         }
-        Command::Keys(keys) => run_keys(args, keys, environment),
+        Command::Keys(keys) => keys::run(args, keys, environment),
         Command::Raft(raft) => run_raft(args, raft, environment),
         Command::Time(time) => {
             let user = time.user.read(environment)?;
@@ -118,7 +121,7 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
             let verified = scan(environment, |report| verify::verify(&source, report));
             print(&verified, Some(&header), options, environment)
         }
-        Command::Completions { shell } => manual::completions(*shell, environment),
+        Command::Completions { shell } => crate::completion::script(*shell, environment),
         Command::Man { words } => manual::page(words, environment),
     }
 }
@@ -126,32 +129,20 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
 fn run_slot(args: &Args, slot: &Slot, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
     match (slot, args.target.asks_cluster()?) {
         (Slot::Of { keys }, true) => live::slots(args, slot::of(keys, environment)?, environment),
+        (Slot::Of { keys }, false) if args.target.given.dir || args.target.is_remote()? => {
+            let slots = slot::of(keys, environment)?;
+            answer(args, About::Store, environment, |source| Ok(slots.in_store(source)))
+        }
         (Slot::Of { keys }, false) => {
             print(&slot::of(keys, environment)?, None, &args.output, environment)
+        }
+        (Slot::Heat(heat), _) => {
+            surveyed(args, environment, |survey| top::slots(*heat, &args.target, survey))
         }
         (Slot::Map, true) => live::slot_map(args, environment),
         (Slot::Map, false) => {
             answer(args, About::Store, environment, |source| Ok(slot_map::of(source)))
         }
-    }
-}
-
-fn run_keys(args: &Args, keys: &Keys, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    let query = &keys::query(keys, environment)?;
-    let keyspace = args.target.keyspace(query.slots, environment.now_ms)?;
-    let (header, options) = (Some(&keyspace.header), &args.output);
-    let mut measure = || {
-        scan(environment, |report| {
-            keyspace.read(|parts| neokv_inspect::key_sizes::measure(parts, query, report))
-        })
-    };
-    match keys {
-        Keys::List { .. } => {
-            print(&keyspace.read(|parts| keys::list(query, parts))?, header, options, environment)
-        }
-        Keys::Count(_) => print(&key_sizes::count(measure()), header, options, environment),
-        Keys::Sizes(_) => print(&key_sizes::sizes(measure()), header, options, environment),
-        Keys::Big { .. } => print(&key_sizes::big(measure()), header, options, environment),
     }
 }
 
@@ -164,6 +155,14 @@ fn run_raft(args: &Args, raft: &Raft, environment: &mut Environment<'_>) -> Resu
             answer(args, About::Region(region), environment, |source| {
                 raft::entry::one(region, index, source)
             })
+        }
+        Raft::Replay { index, region } => {
+            answer(args, About::Region(region), environment, |source| {
+                time::effects::of(region, index, source)
+            })
+        }
+        Raft::Messages { region, term } => {
+            surveyed(args, environment, |survey| messages::ask(&args.target, survey, region, term))
         }
         Raft::Timeline { region } => {
             surveyed(args, environment, |survey| replicas::timeline(survey, region))
@@ -194,6 +193,12 @@ fn run_region(
             answer(args, About::Region(Some(id)), environment, |source| region::show(id, source))
         }
         Region::Peers { id } => surveyed(args, environment, |survey| replicas::peers(survey, id)),
+        Region::Top(top) => {
+            surveyed(args, environment, |survey| top::regions(top, &args.target, survey))
+        }
+        Region::Sibling { id } => {
+            surveyed(args, environment, |survey| slot_map::siblings(survey, id))
+        }
         Region::Check => surveyed(args, environment, |survey| Ok(replicas::check(survey))),
         Region::Size => {
             let keyspace = args.target.keyspace(SlotRange::ALL, environment.now_ms)?;
@@ -279,4 +284,9 @@ fn or_dash(value: Option<impl ToString>) -> String {
 /// A limit of the command line, where 0 is none.
 fn limit(number: usize) -> usize {
     if number == 0 { usize::MAX } else { number }
+}
+
+/// What `--from` takes to begin at a key.
+fn cursor(user: &UserKey) -> String {
+    format!("hex:{}", hex::encode(user.metadata()))
 }

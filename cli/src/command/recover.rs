@@ -124,7 +124,7 @@ fn check_lost(known: &DescribeReply, survey: &Survey, lost: &[u64]) -> Result<()
     for id in lost {
         let store = known.stores.iter().find(|store| store.id == *id);
         let store = store.ok_or_else(|| {
-            missing("store", id, survey.stores.keys().copied(), "neoctl store list")
+            missing("store", *id, survey.stores.keys().copied(), "neoctl store list")
         })?;
         if store.silent_ms < SILENT_MS || matches!(survey.stores.get(id), Some(Some(_))) {
             return Err(refused(

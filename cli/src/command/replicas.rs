@@ -2,7 +2,7 @@
 
 use neokv_encoding::raft::PeerRole;
 use neokv_inspect::doctor::{Finding, Severity};
-use neokv_inspect::online::ReplicaStatus;
+use neokv_inspect::online::{EventKind, ReplicaStatus};
 use neokv_inspect::region::uncovered;
 use serde::Serialize;
 
@@ -128,6 +128,8 @@ fn faults(region: &Region, is_cluster: bool) -> Vec<Finding> {
 pub(super) struct Timelines {
     leaders: Vec<Leader>,
     events: Vec<Event>,
+    /// A sentence for each store whose events are missing.
+    silent: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -135,6 +137,8 @@ struct Leader {
     region: Number,
     store: Option<Number>,
     term: Number,
+    /// When it began to lead; null if it does not remember.
+    since: Option<Timestamp>,
     /// How the last election came about; null if no store remembers it.
     why: Option<String>,
 }
@@ -157,6 +161,7 @@ pub(super) fn timeline(survey: &Survey, id: Option<u64>) -> Result<Timelines, Cl
         region: Number(region.descriptor.id),
         store: region.leader().map(Number),
         term: Number(region.most(|replica| replica.term)),
+        since: led_since(region),
         why: region.timeline.why(u64::MAX),
     });
     let events = regions.iter().flat_map(|region| {
@@ -168,18 +173,36 @@ pub(super) fn timeline(survey: &Survey, id: Option<u64>) -> Result<Timelines, Cl
             what: region.timeline.sentence(event),
         })
     });
-    Ok(Timelines { leaders: leaders.collect(), events: events.collect() })
+    Ok(Timelines {
+        leaders: leaders.collect(),
+        events: events.collect(),
+        silent: survey.silent().collect(),
+    })
+}
+
+fn led_since(region: &Region) -> Option<Timestamp> {
+    let won = (EventKind::Leads, region.most(|replica| replica.term));
+    let (_, event) =
+        region.timeline.events.iter().rfind(|(_, it)| (it.kind(), it.position) == won)?;
+    Some(Timestamp(event.at_us / 1000))
 }
 
 impl Listed for Leader {
     const SCHEMA: &'static str = Timelines::SCHEMA;
     const TITLES: &'static [&'static str] =
-        &[">Region", ">leader", ">term", "why: the last election"];
+        &[">Region", ">leader", ">term", "since", "why: the last election"];
     const NONE: &'static str = super::NO_REGION;
     const REMARK: &'static str = "";
 
     fn cells(&self) -> Vec<String> {
-        cells(&[&self.region, &or_dash(self.store), &self.term, &or_dash(self.why.as_ref())])
+        let since = or_dash(self.since.map(Timestamp::second));
+        cells(&[
+            &self.region,
+            &or_dash(self.store),
+            &self.term,
+            &since,
+            &or_dash(self.why.as_ref()),
+        ])
     }
 }
 
@@ -206,6 +229,7 @@ impl Answer for Timelines {
             true => page.dim("--region ID lists the events of one Region"),
             false => listing::table(&self.events, page),
         }
+        self.silent.iter().for_each(|store| page.dim(store));
     }
 
     fn is_negative(&self) -> bool {

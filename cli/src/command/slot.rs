@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use neokv_encoding::slot::{hash_tag, slot_of};
+use neokv_inspect::Source;
 use serde::Serialize;
 
 use super::or_dash;
@@ -28,7 +29,7 @@ struct KeySlot {
     /// The part of the key that is hashed.
     hashed: UserBytes,
     slot: u16,
-    /// Who serves it, where a live cluster was asked.
+    /// Who serves it, where a store or a cluster was asked.
     #[serde(skip_serializing_if = "Option::is_none")]
     region: Option<Serving>,
 }
@@ -38,7 +39,7 @@ struct KeySlot {
 pub struct Serving {
     /// The Region.
     pub id: Number,
-    /// The store of its leader; null if it has none.
+    /// The store of its leader; null if it has none, or if one store was asked.
     pub leader_store: Option<Number>,
     /// Where Redis clients reach that store.
     pub client_address: Option<String>,
@@ -59,6 +60,16 @@ pub fn of(keys: &[BytesArg], environment: &mut Environment<'_>) -> Result<Slots,
 }
 
 impl Slots {
+    /// The same, with the Regions that one store has for them.
+    #[must_use]
+    pub fn in_store(mut self, source: &Source) -> Slots {
+        for key in &mut self.keys {
+            let id = source.region_of(key.slot).map(|region| Number(region.id));
+            key.region = id.map(|id| Serving { id, leader_store: None, client_address: None });
+        }
+        self
+    }
+
     /// The same, with who serves each slot.
     #[must_use]
     pub fn served(mut self, by: impl Fn(u16) -> Option<Serving>) -> Slots {
@@ -75,12 +86,13 @@ impl Answer for Slots {
     const ROWS: Option<&'static str> = Some("keys");
 
     fn page(&self, page: &mut Page) {
+        let has_regions = self.is_live || self.keys.iter().any(|key| key.region.is_some());
         let row = |key: &KeySlot| {
             let mut cells = vec![key.slot.to_string()];
+            let region = key.region.as_ref();
+            cells.extend(has_regions.then(|| or_dash(region.map(|region| region.id))));
             if self.is_live {
-                let region = key.region.as_ref();
                 let leader = region.and_then(|region| region.leader_store);
-                cells.push(or_dash(region.map(|region| region.id)));
                 cells.push(or_dash(leader));
                 cells.push(or_dash(region.and_then(|region| region.client_address.as_ref())));
             }
@@ -90,6 +102,7 @@ impl Answer for Slots {
         let rows = self.keys.iter().map(row).collect();
         let titles = match self.is_live {
             true => vec![">slot", ">Region", ">leader", "clients", "hashed", "key"],
+            false if has_regions => vec![">slot", ">Region", "hashed", "key"],
             false => vec![">slot", "hashed", "key"],
         };
         page.table(&Table { titles, rows, overflow: Overflow::Cut });

@@ -1,4 +1,4 @@
-//! `slot map`: all slots in order, with the Region that has them and the stores that it is on.
+//! `slot map` and `region sibling`: slots in order, with the Region that has them and its stores.
 
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::SlotRange;
@@ -6,9 +6,11 @@ use neokv_inspect::{Source, region};
 use serde::Serialize;
 
 use super::or_dash;
+use crate::error::CliError;
 use crate::output::Answer;
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
+use crate::survey::Survey;
 
 /// Who has which slots.
 #[derive(Debug, Serialize)]
@@ -37,6 +39,15 @@ pub fn of(source: &Source) -> SlotMap {
     let living = source.regions.iter().filter(|region| !region.is_tombstone());
     let problems = living.clone().flat_map(|region| region.problems()).collect();
     SlotMap::new(living.filter_map(|region| Some((region.descriptor()?, None))).collect(), problems)
+}
+
+/// One Region, and what is before and behind it.
+pub(super) fn siblings(survey: &Survey, id: u64) -> Result<SlotMap, CliError> {
+    let slots = survey.region(id)?.descriptor.slots;
+    let regions = survey.regions.values().map(|region| (&region.descriptor, region.leader()));
+    let mut map = SlotMap::new(regions.collect(), Vec::new());
+    map.ranges.retain(|range| range.start <= slots.end && slots.start <= range.end);
+    Ok(map)
 }
 
 impl SlotMap {

@@ -1,12 +1,12 @@
 //! `sst`, `cf stats`, `wal` and `region size`: how the rows of a store lie on its disk.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use neokv_encoding::explain;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, slot_prefix};
-use neokv_engine::wal;
+use neokv_engine::wal::dump;
 use neokv_inspect::key_list::Part;
 use neokv_inspect::server::Server;
 use neokv_inspect::storage::{self, SstFile};
@@ -17,7 +17,7 @@ use super::{answer, limit, maintenance, or_dash};
 use crate::args::{Args, Cf, Sst, Storage};
 use crate::code::Exit;
 use crate::environment::Environment;
-use crate::error::CliError;
+use crate::error::{CliError, nearest};
 use crate::output::amount::Size;
 use crate::output::header::Header;
 use crate::output::json::{Number, Timestamp, UserBytes};
@@ -113,10 +113,13 @@ impl Listed for File {
 fn find(source: &Source, name: &str) -> Result<SstFile, CliError> {
     let name =
         name.parse::<u64>().map_or_else(|_| name.to_owned(), |number| format!("{number:06}.sst"));
-    storage::storage(source)?.files.into_iter().find(|file| file.name == name).ok_or_else(|| {
+    let files = storage::storage(source)?.files;
+    files.iter().find(|file| file.name == name).cloned().ok_or_else(|| {
+        let number = |name: &str| name.trim_end_matches(".sst").parse().unwrap_or(0);
+        let known = nearest(number(&name), files.iter().map(|file| number(&file.name)));
         CliError::Missing {
             what: format!("the store has no file {name}"),
-            why: "files come with flushes and go with compactions".into(),
+            why: format!("it has {known}; files come with flushes and go with compactions"),
             hint: "neoctl sst list",
         }
     })
@@ -261,41 +264,36 @@ fn writes(
     limit: usize,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let (dir, cluster) = (&args.target.dir, &args.target.cluster);
-    if args.target.given.meta || cluster.store.is_some() || cluster.server.is_some() {
-        let hint = "--dir DIR, on the machine of the store; its server may run";
-        return Err(CliError::usage(
-            "a server does not answer this",
-            "it is read from the files",
-            hint,
-        ));
-    }
-    let (mut last, mut more) = (VecDeque::new(), false);
-    let problems = wal::dump::read(dir, &mut |batch| {
-        let writes = batch.writes.into_iter().zip(batch.sequence..u64::MAX);
-        for (write, sequence) in
-            writes.filter(|(write, _)| family.is_none_or(|it| it == write.family))
-        {
-            last.push_back(Write {
-                file: Number(batch.file),
-                offset: Number(batch.offset),
-                sequence: Number(sequence),
-                synced: batch.synced.map(Number),
-                kind: write.kind,
-                family: write.family.name(),
-                key: StoredKey { family: write.family, bytes: write.key.into() },
-                value_bytes: write.value_bytes,
-            });
-            more |= last.len() > limit && last.pop_front().is_some();
+    let (target, dir) = (&args.target, &args.target.dir);
+    // The files of a directory tell the same as its server, without a limit and at no cost to it.
+    let session = if target.is_remote()? { target.session(About::Store)? } else { None };
+    let (asked, tail) = match session {
+        Some(session) => {
+            let tail = session.wal(family, limit)?;
+            if tail.more && tail.writes.len() < limit {
+                environment.note("a server sends no more than these; --dir on its machine has all");
+            }
+            (format!("{} (asked the server)", session.place), tail)
         }
-    });
-    let place = dir.display().to_string();
-    let header = Header::Survey {
-        asked: format!("{place} ({})", Server::on(dir)),
-        read_at: Timestamp(environment.now_ms),
+        None => {
+            let failed = |source| InspectError::Open { place: dir.display().to_string(), source };
+            let tail = dump::tail(dir, family, limit, usize::MAX).map_err(failed)?;
+            (format!("{} ({})", dir.display(), Server::on(dir)), tail)
+        }
     };
-    let problems = problems.map_err(|source| InspectError::Open { place, source })?;
-    print(&Listing { rows: last.into(), more, problems }, Some(&header), &args.output, environment)
+    let rows = tail.writes.into_iter().map(|logged| Write {
+        file: Number(logged.file),
+        offset: Number(logged.offset),
+        sequence: Number(logged.sequence),
+        synced: logged.synced.map(Number),
+        kind: logged.write.kind,
+        family: logged.write.family.name(),
+        key: StoredKey { family: logged.write.family, bytes: logged.write.key.into() },
+        value_bytes: logged.write.value_bytes,
+    });
+    let listing = Listing { rows: rows.collect(), more: tail.more, problems: tail.problems };
+    let header = Header::Survey { asked, read_at: Timestamp(environment.now_ms) };
+    print(&listing, Some(&header), &args.output, environment)
 }
 
 impl Listed for Write {

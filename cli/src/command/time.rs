@@ -9,6 +9,8 @@
 //!   value of n        │ unknown   "5"        "6"       unknown        as it is stored now
 //! ```
 
+pub(super) mod effects;
+
 use std::collections::BTreeMap;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -117,18 +119,18 @@ pub fn time(args: &args::Time, user: UserKey, source: &Source) -> Result<History
         problems: problems(&log),
     };
     let is_readable = history.problems.is_empty();
-    let mut replay = Replay::new(&log, user.clone())?;
+    let mut replay = Replay::new(&log)?;
     for entry in log.entries.iter().take_while(|entry| entry.index <= end) {
         let is_asked = args.at == Some(entry.index);
-        let before = if is_asked { replay.dump()? } else { None };
+        let before = if is_asked { replay.dump(&user)? } else { None };
         replay.apply(entry)?;
         let is_listed = writers.binary_search(&entry.index).is_ok_and(|place| place >= skipped);
         if !is_listed && !is_asked {
             continue;
         }
-        let mut value = replay.value(hlc::ms(replay.clock))?;
+        let mut value = replay.value(&user, hlc::ms(replay.clock))?;
         if is_readable && writes_up_to(entry.index) == writes_up_to(applied) {
-            if replay.value(source.read_at_ms)?.is_some_and(|replayed| replayed != stored) {
+            if replay.value(&user, source.read_at_ms)?.is_some_and(|replayed| replayed != stored) {
                 history.problems.push(format!(
                     "the log up to entry {} does not lead to the stored value",
                     entry.index
@@ -138,7 +140,8 @@ pub fn time(args: &args::Time, user: UserKey, source: &Source) -> Result<History
             value = value.or_else(|| Some(stored.clone()).filter(|it| !it.has_expired()));
         }
         if is_asked {
-            history.at = Some(AsOf::new(entry.index, value.clone(), before.zip(replay.dump()?)));
+            history.at =
+                Some(AsOf::new(entry.index, value.clone(), before.zip(replay.dump(&user)?)));
         }
         if is_listed {
             history.entries.push(Written::new(
@@ -225,7 +228,6 @@ struct Replay {
     // Dropped in this order.
     engine: Engine,
     _dir: TempDir,
-    user: UserKey,
     clock: u64,
     /// Index of the last entry that it has got.
     last: Option<u64>,
@@ -238,7 +240,7 @@ struct Replay {
 }
 
 impl Replay {
-    fn new(log: &raft::Log, user: UserKey) -> Result<Replay, CliError> {
+    fn new(log: &raft::Log) -> Result<Replay, CliError> {
         let failed =
             |why: &dyn ToString| CliError::local("make a temporary store", why.to_string());
         let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
@@ -250,7 +252,6 @@ impl Replay {
         Ok(Replay {
             engine,
             _dir: dir,
-            user,
             clock: 0,
             last: log.state.purged.map(|purged| purged.index),
             is_whole,
@@ -304,17 +305,17 @@ impl Replay {
     }
 
     /// The store as of some time, if the key is known.
-    fn source(&self, now_ms: u64) -> Result<Option<Source>, CliError> {
-        Ok(self.knows(&self.user).then(|| Source::of_engine(&self.engine, now_ms)).transpose()?)
+    fn source(&self, user: &UserKey, now_ms: u64) -> Result<Option<Source>, CliError> {
+        Ok(self.knows(user).then(|| Source::of_engine(&self.engine, now_ms)).transpose()?)
     }
 
-    fn value(&self, now_ms: u64) -> Result<Option<Got>, CliError> {
-        self.source(now_ms)?.map(|source| get(self.user.clone(), ELEMENTS, &source)).transpose()
+    fn value(&self, user: &UserKey, now_ms: u64) -> Result<Option<Got>, CliError> {
+        self.source(user, now_ms)?.map(|source| get(user.clone(), ELEMENTS, &source)).transpose()
     }
 
-    fn dump(&self) -> Result<Option<KeyDump>, CliError> {
-        let source = self.source(hlc::ms(self.clock))?;
-        Ok(source.map(|source| key_dump::dump(&source, self.user.clone(), COMPARED)).transpose()?)
+    fn dump(&self, user: &UserKey) -> Result<Option<KeyDump>, CliError> {
+        let source = self.source(user, hlc::ms(self.clock))?;
+        Ok(source.map(|source| key_dump::dump(&source, user.clone(), COMPARED)).transpose()?)
     }
 }
 

@@ -36,13 +36,17 @@ use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::{Plan, WriteToken};
 use crate::output::command_line::typed;
+use crate::output::header::Header;
 use crate::output::json::{Number, UserBytes};
 use crate::output::print;
 use crate::redis::{self, Connection};
-use crate::target::About;
+use crate::target::{About, Target};
 
 /// How long the followers that the majority did not need are waited for.
 const LAST_ANSWER: Duration = Duration::from_secs(1);
+
+/// Most times that MOVED is followed.
+const REDIRECTS: usize = 5;
 
 /// What was seen of a command.
 #[derive(Serialize)]
@@ -55,6 +59,8 @@ struct Traced {
     store: Number,
     #[serde(skip)]
     descriptor: Descriptor,
+    /// What the stores have said that were asked before this one.
+    redirects: Vec<String>,
     /// Null in a dry run.
     reply: Option<Reply>,
     /// Null unless it has reached the log.
@@ -67,6 +73,10 @@ struct Reply {
     is_error: bool,
     /// Since the command was sent.
     microseconds: u64,
+    #[serde(skip)]
+    moved: Option<String>,
+    #[serde(skip)]
+    is_unserved: bool,
 }
 
 #[derive(Serialize)]
@@ -109,25 +119,64 @@ pub(super) fn run(
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     let words = trace.command.read(environment)?;
-    let command = encode::logged(trace.namespace, words.clone());
+    let (mut args, mut redirects) = (args.clone(), Vec::new());
+    loop {
+        let (traced, header) = attempt(&args, trace, &words, environment)?;
+        // A store that answers MOVED has done nothing, so the command can be sent again.
+        if let Some(Reply { moved: Some(address), text, .. }) = &traced.reply
+            && redirects.len() < REDIRECTS
+        {
+            if let Some(store) = store_at(&args.target, address) {
+                redirects.push(format!("store {} answers {text}", traced.store));
+                args.target = args.target.on_store(Some(store));
+                continue;
+            }
+            environment.note("only meta servers tell how tools reach that store: use --meta");
+        }
+        let is_unserved = traced.reply.as_ref().is_some_and(|reply| reply.is_unserved);
+        let exit =
+            print(&Traced { redirects, ..traced }, Some(&header), &args.output, environment)?;
+        return Ok(if is_unserved { Exit::NoAnswer } else { exit });
+    }
+}
+
+/// The store of a cluster that clients reach at an address.
+fn store_at(target: &Target, address: &str) -> Option<u64> {
+    if target.given.dir || target.cluster.server.is_some() {
+        return None;
+    }
+    let known = target.known().ok()?;
+    let mut stores = known.stores.iter().filter_map(|it| Some((it.id, it.store.as_ref()?)));
+    stores.find(|(_, store)| !store.left && store.client_address == address).map(|(id, _)| id)
+}
+
+/// Sends the command to one store.
+fn attempt(
+    args: &Args,
+    trace: &args::Trace,
+    words: &[Bytes],
+    environment: &mut Environment<'_>,
+) -> Result<(Traced, Header), CliError> {
+    let command = encode::logged(trace.namespace, words.to_vec());
     let (keys, is_write) =
-        (entry::keys(&command), table::find(&words).is_ok_and(|(_, it)| it.is_write()));
+        (entry::keys(&command), table::find(words).is_ok_and(|(_, it)| it.is_write()));
     let first = keys.first().ok_or_else(|| {
-        let why = format!("{} is no command with a key", typed(&words));
+        let why = format!("{} is no command with a key", typed(words));
         CliError::usage("this cannot be traced", why, "neoctl trace -w SET greeting hello")
     })?;
-    let plan = is_write.then(|| Plan::new(format!("send {}", typed(&words))));
+    let plan = is_write.then(|| Plan::new(format!("send {}", typed(words))));
     let token = plan.map(|plan| plan.allow(args.guard, environment)).transpose()?.flatten();
     let (source, header) = args.target.open(About::Slot(first.slot), environment.now_ms)?;
     let descriptor = time::region_of(&source, first.slot)?.clone();
     let mut traced = Traced {
-        request: UserBytes(redis::encode(&words).into()),
+        request: UserBytes(redis::encode(words).into()),
         is_write,
         key: UserBytes(first.key.clone()),
         slot: first.slot,
         region: Number(descriptor.id),
         store: Number(source.identity.map_or(0, |identity| identity.store_id)),
         descriptor,
+        redirects: Vec::new(),
         reply: None,
         write: None,
     };
@@ -142,12 +191,17 @@ pub(super) fn run(
             .map(|token| Tracer::begin(&source, session, &traced, command, token))
             .transpose()?;
         let sent = Instant::now();
-        let reply = client.call(&words).inspect_err(|_| {
+        let reply = client.call(words).inspect_err(|_| {
             environment.note("the command was sent, and may have been carried out")
         })?;
         let microseconds = u64::try_from(sent.elapsed().as_micros()).unwrap_or(u64::MAX);
-        traced.reply =
-            Some(Reply { text: redis::in_words(&reply), is_error: reply.is_error(), microseconds });
+        traced.reply = Some(Reply {
+            text: redis::in_words(&reply),
+            is_error: reply.is_error(),
+            microseconds,
+            moved: redis::moved(&reply).map(str::to_owned),
+            is_unserved: redis::is_unserved(&reply),
+        });
         let found = tracer
             .map(|tracer| tracer.finish(&traced, trace.flush, environment.now_ms))
             .transpose();
@@ -155,7 +209,7 @@ pub(super) fn run(
         let sent = format!("the command was sent, and its reply is {}", redis::in_words(&reply));
         traced.write = found.inspect_err(|_| environment.note(&sent))?.flatten();
     }
-    print(&traced, Some(&header), &args.output, environment)
+    Ok((traced, header))
 }
 
 /// A connection to the Redis port of the server that a session is with.

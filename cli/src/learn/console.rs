@@ -1,19 +1,23 @@
 //! `neoctl learn` and `neoctl quiz`: pages go to stdout, and choices are lines of stdin.
 
+use serde::Serialize;
+
 use super::{LESSONS, Lesson, Student};
 use crate::args::Args;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::listing::{Listed, Listing, cells};
-use crate::output::paint::{Paints, Tone};
-use crate::output::{self, Options};
+use crate::output::paint::Tone;
+use crate::output::stream::Stream;
+use crate::output::table::Page;
+use crate::output::{self, Answer};
 
 /// Longer lines of prose are hard to read.
 const WIDEST: usize = 100;
 
 struct Console<'a, 'e> {
-    options: Options,
+    stream: Stream,
     environment: &'a mut Environment<'e>,
 }
 
@@ -36,7 +40,7 @@ pub fn learn(
         why: format!("there are {}", LESSONS.map(|lesson| lesson.name).join(", ")),
         hint: "neoctl learn",
     })?;
-    lesson.play(&mut Console { options: args.output, environment }).map(|()| Exit::Ok)
+    lesson.play(&mut Console { stream: Stream::new(args.output), environment }).map(|()| Exit::Ok)
 }
 
 /// Asks about the store or cluster that the options name.
@@ -50,7 +54,7 @@ pub fn quiz(
 ) -> Result<Exit, CliError> {
     let now_ms = environment.now_ms;
     super::quiz(
-        &mut Console { options: args.output, environment },
+        &mut Console { stream: Stream::new(args.output), environment },
         &args.target,
         seed.unwrap_or(now_ms),
         now_ms,
@@ -60,14 +64,13 @@ pub fn quiz(
 
 impl Student for Console<'_, '_> {
     fn columns(&self) -> usize {
-        self.options.width.or(self.environment.columns).unwrap_or(WIDEST).min(WIDEST)
+        self.stream.options.width.or(self.environment.columns).unwrap_or(WIDEST).min(WIDEST)
     }
 
     fn see(&mut self, page: &str) -> Result<(), CliError> {
-        let paint = Paints::choose(self.options.color, self.environment).stdout;
-        let page: String =
-            Tone::pieces(page).into_iter().map(|(tone, text)| paint.styled(tone, text)).collect();
-        output::write(page.as_bytes(), self.environment)
+        let pieces = Tone::pieces(page);
+        let text = pieces.iter().map(|(_, text)| *text).collect();
+        self.stream.print(&Said { text, pieces }, None, self.environment)
     }
 
     fn choose(&mut self, choices: usize) -> Result<Option<usize>, CliError> {
@@ -83,6 +86,23 @@ impl Student for Console<'_, '_> {
                 return Ok(chosen);
             }
         }
+    }
+}
+
+/// One page of a lesson.
+#[derive(Serialize)]
+struct Said<'a> {
+    text: String,
+    #[serde(skip)]
+    pieces: Vec<(Tone, &'a str)>,
+}
+
+impl Answer for Said<'_> {
+    const SCHEMA: &'static str = "lesson-page";
+
+    fn page(&self, page: &mut Page) {
+        let painted = self.pieces.iter().map(|(tone, text)| page.paint().styled(*tone, text));
+        painted.collect::<String>().lines().for_each(|line| page.verbatim(line));
     }
 }
 

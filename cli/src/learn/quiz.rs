@@ -1,12 +1,11 @@
 //! Questions made of what a store or a cluster holds. It is only read.
 
-use bytes::Bytes;
 use fastrand::Rng;
 use neokv_encoding::family::Family;
 use neokv_encoding::raft::PeerRole;
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_inspect::key_dump::{self, KeyDump, KeyState, Role};
-use neokv_inspect::key_list::{self, KeyQuery};
+use neokv_inspect::key_list::{self, KeyQuery, Step};
 
 use super::Student;
 use super::class::{Class, Result};
@@ -51,11 +50,12 @@ impl Quiz<'_> {
         for (start, end) in [(middle, SLOTS), (0, middle)] {
             let query = KeyQuery {
                 slots: SlotRange { start, end },
-                namespace: None,
-                prefix: Bytes::new(),
                 limit: READ - keys.len(),
+                ..KeyQuery::default()
             };
-            keys.extend(keyspace.read(|parts| key_list::list_of(parts, &query))?.keys);
+            keys.extend(
+                keyspace.read(|parts| key_list::list_of(parts, &query, &mut |_| Step::Take))?.keys,
+            );
         }
         let drawn = self
             .random

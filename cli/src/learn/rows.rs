@@ -1,8 +1,7 @@
 //! Lessons on one server: how Redis's types become rows.
 
-use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_encoding::slot::{SlotRange, slot_of};
+use neokv_encoding::slot::slot_of;
 use neokv_inspect::key_diff::{self, Change};
 use neokv_inspect::key_list::{self, KeyQuery};
 use neokv_inspect::storage;
@@ -26,7 +25,7 @@ pub(super) fn keys(class: &mut Class<'_>, playground: &mut Playground) -> Result
     let order = class.predict("In which order are they stored?", &["a b c", "b c a", "c b a"])?;
     class.neoctl("keys list")?;
     class.neoctl("dump-key b")?;
-    let all = KeyQuery { slots: SlotRange::ALL, namespace: None, prefix: Bytes::new(), limit: 3 };
+    let all = KeyQuery { limit: 3, ..KeyQuery::default() };
     let keys = key_list::list(&class.source()?, &all)?.keys;
     let names: Vec<_> = keys.iter().map(|it| it.user.key.escape_ascii().to_string()).collect();
     let why = "The slot comes first, with its high byte first. So the order of bytes is the order \

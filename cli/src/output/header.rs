@@ -23,6 +23,9 @@ pub enum Header {
     Leaders {
         /// By id.
         stores: Vec<StoreHeader>,
+        /// A sentence for each Region that is left out.
+        #[serde(skip)]
+        gaps: Vec<String>,
     },
     /// Every store that answers, each for its replicas.
     Survey {
@@ -37,11 +40,12 @@ pub enum Header {
 
 impl Header {
     /// What is wrong with the source as a whole.
-    pub(super) fn problems(&self) -> Vec<String> {
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
         match self {
             Header::Store(store) => store.problems.clone(),
-            Header::Leaders { stores } => {
-                stores.iter().flat_map(|store| store.problems.clone()).collect()
+            Header::Leaders { stores, gaps } => {
+                stores.iter().flat_map(|store| &store.problems).chain(gaps).cloned().collect()
             }
             Header::Cluster(_) | Header::Survey { .. } => Vec::new(),
         }
@@ -51,7 +55,10 @@ impl Header {
     pub(super) fn page(&self, page: &mut Page) {
         match self {
             Header::Store(store) => store.page(page),
-            Header::Leaders { stores } => stores.iter().for_each(|store| store.page(page)),
+            Header::Leaders { stores, gaps } => {
+                stores.iter().for_each(|store| store.page(page));
+                gaps.iter().for_each(|gap| page.problem(gap));
+            }
             Header::Survey { asked, read_at } => {
                 page.verbatim(&page.paint().dim(&format!("{asked} · read {}", read_at.second())));
                 page.blank();

@@ -12,6 +12,8 @@
 //! * [`pager`]: pages that are longer than the terminal.
 //! * [`json`]: numbers and bytes for scripts.
 //! * [`rows`]: one line for each row of an answer: JSON lines, CSV, raw.
+//! * [`stream`]: several answers, one after the other.
+//! * [`viewer`]: values in JSON or MessagePack.
 //! * [`stored_key`]: keys by meaning.
 //! * [`command_line`]: commands as a person would type them.
 //! * [`header`]: where an answer comes from.
@@ -27,7 +29,9 @@ mod pager;
 pub mod paint;
 pub mod rows;
 pub mod stored_key;
+pub mod stream;
 pub mod table;
+pub mod viewer;
 
 use std::fmt::Write as _;
 use std::io;
@@ -230,6 +234,7 @@ impl<A: Answer> Envelope<'_, A> {
         if rows.has_more {
             page.text("there are more rows: --limit N, --limit 0 for all");
         }
+        rows.cursor.iter().for_each(|cursor| page.text(&format!("go on with --from {cursor}")));
         page.finish()
             .lines()
             .filter(|line| !line.is_empty())
@@ -238,12 +243,13 @@ impl<A: Answer> Envelope<'_, A> {
     }
 }
 
-/// The text of an error for stderr, up to four lines.
+/// The text of an error for stderr, up to four lines. `asked` is the source, for an error that does
+/// not know its place.
 #[must_use]
-pub fn report(error: &CliError, paint: Paint) -> String {
+pub fn report(error: &CliError, asked: Option<String>, paint: Paint) -> String {
     let head = format!("error[{}]:", error.code().name);
     let mut out = format!("{} {error}\n", paint.problem(&head));
-    if let Some(place) = error.place() {
+    if let Some(place) = error.place().or(asked) {
         let _ = writeln!(out, "  where: {place}");
     }
     let _ = writeln!(out, "  why:   {}", error.why());

@@ -1,6 +1,7 @@
 //! A real cluster: leaders and replicas move as they are asked to, and a lost majority is
 //! recovered.
 
+use neoctl::capture::Capture;
 use neoctl::playground::until;
 use neoctl::survey::Surveyor;
 use neoctl::target::About;
@@ -13,6 +14,22 @@ impl Real {
         self.until(&format!("region transfer 4 {store} -w"), "has begun");
         self.until("meta operators", "Nothing is under way");
         self.until("slot map", &format!("{store}(leader)"));
+    }
+
+    /// Waits for a message, as `FROM TO KIND OUTCOME` or a part of that.
+    #[track_caller]
+    fn has_sent(&self, message: &str) {
+        let found = until(message, || {
+            let all = self.json("raft messages")["messages"].take();
+            let fields = ["from_store", "to_store", "kind", "outcome"];
+            let mut all = all
+                .as_array()
+                .unwrap()
+                .iter()
+                .map(|it| fields.map(|field| it[field].to_string()).join(" ").replace('"', ""));
+            Ok(all.find(|line| line.contains(message)))
+        });
+        assert!(found.is_ok(), "no {message} in\n{}", self.run("raft messages").1);
     }
 
     fn write(&self, line: &str) {
@@ -33,7 +50,11 @@ fn keys_come_from_the_leaders_of_all_regions() {
     let real = Real::cluster(3);
     ["a", "b", "c"].iter().for_each(|key| real.write(&format!("SET {key} 1")));
     assert_eq!(column(&real.json("keys list")["keys"], "/key/decoded"), ["b", "c", "a"]);
-    assert_eq!(real.json("keys list --limit 2")["more"], true);
+    let first = real.json("keys list --limit 2");
+    let rest = real.json(&format!("keys list --from {}", first["cursor"]));
+    assert_eq!((&first["more"], &rest["more"]), (&true.into(), &false.into()));
+    assert_eq!(column(&rest["keys"], "/key/decoded"), ["a"]);
+    assert_eq!(column(&real.json("region sibling 4")["ranges"], "/region"), ["4", "8"]);
     assert_eq!(real.json("keys count")["keys"], 3);
     assert_eq!(column(&real.json("region size")["rows"], "/keys"), ["1", "1", "1"]);
     real.says("raft log", 2, "which Region?");
@@ -58,19 +79,41 @@ fn a_leader_and_a_replica_move_and_the_timeline_tells_why() {
         place("acknowledged") < place("committed") && place("committed") < place("applied"),
         "{steps:?}"
     );
-    real.says("trace -w --store 3 SET a 2", 1, "MOVED");
+    let followed = real.json("trace -w --store 3 INCR n");
+    assert!(
+        followed["redirects"][0].as_str().unwrap().starts_with("store 3 answers (error) MOVED")
+    );
+    assert_eq!((&followed["store"], real.redis("GET n")), (&2.into(), "1".into()));
+    real.has_sent("1 2 transfer_leader");
+    real.has_sent("2 1 append accepted");
+    real.has_sent("2 3 heartbeat accepted");
+    real.until("raft messages", "I vote for you");
+    real.until("wal --store 2 --family raft_state --limit 0", "vote");
 
     real.says("region remove-peer 4 3 -w", 4, "not confirmed");
     real.until("region remove-peer 4 3 -w --yes", "has begun");
     real.until("raft timeline", "store 3 installs a snapshot");
+    real.has_sent("2 3 snapshot accepted");
     real.until("region list", " 1-6 ");
     real.until("region check", "Nothing wrong");
     real.says("get a --store 3", 0, "\"1\"");
 
     real.kill(2);
     real.until("raft timeline", "the process of store 2 ended");
+    real.says("raft timeline", 0, "store 2 gives no answer, and is left out");
     real.says("region check", 1, "the replica on store 2 gives no answer");
     real.says("get a --store 2", 3, "NEO-C-0006");
+    real.has_sent(" 2 vote no_answer");
+
+    // Whoever leads now has no majority after this.
+    let peers = real.json("region peers 4")["rows"].take();
+    let leads = |store| {
+        peers.as_array().unwrap().iter().any(|it| it["store"] == store && it["role"] == "leader")
+    };
+    let (leader, follower) = if leads(1) { (1, 3) } else { (3, 1) };
+    real.kill(follower);
+    let line = format!("trace --store {leader} GET a");
+    until("exit code 6", || Ok((real.run(&line).0 == 6).then_some(()))).unwrap();
 }
 
 #[test]
@@ -130,4 +173,27 @@ fn a_region_goes_on_from_its_last_replica_although_that_missed_a_change_of_peers
     real.0.add_store(5).unwrap();
     real.until("region consistency", "3 replicas");
     real.says("verify --store 1", 0, "All rows agree");
+}
+
+#[test]
+fn keys_of_a_leader_that_is_gone_are_marked_and_the_others_are_listed() {
+    let mut real = Real::cluster(3);
+    ["a", "b", "c"].iter().for_each(|key| real.write(&format!("SET {key} 1")));
+    // The target keeps the leaders of this survey, as meta servers do until they hear of others.
+    let target = real.0.target();
+    let mut surveyor = Surveyor::new(&target).unwrap();
+    until("a leader on each store", || {
+        let survey = surveyor.survey(0)?;
+        let wrong =
+            survey.regions.iter().zip(1..).find(|((_, it), store)| it.leader() != Some(*store));
+        let moved =
+            wrong.map(|((id, _), store)| real.run(&format!("region transfer {id} {store} -w")));
+        Ok(moved.is_none().then_some(()))
+    })
+    .unwrap();
+    real.kill(2);
+    let capture = Capture { target, columns: 200, may_write: false, password: None };
+    let page = capture.page("keys list", 0).unwrap();
+    assert!(page.contains("are left out: no leader of Region 8 answers"), "{page}");
+    assert_eq!(["\"b\"", "\"c\"", "\"a\""].map(|key| page.contains(key)), [true, false, true]);
 }

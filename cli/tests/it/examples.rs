@@ -19,12 +19,24 @@ use crate::stores;
 const META: &str = "neoctl --meta 10.0.0.1:8010 ";
 
 /// Commands that ask the stores, which then must be real.
-const OF_STORES: [&str; 8] =
-    ["bench", "raft", "recover", "peer", "transfer", "consistency", "check", "trace"];
+const OF_STORES: [&str; 10] = [
+    "bench",
+    "raft",
+    "recover",
+    "peer",
+    "transfer",
+    "consistency",
+    "check",
+    "trace",
+    "heat",
+    "top",
+];
 
 /// The examples of a command and of all below it: the lines of help that begin like one.
 fn examples(command: &clap::Command, found: &mut Vec<String>) {
     let help = command.get_before_help().map(ToString::to_string).unwrap_or_default();
+    // The help of `tui` is that of neotui.
+    assert!(!help.is_empty() || command.get_name() == "tui", "{command} has no example");
     found.extend(help.lines().filter_map(example));
     for below in command.get_subcommands() {
         examples(below, found);
@@ -57,7 +69,8 @@ fn run(example: &str, dir: &Path) -> (u8, String, String) {
     let line = line.replace("/var/lib/neokv", &dir.display().to_string());
     let words = neokv_resp::inline::split_args(line.as_bytes()).unwrap();
     let mut arguments: Vec<OsString> = words.into_iter().map(OsString::from_vec).collect();
-    if !line.contains("--dir") {
+    // In place of the default one. Two commands would notice that it is given.
+    if !["--dir", "slot of", "playground"].iter().any(|words| line.contains(words)) {
         arguments.insert(1, format!("--dir={}", dir.display()).into());
     }
     if line.starts_with("neoctl tui") {
@@ -81,9 +94,13 @@ fn all() -> BTreeSet<String> {
     let mut found = of(&[include_str!("../../../docs/neoctl.md"), inside]);
     examples(&neoctl::args::Args::command(), &mut found);
     found.extend(
-        of(&[include_str!("../../../docs/operate.md"), cluster])
-            .iter()
-            .map(|it| it.replacen("neoctl ", META, 1)),
+        of(&[
+            include_str!("../../../docs/operate.md"),
+            include_str!("../../../docs/clients.md"),
+            cluster,
+        ])
+        .iter()
+        .map(|it| it.replacen("neoctl ", META, 1)),
     );
     assert!(found.len() > 100, "only {} examples were found", found.len());
     found.into_iter().collect()

@@ -101,11 +101,13 @@ fn the_server_and_its_files_give_the_same_answers() {
 }
 
 #[test]
-fn a_json_value_is_indented_too() {
+fn values_in_json_and_message_pack_are_indented_too() {
     let real = Real::alone(&[]);
     real.redis(r#"MSET whole {"a":["\u009b"]} cut {"a":"#);
     real.says("get whole", 0, "Read as JSON\n{\n  \"a\": [\n    \"\u{fffd}\"\n  ]\n}\n");
     assert!(!real.run("get cut").1.contains("JSON"));
+    real.connect().call(&[&b"HSET"[..], b"a", b"field", b"\x81\xa1n\x07"]).unwrap();
+    real.says("get a", 0, "2) Read as MessagePack\n{\n  \"n\": 7\n}\n");
 }
 
 #[test]
@@ -167,7 +169,6 @@ fn a_trace_sends_a_write_once_and_only_if_it_may() {
     assert_eq!(write["entry"], real.json(&format!("raft entry {}", write["index"]))["bytes"]);
     real.says("trace -w SADD n x", 1, "No row is different");
     real.says("trace GET n", 0, "A read needs no entry");
-    real.says("-v get n", 0, "Get(Get { family: \"metadata\"");
 }
 
 #[test]
@@ -247,4 +248,60 @@ fn a_silent_session_ends_unless_a_scan_of_other_stores_is_under_way() {
     });
     assert_eq!(counted.unwrap(), 1, "as of the beginning of the scan");
     finished.read(count).unwrap_err();
+}
+
+#[test]
+fn each_command_counts_once_for_the_slot_of_its_first_key() {
+    let mut real = Real::alone(&["--initial-regions=2"]);
+    for line in ["-r 3 GET a", "MGET b {b}c", "-r 2 INCR b", "DBSIZE", "SCAN 0", "FLUSHALL", "GET"]
+    {
+        real.redis(line);
+    }
+    let session = Session::local(&real.0.target().dir, TIMEOUT).unwrap();
+    // A connection adds what it has counted after its reply.
+    let counted = until("the counts", || {
+        let (_, counts) = session.slot_counts()?;
+        let found = [counts.reads, counts.writes]
+            .map(|all| (0..).zip(all).filter(|(_, count)| *count > 0).collect::<Vec<_>>());
+        Ok((found.iter().flatten().map(|(_, count)| count).sum::<u64>() >= 6).then_some(found))
+    });
+    assert_eq!(counted.unwrap(), [vec![(3300, 1), (15495, 3)], vec![(3300, 2)]]);
+    real.says("slot heat --time 10ms", 1, "No such command came");
+
+    let clients = [["GET", "a"], ["INCR", "b"]].map(|command| {
+        let mut client = real.connect();
+        thread::spawn(move || while client.call(&command).is_ok() {})
+    });
+    let starts = |line| {
+        until(line, || {
+            Ok(Some(column(&real.json(line)["rows"], "/start")).filter(|it| !it.is_empty()))
+        })
+        .unwrap()
+    };
+    assert_eq!(starts("slot heat --by reads"), ["15495"]);
+    assert_eq!(starts("slot heat --by writes"), ["3300"]);
+    assert_eq!(starts("region top --by reads"), ["8192"]);
+    real.0.process("store-1").unwrap().kill();
+    clients.into_iter().for_each(|client| client.join().unwrap());
+    real.says("slot heat", 1, "in the memory of a running server");
+}
+
+#[test]
+fn a_replayed_entry_shows_the_rows_of_all_its_keys() {
+    let real = Real::alone(&[]);
+    let _ = ["SET a old EX 9999", "MSET a 1 b 2"].map(|line| real.redis(line));
+    let index = column(&real.json("time b")["entries"], "/index").concat();
+    let keys = real.json(&format!("raft replay {index}"))["keys"].take();
+    assert_eq!(column(&keys, "/value/elements/0/value/decoded"), ["2", "1"]);
+    assert_eq!(column(&keys[0]["rows"], "/change"), ["put"]);
+    assert_eq!(column(&keys[1]["rows"], "/change"), ["put", "deleted"]);
+}
+
+#[test]
+fn calls_are_told_in_words_and_nobody_need_read_them() {
+    let real = Real::alone(&[]);
+    real.redis("SET a 1");
+    real.says("-v get a", 0, ": get metadata \"");
+    let (_, closed) = std::io::pipe().unwrap();
+    assert!(real.command("-v get a").stderr(closed).output().unwrap().status.success());
 }

@@ -173,9 +173,37 @@ fn a_profile_comes_after_the_command_line_and_in_place_of_the_environment() {
 }
 
 #[test]
-fn bash_completes_commands() {
-    let script = "source <($0 completions bash); COMP_WORDS=(neoctl raft d) COMP_CWORD=2; \
-                  _neoctl neoctl d raft; echo ${COMPREPLY[@]}";
-    let output = Command::new("bash").args(["-c", script, env!("CARGO_BIN_EXE_neoctl")]).output();
-    assert_eq!(String::from_utf8_lossy(&output.unwrap().stdout), "diff\n");
+fn answers_that_follow_each_other_are_one_text_of_their_form() {
+    let lines = |form: &str| {
+        let mut program = program();
+        program.args(["slot", "of", "a", "-o", form, "--watch", "1ms"]);
+        let mut child = program.stdout(Stdio::piped()).spawn().unwrap();
+        let lines = BufReader::new(child.stdout.take().unwrap()).lines().take(50);
+        let lines: Vec<_> = lines.map(Result::unwrap).collect();
+        assert!(child.wait().unwrap().success());
+        lines.join("\n")
+    };
+    assert_eq!(lines("csv"), "key,hashed,slot".to_owned() + &"\na,a,15495".repeat(49));
+    let yaml = lines("yaml");
+    assert!(yaml.starts_with("---\nschema") && yaml.contains("[]\n---\nschema"), "{yaml}");
+}
+
+#[test]
+fn a_source_on_the_command_line_comes_before_any_of_the_environment() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(stores::small(dir.path()));
+    let run = |name, value, options: &[&str]| {
+        let mut program = program();
+        program.env("NEOKV_DIR", dir.path()).env(name, value).args(["get", "greeting"]);
+        program.args(options).output().unwrap().status.code().unwrap()
+    };
+    assert_eq!(run("NEOKV_SERVER", "127.0.0.1:1", &[]), 3);
+    assert_eq!(run("NEOKV_SERVER", "127.0.0.1:1", &["--offline"]), 0);
+    assert_eq!(run("NEOKV_STORE", "2", &["--offline"]), 0);
+    assert_eq!(run("NEOKV_OFFLINE", "1", &["--server", "127.0.0.1:1"]), 3);
+    let both = ["NEOKV_SERVER", "NEOKV_META"].map(|name| (name, "127.0.0.1:1"));
+    assert_eq!(program().envs(both).args(["get", "a"]).output().unwrap().status.code(), Some(2));
+    let other =
+        program().env("NEOKV_STORE", "2").args(["--meta=a:1", "trace", "DEL", "a"]).output();
+    assert!(String::from_utf8_lossy(&other.unwrap().stderr).contains("where: a:1\n"));
 }

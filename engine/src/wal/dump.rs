@@ -11,6 +11,7 @@
 //!
 //! The source of the format is `db/write_batch.cc` of RocksDB.
 
+use std::collections::VecDeque;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::Path;
@@ -48,6 +49,57 @@ pub struct WalWrite {
     pub key: Vec<u8>,
     /// Length of the value that is put.
     pub value_bytes: usize,
+}
+
+/// A write, and where it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoggedWrite {
+    /// Number of the log file.
+    pub file: u64,
+    /// Where its batch begins there.
+    pub offset: u64,
+    /// Its sequence number.
+    pub sequence: u64,
+    /// The last write that was known to be on the disk before its batch.
+    pub synced: Option<u64>,
+    /// What it does.
+    pub write: WalWrite,
+}
+
+/// The end of the write-ahead log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WalTail {
+    /// The oldest first.
+    pub writes: Vec<LoggedWrite>,
+    /// Whether older ones were left out.
+    pub more: bool,
+    /// What [`read`] returns.
+    pub problems: Vec<String>,
+}
+
+/// The last writes, to one family or to all: at most so many, in about so many bytes of memory.
+/// The last one is kept however long its key is.
+///
+/// # Errors
+/// Those of [`read`].
+pub fn tail(dir: &Path, family: Option<Family>, most: usize, most_bytes: usize) -> Result<WalTail> {
+    let size = |write: &WalWrite| size_of::<LoggedWrite>() + write.key.len();
+    let (mut last, mut bytes, mut more) = (VecDeque::new(), 0, false);
+    let problems = read(dir, &mut |WalBatch { file, offset, sequence, synced, writes }| {
+        let writes = writes.into_iter().zip(sequence..u64::MAX);
+        for (write, sequence) in
+            writes.filter(|(it, _)| family.is_none_or(|only| only == it.family))
+        {
+            bytes += size(&write);
+            last.push_back(LoggedWrite { file, offset, sequence, synced, write });
+            while (last.len() > most || (bytes > most_bytes && last.len() > 1))
+                && let Some(oldest) = last.pop_front()
+            {
+                (bytes, more) = (bytes - size(&oldest.write), true);
+            }
+        }
+    })?;
+    Ok(WalTail { writes: last.into(), more, problems })
 }
 
 /// Shows each batch in the logs of a directory, the oldest first. Returns a sentence for each log

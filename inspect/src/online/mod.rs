@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   Session::local(directory) ─┐              ┌─▶ Source::online: rows, those in memory too
-//!   Session::remote(address) ──┴─▶ Session ───┴─▶ roles, events, the steps of entries, flush
+//!   Session::remote(address) ──┴─▶ Session ───┴─▶ roles, events, messages, load, flush
 //! ```
 //!
 //! Calls block. After a call that got no answer the session is over: open another one. Each call is
@@ -19,6 +19,7 @@ use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use neokv_encoding::family::Family;
 use neokv_encoding::marker;
+use neokv_engine::wal::dump::WalTail;
 use neokv_engine::{EngineError, KeyRange};
 use tokio::net::UnixStream;
 use tokio::runtime::{Builder, Runtime};
@@ -30,8 +31,10 @@ use tonic::transport::{Channel, Endpoint};
 use crate::error::{InspectError, ReadError};
 use crate::proto::inspection_client::InspectionClient;
 use crate::proto::question::Kind;
-use crate::proto::{Answer, Empty, Failure, Question};
-pub use crate::proto::{Clients, Event, EventKind, ReplicaStatus, StoreStatus};
+use crate::proto::{Answer, Empty, Failure, Question, Range, ReadWal};
+pub use crate::proto::{
+    Clients, Event, EventKind, Exchange, Outcome, ReplicaStatus, Request, SlotCounts, StoreStatus,
+};
 
 /// Largest answer. One row may be a log entry with the largest argument that a server takes.
 const LARGEST: usize = 2 << 30;
@@ -167,6 +170,43 @@ impl Session {
             .events)
     }
 
+    /// The last messages that the replica of a Region has sent, with their answers.
+    ///
+    /// # Errors
+    /// There is no answer, or no such Region.
+    pub fn messages(&self, region: u64) -> Result<Vec<Exchange>, InspectError> {
+        let answer = self.ask(Kind::Messages(region));
+        Ok(answer.map_err(|error| error.of("the messages", &self.place))?.exchanges)
+    }
+
+    /// How the store is, and how many commands each slot has had since its start.
+    ///
+    /// # Errors
+    /// There is no answer.
+    pub fn slot_counts(&self) -> Result<(StoreStatus, SlotCounts), InspectError> {
+        let answer = self
+            .ask(Kind::SlotCounts(Empty {}))
+            .map_err(|error| error.of("the commands by slot", &self.place))?;
+        Ok((answer.status.unwrap_or_default(), answer.slot_counts.unwrap_or_default()))
+    }
+
+    /// The last writes in the write-ahead log. A server sends about 2500 at most.
+    ///
+    /// # Errors
+    /// There is no answer.
+    pub fn wal(&self, family: Option<Family>, most: usize) -> Result<WalTail, InspectError> {
+        let family = family.map(Family::name).unwrap_or_default().into();
+        let read = ReadWal { family, writes: most.try_into().unwrap_or(u32::MAX) };
+        let Answer { writes, more, problems, .. } = self
+            .ask(Kind::ReadWal(read))
+            .map_err(|error| error.of("the write-ahead log", &self.place))?;
+        Ok(WalTail {
+            writes: writes.into_iter().filter_map(rows::logged_write).collect(),
+            more,
+            problems,
+        })
+    }
+
     /// The value that RocksDB has now, without what waits in the row table.
     ///
     /// # Errors
@@ -215,8 +255,36 @@ impl Session {
             *kept = Some(streams);
             Ok(answer)
         });
-        tracing::debug!("{}: {question:?}: {:.1?}", self.place, began.elapsed());
+        tracing::debug!("{}: {}: {:.1?}", self.place, in_words(&question), began.elapsed());
         answer
+    }
+}
+
+/// A question, as `neoctl -v` tells it.
+fn in_words(question: &Kind) -> String {
+    let range = |it: &Range| {
+        format!(
+            "{} from \"{}\" to \"{}\"",
+            it.family,
+            it.start.escape_ascii(),
+            it.end.escape_ascii()
+        )
+    };
+    match question {
+        Kind::Status(_) => "status".into(),
+        Kind::Get(get) => format!("get {} \"{}\"", get.family, get.key.escape_ascii()),
+        Kind::Scan(scan) => format!("scan {}", scan.range.as_ref().map(range).unwrap_or_default()),
+        Kind::Release(_) => "release the state".into(),
+        Kind::Storage(_) => "list the files".into(),
+        Kind::ReadSst(read) => format!("read {}", read.name),
+        Kind::ReadWal(_) => "read the write-ahead log".into(),
+        Kind::Size(asked) => format!("size of {}", range(asked)),
+        Kind::Trace(region) => format!("trace Region {region}"),
+        Kind::Messages(region) => format!("messages of Region {region}"),
+        Kind::SlotCounts(_) => "commands by slot".into(),
+        Kind::WriteBehind(_) => "write behind".into(),
+        Kind::Flush(_) => "flush".into(),
+        Kind::Compact(asked) => format!("compact {}", range(asked)),
     }
 }
 

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_engine::sst::SstFile;
+use neokv_engine::wal::dump::{LoggedWrite, WalWrite};
 use neokv_engine::{Direction, FamilyStats, KeyRange, Space};
 
 use super::Session;
@@ -164,4 +165,15 @@ fn sst_file(told: proto::SstFile) -> Option<SstFile> {
     let proto::SstFile { name, family, level, bytes, entries, first, last, sequence } = told;
     let (family, first, last) = (Family::from_name(&family)?, first.into(), last.into());
     Some(SstFile { name, family, level, bytes, entries, first, last, sequence })
+}
+
+pub(super) fn logged_write(told: proto::WalWrite) -> Option<LoggedWrite> {
+    let proto::WalWrite { file, offset, sequence, synced, kind, family, key, value_bytes } = told;
+    let write = WalWrite {
+        kind: ["put", "delete", "delete range"].into_iter().find(|known| *known == kind)?,
+        family: Family::from_name(&family)?,
+        key: key.into(),
+        value_bytes: value_bytes.try_into().ok()?,
+    };
+    Some(LoggedWrite { file, offset, sequence, synced, write })
 }

@@ -13,7 +13,8 @@ use neokv_engine::{Durability, Engine};
 use neokv_inspect::entry::EntryState;
 use neokv_inspect::key::Key;
 use neokv_inspect::key_dump::{self, KeyDump, KeyState, Role};
-use neokv_inspect::key_list::{self, KeyQuery};
+use neokv_inspect::key_list::{self, KeyQuery, Step};
+use neokv_inspect::key_sizes::{KeySizes, measure};
 use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::{InspectError, Source, region, store};
 use tempfile::TempDir;
@@ -272,17 +273,12 @@ fn parts_that_disagree_are_a_problem() {
 #[test]
 fn keys_are_listed_in_the_order_of_the_store() {
     let (_dir, source) = open(stores::small);
-    let all = KeyQuery {
-        slots: SlotRange::ALL,
-        namespace: None,
-        prefix: Bytes::new(),
-        limit: usize::MAX,
-    };
+    let all = KeyQuery::default();
     let list = |query: KeyQuery| {
         let list = key_list::list(&source, &query).unwrap();
         assert_eq!(list.problems, [""; 0]);
         let names = list.keys.iter().map(|listed| listed.user.key.clone());
-        (names.collect::<Vec<_>>(), list.more)
+        (names.collect::<Vec<_>>(), list.next.is_some())
     };
     let (names, more) = list(all.clone());
     let mut sorted = names.clone();
@@ -300,14 +296,31 @@ fn keys_are_listed_in_the_order_of_the_store() {
 }
 
 #[test]
+fn a_walk_that_ends_anywhere_goes_on_without_a_gap() {
+    let (_dir, source) = open(stores::small);
+    let parts = [(0, 9000), (9000, 16384)].map(|(start, end)| (&source, SlotRange { start, end }));
+    let list = |query| key_list::list_of(&parts, &query, &mut |_| Step::Take).unwrap();
+    let count = |sizes: &KeySizes| sizes.types.iter().map(|it| it.keys).sum::<u64>();
+    let all = list(KeyQuery::default()).keys;
+    assert_eq!(all.len(), 7);
+    for (limit, listed) in all.iter().enumerate() {
+        let first = list(KeyQuery { limit, ..KeyQuery::default() });
+        let rest = KeyQuery { from: first.next, ..KeyQuery::default() };
+        assert_eq!([first.keys.clone(), list(rest.clone()).keys].concat(), all);
+        let back = list(KeyQuery { direction: key_list::Direction::Reverse, ..rest.clone() });
+        assert!(back.keys.iter().rev().eq(&first.keys));
+
+        let mut stop = |user: &_| if *user == listed.user { Step::Stop } else { Step::Take };
+        let stopped = measure(&parts, &KeyQuery::default(), &mut stop);
+        assert_eq!((count(&stopped), &stopped.next), (limit as u64, &rest.from));
+        assert_eq!(count(&measure(&parts, &rest, &mut |_| Step::Take)), 7 - limit as u64);
+    }
+}
+
+#[test]
 fn a_listed_key_says_what_it_is() {
     let (_dir, source) = open(stores::damaged);
-    let query = KeyQuery {
-        slots: SlotRange::ALL,
-        namespace: Some(0),
-        prefix: Bytes::new(),
-        limit: usize::MAX,
-    };
+    let query = KeyQuery { namespace: Some(0), ..KeyQuery::default() };
     let list = key_list::list(&source, &query).unwrap();
     let find = |name: &str| {
         let listed = list.keys.iter().find(|listed| listed.user.key == name).unwrap();

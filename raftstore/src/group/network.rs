@@ -25,7 +25,6 @@ use std::future::{Future, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream, StreamExt};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -37,11 +36,11 @@ use openraft::raft::{
 use parking_lot::Mutex;
 
 use super::pace::Pace;
-use crate::inspection::{EventKind, Recorder};
-use crate::snapshot::{self, SendLimits, SnapshotData};
+use crate::inspection::{EventKind, Outcome, Recorder, Request, Sent};
+use crate::snapshot::{self, SendError, SendLimits, SnapshotData};
 use crate::transport::link::{Link, Sender};
 use crate::transport::{MessageKind, TransportError, wire};
-use crate::types::{StoreNode, TypeConfig, Vote};
+use crate::types::{LogId, StoreNode, TypeConfig, Vote};
 
 /// Pauses before an unreachable peer is tried again, in milliseconds; the last one repeats.
 const BACKOFF_MS: [u64; 6] = [50, 100, 200, 400, 1000, 2000];
@@ -138,8 +137,30 @@ pub(crate) struct PeerConnection {
 }
 
 impl PeerConnection {
-    async fn ask(&self, kind: MessageKind, body: Bytes) -> Result<Bytes, RPCError<TypeConfig>> {
-        self.link.ask(kind, body).await.map_err(rpc_error)
+    /// Notes for tools that a message leaves. It is about the entries behind the first of `span`,
+    /// up to the second.
+    fn begin(&self, request: Request, vote: &Vote, span: [Option<LogId>; 2]) -> Sent<'_> {
+        let span = span.map(|id| id.map_or(0, |id| id.index));
+        self.events.exchanges.begin(self.peer, request, vote.leader_id.term, span)
+    }
+
+    /// Sends entries, or a heartbeat.
+    async fn append(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let kind =
+            if self.appends == MessageKind::Append { Request::Append } else { Request::Heartbeat };
+        let sent = self.begin(kind, &request.vote, [request.prev_log_id, last_of(request)]);
+        let answer = self.link.ask(self.appends, wire::append_out(request)).await;
+        let answer = answer.and_then(wire::append_answer_in);
+        sent.end(match &answer {
+            Ok(AppendEntriesResponse::Conflict) => Outcome::Conflict,
+            Ok(AppendEntriesResponse::HigherVote(_)) => Outcome::HigherVote,
+            Ok(_) => Outcome::Accepted,
+            Err(error) => failure(error),
+        });
+        answer.map_err(rpc_error)
     }
 
     /// Asks for a vote, or whether there would be one.
@@ -148,12 +169,32 @@ impl PeerConnection {
         kind: MessageKind,
         request: &VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.ask(kind, wire::vote_out(request)).await?;
-        let answer = wire::vote_answer_in(answer).map_err(rpc_error)?;
+        let asked = if kind == MessageKind::Vote { Request::Vote } else { Request::PreVote };
+        let sent = self.begin(asked, &request.vote, [None, request.last_log_id]);
+        let answer = self.link.ask(kind, wire::vote_out(request)).await;
+        let answer = answer.and_then(wire::vote_answer_in);
+        sent.end(answer.as_ref().map_or_else(failure, |answer| accepted(answer.vote.vote_granted)));
+        let answer = answer.map_err(rpc_error)?;
         if let Some(conf_ver) = answer.unlisted {
             (self.unlisted)(conf_ver);
         }
         Ok(answer.vote)
+    }
+}
+
+/// The entry with which the follower's log ends if it takes this append.
+fn last_of(request: &AppendEntriesRequest<TypeConfig>) -> Option<LogId> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
+}
+
+fn accepted(is_accepted: bool) -> Outcome {
+    if is_accepted { Outcome::Accepted } else { Outcome::Denied }
+}
+
+fn failure(error: &TransportError) -> Outcome {
+    match error {
+        TransportError::Refused { .. } => Outcome::Refused,
+        TransportError::Unreachable { .. } | TransportError::Garbled(_) => Outcome::NoAnswer,
     }
 }
 
@@ -172,8 +213,7 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         request: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.ask(self.appends, wire::append_out(&request)).await?;
-        wire::append_answer_in(answer).map_err(rpc_error)
+        self.append(&request).await
     }
 
     fn stream_append<'s, S>(
@@ -196,11 +236,8 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         let sent = requests.map(move |request| {
             unanswered.lock().push_back(!request.entries.is_empty());
             async move {
-                let before = request.prev_log_id;
-                let last = request.entries.last().map(|entry| entry.log_id).or(before);
-                let answer = connection.ask(connection.appends, wire::append_out(&request)).await?;
-                let answer = wire::append_answer_in(answer).map_err(rpc_error)?;
-                let result = answer.into_stream_result(before, last);
+                let answer = connection.append(&request).await?;
+                let result = answer.into_stream_result(request.prev_log_id, last_of(&request));
                 if let (MessageKind::Append, Ok(Some(matched))) = (connection.appends, &result) {
                     connection.pace.acknowledged(connection.peer, matched.index);
                     connection.events.step(
@@ -242,16 +279,24 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let limit = option.hard_ttl();
+        let sent = self.begin(Request::Snapshot, &vote, [None, None]);
         let sending = snapshot::send(&self.link, &self.sending, vote, snapshot.snapshot, limit);
-        tokio::select! {
+        let answer = tokio::select! {
             biased;
             // The peer is gone from the group, or we no longer lead.
-            closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = sending => sent
-                .inspect(|_| self.events.record(EventKind::SnapshotSent, 0, Some(self.peer)))
-                .map(SnapshotResponse::new)
-                .map_err(|error| StreamingError::Unreachable(Unreachable::new(&error))),
-        }
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            answer = sending => answer,
+        };
+        sent.end(match &answer {
+            Ok(theirs) if *theirs == vote => Outcome::Accepted,
+            Ok(_) => Outcome::HigherVote,
+            Err(SendError::Transport(error)) => failure(error),
+            Err(_) => Outcome::NoAnswer,
+        });
+        answer
+            .inspect(|_| self.events.record(EventKind::SnapshotSent, 0, Some(self.peer)))
+            .map(SnapshotResponse::new)
+            .map_err(|error| StreamingError::Unreachable(Unreachable::new(&error)))
     }
 
     async fn transfer_leader(
@@ -259,8 +304,12 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         request: TransferLeaderRequest<TypeConfig>,
         _: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        let answer = self.ask(MessageKind::TransferLeader, wire::transfer_out(&request)).await?;
-        wire::transfer_answer_in(answer).map_err(rpc_error)
+        let span = [None, request.last_log_id().copied()];
+        let sent = self.begin(Request::TransferLeader, request.from_leader(), span);
+        let answer = self.link.ask(MessageKind::TransferLeader, wire::transfer_out(&request)).await;
+        let answer = answer.and_then(wire::transfer_answer_in);
+        sent.end(answer.as_ref().map_or_else(failure, |answer| accepted(answer.is_ok())));
+        answer.map_err(rpc_error)
     }
 
     fn backoff(&self) -> Option<Backoff> {

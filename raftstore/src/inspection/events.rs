@@ -6,10 +6,11 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::SystemTime;
 
 use parking_lot::Mutex;
 
+use super::exchanges::Exchanges;
+use super::now_us;
 use super::proto::{Event, EventKind};
 
 /// Most events of a store, and of a traced Region: less than a megabyte.
@@ -46,6 +47,7 @@ impl Events {
 /// Where one replica tells what happens to it.
 #[derive(Debug, Default)]
 pub(crate) struct Recorder {
+    pub(crate) exchanges: Exchanges,
     region: u64,
     of_store: Arc<Events>,
     steps: Events,
@@ -94,12 +96,6 @@ impl Drop for Trace {
             *steps = VecDeque::new();
         }
     }
-}
-
-/// Microseconds since 1970.
-pub(super) fn now_us() -> u64 {
-    u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros())
-        .unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

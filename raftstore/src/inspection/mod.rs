@@ -17,23 +17,25 @@
 //! are short, and a tool that falls silent loses its session and the state that it has kept.
 
 mod events;
+mod exchanges;
 mod local;
 mod routes;
 mod session;
 
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use neokv_engine::Engine;
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Response, Status, Streaming};
 
 pub(crate) use self::events::{Events, Recorder};
-pub use self::proto::Clients;
+pub(crate) use self::exchanges::Sent;
 use self::proto::{Answer, Question, inspection_server};
-pub(crate) use self::proto::{EventKind, ReplicaStatus};
+pub use self::proto::{Clients, SlotCounts};
+pub(crate) use self::proto::{EventKind, Outcome, ReplicaStatus, Request};
 pub use self::routes::WithInspection;
 use self::session::Session;
 
@@ -60,6 +62,15 @@ pub(crate) trait Inspected: Send + Sync {
     fn recorder(&self, region: u64) -> Option<Arc<Recorder>>;
 }
 
+/// What the application above a store knows about its clients.
+pub trait Traffic: Send + Sync {
+    /// Where they reach it, and how much they have asked.
+    fn clients(&self) -> Clients;
+
+    /// Which slots they have asked about.
+    fn slot_counts(&self) -> SlotCounts;
+}
+
 /// What the sessions of one store share.
 pub(crate) struct Sessions {
     pub(crate) events: Arc<Events>,
@@ -72,7 +83,7 @@ impl Sessions {
     pub(crate) fn new() -> Sessions {
         Sessions {
             events: Arc::default(),
-            started_us: events::now_us(),
+            started_us: now_us(),
             free: Arc::new(Semaphore::new(SESSIONS.into())),
             is_closed: watch::Sender::new(false),
         }
@@ -100,7 +111,7 @@ impl Sessions {
 #[derive(Clone)]
 pub struct Inspection {
     pub(crate) store: Weak<dyn Inspected>,
-    pub(crate) clients: Arc<dyn Fn() -> Option<Clients> + Send + Sync>,
+    pub(crate) traffic: Option<Weak<dyn Traffic>>,
 }
 
 #[tonic::async_trait]
@@ -109,7 +120,7 @@ impl inspection_server::Inspection for Inspection {
 
     async fn session(
         &self,
-        request: Request<Streaming<Question>>,
+        request: tonic::Request<Streaming<Question>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let store = self.store.upgrade().ok_or_else(|| Status::unavailable("the store stops"))?;
         let permit = Arc::clone(&store.sessions().free).try_acquire_owned().map_err(|_| {
@@ -117,11 +128,11 @@ impl inspection_server::Inspection for Inspection {
                 "the store stops, or has {SESSIONS} sessions of tools already"
             ))
         })?;
-        let (closed, clients) = (store.sessions().closed(), Arc::clone(&self.clients));
+        let (closed, traffic) = (store.sessions().closed(), self.traffic.clone());
         let (ask, mut asked) = mpsc::channel::<(Question, oneshot::Sender<Answer>)>(1);
         let (tell, mut told) = mpsc::channel(1);
         std::thread::Builder::new().name("inspection".into()).spawn(move || {
-            let mut session = Session::new(&*store, &*clients);
+            let mut session = Session::new(&*store, traffic);
             while let Some((question, place)) = asked.blocking_recv() {
                 drop(place.send(session.answer(question)));
             }
@@ -147,4 +158,10 @@ impl inspection_server::Inspection for Inspection {
         });
         Ok(Response::new(stream::poll_fn(move |cx| told.poll_recv(cx)).map(Ok).boxed()))
     }
+}
+
+/// Microseconds since 1970.
+fn now_us() -> u64 {
+    u64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_micros())
+        .unwrap_or(u64::MAX)
 }

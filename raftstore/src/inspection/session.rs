@@ -1,14 +1,17 @@
 //! The answers of one session. All of it runs on the session's thread, and may wait for the disk.
 
+use std::sync::{Arc, Weak};
+
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_engine::sst::SstFile;
+use neokv_engine::wal::dump::{self, LoggedWrite};
 use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read as _, Result, Snapshot, Space};
 
-use super::Inspected;
-use super::events::{Trace, now_us};
+use super::events::{Recorder, Trace};
 use super::proto::question::Kind;
-use super::proto::{self, Answer, Clients, Disk, Failure, Question, Range, Row, StoreStatus};
+use super::proto::{self, Answer, Disk, Failure, Question, Range, Row, StoreStatus};
+use super::{Inspected, Traffic, now_us};
 
 /// An answer ends with the row that brings it over so many bytes. Heartbeats may share the thread
 /// that sends it.
@@ -17,17 +20,14 @@ const PAGE_BYTES: usize = 256 << 10;
 /// What a session keeps between two questions.
 pub(super) struct Session<'a> {
     store: &'a dyn Inspected,
-    clients: &'a dyn Fn() -> Option<Clients>,
+    traffic: Option<Weak<dyn Traffic>>,
     snapshot: Option<Snapshot<'a>>,
     trace: Option<Trace>,
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(
-        store: &'a dyn Inspected,
-        clients: &'a dyn Fn() -> Option<Clients>,
-    ) -> Session<'a> {
-        Session { store, clients, snapshot: None, trace: None }
+    pub(super) fn new(store: &'a dyn Inspected, traffic: Option<Weak<dyn Traffic>>) -> Session<'a> {
+        Session { store, traffic, snapshot: None, trace: None }
     }
 
     pub(super) fn answer(&mut self, question: Question) -> Answer {
@@ -73,10 +73,21 @@ impl<'a> Session<'a> {
                     engine.read_sst(&read.name, &read.from, &mut page(answer, read.rows))?;
                 answer.properties = properties;
             }
+            Kind::ReadWal(read) => {
+                let family = (!read.family.is_empty()).then(|| family(&read.family)).transpose()?;
+                let tail = dump::tail(engine.dir(), family, read.writes as usize, PAGE_BYTES)?;
+                answer.writes = tail.writes.into_iter().map(wal_write).collect();
+                (answer.more, answer.problems) = (tail.more, tail.problems);
+            }
             Kind::Size(asked) => answer.size = engine.file_bytes(&[range(&asked)?])?,
             Kind::Trace(region) => {
-                let recorder = self.store.recorder(region).ok_or_else(|| unknown("Region"))?;
+                let recorder = self.recorder(region)?;
                 answer.events = self.trace.insert(Trace::begin(recorder)).steps();
+            }
+            Kind::Messages(region) => answer.exchanges = self.recorder(region)?.exchanges.all(),
+            Kind::SlotCounts(_) => {
+                answer.status = Some(self.status());
+                answer.slot_counts = self.traffic().map(|traffic| traffic.slot_counts());
             }
             Kind::WriteBehind(_) => engine.drain()?,
             Kind::Flush(_) => engine.flush()?,
@@ -90,6 +101,14 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
+    fn recorder(&self, region: u64) -> Result<Arc<Recorder>> {
+        self.store.recorder(region).ok_or_else(|| unknown("Region"))
+    }
+
+    fn traffic(&self) -> Option<Arc<dyn Traffic>> {
+        self.traffic.as_ref()?.upgrade()
+    }
+
     fn snapshot(&mut self) -> &Snapshot<'a> {
         self.snapshot.get_or_insert_with(|| self.store.engine().snapshot())
     }
@@ -101,7 +120,7 @@ impl<'a> Session<'a> {
             pid: std::process::id(),
             started_us: self.store.sessions().started_us,
             now_us: now_us(),
-            clients: (self.clients)(),
+            clients: self.traffic().map(|traffic| traffic.clients()),
             disk: self.store.engine().space().ok().map(disk),
             replicas: self.store.replicas(),
         }
@@ -156,4 +175,11 @@ fn sst_file(file: SstFile) -> proto::SstFile {
     let SstFile { name, family, level, bytes, entries, first, last, sequence } = file;
     let (family, first, last) = (family.name().into(), first.into(), last.into());
     proto::SstFile { name, family, level, bytes, entries, first, last, sequence }
+}
+
+fn wal_write(logged: LoggedWrite) -> proto::WalWrite {
+    let LoggedWrite { file, offset, sequence, synced, write } = logged;
+    let (kind, family) = (write.kind.into(), write.family.name().into());
+    let (key, value_bytes) = (write.key.into(), write.value_bytes as u64);
+    proto::WalWrite { file, offset, sequence, synced, kind, family, key, value_bytes }
 }

@@ -68,6 +68,8 @@ pub struct Status {
     pub committed: Option<LogId>,
     /// Last applied entry.
     pub applied: Option<LogId>,
+    /// Last entry of the newest snapshot.
+    pub snapshot: Option<LogId>,
     /// Last purged entry.
     pub purged: Option<LogId>,
     /// The applied hybrid logical clock.
@@ -119,6 +121,7 @@ impl<M: StateMachine> Region<M> {
             last_index: metrics.last_log_index,
             committed: metrics.local_committed.as_ref().map(log_id_out),
             applied: applied.log_id,
+            snapshot: metrics.snapshot.as_ref().map(log_id_out),
             purged: metrics.purged.as_ref().map(log_id_out),
             applied_clock: applied.clock,
             voters: voters.map(|voters| voters.iter().copied().collect()).collect(),

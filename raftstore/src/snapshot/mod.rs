@@ -46,5 +46,5 @@ pub(crate) use install::INSTALL;
 pub(crate) use install::Snapshots;
 pub(crate) use receive::{Arrived, Receiver};
 pub(crate) use recovery::{Broken, discard, recover};
-pub(crate) use send::{SendLimits, send};
+pub(crate) use send::{SendError, SendLimits, send};
 pub(crate) use source::{Received, SnapshotData};

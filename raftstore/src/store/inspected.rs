@@ -6,17 +6,14 @@ use neokv_encoding::raft::LogId;
 use neokv_engine::Engine;
 
 use super::{Inner, Store};
-use crate::inspection::{Clients, Inspected, Inspection, Recorder, ReplicaStatus, Sessions};
+use crate::inspection::{Inspected, Inspection, Recorder, ReplicaStatus, Sessions, Traffic};
 use crate::machine::StateMachine;
 
 impl<M: StateMachine> Store<M> {
-    /// The service for tools. `clients` tells about the store's clients, if it has any.
-    pub fn inspection(
-        &self,
-        clients: impl Fn() -> Option<Clients> + Send + Sync + 'static,
-    ) -> Inspection {
+    /// The service for tools. `traffic` tells about the store's clients, if it has any.
+    pub fn inspection(&self, traffic: Option<Weak<dyn Traffic>>) -> Inspection {
         let store: Weak<Inner<M>> = Arc::downgrade(&self.0);
-        Inspection { store, clients: Arc::new(clients) }
+        Inspection { store, traffic }
     }
 }
 
@@ -46,6 +43,7 @@ impl<M: StateMachine> Inspected for Inner<M> {
                 role: status.role.name().into(),
                 term: status.term,
                 purged: index(status.purged),
+                snapshot: index(status.snapshot),
                 applied,
                 committed: index(status.committed).max(applied),
                 last: status.last_index.unwrap_or(0).max(applied),

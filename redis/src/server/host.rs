@@ -1,4 +1,8 @@
-//! The server as commands about the connection and the process see it.
+//! The server as commands about the connection and the process see it, and as tools do.
+
+use std::net::SocketAddr;
+
+use neokv_raftstore::inspection::{self, SlotCounts, Traffic};
 
 use super::{Context, report};
 use crate::clients::Clients;
@@ -7,7 +11,7 @@ use crate::facts::Facts;
 use crate::host::Host;
 use crate::identity::NodeIdentity;
 use crate::schema::Schema;
-use crate::stats::ServerStats;
+use crate::stats::{ServerStats, Use};
 use crate::topology::Topology;
 
 impl Host for Context {
@@ -46,5 +50,20 @@ impl Host for Context {
     fn max_reply_bytes(&self) -> u64 {
         // A client that has more than this waiting is disconnected.
         u64::try_from(self.limits.output).unwrap_or(u64::MAX)
+    }
+}
+
+impl Traffic for Context {
+    fn clients(&self) -> inspection::Clients {
+        let config = &self.settings.config;
+        let bound =
+            || Some(SocketAddr::new(*config.bind.first()?, self.identity.port()).to_string());
+        let address = config.port.and_then(|_| config.advertise.clone().or_else(bound));
+        inspection::Clients { address: address.unwrap_or_default(), commands: self.stats.calls() }
+    }
+
+    fn slot_counts(&self) -> SlotCounts {
+        let [reads, writes] = [Use::Read, Use::Write].map(|kind| self.stats.slots(kind));
+        SlotCounts { reads, writes }
     }
 }

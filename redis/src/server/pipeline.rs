@@ -23,9 +23,10 @@ use super::connection::{CloseReason, Connection};
 use super::dispatch::{self, Call, Refusal};
 use super::remote::Origin;
 use super::routing::{Access, RouteWait};
-use crate::command::declare::{CommandGroup, SessionCx};
+use crate::command::declare::{CommandGroup, Scope, SessionCx};
 use crate::command::{CommandResult, Handler, table};
 use crate::error::CommandError;
+use crate::stats::Use;
 
 impl Connection {
     /// Runs every complete command in the input buffer.
@@ -214,6 +215,13 @@ impl Connection {
         }
         if self.session.end_command() {
             self.output.push(&reply, self.session.protocol);
+        }
+    }
+
+    /// Counts a command for the slot that it was routed by, if that is the slot of a key.
+    pub(super) fn count_slot(&mut self, call: Call, slot: u16, kind: Use) {
+        if matches!(call.command.scope(), Scope::Keys) {
+            self.stats.count_slot(&self.context.stats, slot, kind);
         }
     }
 

@@ -51,6 +51,7 @@ use crate::command::{Args, CommandResult};
 use crate::error::CommandError;
 use crate::host::Host;
 use crate::keyspace::reply_limit::reply_bytes;
+use crate::stats::Use;
 
 /// After reading so many rows, a connection yields its thread to the others.
 const ROWS_PER_TURN: u32 = 4096;
@@ -70,7 +71,12 @@ impl Connection {
         if !self.writes.is_empty() {
             self.settle().await?;
         }
-        let route = match self.route(call) {
+        let route = self.route(call);
+        // Counted here, so that a retry does not count again.
+        if let Ok(Routed::One(part)) = &route {
+            self.count_slot(call, part.slot, Use::Read);
+        }
+        let route = match route {
             Ok(Routed::One(part)) if self.may_wait(how.1, &part) => {
                 return self.put_off(call, how, part).await;
             }

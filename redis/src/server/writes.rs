@@ -44,6 +44,7 @@ use crate::command::declare::{Flag, Merge, Scope};
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Bounds, LogCommand};
 use crate::session::ReplyMode;
+use crate::stats::Use;
 use crate::topology::Topology;
 
 /// What became of the commands of a group.
@@ -379,6 +380,7 @@ impl Connection {
         for place in places {
             if let Some(write) = writes.write(*place) {
                 self.stats.count(&self.context.stats, write.call.position, 1, share);
+                self.count_slot(write.call, write.slot, Use::Write);
             }
         }
         self.clock = now;

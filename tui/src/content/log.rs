@@ -1,6 +1,6 @@
 //! Log: the entries of one replica, each byte by byte and with the rows that it has written.
 
-use super::{Content, Pick, Row, key_arguments, or_dash};
+use super::{Content, Pick, Row, or_dash};
 use crate::model::{Focus, Model};
 use crate::query::{Answer, Query};
 use crate::theme::Look;
@@ -33,14 +33,9 @@ pub(super) fn fill(content: &mut Content, model: &Model) {
         rows,
         |pick| matches!(pick, Pick::Entry(index, _) if Some(*index) == wanted),
     );
-    if let Some(Pick::Entry(index, key)) = content.pick().cloned() {
+    if let Some(Pick::Entry(index, _)) = content.pick().cloned() {
         content.command(model, "bytes", format!("raft entry {index} --region {region}"));
-        match key {
-            Some(key) => {
-                content.command(model, "rows", format!("time {} --at {index}", key_arguments(&key)))
-            }
-            None => content.text(model, "rows", |page| page.text("This entry names no key.")),
-        }
+        content.command(model, "rows", format!("raft replay {index} --region {region}"));
     }
     content.diffs(model);
 }

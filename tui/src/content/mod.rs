@@ -1,7 +1,7 @@
 //! What each screen shows: a list, and views of its selection. All of it follows from the model.
 
 mod files;
-mod keys;
+pub(crate) mod keys;
 mod learn;
 mod log;
 mod overview;
@@ -17,10 +17,9 @@ use neoctl::output::paint::Paint;
 use neoctl::output::table::Page;
 use neoctl::survey::{Region, SourceKind, Survey};
 use neokv_encoding::key::UserKey;
-use nucleo_matcher::pattern::{CaseMatching, Normalization, Pattern};
-use nucleo_matcher::{Config, Matcher, Utf32Str};
 use ratatui::text::{Line, Span};
 
+use crate::fuzzy::fuzzy;
 use crate::layout::{Areas, inside};
 use crate::model::Model;
 use crate::query::{Answer, Query};
@@ -211,13 +210,6 @@ fn nobody(content: &mut Content, model: &Model) {
 /// Columns of the details.
 fn columns(model: &Model) -> u16 {
     inside(Areas::new(model, 0).details).width
-}
-
-/// How well a text matches what was typed, if it does.
-pub(crate) fn fuzzy(typed: &str) -> impl FnMut(&str) -> Option<u32> + use<> {
-    let pattern = Pattern::parse(typed, CaseMatching::Smart, Normalization::Smart);
-    let (mut matcher, mut letters) = (Matcher::new(Config::DEFAULT), Vec::new());
-    move |text| pattern.score(Utf32Str::new(text, &mut letters), &mut matcher)
 }
 
 /// A key as arguments of `neoctl`.

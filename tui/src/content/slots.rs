@@ -1,8 +1,10 @@
 //! Slots: all 16384 as a map, from the left to the right and from the top down.
 
-use neokv_encoding::slot::{SLOTS, hash_tag};
+use neoctl::load::Commands;
+use neoctl::output::table::Page;
+use neokv_encoding::slot::{SLOTS, SlotRange, hash_tag};
 
-use super::{Content, View, entries_per_second, or_dash, scaled};
+use super::{Content, View, or_dash, scaled};
 use crate::keymap::{Action, Prompt};
 use crate::layout::Map;
 use crate::model::Model;
@@ -14,7 +16,7 @@ enum Measure {
     #[default]
     Owner,
     Keys,
-    Writes,
+    Load(Commands),
 }
 
 /// One point of the map.
@@ -27,7 +29,51 @@ pub(crate) enum Point {
 }
 
 fn measure(model: &Model) -> Measure {
-    model.order([Measure::Owner, Measure::Keys, Measure::Writes]).unwrap_or_default()
+    let [all, reads, writes] =
+        [Commands::All, Commands::Reads, Commands::Writes].map(Measure::Load);
+    model.order([Measure::Owner, Measure::Keys, all, reads, writes]).unwrap_or_default()
+}
+
+fn query(model: &Model) -> Option<Query> {
+    match measure(model) {
+        Measure::Owner => None,
+        Measure::Keys => Some(Query::Slots),
+        Measure::Load(_) => Some(Query::Load { stores: model.survey()?.answering().collect() }),
+    }
+}
+
+fn answer(model: &Model) -> Option<&Answer> {
+    model.answer(&query(model)?)
+}
+
+/// What was measured of the focused slot.
+fn numbers(model: &Model, page: &mut Page) {
+    let only = |start| SlotRange { start, end: start + 1 };
+    let slot = model.focus.slot;
+    let problems = match (measure(model), answer(model)) {
+        (_, Some(Answer::Slots(keys, problems))) => {
+            page.text(&format!("keys: {}", or_dash(keys.get(usize::from(slot)))));
+            problems
+        }
+        (Measure::Load(commands), Some(Answer::Load(load))) => {
+            let [reads, writes] =
+                [Commands::Reads, Commands::Writes].map(|it| load.per_second(only(slot), it));
+            let busiest =
+                (0..SLOTS).map(|slot| (load.per_second(only(slot), commands), slot)).max();
+            let busiest = busiest
+                .filter(|(rate, _)| *rate > 0)
+                .map(|(rate, slot)| format!("slot {slot}, {rate}/s"));
+            let seconds = (load.over_us / 1_000_000).max(1);
+            page.text(&format!(
+                "{reads} reads/s, {writes} writes/s over {seconds} s · busiest: {}",
+                or_dash(busiest)
+            ));
+            model.survey().iter().flat_map(|it| it.silent()).for_each(|it| page.problem(&it));
+            &load.problems
+        }
+        _ => return,
+    };
+    problems.iter().for_each(|problem| page.problem(problem));
 }
 
 pub(super) fn fill(content: &mut Content, model: &Model) {
@@ -35,11 +81,13 @@ pub(super) fn fill(content: &mut Content, model: &Model) {
         Measure::Owner if model.is_cluster() => "the store that leads",
         Measure::Owner => "Region",
         Measure::Keys => "keys",
-        Measure::Writes => "entries per second of their Region",
+        Measure::Load(Commands::All) => "commands per second",
+        Measure::Load(Commands::Reads) => "reads per second",
+        Measure::Load(Commands::Writes) => "writes per second",
     };
     content.title =
         format!("Slots by {by}, {} in a point", Map::new(content.areas(model).list).point);
-    content.query = (measure(model) == Measure::Keys).then_some(Query::Slots);
+    content.query = query(model);
     let slot = model.focus.slot;
     content.text(model, "slot", |page| {
         let region = model
@@ -50,6 +98,7 @@ pub(super) fn fill(content: &mut Content, model: &Model) {
             "slot {slot} · {} · leader: {leader}",
             region.unwrap_or("no Region here".into())
         ));
+        numbers(model, page);
         page.text(&match &model.focus.key {
             Some(user) => format!(
                 "CRC-16(\"{}\") modulo 16384 is {slot}.",
@@ -60,6 +109,8 @@ pub(super) fn fill(content: &mut Content, model: &Model) {
                 model.keymap.key(Action::Ask(Prompt::GoTo))
             ),
         });
+        let order = model.keymap.key(Action::Order);
+        page.text(&format!("{order} colours by owner, keys, commands, reads or writes."));
         page.dim("Of a key with {braces} only the part in the first ones is hashed.");
     });
     content.views.push(("keys".into(), View::Command(format!("keys list --slot {slot}"))));
@@ -74,7 +125,7 @@ pub(crate) fn points(model: &Model, slots: u16) -> (Vec<Point>, Vec<(Point, Stri
             .map(|it| usize::from(it.div_ceil(slots)));
         regions.get_mut(start..end).unwrap_or_default().fill(Some(region));
     }
-    let numbers: Vec<u64> = match (measure(model), model.answer(&Query::Slots)) {
+    let numbers: Vec<u64> = match (measure(model), answer(model)) {
         (Measure::Owner, _) => {
             let (name, owners): (_, Vec<u64>) = match model.is_cluster() {
                 true => ("store", survey.stores.keys().copied().collect()),
@@ -94,15 +145,15 @@ pub(crate) fn points(model: &Model, slots: u16) -> (Vec<Point>, Vec<(Point, Stri
                 legend.chain([(Point::Heat(0), "none".into())]).collect(),
             );
         }
-        (Measure::Keys, Some(Answer::Slots(keys))) => keys
+        (Measure::Keys, Some(Answer::Slots(keys, _))) => keys
             .chunks(slots.into())
             .map(|it| it.iter().copied().fold(0, u64::saturating_add))
             .collect(),
-        (Measure::Keys, _) => Vec::new(),
-        (Measure::Writes, _) => regions
-            .iter()
-            .map(|it| it.map_or(0, |it| entries_per_second(model, it.descriptor.id)))
+        (Measure::Load(commands), Some(Answer::Load(load))) => (0..SLOTS)
+            .step_by(slots.into())
+            .map(|start| load.per_second(SlotRange { start, end: start + slots }, commands))
             .collect(),
+        _ => Vec::new(),
     };
     let most = numbers.iter().copied().max().unwrap_or(0).max(4);
     let legend = (0..=4)

@@ -15,6 +15,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::Duration;
 
+use crossterm::clipboard::CopyToClipboard;
 use neoctl::capture::Capture;
 use neoctl::survey::Surveyor;
 use ratatui::DefaultTerminal;
@@ -90,10 +91,13 @@ fn draw(
                 Err(code) => return Ok(code),
             };
             for effect in update(&mut model, message) {
-                if effect == Effect::Quit {
-                    return Ok(0);
+                match effect {
+                    Effect::Quit => return Ok(0),
+                    Effect::Copy(text) => {
+                        execute!(io::stdout(), CopyToClipboard::to_clipboard_from(text))?
+                    }
+                    effect => workers.carry_out(effect, &model),
                 }
-                workers.carry_out(effect, &model);
             }
         }
     }

@@ -76,7 +76,9 @@ impl Workers {
             Effect::Choose(choice) => {
                 self.lesson = self.lesson.take().filter(|lesson| lesson.send(choice).is_ok())
             }
-            Effect::Dismiss | Effect::Quit => self.lesson = None,
+            Effect::Dismiss => self.lesson = None,
+            // The loop that has the terminal does these.
+            Effect::Copy(_) | Effect::Quit => {}
             Effect::Export(format) => {
                 let name = format!("neotui-{}.{}", now_ms(), format.extension());
                 let text = format.write(&view::cells(model), model.theme);

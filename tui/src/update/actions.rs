@@ -3,13 +3,14 @@
 use std::mem;
 
 use clap::ValueEnum as _;
+use neoctl::output::paint::Tone;
 
 use super::{Effect, refuse};
-use crate::content::{Content, Pick};
+use crate::content::{Content, Pick, keys};
 use crate::keymap::{Action, Prompt};
 use crate::layout::{Map, inside};
 use crate::model::{Lesson, Model, Pane, Typing};
-use crate::query::{Answer, ENTRIES, Query};
+use crate::query::{Answer, ENTRIES, KeysAt, Query};
 use crate::screen::Screen;
 use crate::theme::Theme;
 
@@ -46,6 +47,8 @@ pub(super) fn act(model: &mut Model, action: Action) -> Option<Effect> {
                 model.region()?.descriptor.peers.iter().map(|peer| peer.store).collect();
             model.focus_store(next(&stores, &model.store()?, 1)?);
         }
+        Action::Fold | Action::Unfold => return fold(model, action),
+        Action::Copy => return copy(model, &content),
         Action::Pane => {
             model.pane = if model.pane == Pane::List { Pane::Details } else { Pane::List }
         }
@@ -76,6 +79,25 @@ pub(super) fn act(model: &mut Model, action: Action) -> Option<Effect> {
         Action::Quit => return Some(Effect::Quit),
     }
     None
+}
+
+/// Folds the smallest branch with the focused key that is open, or unfolds the largest that is not.
+fn fold(model: &mut Model, action: Action) -> Option<Effect> {
+    let branches = keys::branches(model);
+    let open = branches.iter().take_while(|path| !model.folded.contains(*path)).count();
+    match (action, branches.split_at(open)) {
+        (Action::Fold, ([.., path], _)) => model.folded.insert(path.clone()),
+        (Action::Fold, _) => return refuse(model, "this branch is one row already"),
+        (_, (_, [path, ..])) => model.folded.remove(path),
+        _ => return refuse(model, "this branch is not folded"),
+    };
+    None
+}
+
+fn copy(model: &mut Model, content: &Content) -> Option<Effect> {
+    let text = Tone::pieces(content.page(model)).into_iter().map(|(_, text)| text).collect();
+    model.notice = Some("the details are in the clipboard, if the terminal allows that".into());
+    Some(Effect::Copy(text))
 }
 
 /// The one so many places behind this one, in a circle.
@@ -110,11 +132,15 @@ fn back(model: &mut Model) -> Option<Effect> {
     None
 }
 
-/// Goes to what the selection leads to: store → Region → Raft → log → key → slot → Region.
+/// Follows the selection: store → Region → Raft → messages → log → key → slot → Region.
 fn open(model: &mut Model, content: &Content) -> Option<Effect> {
     match (model.screen, content.pick()) {
         (Screen::Overview | Screen::Slots, _) => jump(model, Screen::Regions),
         (Screen::Regions, _) => jump(model, Screen::Raft),
+        (Screen::Raft, _) if model.pane != Pane::Zoomed => {
+            model.views.remove(&Screen::Raft);
+            (model.pane, model.scroll) = (Pane::Zoomed, 0);
+        }
         (Screen::Raft, _) => jump(model, Screen::Log),
         (Screen::Keys, _) => jump(model, Screen::Slots),
         (_, Some(Pick::Entry(_, Some(key)))) => {
@@ -213,19 +239,13 @@ fn load(model: &mut Model, content: &Content, direction: isize) -> Option<Effect
             let to = if direction > 0 { later } else { entries.first().map(|first| first.index) };
             (model.focus.log_to, model.focus.index) = (to, None);
         }
-        Answer::Keys(list) if if direction > 0 { list.more } else { model.focus.keys_from > 0 } => {
-            let from = model.focus.keys_from;
-            let slots = list
-                .keys
-                .last()
-                .filter(|_| list.more)
-                .map_or(u16::MAX, |last| last.user.slot.saturating_sub(from).max(1));
-            model.focus_slot(if direction > 0 {
-                from.saturating_add(slots)
-            } else {
-                from.saturating_sub(slots)
-            });
-            model.focus.keys_from = model.focus.slot;
+        Answer::Keys(page)
+            if let Some(edge) = if direction > 0 { &page.list.next } else { &page.first } =>
+        {
+            let edge = edge.clone();
+            model.focus_slot(edge.slot);
+            model.focus.keys_at =
+                if direction > 0 { KeysAt::From(edge) } else { KeysAt::Before(edge) };
         }
         _ => return refuse(model, "there are no more"),
     }

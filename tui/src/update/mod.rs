@@ -10,13 +10,14 @@ mod typing;
 use std::sync::Arc;
 
 use neoctl::survey::Survey;
+use neokv_encoding::key::UserKey;
 use ratatui::layout::{Position, Size};
 
-use crate::content::{Content, Pick};
+use crate::content::{Content, Pick, keys};
 use crate::export::Format;
 use crate::keymap::{Action, Prompt};
 use crate::model::{Answered, Model};
-use crate::query::{Answer, Query};
+use crate::query::{Answer, KeysAt, Query};
 use crate::screen::Screen;
 
 /// Most surveys that are kept to scrub through, and most Regions in all of them together.
@@ -32,6 +33,9 @@ const THRIFT: u64 = 100;
 
 /// An error is, after so many milliseconds at most: its time was spent waiting.
 const RETRY_MS: u64 = 2000;
+
+/// A load counts as that of now if it is of at most so many microseconds.
+const RECENT_US: u64 = 10_000_000;
 
 /// Something that has happened.
 #[derive(Debug)]
@@ -98,6 +102,8 @@ pub enum Effect {
     Dismiss,
     /// Write the screen to a file.
     Export(Format),
+    /// Hand a text to the clipboard of the terminal.
+    Copy(String),
     /// End the program.
     Quit,
 }
@@ -163,8 +169,9 @@ fn surveyed(model: &mut Model, at_ms: u64, survey: Result<Survey, String>) {
         survey.regions.values_mut().for_each(|region| region.replicas.clear());
         survey
     });
-    // When somebody comes or goes, every answer is old.
-    let heard = |it: &Survey| (it.kind, it.problem.is_some(), it.stores.values().flatten().count());
+    // When somebody comes or goes, or the focused Region has an election, every answer is old.
+    let term = |it: &Survey| Some(it.regions.get(&model.focus.region)?.most(|it| it.term));
+    let heard = |it: &Survey| (it.kind, it.problem.is_some(), it.answering().count(), term(it));
     if last.map(heard) != Some(heard(&survey)) {
         model.answers.iter_mut().for_each(|answered| answered.due_ms = 0);
     }
@@ -183,12 +190,19 @@ fn surveyed(model: &mut Model, at_ms: u64, survey: Result<Survey, String>) {
     }
 }
 
-fn answered(model: &mut Model, query: Query, answer: Answer, took_ms: u64) {
+fn answered(model: &mut Model, query: Query, mut answer: Answer, took_ms: u64) {
+    let is_load = |it: &&Answered| matches!(it.answer, Answer::Load(_));
+    let earlier = model.answers.iter().find(is_load).map(|it| &it.answer);
+    if let (Answer::Load(load), Some(Answer::Load(earlier))) = (&mut answer, earlier) {
+        load.since(earlier);
+    }
     let is_error = |page: &str| page.lines().next().is_some_and(|it| it.contains("error[NEO-"));
     let has_failed = matches!(&answer, Answer::Page(page) if is_error(page));
     let pause =
         took_ms.saturating_mul(THRIFT).clamp(1, if has_failed { RETRY_MS } else { u64::MAX });
-    let due_ms = now_ms(model).saturating_add(pause);
+    // A load over a long time says little about now, so one more look follows soon.
+    let is_average = matches!(&answer, Answer::Load(load) if load.over_us > RECENT_US);
+    let due_ms = now_ms(model).saturating_add(if is_average { 1 } else { pause });
     model.answers.retain(|known| known.query != query);
     model.answers.push_front(Answered { query, answer, due_ms });
     // Pages make room before lists: each step through a list brings one.
@@ -207,18 +221,8 @@ fn now_ms(model: &Model) -> u64 {
 /// Brings the focus and what is shown together. Returns what has to be asked next.
 fn settle(model: &mut Model) -> Option<Query> {
     let (mut content, before) = (Content::of(model), model.focus.clone());
-    let loaded_to = match content.query.as_ref().and_then(|query| model.answer(query)) {
-        Some(Answer::Keys(list)) if list.more => list.keys.last().map(|last| last.user.slot),
-        _ => None,
-    };
     match content.pick() {
-        // The keys that are loaded must reach the focused slot.
-        _ if model.screen == Screen::Keys
-            && (before.slot < before.keys_from
-                || loaded_to.is_some_and(|last| last < before.slot)) =>
-        {
-            model.focus.keys_from = before.slot;
-        }
+        _ if let Some(key) = unloaded(model) => model.focus.keys_at = KeysAt::From(key),
         Some(Pick::Store(store)) if model.store() != Some(*store) => model.focus_store(*store),
         Some(Pick::Region(id)) => model.focus_region(*id),
         Some(Pick::Key(key)) => model.focus_key(key.clone()),
@@ -246,4 +250,23 @@ fn settle(model: &mut Model) -> Option<Query> {
     let next = lacking.next().filter(|_| !model.is_asking);
     model.is_asking |= next.is_some();
     next
+}
+
+/// The focused key, or the start of the focused slot, if the keys on the screen do not reach it.
+fn unloaded(model: &Model) -> Option<UserKey> {
+    let page =
+        keys::page(model).filter(|_| model.screen == Screen::Keys && model.filter.is_empty())?;
+    let (first, next, slot) = (page.first.as_ref(), page.list.next.as_ref(), model.focus.slot);
+    // A page that ends just where the slot begins lacks it, unless the user has gone back to it.
+    let reaches = page.list.keys.last().is_some_and(|last| last.user.slot == slot)
+        || matches!(model.focus.keys_at, KeysAt::Before(_));
+    let is_outside = match &model.focus.key {
+        Some(key) => first.is_some_and(|it| key < it) || next.is_some_and(|it| it <= key),
+        None => {
+            first.is_some_and(|it| slot < it.slot)
+                || next.is_some_and(|it| it.slot < slot || (it.slot == slot && !reaches))
+        }
+    };
+    let start = UserKey { slot, namespace: 0, key: Default::default() };
+    is_outside.then(|| model.focus.key.clone().unwrap_or(start))
 }

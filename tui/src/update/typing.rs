@@ -1,6 +1,6 @@
 //! Keys while a line is being typed: a filter, a key to find, a command.
 
-use neoctl::bytes_input::unescape;
+use neoctl::bytes_input;
 use neoctl::survey::SourceKind;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::SLOTS;
@@ -11,7 +11,7 @@ use super::{Effect, refuse};
 use crate::keymap::Prompt;
 use crate::menu::{self, Entry};
 use crate::model::{Model, Pane, Typing};
-use crate::query::{ENTRIES, Query};
+use crate::query::{ENTRIES, KeysAt, Query};
 use crate::screen::Screen;
 
 /// The line is put back into the model unless the key ends it.
@@ -61,7 +61,12 @@ fn submit(model: &mut Model, line: &Typing) -> Option<Effect> {
             Entry::Command(command) => run(model, command.to_owned()),
         },
         _ if typed.is_empty() => None,
-        Prompt::Filter => None,
+        Prompt::Filter => {
+            // A search of the keys begins at the first one.
+            model.focus.keys_at = KeysAt::Start;
+            None
+        }
+        Prompt::Hash => go_to_key(model, typed),
         Prompt::GoTo => go_to(model, typed),
         Prompt::Trace => {
             let is_dead = model.survey().is_some_and(|survey| survey.kind == SourceKind::Files);
@@ -112,14 +117,18 @@ fn go_to(model: &mut Model, typed: &str) -> Option<Effect> {
             Ok(_) => model.focus_region(id),
             Err(error) => return refuse(model, format!("{error}: {}", error.why())),
         },
-        (screen, _) => match unescape(typed.as_bytes()) {
-            Ok(key) => {
-                jump(model, if screen == Screen::Slots { screen } else { Screen::Keys });
-                model.focus_key(UserKey::new(0, key.into()));
-                model.focus.store = None;
-            }
-            Err(why) => return refuse(model, why),
-        },
+        _ => return go_to_key(model, typed),
     }
+    None
+}
+
+fn go_to_key(model: &mut Model, typed: &str) -> Option<Effect> {
+    let key = match bytes_input::parse(typed) {
+        Ok(key) => UserKey::new(0, key.into()),
+        Err(why) => return refuse(model, why),
+    };
+    jump(model, if model.screen == Screen::Slots { Screen::Slots } else { Screen::Keys });
+    model.focus_key(key);
+    model.focus.store = None;
     None
 }

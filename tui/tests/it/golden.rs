@@ -2,8 +2,8 @@
 //!
 //! | command | does |
 //! | --- | --- |
-//! | `store NAME` | looks at a real directory: small, damaged, none |
-//! | `story FROM TO` | takes these seconds of the cluster in `story`; a query is shown, not answered |
+//! | `store NAME` | looks at a real directory: small, damaged, crowded, none |
+//! | `story FROM TO` | takes these seconds of the cluster in `story`; most queries are shown, not answered |
 //! | `gone` | takes a survey that has failed |
 //! | `> press KEYS…` | presses keys and types words |
 //! | `click X Y`, `hover X Y`, `wheel X Y` | uses the mouse |
@@ -19,6 +19,8 @@ use goldenscript::{Command, Context, Runner};
 use neoctl::capture::Capture;
 use neoctl::survey::{Survey, Surveyor};
 use neoctl::target::Target;
+use neokv_encoding::family::Family;
+use neokv_engine::Durability;
 use neotui::export::Format;
 use neotui::model::Model;
 use neotui::once::Once;
@@ -42,10 +44,7 @@ pub struct Program(pub Once);
 
 impl Program {
     pub fn new() -> Program {
-        let mut once = Once {
-            model: Model::default(),
-            ask: Box::new(|query| Answer::Page(format!("{query:?}"))),
-        };
+        let mut once = Once { model: Model::default(), ask: Box::new(story::answers()) };
         once.send(Message::Resized((80, 24).into()));
         Program(once)
     }
@@ -55,6 +54,7 @@ impl Program {
         match name {
             "small" => drop(stores::small(dir.path())),
             "damaged" => drop(stores::damaged(dir.path())),
+            "crowded" => crowded(dir.path()),
             _ => {}
         }
         let capture = Capture {
@@ -116,6 +116,20 @@ impl Program {
         });
         out + &legend.collect::<String>()
     }
+}
+
+/// The small store, with more keys in slot 8000, and more in slot 15891 than are loaded at once.
+fn crowded(dir: &Path) {
+    let engine = stores::small(dir);
+    let record =
+        |key| engine.get(Family::Metadata, &stores::user(key).metadata()).unwrap().unwrap();
+    let few = [("cart:{42}", "user:{42}"), ("a:{42}", "greeting"), ("z:{42}", "greeting")];
+    let many = (0..1200).map(|number| (format!("{{t}}{number:04}"), "greeting"));
+    let mut batch = engine.batch();
+    for (key, like) in many.chain(few.map(|(key, like)| (key.to_owned(), like))) {
+        batch.put(Family::Metadata, stores::user(&key).metadata(), record(like));
+    }
+    engine.write(batch, Durability::Synced).unwrap();
 }
 
 fn letter(known: &mut Vec<Style>, style: Style) -> char {

@@ -1,6 +1,8 @@
 //! One test binary: linking RocksDB is slow.
 
 #[cfg(test)]
+mod examples;
+#[cfg(test)]
 mod golden;
 #[cfg(test)]
 mod promises;

@@ -17,7 +17,7 @@ fn no_keys_and_no_size_make_it_panic() {
         .flat_map(|binding| binding.keys.split_whitespace())
         .chain(["enter", "esc", "界", "\\"])
         .collect();
-    for (seed, source) in (0..).zip(["none", "small", "damaged", "story"]) {
+    for (seed, source) in (0..).zip(["none", "small", "damaged", "story", "crowded"]) {
         let (mut program, mut random) = (Program::new(), fastrand::Rng::with_seed(seed));
         if source != "story" {
             program.store(source);

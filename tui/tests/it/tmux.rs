@@ -100,6 +100,9 @@ fn a_leader_moves_and_the_cluster_goes_and_comes_back() {
     cluster.process(&format!("store-{leader}")).unwrap().kill();
     terminal.shows(&format!("why: the process of store {leader} ended"));
     terminal.shows("L✗");
+    terminal.press("Enter");
+    terminal.shows("vote for me");
+    terminal.press("z");
 
     let all = ["meta-1", "store-1", "store-2", "store-3"];
     all.iter().for_each(|name| cluster.process(name).unwrap().kill());
@@ -117,10 +120,15 @@ fn a_leader_moves_and_the_cluster_goes_and_comes_back() {
 #[test]
 fn a_server_dies_and_its_files_are_shown() {
     let (terminal, mut alone) = (Terminal::new(), Playground::temporary().unwrap());
-    terminal.start(&format!("neotui --dir {}", alone.target().dir.display()));
+    terminal.start(&format!("neotui --timeout 60s --dir {}", alone.target().dir.display()));
     terminal.shows("WAITING");
     alone.start_alone(&[]).unwrap();
     terminal.shows("LIVE");
+    terminal.press("7 Enter GET Space greeting Enter");
+    terminal.shows("The client sends bytes");
+    terminal.press("6 Space o o");
+    terminal.shows("busiest: slot 12714");
+    terminal.press("Space");
     for line in ["trace Space INCR Space n", "trace Space -w Space INCR Space n"] {
         terminal.press(&format!(": {line} Enter"));
         terminal.shows(&line.replace(" Space", ""));
@@ -141,6 +149,11 @@ fn it_follows_the_size_and_the_mouse_and_exports() {
     terminal.shows("1 Overview 2 3 4");
     terminal.tmux(&["send-keys", "-l", "\x1b[<0;18;1M"]);
     terminal.shows("user:{42}");
+    terminal.tmux(&["set", "-g", "set-clipboard", "on"]);
+    terminal.press("Tab");
+    terminal.shows("namespace 0");
+    terminal.press("y Tab");
+    until("a copy", || Ok(terminal.tmux(&["show-buffer"]).find("metadata key"))).unwrap();
     terminal.press("x");
     terminal.shows("the screen is in neotui-");
     terminal.press("C-c");
@@ -206,49 +219,26 @@ fn neoctl_pages_what_is_longer_than_the_terminal() {
     terminal.shows("paged:");
 }
 
-/// Without a terminal each of them prints one screen.
 #[test]
-fn the_examples_of_help_and_guide_work() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(stores::small(&folder.path().join("neokv-data")));
-    let run = |line: &str| {
-        let line = line
-            .replacen("neotui", env!("CARGO_BIN_EXE_neotui"), 1)
-            .replace("10.0.0.1:8010", "127.0.0.1:1");
-        let output =
-            Command::new("sh").args(["-c", &line]).current_dir(folder.path()).output().unwrap();
-        (
-            output.status.code().unwrap(),
-            String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
-        )
-    };
-    let guide = include_str!("../../../docs/neotui.md");
-    let texts = run("neotui -h").1 + guide;
-    for example in texts.lines().map(str::trim).filter(|line| line.starts_with("neotui ")) {
-        let (code, printed) = run(example.split("  ").next().unwrap());
-        let (exit, words) = match example.split(' ').nth(1).unwrap() {
-            "--meta" => (3, "error[NEO-C-0001]"),
-            "--screen" => (0, "Lazy deletion"),
-            // All but the line with the time.
-            "--once" => (
-                0,
-                guide
-                    .split("```text\n")
-                    .nth(1)
-                    .unwrap()
-                    .split("```")
-                    .next()
-                    .unwrap()
-                    .splitn(3, '\n')
-                    .last()
-                    .unwrap(),
-            ),
-            _ => (0, "./neokv-data (no server on it)"),
-        };
-        assert!(
-            code == exit && printed.contains(words) && !printed.contains('\x1b'),
-            "{example}: {code}\n{printed}"
-        );
+fn bash_completes_commands_and_the_ids_of_the_source_that_the_line_names() {
+    let (terminal, mut cluster) = (Terminal::on_directory(), Playground::temporary().unwrap());
+    cluster.start_cluster(1, 3).unwrap();
+    let meta = &cluster.target().cluster.meta[0];
+    terminal.enter("PS1=ba''sh: NEOKV_TIMEOUT=60s HISTFILE= bash --norc");
+    terminal.shows("bash:");
+    terminal.enter("source <(neoctl completions bash); PS1=rea''dy:");
+    terminal.shows("ready:");
+    for (typed, added) in [
+        ("raft d", "iff"),
+        ("raft log --fol", "low"),
+        ("wal --family zs", "et_score"),
+        ("region show ", "1"),
+        (&format!("--meta {meta} region show 1"), "2"),
+        (&format!("region peers --meta={meta} 1"), "2"),
+        (&format!("--meta {meta} raft log --region=1"), "2"),
+        (&format!("--meta {meta} store drain 3"), ""),
+    ] {
+        terminal.tmux(&["send-keys", "C-u", &format!("neoctl {typed}"), "Tab", "x"]);
+        terminal.shows(&format!("neoctl {typed}{added} x"));
     }
-    assert!(run("neotui --ascii --screen keys").1.is_ascii());
 }

@@ -75,12 +75,13 @@ impl Compared {
         let mut found = Vec::new();
         for (done, region) in asked.iter().enumerate() {
             let id = region.descriptor.id;
-            environment.note(&format!("Region {id}, {} of {}", done + 1, asked.len()));
+            environment.progress(&format!("Region {id}, {} of {}", done + 1, asked.len()));
             found.push(match cluster.compare(known, id) {
                 Ok(compared) => RegionView::from(&compared),
                 Err(error) => RegionView::unknown(id, error.to_string()),
             });
         }
+        environment.progress("");
         Ok(Compared { regions: found })
     }
 }

@@ -30,6 +30,7 @@ impl Answer for Traced {
             ("epoch", region.epoch.to_string(), "checked before the log, and again at apply"),
             ("peers", peers.join(" "), "peer@store"),
         ]);
+        self.redirects.iter().for_each(|redirect| page.hanging("  ", redirect));
         let Some(reply) = &self.reply else {
             page.blank();
             return page.dim("A dry run ends here: nothing was sent.");

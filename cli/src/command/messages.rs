@@ -1,0 +1,227 @@
+//! `raft messages`: what the replicas of a Region have sent each other, as arrows between stores.
+//!
+//! ```text
+//!   store          1     2     3
+//!   14:02:11.401   │✗────┤     │   vote for me: my log ends at 40
+//!   14:02:11.401   │     ├────▶│   vote for me: my log ends at 40
+//!   14:02:11.403   │     │◀────┤   I vote for you
+//! ```
+//!
+//! The sender keeps a message and its answer, so both times are by its clock, and what a store that
+//! is gone has sent is not known.
+
+use std::collections::BTreeSet;
+
+use neokv_inspect::online::{Exchange, Outcome, Request};
+use serde::Serialize;
+
+use crate::error::CliError;
+use crate::output::Answer;
+use crate::output::json::{Number, Timestamp};
+use crate::output::table::{Overflow, Page, Row, Table};
+use crate::survey::{Region, Survey};
+use crate::target::Target;
+
+/// Columns from the line of one store to that of the next.
+const GAP: usize = 6;
+
+/// The messages of one Region.
+#[derive(Serialize)]
+pub struct Messages {
+    region: Number,
+    /// The oldest first.
+    messages: Vec<Message>,
+    /// Stores of the Region that have not told what they sent.
+    untold: Vec<Number>,
+    #[serde(skip)]
+    problems: Vec<String>,
+}
+
+/// One message, and the next ones that fared the same.
+#[derive(Serialize)]
+struct Message {
+    time: Timestamp,
+    from_store: Number,
+    /// Null if the peer was removed since.
+    to_store: Option<Number>,
+    to_peer: Number,
+    term: Number,
+    kind: String,
+    outcome: String,
+    /// Until the outcome of the first one was known.
+    microseconds: Number,
+    count: Number,
+    what: String,
+    #[serde(skip)]
+    exchange: Exchange,
+}
+
+/// Asks each replica of a Region, or of the only one.
+pub(super) fn ask(
+    target: &Target,
+    survey: &Survey,
+    id: Option<u64>,
+    last_term: Option<u64>,
+) -> Result<Messages, CliError> {
+    let only = survey.regions.keys().next().filter(|_| survey.regions.len() == 1);
+    let id = id.or(only.copied()).ok_or_else(|| {
+        let why = format!("there are {}", survey.regions.len());
+        CliError::usage("which Region?", why, "--region ID, one of neoctl region list")
+    })?;
+    let region = survey.region(id)?;
+    let (told, problems) =
+        target.ask_stores(region.replicas.keys().copied(), |it| it.messages(id))?;
+    let sent = told.into_iter().flat_map(|(store, all)| all.into_iter().map(move |it| (store, it)));
+    let sent = sent.filter(|(_, it)| last_term.is_none_or(|last| it.term <= last));
+    Ok(Messages { problems, ..Messages::new(region, sent) })
+}
+
+impl Messages {
+    /// From exchanges, each with the store that has begun it.
+    pub fn new(region: &Region, sent: impl Iterator<Item = (u64, Exchange)>) -> Messages {
+        let name = |name: &str| name.split_once('_').unwrap_or_default().1.to_lowercase();
+        let messages = sent.map(|(store, exchange)| Message {
+            time: Timestamp(exchange.sent_us / 1000),
+            from_store: Number(store),
+            to_store: region.timeline.peers.get(&exchange.to).copied().map(Number),
+            to_peer: Number(exchange.to),
+            term: Number(exchange.term),
+            kind: name(exchange.request().as_str_name()),
+            outcome: name(exchange.outcome().as_str_name()),
+            microseconds: Number(exchange.answered_us.saturating_sub(exchange.sent_us)),
+            count: Number(exchange.count),
+            what: request(&exchange),
+            exchange,
+        });
+        let mut messages: Vec<_> = messages.collect();
+        messages.sort_by_key(|message| message.exchange.sent_us);
+        let stores = region.descriptor.peers.iter().map(|peer| peer.store);
+        let untold =
+            stores.filter(|store| !region.replicas.contains_key(store)).map(Number).collect();
+        Messages { region: Number(region.descriptor.id), messages, untold, problems: Vec::new() }
+    }
+
+    /// The arrows of one term, in the order of time.
+    fn rows(&self, term: u64, stores: &BTreeSet<Option<Number>>) -> Vec<Row> {
+        let mut rows = Vec::new();
+        for message in self.messages.iter().filter(|it| it.term.0 == term) {
+            let [from, to] = [Some(message.from_store), message.to_store]
+                .map(|store| stores.range(..store).count());
+            let (exchange, mut what) = (&message.exchange, message.what.clone());
+            let answer = answer(exchange);
+            if exchange.count > 1 {
+                let until = Timestamp(exchange.last_sent_us / 1000).of_day();
+                what += &format!(" (×{}, until {until})", exchange.count);
+            }
+            rows.push((exchange.sent_us, arrow(stores.len(), from, to, answer.is_some()), what));
+            rows.extend(
+                answer
+                    .map(|what| (exchange.answered_us, arrow(stores.len(), to, from, true), what)),
+            );
+        }
+        rows.sort_by_key(|(at_us, ..)| *at_us);
+        let row =
+            |(at_us, arrow, what)| Row::new(vec![Timestamp(at_us / 1000).of_day(), arrow, what]);
+        rows.into_iter().map(row).collect()
+    }
+}
+
+fn request(exchange: &Exchange) -> String {
+    let Exchange { after, last, .. } = *exchange;
+    match exchange.request() {
+        Request::PreVote => format!("pre-vote: my log ends at {last}"),
+        Request::Vote => format!("vote for me: my log ends at {last}"),
+        // Further ones of these may have begun elsewhere.
+        Request::Append if last <= after || exchange.outcome() != Outcome::Accepted => {
+            format!("append after {after}")
+        }
+        Request::Append if last - after == 1 => format!("append {last}"),
+        Request::Append => format!("append {} to {last}", after + 1),
+        Request::Heartbeat => "heartbeat".into(),
+        Request::Snapshot => "snapshot".into(),
+        Request::TransferLeader => "I hand the lead over".into(),
+        Request::Unknown => "what this release does not know".into(),
+    }
+}
+
+/// What came back, if anything did.
+fn answer(exchange: &Exchange) -> Option<String> {
+    let words = match (exchange.outcome(), exchange.request()) {
+        (Outcome::NoAnswer, _) => return None,
+        (Outcome::Conflict, _) => {
+            return Some(format!("conflict: I lack your entry {}", exchange.after));
+        }
+        (Outcome::Accepted, Request::PreVote) => "I would vote for you",
+        (Outcome::Accepted, Request::Vote) => "I vote for you",
+        (Outcome::Accepted, Request::Append) => "appended",
+        (Outcome::Accepted, Request::Snapshot) => "installed",
+        (Outcome::Accepted, _) => "heard",
+        (Outcome::Denied, _) => "no",
+        (Outcome::HigherVote, _) => "no: I know of a later election",
+        (Outcome::Refused, _) => "refused: the replica is not ready, or not there",
+        (Outcome::Unknown, _) => "what this release does not know",
+    };
+    Some(words.into())
+}
+
+/// The lines of so many stores, with an arrow from one of them to another.
+fn arrow(stores: usize, from: usize, to: usize, arrives: bool) -> String {
+    let (from, to) = (from * GAP, to * GAP);
+    let (tail, head) = if from < to { ('├', '▶') } else { ('┤', '◀') };
+    let between = from.min(to) + 1..from.max(to);
+    let columns = (0..=stores.saturating_sub(1) * GAP).map(|column| match column {
+        _ if column == from => tail,
+        _ if between.contains(&column) && column.abs_diff(to) == 1 => {
+            if arrives {
+                head
+            } else {
+                '✗'
+            }
+        }
+        _ if between.contains(&column) => '─',
+        _ if column % GAP == 0 => '│',
+        _ => ' ',
+    });
+    columns.collect()
+}
+
+impl Answer for Messages {
+    const SCHEMA: &'static str = "raft-messages";
+    const ROWS: Option<&'static str> = Some("messages");
+
+    fn page(&self, page: &mut Page) {
+        let stores: BTreeSet<_> =
+            self.messages.iter().flat_map(|it| [Some(it.from_store), it.to_store]).collect();
+        let name = |store: &Option<Number>| store.map_or("gone".into(), |it| it.to_string());
+        let names: String = stores.iter().map(|store| format!("{:GAP$}", name(store))).collect();
+        let terms: BTreeSet<_> = self.messages.iter().map(|it| it.term.0).collect();
+        for &term in terms.iter().rev() {
+            page.heading(&format!("Term {term} of Region {}", self.region));
+            let mut rows =
+                vec![Row::new(vec![String::new(), names.trim_end().into(), String::new()])];
+            rows.extend(self.rows(term, &stores));
+            let titles = vec!["time (UTC)", "store", "message"];
+            page.table(&Table { titles, rows, overflow: Overflow::Wrap });
+            page.blank();
+        }
+        match terms.is_empty() {
+            true => {
+                page.text("No message is known. Only a leader or a candidate with peers sends any.")
+            }
+            false => page
+                .dim("✗ no answer · ×N: so many messages that fared the same; the first is drawn"),
+        }
+        for store in &self.untold {
+            page.dim(&format!("store {store} was not reached, so what it has sent is missing"));
+        }
+        self.problems.iter().for_each(|problem| page.problem(problem));
+    }
+
+    fn is_negative(&self) -> bool {
+        self.messages.is_empty()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.problems.clone()
+    }
+}

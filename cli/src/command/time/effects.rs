@@ -1,0 +1,124 @@
+//! `raft replay INDEX`: the commands of one entry, the rows that they wrote, and the values after.
+
+use std::collections::BTreeSet;
+
+use neokv_encoding::hlc;
+use neokv_inspect::Source;
+use neokv_inspect::key_dump::KeyDump;
+use neokv_inspect::raft::{self, LogQuery};
+use serde::Serialize;
+
+use super::{AsOf, Replay, UNKNOWN, empties, problems};
+use crate::command::changed_rows;
+use crate::command::get::Got;
+use crate::command::raft::entry;
+use crate::error::CliError;
+use crate::output::Answer;
+use crate::output::json::{Number, UserBytes};
+use crate::output::table::Page;
+
+/// Most keys of an entry that are followed.
+const KEYS: usize = 200;
+
+/// What one entry has done.
+#[derive(Serialize)]
+pub(crate) struct Effects {
+    region: Number,
+    index: Number,
+    state: &'static str,
+    commands: Vec<String>,
+    /// Namespaces of which it deletes all keys.
+    emptied: Vec<u32>,
+    keys: Vec<Effect>,
+    /// Further keys that it names, and those that the Region no longer has.
+    keys_left_out: usize,
+    #[serde(skip)]
+    problems: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Effect {
+    key: UserBytes,
+    namespace: u32,
+    /// If not, rows that were deleted are missing.
+    was_known: bool,
+    #[serde(flatten)]
+    after: AsOf,
+}
+
+/// Applies a log up to an entry, and compares the rows of its keys before and after it.
+pub(crate) fn of(region: Option<u64>, index: u64, source: &Source) -> Result<Effects, CliError> {
+    let query = LogQuery { region, from: Some(0), to: Some(index), limit: usize::MAX };
+    let log = raft::log(source, &query)?;
+    let found = log.entries.split_last().filter(|(last, _)| last.index == index);
+    let (asked, earlier) = found.ok_or_else(|| entry::missing(&log.state, index))?;
+    let named = entry::commands(asked).iter().flat_map(entry::keys);
+    // Apply turns away a key whose slot a split has taken, and the replay would not.
+    let (named, moved): (BTreeSet<_>, BTreeSet<_>) = named
+        .partition(|user| source.region_of(user.slot).is_some_and(|it| it.id == log.state.region));
+
+    let mut replay = Replay::new(&log)?;
+    earlier.iter().try_for_each(|entry| replay.apply(entry))?;
+    let before = named.iter().take(KEYS).map(|user| replay.dump(user));
+    let before = before.collect::<Result<Vec<_>, _>>()?;
+    replay.apply(asked)?;
+    let keys = named.iter().zip(before).map(|(user, before)| {
+        let was_known = before.is_some();
+        // A key that only this entry makes known has all its rows from it.
+        let dumps = replay.dump(user)?.map(|after| {
+            (before.unwrap_or_else(|| KeyDump { groups: Vec::new(), ..after.clone() }), after)
+        });
+        let after = AsOf::new(index, replay.value(user, hlc::ms(replay.clock))?, dumps);
+        Ok(Effect { key: UserBytes(user.key.clone()), namespace: user.namespace, was_known, after })
+    });
+    Ok(Effects {
+        region: Number(log.state.region),
+        index: Number(index),
+        state: asked.state.name(),
+        commands: entry::lines(asked),
+        emptied: entry::commands(asked).iter().filter_map(empties).collect(),
+        keys: keys.collect::<Result<_, CliError>>()?,
+        keys_left_out: named.len().saturating_sub(KEYS) + moved.len(),
+        problems: problems(&log),
+    })
+}
+
+impl Answer for Effects {
+    const SCHEMA: &'static str = "raft-replay";
+    const ROWS: Option<&'static str> = Some("keys");
+
+    fn page(&self, page: &mut Page) {
+        page.heading(&format!("Entry {} of Region {}, {}", self.index, self.region, self.state));
+        self.commands.iter().for_each(|line| page.hanging("  ", line));
+        for Effect { key, namespace, was_known, after } in &self.keys {
+            page.blank();
+            page.heading(&match namespace {
+                0 => key.to_string(),
+                _ => format!("{key} in namespace {namespace}"),
+            });
+            if let Some(rows) = after.rows.as_ref().filter(|rows| *was_known || !rows.is_empty()) {
+                changed_rows::table(rows, after.more, page);
+            }
+            if after.rows.is_some() && !was_known {
+                page.dim("deleted rows are not known: earlier entries are gone");
+            }
+            page.hanging("→ ", &after.value.as_ref().map_or_else(|| UNKNOWN.into(), Got::in_words));
+        }
+        page.blank();
+        for namespace in &self.emptied {
+            page.text(&format!("It deletes the ranges with all keys of namespace {namespace}."));
+        }
+        if self.keys_left_out > 0 {
+            page.dim(&format!(
+                "{} more keys: neoctl time KEY --at {}",
+                self.keys_left_out, self.index
+            ));
+        }
+        page.dim("Not shown: the applied record, and the key counts of slots.");
+        self.problems.iter().for_each(|problem| page.problem(problem));
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.problems.clone()
+    }
+}

@@ -1,0 +1,84 @@
+//! `slot heat` and `region top`: where the commands of clients go now.
+
+use std::cmp::Reverse;
+
+use neokv_encoding::slot::{SLOTS, SlotRange};
+use serde::Serialize;
+
+use super::{limit, or_dash};
+use crate::args::Top;
+use crate::error::CliError;
+use crate::load::{Commands, Load};
+use crate::output::json::Number;
+use crate::output::listing::{Listed, Listing, cells};
+use crate::survey::Survey;
+use crate::target::Target;
+
+/// One slot, or those of a Region.
+#[derive(Serialize)]
+pub(super) struct Busy {
+    /// First slot.
+    start: u16,
+    /// One past the last slot.
+    end: u16,
+    region: Option<Number>,
+    leader_store: Option<Number>,
+    reads_per_second: Number,
+    writes_per_second: Number,
+}
+
+pub(super) fn slots(top: Top, target: &Target, survey: &Survey) -> Result<Listing<Busy>, CliError> {
+    busiest(top, target, survey, (0..SLOTS).map(|start| SlotRange { start, end: start + 1 }))
+}
+
+pub(super) fn regions(
+    top: Top,
+    target: &Target,
+    survey: &Survey,
+) -> Result<Listing<Busy>, CliError> {
+    busiest(top, target, survey, survey.regions.values().map(|region| region.descriptor.slots))
+}
+
+fn busiest(
+    top: Top,
+    target: &Target,
+    survey: &Survey,
+    ranges: impl Iterator<Item = SlotRange>,
+) -> Result<Listing<Busy>, CliError> {
+    let earlier = Load::ask(target, survey.answering())?;
+    std::thread::sleep(top.time);
+    let mut load = Load::ask(target, earlier.stores.keys().copied())?;
+    load.since(&earlier);
+
+    let mut ranges: Vec<_> = ranges.filter(|slots| load.per_second(*slots, top.by) > 0).collect();
+    ranges.sort_by_cached_key(|slots| Reverse(load.per_second(*slots, top.by)));
+    let rows = ranges.iter().take(limit(top.limit)).map(|&slots| {
+        let region = survey.region_of(slots.start);
+        Busy {
+            start: slots.start,
+            end: slots.end,
+            region: region.map(|region| Number(region.descriptor.id)),
+            leader_store: region.and_then(|region| region.leader()).map(Number),
+            reads_per_second: Number(load.per_second(slots, Commands::Reads)),
+            writes_per_second: Number(load.per_second(slots, Commands::Writes)),
+        }
+    });
+    let rows = rows.collect();
+    let problems = survey.silent().chain(earlier.problems).chain(load.problems).collect();
+    Ok(Listing { rows, more: ranges.len() > limit(top.limit), problems })
+}
+
+impl Listed for Busy {
+    const SCHEMA: &'static str = "load";
+    const TITLES: &'static [&'static str] =
+        &["slots", ">Region", ">leader", ">reads/s", ">writes/s"];
+    const NONE: &'static str = "No such command came in that time. --time counts for longer.";
+    const REMARK: &'static str = "a command counts for the slot of its first key";
+
+    fn cells(&self) -> Vec<String> {
+        let slots = SlotRange { start: self.start, end: self.end };
+        let slots = if slots.len() == 1 { slots.start.to_string() } else { slots.to_string() };
+        let (region, leader) = (or_dash(self.region), or_dash(self.leader_store));
+        cells(&[&slots, &region, &leader, &self.reads_per_second, &self.writes_per_second])
+    }
+}
