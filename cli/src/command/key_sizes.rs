@@ -184,6 +184,10 @@ impl<C: Columns> Answer for Measured<C> {
         self.problems.iter().for_each(|problem| page.problem(problem));
     }
 
+    fn cursor(&self) -> Option<String> {
+        self.cursor.clone()
+    }
+
     fn is_negative(&self) -> bool {
         self.rows.is_empty()
     }

@@ -3,10 +3,12 @@
 //! A walk tells a terminal how far it is. Ctrl-C there ends it with what it has found so far and a
 //! cursor; a second Ctrl-C ends the program at once.
 
+use std::fmt::{Display, Write as _};
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
+use csv::{QuoteStyle, WriterBuilder};
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_inspect::key_list::{self, KeyList, KeyQuery, ListedKey, Observer, Part, Step};
@@ -15,14 +17,15 @@ use serde::{Serialize, Serializer};
 use signal_hook::consts::SIGINT;
 use signal_hook::flag;
 
-use super::{cursor, key_sizes, limit, or_dash};
+use super::{cursor, key_sizes, limit};
 use crate::args::{self, Args};
+use crate::bytes_input::escape;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::json::{Number, Timestamp, UserBytes};
-use crate::output::table::{Overflow, Page, Row, Table};
-use crate::output::{Answer, print};
+use crate::output::table::Page;
+use crate::output::{Answer, Form, print};
 
 /// Keys between two reports of progress.
 const REPORTED: u64 = 1 << 16;
@@ -118,10 +121,29 @@ fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeyQuer
 #[derive(Debug)]
 struct Keys(KeyList);
 
-/// One key in JSON.
+impl Keys {
+    fn json_lines(&self) -> io::Result<Vec<u8>> {
+        let mut lines = Vec::new();
+        for listed in &self.0.keys {
+            serde_json::to_writer(&mut lines, &in_json(listed))?;
+            lines.push(b'\n');
+        }
+        Ok(lines)
+    }
+
+    fn separated(&self, csv: &WriterBuilder) -> io::Result<Vec<u8>> {
+        let mut lines = csv.from_writer(Vec::new());
+        for listed in &self.0.keys {
+            lines.serialize(KeyView::new(listed, escape(&listed.user.key), |at| at.to_string()))?;
+        }
+        lines.into_inner().map_err(csv::IntoInnerError::into_error)
+    }
+}
+
+/// One key for scripts. JSON gives name and time in several ways, a cell in one.
 #[derive(Serialize)]
-struct KeyView {
-    key: UserBytes,
+struct KeyView<K, T> {
+    key: K,
     namespace: u32,
     slot: u16,
     /// Type as TYPE answers it; null if the record cannot be read.
@@ -132,19 +154,23 @@ struct KeyView {
     /// Number of elements, or bytes of a string.
     size: Option<Number>,
     /// When it expires; null for never.
-    expire: Option<Timestamp>,
+    expire: Option<T>,
 }
 
-impl From<&ListedKey> for KeyView {
-    fn from(listed: &ListedKey) -> KeyView {
+fn in_json(listed: &ListedKey) -> KeyView<UserBytes, Timestamp> {
+    KeyView::new(listed, UserBytes(listed.user.key.clone()), |at| at)
+}
+
+impl<K, T> KeyView<K, T> {
+    fn new(listed: &ListedKey, key: K, time: fn(Timestamp) -> T) -> KeyView<K, T> {
         KeyView {
-            key: UserBytes(listed.user.key.clone()),
+            key,
             namespace: listed.user.namespace,
             slot: listed.user.slot,
             kind: listed.kind.map(|kind| kind.name()),
             state: listed.state.name(),
             size: listed.size.map(Number),
-            expire: listed.expire_ms.map(Timestamp),
+            expire: listed.expire_ms.map(Timestamp).map(time),
         }
     }
 }
@@ -152,14 +178,17 @@ impl From<&ListedKey> for KeyView {
 /// `{keys: […], more, cursor}`.
 impl Serialize for Keys {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        fn each<S: Serializer>(keys: &[ListedKey], serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.collect_seq(keys.iter().map(in_json))
+        }
         #[derive(Serialize)]
-        struct View {
-            keys: Vec<KeyView>,
+        struct View<'a> {
+            #[serde(serialize_with = "each")]
+            keys: &'a [ListedKey],
             more: bool,
             cursor: Option<String>,
         }
-        let keys = self.0.keys.iter().map(KeyView::from).collect();
-        View { keys, more: self.0.next.is_some(), cursor: self.0.next.as_ref().map(cursor) }
+        View { keys: &self.0.keys, more: self.0.next.is_some(), cursor: self.cursor() }
             .serialize(serializer)
     }
 }
@@ -172,9 +201,8 @@ impl Answer for Keys {
         if self.0.keys.is_empty() {
             page.text(if self.0.next.is_some() { "no such keys so far" } else { "no such keys" });
         } else {
-            let rows = self.0.keys.iter().map(|listed| Row::new(cells(listed))).collect();
-            let titles = vec![">slot", ">namespace", "type", ">size", "state", "expires", "key"];
-            page.table(&Table { titles, rows, overflow: Overflow::Cut });
+            let titles = [">slot", ">namespace", "type", ">size", "state", "expires", "key"];
+            page.long_table(titles, &self.0.keys, cells);
         }
         if let Some(next) = &self.0.next {
             page.dim("there are more keys: --limit N, --limit 0 for all, or go on with");
@@ -183,6 +211,25 @@ impl Answer for Keys {
         for problem in &self.0.problems {
             page.problem(problem);
         }
+    }
+
+    fn lines(&self, form: Form) -> Option<io::Result<Vec<u8>>> {
+        let mut csv = WriterBuilder::new();
+        match form {
+            Form::Jsonl => Some(self.json_lines()),
+            Form::Csv => Some(self.separated(&csv)),
+            // An escaped key has no tab and no line end.
+            Form::Raw => {
+                Some(self.separated(
+                    csv.delimiter(b'\t').quote_style(QuoteStyle::Never).has_headers(false),
+                ))
+            }
+            _ => None,
+        }
+    }
+
+    fn cursor(&self) -> Option<String> {
+        self.0.next.as_ref().map(cursor)
     }
 
     fn is_negative(&self) -> bool {
@@ -194,15 +241,19 @@ impl Answer for Keys {
     }
 }
 
-fn cells(listed: &ListedKey) -> Vec<String> {
+fn cells(listed: &ListedKey, cells: &mut [String; 7]) {
     let ListedKey { user, kind, state, expire_ms, size } = listed;
-    vec![
-        user.slot.to_string(),
-        user.namespace.to_string(),
-        or_dash(kind.map(|kind| kind.name())),
-        or_dash(*size),
-        state.name().to_string(),
-        or_dash(expire_ms.map(Timestamp)),
-        UserBytes(Bytes::clone(&user.key)).to_string(),
-    ]
+    let expire = expire_ms.map(Timestamp);
+    let values: [&dyn Display; 7] = [
+        &user.slot,
+        &user.namespace,
+        &kind.map_or("-", |kind| kind.name()),
+        size.as_ref().map_or(&"-", |size| size),
+        &state.name(),
+        expire.as_ref().map_or(&"-", |at| at),
+        &UserBytes(user.key.clone()),
+    ];
+    for (cell, value) in cells.iter_mut().zip(values) {
+        let _cannot_fail = write!(cell, "{value}");
+    }
 }

@@ -34,7 +34,7 @@ pub mod table;
 pub mod viewer;
 
 use std::fmt::Write as _;
-use std::io;
+use std::io::{self, BufWriter, Write as _};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
@@ -138,6 +138,17 @@ pub trait Answer: Serialize {
         None
     }
 
+    /// The same text as [`rows`] makes for this form, from an answer that may have millions of
+    /// rows. The way through the JSON form takes kilobytes for each.
+    fn lines(&self, _form: Form) -> Option<io::Result<Vec<u8>>> {
+        None
+    }
+
+    /// What `--from` takes to go on, if the answer has ended early.
+    fn cursor(&self) -> Option<String> {
+        None
+    }
+
     /// Whether the answer is "no".
     fn is_negative(&self) -> bool {
         false
@@ -199,6 +210,10 @@ pub fn write(bytes: &[u8], environment: &mut Environment<'_>) -> Result<(), CliE
 
 impl<A: Answer> Envelope<'_, A> {
     fn render(&self, options: &Options, environment: &mut Environment<'_>) -> io::Result<Vec<u8>> {
+        if let Some(lines) = self.answer.lines(options.form) {
+            self.notes(self.answer.cursor().is_some(), environment);
+            return lines;
+        }
         let text = match options.form {
             Form::Table => {
                 let columns = options.width.or(environment.columns).unwrap_or(usize::MAX);
@@ -210,7 +225,13 @@ impl<A: Answer> Envelope<'_, A> {
                 self.answer.page(&mut page);
                 page.finish()
             }
-            Form::Json => serde_json::to_string_pretty(self)? + "\n",
+            // It may have hundreds of megabytes, so all but its line end is printed as it is made.
+            Form::Json => {
+                let mut stdout = BufWriter::with_capacity(1 << 16, &mut *environment.stdout);
+                serde_json::to_writer_pretty(&mut stdout, self)?;
+                stdout.flush()?;
+                "\n".into()
+            }
             Form::JsonLine => serde_json::to_string(&rows::tree(self)?)? + "\n",
             Form::Yaml => yaml_serde::to_string(&rows::tree(self)?).map_err(io::Error::other)?,
             Form::Jsonl => self.rows(environment)?.json_lines()?,
@@ -223,23 +244,30 @@ impl<A: Answer> Envelope<'_, A> {
         Ok(text.into_bytes())
     }
 
-    /// The rows of the answer. What has no place in a row goes to stderr.
     fn rows(&self, environment: &mut Environment<'_>) -> io::Result<Rows> {
         let rows = Rows::new(rows::tree(self.answer)?, A::ROWS);
+        self.notes(rows.has_more, environment);
+        Ok(rows)
+    }
+
+    /// What has no place in a row goes to stderr.
+    fn notes(&self, has_more: bool, environment: &mut Environment<'_>) {
         let mut page = Page::new(usize::MAX, Paints::choose(Color::Never, environment).stderr);
         if let Some(source) = self.source {
             source.page(&mut page);
         }
         self.answer.problems().iter().for_each(|problem| page.problem(problem));
-        if rows.has_more {
+        if has_more {
             page.text("there are more rows: --limit N, --limit 0 for all");
         }
-        rows.cursor.iter().for_each(|cursor| page.text(&format!("go on with --from {cursor}")));
+        self.answer
+            .cursor()
+            .iter()
+            .for_each(|cursor| page.text(&format!("go on with --from {cursor}")));
         page.finish()
             .lines()
             .filter(|line| !line.is_empty())
             .for_each(|line| environment.note(line));
-        Ok(rows)
     }
 }
 

@@ -1,6 +1,6 @@
 //! One line for each row of an answer, for `jq`, a spreadsheet or `cut`.
 //!
-//! Rows and columns are those of the JSON form, so no command has code for these:
+//! Rows and columns are those of the JSON form, so commands need no code for these:
 //!
 //! ```text
 //!   jsonl   {"key":{"hex":"61","escaped":"a","decoded":"a"},"slot":15495,"expire":null}
@@ -27,18 +27,15 @@ pub(super) struct Rows {
     rows: Vec<Value>,
     /// Whether a limit has left some out.
     pub(super) has_more: bool,
-    /// What `--from` takes to go on.
-    pub(super) cursor: Option<String>,
 }
 
 impl Rows {
     /// The list in a field of the answer, or else the answer as one row.
     pub(super) fn new(mut answer: Value, field: Option<&str>) -> Rows {
         let has_more = answer.get("more").and_then(Value::as_bool).unwrap_or(false);
-        let cursor = answer.get("cursor").and_then(Value::as_str).map(str::to_owned);
         let list = field.and_then(|field| answer.get_mut(field)?.as_sequence_mut());
         let rows = list.map(std::mem::take).unwrap_or_else(|| vec![answer]);
-        Rows { rows, has_more, cursor }
+        Rows { rows, has_more }
     }
 
     pub(super) fn json_lines(&self) -> io::Result<String> {

@@ -5,6 +5,8 @@
 //! command) or wrapped (a sentence). Without a terminal nothing is cut and nothing is wrapped, so
 //! that `grep` sees whole lines.
 
+use std::iter::repeat_n;
+
 use neokv_encoding::explain::{
     Explained,
     columns::{break_lines, cut, pad, pad_left, width},
@@ -211,13 +213,7 @@ impl Page {
     /// A table.
     pub fn table(&mut self, table: &Table) {
         let widths = table.widths();
-        let before: usize = widths.iter().rev().skip(1).map(|width| width + GAP.len()).sum();
-        let last = self.columns.saturating_sub(before).max(12);
-        let titles: Vec<String> =
-            table.titles.iter().map(|title| title.trim_start_matches('>').to_string()).collect();
-        let head = table.line(&titles, &widths);
-        self.out.push_str(&self.paint.dim(head.trim_end()));
-        self.out.push('\n');
+        let last = self.titles(table, &widths);
         for row in &table.rows {
             let text = row.cells.first().map_or("", String::as_str);
             match row.kind {
@@ -226,6 +222,57 @@ impl Page {
                 Kind::Problem => self.problem(text),
             }
         }
+    }
+
+    /// A table that may have millions of rows, all in ASCII; its last column is cut. `fill` writes
+    /// the cells of one row into empty texts, so no row takes memory of its own.
+    pub fn long_table<T, const N: usize>(
+        &mut self,
+        titles: [&'static str; N],
+        items: &[T],
+        fill: impl Fn(&T, &mut [String; N]),
+    ) {
+        let mut cells = titles.map(|_| String::new());
+        let (mut texts, mut lengths) = (String::new(), Vec::with_capacity(items.len()));
+        let mut widths = titles.map(|title| title.trim_start_matches('>').len());
+        for item in items {
+            cells.iter_mut().for_each(String::clear);
+            fill(item, &mut cells);
+            for (cell, width) in cells.iter().zip(&mut widths) {
+                texts.push_str(cell);
+                *width = cell.len().max(*width);
+            }
+            lengths.push(cells.each_ref().map(String::len));
+        }
+        let table = Table { titles: titles.into(), rows: Vec::new(), overflow: Overflow::Cut };
+        let (last, mut rest) = (self.titles(&table, &widths), texts.as_str());
+        for lengths in lengths {
+            for (column, ((length, width), title)) in
+                (1..).zip(lengths.into_iter().zip(widths).zip(titles))
+            {
+                let cell;
+                (cell, rest) = rest.split_at(length);
+                if column < N {
+                    let before = if title.starts_with('>') { width - length } else { 0 };
+                    self.out.extend(repeat_n(' ', before));
+                    self.out.push_str(cell);
+                    self.out.extend(repeat_n(' ', width - length - before + GAP.len()));
+                } else if length > last {
+                    self.verbatim(&cut(cell, last));
+                } else {
+                    self.verbatim(cell);
+                }
+            }
+        }
+    }
+
+    /// Writes the first line of a table. Returns the columns that are left for its last cells.
+    fn titles(&mut self, table: &Table, widths: &[usize]) -> usize {
+        let titles: Vec<String> =
+            table.titles.iter().map(|title| title.trim_start_matches('>').to_string()).collect();
+        self.verbatim(&self.paint.dim(table.line(&titles, widths).trim_end()));
+        let before: usize = widths.iter().rev().skip(1).map(|width| width + GAP.len()).sum();
+        self.columns.saturating_sub(before).max(12)
     }
 
     fn row(&mut self, table: &Table, row: &Row, widths: &[usize], last: usize) {

@@ -203,6 +203,11 @@ fn answered(model: &mut Model, query: Query, mut answer: Answer, took_ms: u64) {
     // A load over a long time says little about now, so one more look follows soon.
     let is_average = matches!(&answer, Answer::Load(load) if load.over_us > RECENT_US);
     let due_ms = now_ms(model).saturating_add(if is_average { 1 } else { pause });
+    // Each new end of a followed log brings a new page, so the log waits as long as that must.
+    if model.screen == Screen::Log && matches!(query, Query::Page { .. }) {
+        let logs = model.answers.iter_mut().filter(|it| matches!(it.query, Query::Log { .. }));
+        logs.for_each(|log| log.due_ms = log.due_ms.max(due_ms));
+    }
     model.answers.retain(|known| known.query != query);
     model.answers.push_front(Answered { query, answer, due_ms });
     // Pages make room before lists: each step through a list brings one.

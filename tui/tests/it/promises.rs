@@ -2,7 +2,7 @@
 
 use neotui::export::Format;
 use neotui::keymap::Keymap;
-use neotui::query::Answer;
+use neotui::query::{Answer, Query};
 use neotui::update::{Effect, Message, Mouse, Taught, update};
 
 use crate::golden::Program;
@@ -52,6 +52,21 @@ fn one_question_is_under_way_and_a_costly_one_is_repeated_seldom() {
     }
     update(&mut model, Message::Answered(query, Answer::Page("took 50 ms".into()), 50));
     assert_eq!((11..30).find(|second| !update(&mut model, survey(*second)).is_empty()), Some(15));
+}
+
+#[test]
+fn a_followed_log_waits_as_long_as_the_page_of_its_last_entry() {
+    let mut program = Program::new();
+    program.0.press("4");
+    program.story([0].into_iter());
+    let model = &mut program.0.model;
+    let page = Query::Page { line: "raft replay 7".into(), columns: 78 };
+    update(model, Message::Answered(page, Answer::Page("took 40 ms".into()), 40));
+    let asked = (1..6).find(|second| {
+        let effects = update(model, Message::Surveyed(0, Ok(story::survey(*second))));
+        matches!(effects[..], [Effect::Ask(Query::Log { .. })])
+    });
+    assert_eq!(asked, Some(4));
 }
 
 #[test]
