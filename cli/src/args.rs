@@ -23,7 +23,7 @@ use neokv_encoding::key::{RaftStateKind, RegionKind, UserKey};
 use neokv_encoding::metadata::DataType;
 use neokv_encoding::slot::SLOTS;
 
-pub use self::directory::{Annotate, DumpKey, Get, KeyFilter, Keys, Raft, RaftLog, Time};
+pub use self::directory::{Annotate, DumpKey, EntryAt, Get, KeyFilter, Keys, Raft, RaftLog, Time};
 pub use self::encode::{
     CollectionArgs, CollectionValue, DataKey, Encode, EncodedValue, StringValue, SystemKey,
 };

@@ -75,26 +75,12 @@ Examples:
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl raft entry 3")]
-    Entry {
-        /// Its index
-        #[arg(value_parser = number)]
-        index: u64,
-        /// The Region; needed if there are several
-        #[arg(long, value_parser = number)]
-        region: Option<u64>,
-    },
+    Entry(EntryAt),
     /// Show the rows that one entry has written, and the values that they make
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl raft replay 3")]
-    Replay {
-        /// Its index
-        #[arg(value_parser = number)]
-        index: u64,
-        /// The Region; needed if there are several
-        #[arg(long, value_parser = number)]
-        region: Option<u64>,
-    },
+    Replay(EntryAt),
     /// Draw the messages between the replicas of a Region, with their answers
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -139,6 +125,17 @@ Examples:
         #[arg(long, value_parser = number)]
         region: Option<u64>,
     },
+}
+
+/// One entry of a log.
+#[derive(Clone, Copy, Debug, Args)]
+pub struct EntryAt {
+    /// Its index
+    #[arg(value_parser = number)]
+    pub index: u64,
+    /// The Region; needed if there are several
+    #[arg(long, value_parser = number)]
+    pub region: Option<u64>,
 }
 
 /// Arguments of `raft log`.

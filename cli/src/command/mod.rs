@@ -38,7 +38,7 @@ use neokv_inspect::Source;
 use neokv_inspect::progress::Progress;
 use neokv_inspect::scan::{Report, Scanned};
 
-use crate::args::{Args, Command, Raft, Region, Slot, Store};
+use crate::args::{Args, Command, EntryAt, Raft, Region, Slot, Store};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -151,12 +151,12 @@ fn run_raft(args: &Args, raft: &Raft, environment: &mut Environment<'_>) -> Resu
         Raft::Log(ref log) => {
             answer(args, About::Region(log.region), environment, |source| raft::log(log, source))
         }
-        Raft::Entry { index, region } => {
+        Raft::Entry(EntryAt { index, region }) => {
             answer(args, About::Region(region), environment, |source| {
                 raft::entry::one(region, index, source)
             })
         }
-        Raft::Replay { index, region } => {
+        Raft::Replay(EntryAt { index, region }) => {
             answer(args, About::Region(region), environment, |source| {
                 time::effects::of(region, index, source)
             })
