@@ -1,6 +1,6 @@
-//! Compiles `proto/neokv.proto` twice: with prost into the types that the server uses, and into a
-//! table of the same messages (numbers, names, types, comments) that `explain` walks. And
-//! `proto/meta.proto` with prost. None of it needs a `protoc`.
+//! Compiles the files of `proto` twice: with prost into the types that the servers use, and into a
+//! table of the same messages (numbers, names, types, comments) that `explain` walks. None of it
+//! needs a `protoc`.
 
 use std::{env, error::Error, fmt::Write as _, fs, path::PathBuf};
 
@@ -13,11 +13,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed={PROTO}");
     println!("cargo:rerun-if-changed={META_PROTO}");
     println!("cargo:rerun-if-changed=build.rs");
-    let files = protox::compile([PROTO], ["proto"])?;
+    let files = protox::compile([PROTO, META_PROTO], ["proto"])?;
     let table = table(&files)?;
     prost_build::Config::new().bytes(["."]).compile_fds(files)?;
-    let meta_files = protox::compile([META_PROTO], ["proto"])?;
-    prost_build::Config::new().bytes(["."]).compile_fds(meta_files)?;
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("messages.rs"), table)?;
     Ok(())
 }
@@ -28,6 +26,9 @@ fn table(files: &FileDescriptorSet) -> Result<String, Box<dyn Error>> {
     let pool = DescriptorPool::from_file_descriptor_set(files.clone())?;
     let mut out = String::from("&[\n");
     for message in pool.all_messages() {
+        if pool.all_messages().filter(|other| other.name() == message.name()).count() > 1 {
+            return Err(format!("{}: explain needs a name of its own", message.full_name()).into());
+        }
         let file = message.parent_file();
         let comment = |path: &[i32]| {
             let info = file.file_descriptor_proto().source_code_info.as_ref();
@@ -40,11 +41,14 @@ fn table(files: &FileDescriptorSet) -> Result<String, Box<dyn Error>> {
         let why = comment(message.path());
         writeln!(out, "    Message {{ name: {:?}, why: {why:?}, fields: &[", message.name())?;
         for field in message.fields() {
-            let why = comment(field.path());
+            let why = match (comment(field.path()), field.kind()) {
+                (own, Kind::Message(inner)) if own.is_empty() => comment(inner.path()),
+                (own, _) => own,
+            };
             let kind = match field.kind() {
                 Kind::Message(inner) => format!("FieldKind::Message({:?})", inner.name()),
                 Kind::Bool => "FieldKind::Bool".to_string(),
-                Kind::Bytes => "FieldKind::Bytes".to_string(),
+                Kind::Bytes | Kind::String => "FieldKind::Bytes".to_string(),
                 Kind::Uint32 => "FieldKind::Uint32".to_string(),
                 Kind::Uint64 => "FieldKind::Uint64".to_string(),
                 Kind::Fixed64 => "FieldKind::Fixed64".to_string(),

@@ -13,10 +13,8 @@ mod traffic;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use clap::builder::{
-    FalseyValueParser, OsStringValueParser, PossibleValuesParser, TypedValueParser,
-};
-use clap::{Args as ClapArgs, FromArgMatches as _, Parser, Subcommand};
+use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser};
+use clap::{Args as ClapArgs, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{RaftStateKind, RegionKind, UserKey};
@@ -35,7 +33,7 @@ use crate::bytes_input::BytesArg;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::target::Target;
-use crate::{cluster, guard, output};
+use crate::{cluster, guard, output, variables};
 
 /// Examples before usage.
 const TEMPLATE: &str = "{about}\n\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}";
@@ -84,14 +82,7 @@ pub struct Args {
     #[command(flatten)]
     pub target: Target,
     /// Take options from a table of ~/.config/neokv/neoctl.toml
-    #[arg(
-        long,
-        global = true,
-        value_name = "NAME",
-        display_order = output::GLOBAL + 4,
-        env = "NEOKV_PROFILE",
-        hide_env_values = true
-    )]
+    #[arg(long, global = true, value_name = "NAME", display_order = output::GLOBAL + 4)]
     pub profile: Option<String>,
     /// Ask again after each such pause (2s, 500ms); a pipe gets lines of JSON
     #[arg(
@@ -104,7 +95,6 @@ pub struct Args {
     pub watch: Option<Duration>,
     /// Tell of each call to a server, on stderr
     #[arg(short, long, global = true, display_order = output::GLOBAL + 6)]
-    #[arg(env = "NEOKV_VERBOSE", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub verbose: bool,
     /// What may be changed
     #[command(flatten)]
@@ -118,6 +108,12 @@ pub struct Args {
 }
 
 impl Args {
+    /// The command line with its environment variables.
+    #[must_use]
+    pub fn with_variables() -> clap::Command {
+        variables::declare(Args::command())
+    }
+
     /// Reads a command line, which begins with the program's name. `command` is that of this type,
     /// perhaps with the defaults of a profile.
     ///
@@ -422,10 +418,8 @@ fn score(text: &str) -> Result<f64, String> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     #[test]
     fn the_command_line_makes_sense_to_clap() {
-        super::Args::command().debug_assert();
+        super::Args::with_variables().debug_assert();
     }
 }

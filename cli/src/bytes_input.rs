@@ -12,6 +12,7 @@
 //! A bare text that looks like hexadecimal is taken as text, with a hint.
 
 use std::ffi::{OsStr, OsString};
+use std::fmt::Write as _;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt as _;
 
@@ -185,7 +186,9 @@ fn simple(letter: u8) -> Option<u8> {
 /// Bytes as text that [`unescape`] reads back: printable ASCII as it is, everything else escaped.
 #[must_use]
 pub fn escape(bytes: &[u8]) -> String {
-    bytes.escape_ascii().to_string()
+    let mut text = String::with_capacity(2 * bytes.len());
+    let _cannot_fail = write!(text, "{}", bytes.escape_ascii());
+    text
 }
 
 /// Digits and letters of hexadecimal only, some of each: a number or a word is not hexadecimal.

@@ -36,7 +36,7 @@ impl Capture {
         let words = shlex::split(&format!("neoctl {line}"))
             .ok_or_else(|| wrong("a quote is not closed"))?;
         let words: Vec<OsString> = words.into_iter().map(OsString::from).collect();
-        let mut args = match Args::read(Args::command().mut_args(|arg| arg.env(None)), &words) {
+        let mut args = match Args::read(Args::command(), &words) {
             Ok(args) => args,
             Err(help) if !help.use_stderr() => return Ok(help.to_string()),
             Err(error) => return Err(wrong(error.to_string().trim_start_matches("error: "))),

@@ -38,14 +38,11 @@ pub struct Options {
         help_heading = HEADING,
         display_order = ORDER,
         value_name = "HOST:PORT,…",
-        value_delimiter = ',',
-        env = "NEOKV_META",
-        hide_env_values = true
+        value_delimiter = ','
     )]
     pub meta: Vec<String>,
     /// Ask this store of the cluster, and not the leader
     #[arg(long, global = true, help_heading = HEADING, display_order = ORDER, value_name = "ID")]
-    #[arg(env = "NEOKV_STORE", hide_env_values = true)]
     pub store: Option<u64>,
     /// Ask one server without --meta: neostore at its store port, neometa at its --bind
     #[arg(
@@ -55,7 +52,6 @@ pub struct Options {
         display_order = ORDER,
         value_name = "HOST:PORT"
     )]
-    #[arg(env = "NEOKV_SERVER", hide_env_values = true)]
     pub server: Option<String>,
     /// Certificate of the cluster's authority, as PEM
     #[arg(
@@ -63,9 +59,7 @@ pub struct Options {
         global = true,
         help_heading = HEADING,
         display_order = ORDER + 1,
-        value_name = "FILE",
-        env = "NEOKV_TLS_CA",
-        hide_env_values = true
+        value_name = "FILE"
     )]
     pub tls_ca: Option<PathBuf>,
     /// Certificate that neoctl shows
@@ -74,9 +68,7 @@ pub struct Options {
         global = true,
         help_heading = HEADING,
         display_order = ORDER + 2,
-        value_name = "FILE",
-        env = "NEOKV_TLS_CERT",
-        hide_env_values = true
+        value_name = "FILE"
     )]
     pub tls_cert: Option<PathBuf>,
     /// Private key of that certificate
@@ -85,9 +77,7 @@ pub struct Options {
         global = true,
         help_heading = HEADING,
         display_order = ORDER + 3,
-        value_name = "FILE",
-        env = "NEOKV_TLS_KEY",
-        hide_env_values = true
+        value_name = "FILE"
     )]
     pub tls_key: Option<PathBuf>,
     /// Name in the servers' certificates [default: the host in their addresses]
@@ -96,9 +86,7 @@ pub struct Options {
         global = true,
         help_heading = HEADING,
         display_order = ORDER + 4,
-        value_name = "NAME",
-        env = "NEOKV_TLS_NAME",
-        hide_env_values = true
+        value_name = "NAME"
     )]
     pub tls_name: Option<String>,
     /// How long a server may take to answer
@@ -110,9 +98,7 @@ pub struct Options {
         value_name = "TIME",
         value_parser = duration,
         // An election among them is over by then.
-        default_value = "10s",
-        env = "NEOKV_TIMEOUT",
-        hide_env_values = true
+        default_value = "10s"
     )]
     pub timeout: Duration,
 }

@@ -110,8 +110,9 @@ codes! {
         "Tools reach neostore at its --store-port and neometa at its --bind, with the \
          certificates of the cluster. A server ends a session that is silent for a minute.";
     REDIS = "NEO-C-0007", CannotOpen, "The Redis port of a store gives no answer",
-        "trace and bench are Redis clients. They need a port without TLS, and take a password \
-         or token from NEOKV_PASSWORD. A write that got no answer may have taken effect.";
+        "trace and bench are Redis clients. They speak TLS with --redis-ca, and take a \
+         password or token from NEOKV_PASSWORD. A write that got no answer may have taken \
+         effect.";
     SYSTEM = "NEO-S-0001", CannotOpen, "A stream or the network cannot be used",
         "The operating system has refused something: a disk is full, or too many files are open. \
          A reader that stops early, as head does, is no error.";

@@ -107,7 +107,7 @@ fn with_ids(command: Command, above: &str, line: &[OsString]) -> Command {
 /// The source that a line names. The line is not whole yet, so only its options are read that every
 /// command has.
 fn target(line: &[OsString]) -> Option<Target> {
-    let command = Args::command().subcommand_required(false).arg_required_else_help(false);
+    let command = Args::with_variables().subcommand_required(false).arg_required_else_help(false);
     let (mut options, mut words) = (vec![OsString::from("neoctl")], line.iter());
     while let Some(word) = words.next() {
         let text = word.to_string_lossy();

@@ -19,7 +19,7 @@ pub struct Environment<'a> {
     /// The answer.
     pub stdout: &'a mut dyn Write,
     /// Notes and errors.
-    pub stderr: &'a mut dyn Write,
+    pub stderr: &'a mut (dyn Write + Send),
     /// Columns of the terminal that shows stdout, if one does.
     pub columns: Option<usize>,
     /// Its lines, if a longer page may go through a pager.
@@ -41,12 +41,9 @@ impl Environment<'_> {
         let _closed = writeln!(self.stderr, "note: {text}");
     }
 
-    /// Tells a terminal how far long work is, in place of what was told before. An empty text
-    /// clears the line.
+    /// See [`Progress::show`].
     pub fn progress(&mut self, text: &str) {
-        if self.stderr_is_terminal {
-            let _closed = write!(self.stderr, "\r\x1b[K{text}").and_then(|()| self.stderr.flush());
-        }
+        Progress::new(self.stderr, self.stderr_is_terminal).show(text);
     }
 
     /// Reads a line. A terminal is asked for it; a pipe is read to the end of its first line.
@@ -78,6 +75,23 @@ impl Environment<'_> {
             let _closed = writeln!(self.stderr);
         }
         line
+    }
+}
+
+/// Where long work tells how far it is, also from another thread.
+pub struct Progress<'a>(Option<&'a mut (dyn Write + Send)>);
+
+impl<'a> Progress<'a> {
+    /// Only a terminal is told.
+    pub fn new(stderr: &'a mut (dyn Write + Send), is_terminal: bool) -> Progress<'a> {
+        Progress(is_terminal.then_some(stderr))
+    }
+
+    /// Shows a text in place of the one before. An empty text clears the line.
+    pub fn show(&mut self, text: &str) {
+        if let Some(terminal) = &mut self.0 {
+            let _closed = write!(terminal, "\r\x1b[K{text}").and_then(|()| terminal.flush());
+        }
     }
 }
 

@@ -204,7 +204,8 @@ impl CliError {
                 "again in a moment; --store ID asks one of its replicas".into()
             }
             CliError::Redis { .. } => {
-                "redis-cli at this address; NEOKV_PASSWORD gives a password".into()
+                "redis-cli at this address; NEOKV_PASSWORD for a password, --redis-ca for TLS"
+                    .into()
             }
             CliError::Local { .. } => "again, when that is put right".into(),
             CliError::Runtime(_) => "again: the process may have too many files open".into(),

@@ -76,7 +76,9 @@ impl Plan {
         if !options.write {
             return Err(refused("this is a change", "the same with --write (-w)"));
         }
-        if let Some(id) = self.confirmation.as_ref().filter(|_| !options.yes) {
+        if self.confirmation.is_some() && options.yes {
+            environment.note(&format!("this will {effect}"));
+        } else if let Some(id) = &self.confirmation {
             let question = format!("This will {effect}.\nType {id} to go on");
             // A script would wait for ever, or lose a line of its input.
             let is_confirmed = environment.stdin_is_terminal

@@ -34,11 +34,13 @@
 //! | [`bytes_input`] | how bytes are written on a command line |
 //! | [`replay`] | the state with the log applied |
 //! | [`cluster`] | a live cluster, asked through its meta servers |
+//! | [`recorded`] | a cluster as one meta server has recorded it |
 //! | [`output`] | answers and their printers |
+//! | [`redis`] | a Redis client |
 //! | [`target`] | which store is asked |
 //! | [`survey`] | how every replica is at one moment |
 //! | [`load`] | how many commands each slot gets |
-//! | [`redis`] | a Redis client |
+//! | [`variables`] | the environment variable of each option |
 //! | [`args`] | the command line |
 //! | [`profile`] | options under a name |
 //! | [`completion`] | what a shell offers for Tab |
@@ -82,10 +84,12 @@ pub mod load;
 pub mod output;
 pub mod playground;
 pub mod profile;
+pub mod recorded;
 pub mod redis;
 pub mod replay;
 pub mod survey;
 pub mod target;
+pub mod variables;
 pub mod watch;
 
 use std::ffi::OsString;
@@ -113,24 +117,25 @@ pub fn run(
     environment: &mut Environment<'_>,
 ) -> Exit {
     let line: Vec<OsString> = arguments.into_iter().collect();
-    let mut args = match Args::read(Args::command(), &line) {
+    let mut args = match Args::read(Args::with_variables(), &line) {
         Ok(args) => args,
-        Err(error) => return usage(&error, environment),
+        Err(error) => return usage(&error, &line, environment),
     };
-    let answered =
-        match args.profile.clone() {
-            None => answer(&args, &line, environment),
-            // The line is read once more, with other defaults.
-            Some(name) => profile::apply(Args::command(), &name, environment).and_then(|command| {
+    let answered = match args.profile.clone() {
+        None => answer(&args, &line, environment),
+        // The line is read once more, with other defaults.
+        Some(name) => {
+            profile::apply(Args::with_variables(), &name, environment).and_then(|command| {
                 match Args::read(command, &line) {
                     Ok(again) => {
                         args = again;
                         answer(&args, &line, environment)
                     }
-                    Err(error) => Ok(usage(&error, environment)),
+                    Err(error) => Ok(usage(&error, &line, environment)),
                 }
-            }),
-        };
+            })
+        }
+    };
     match answered {
         Ok(exit) => exit,
         Err(CliError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => Exit::Ok,
@@ -186,10 +191,12 @@ fn become_tui(line: &[OsString]) -> CliError {
 }
 
 /// Help and version are answers; everything else that clap says is a mistake in the arguments.
-fn usage(error: &clap::Error, environment: &mut Environment<'_>) -> Exit {
+fn usage(error: &clap::Error, line: &[OsString], environment: &mut Environment<'_>) -> Exit {
     let text = error.render().to_string();
     if error.use_stderr() {
         let _closed = environment.stderr.write_all(text.as_bytes());
+        let notes = variables::behind(error, &Args::with_variables(), line);
+        notes.iter().for_each(|note| environment.note(note));
         Exit::Usage
     } else {
         let _closed = environment.stdout.write_all(text.as_bytes());

@@ -27,7 +27,7 @@ use crate::guard::Plan;
 use crate::output::stream::Stream;
 use crate::output::table::Page;
 use crate::output::{self, Answer};
-use crate::redis::Connection;
+use crate::redis::{Connection, Credentials};
 use crate::target::Target;
 
 /// How long anything may take that must happen, on a busy machine.
@@ -105,7 +105,7 @@ impl Playground {
         // One after the other, so that their ids are their numbers.
         (1..=3).try_for_each(|number| self.add_store(number))?;
         let serves = |number| {
-            let info = Connection::open(&self.address(number), None, PATIENCE)
+            let info = Connection::open(&self.address(number), &Credentials::default(), PATIENCE)
                 .and_then(|mut it| it.call(&["CLUSTER", "INFO"]));
             info.is_ok_and(|info| {
                 info.as_text().is_some_and(|text| text.contains("cluster_state:ok"))

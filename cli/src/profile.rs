@@ -6,8 +6,9 @@
 //! timeout = "30s"
 //! ```
 //!
-//! A profile takes the place of the environment variables: of all of them, so that the addresses of
-//! one cluster never meet the certificates of another. The command line still comes first.
+//! A profile has the options that every command has. It takes the place of all their environment
+//! variables, so that the addresses of one cluster never meet the certificates of another. The
+//! command line still comes first.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -17,6 +18,7 @@ use clap::{Arg, Command, CommandFactory as _};
 use crate::args::Args;
 use crate::environment::Environment;
 use crate::error::CliError;
+use crate::variables;
 
 /// The same command line, with the options of a profile as its defaults.
 ///
@@ -58,7 +60,7 @@ pub fn apply(
 
 /// The name of an option that a profile may set.
 fn settable(arg: &Arg) -> Option<&str> {
-    arg.get_env().and(arg.get_long()).filter(|name| *name != "profile")
+    variables::option(arg).filter(|name| *name != "profile")
 }
 
 fn file(environment: &Environment<'_>) -> PathBuf {

@@ -1,22 +1,65 @@
 //! A Redis client, for `trace`, `bench` and the lessons.
 
+pub mod tls;
+
 use std::ffi::OsString;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use neokv_inspect::online::Clients;
 use neokv_resp::client::{Decoder, Value, encode_command};
 
+use crate::environment::Environment;
 use crate::error::CliError;
 
 /// The environment variable with a password, or with the token of a namespace.
 pub const PASSWORD: &str = "NEOKV_PASSWORD";
 
+/// What a client needs to be let in. By default nothing.
+#[derive(Default)]
+pub struct Credentials {
+    password: Option<OsString>,
+    tls: Option<tls::Connector>,
+}
+
+impl Credentials {
+    /// These certificates, and the password of the environment.
+    ///
+    /// # Errors
+    /// A file cannot be used.
+    pub fn new(tls: &tls::Options, environment: &Environment<'_>) -> Result<Credentials, CliError> {
+        let password = (environment.variable)(PASSWORD);
+        Ok(Credentials { password, tls: tls::Connector::new(tls)? })
+    }
+
+    /// Where such a client reaches a store. One that has asked for TLS never goes without.
+    ///
+    /// # Errors
+    /// The store has no such port.
+    pub fn address(&self, store: &Clients) -> Result<String, CliError> {
+        let (own, other, why) = match self.tls {
+            Some(_) => (&store.tls_address, &store.address, "this store speaks no TLS"),
+            None => (&store.address, &store.tls_address, "this store speaks TLS only"),
+        };
+        match (own.is_empty(), other.is_empty()) {
+            (false, _) => Ok(own.clone()),
+            (true, false) => Err(failed(other, why)),
+            (true, true) => Err(failed("the server", "it has no Redis port")),
+        }
+    }
+}
+
+/// A socket, with TLS or without.
+trait Stream: Read + Write + Send {}
+
+impl<S: Read + Write + Send> Stream for S {}
+
 /// A connection to one store.
 pub struct Connection {
     address: String,
-    socket: TcpStream,
+    socket: Box<dyn Stream>,
     input: BytesMut,
 }
 
@@ -27,12 +70,18 @@ impl Connection {
     /// The store cannot be reached, or does not let this client in.
     pub fn open(
         address: &str,
-        password: Option<&OsString>,
+        credentials: &Credentials,
         timeout: Duration,
     ) -> Result<Connection, CliError> {
         let socket = connect(address, timeout).map_err(|why| failed(address, why))?;
+        let socket: Box<dyn Stream> = match &credentials.tls {
+            Some(tls) => {
+                Box::new(tls.encrypt(address, socket).map_err(|why| failed(address, why))?)
+            }
+            None => Box::new(socket),
+        };
         let mut connection = Connection { address: address.into(), socket, input: BytesMut::new() };
-        let first = match password {
+        let first = match &credentials.password {
             Some(password) => connection.call(&[b"AUTH", password.as_encoded_bytes()])?,
             None => connection.call(&["PING"])?,
         };
@@ -45,12 +94,13 @@ impl Connection {
     /// None came. An error that the store answers is a reply.
     pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, CliError> {
         self.send(words)?;
-        self.receive().map_err(|why| failed(&self.address, why))
+        self.receive().map_err(|why| broken(&self.address, &why))
     }
 
     /// Sends a command, and does not wait.
     pub(crate) fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<(), CliError> {
-        self.socket.write_all(&encode(words)).map_err(|why| failed(&self.address, why))
+        let sent = self.socket.write_all(&encode(words)).and_then(|()| self.socket.flush());
+        sent.map_err(|why| broken(&self.address, &why))
     }
 
     fn receive(&mut self) -> io::Result<Value> {
@@ -59,30 +109,33 @@ impl Connection {
             if let Some(reply) = decoder.next(&mut self.input).map_err(io::Error::other)? {
                 return Ok(reply);
             }
-            match self.socket.read(&mut piece) {
-                Ok(0) => return Err(io::Error::other("it has closed the connection")),
-                Ok(read) => self.input.extend_from_slice(piece.split_at(read).0),
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    return Err(io::ErrorKind::TimedOut.into());
-                }
-                Err(error) => return Err(error),
+            match self.socket.read(&mut piece)? {
+                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                read => self.input.extend_from_slice(piece.split_at(read).0),
             }
         }
     }
 }
 
 fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut socket = Err(io::Error::other("this server has no Redis port without TLS"));
-    if !address.is_empty() {
-        for found in address.to_socket_addrs()? {
-            socket = socket.or_else(|_| TcpStream::connect_timeout(&found, timeout));
-        }
+    let mut socket = Err(io::Error::other("its host has no address"));
+    for found in address.to_socket_addrs()? {
+        socket = socket.or_else(|_| TcpStream::connect_timeout(&found, timeout));
     }
     let socket = socket?;
     socket.set_nodelay(true)?;
     socket.set_read_timeout(Some(timeout))?;
     socket.set_write_timeout(Some(timeout))?;
     Ok(socket)
+}
+
+/// Why a read or a write has failed.
+fn broken(address: &str, why: &io::Error) -> CliError {
+    match why.kind() {
+        io::ErrorKind::UnexpectedEof => failed(address, "it has closed the connection"),
+        io::ErrorKind::WouldBlock => failed(address, "timed out"),
+        _ => failed(address, why),
+    }
 }
 
 fn failed(address: &str, why: impl ToString) -> CliError {
@@ -96,7 +149,7 @@ pub(crate) fn encode(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
     bytes.into()
 }
 
-/// Where a reply sends its client, if it does.
+/// Where a reply sends its client, if it does. No store answers `ASK`: a slot is never half moved.
 pub(crate) fn moved(reply: &Value) -> Option<&str> {
     let Value::Error(text) = reply else { return None };
     text.strip_prefix("MOVED ")?.rsplit(' ').next()

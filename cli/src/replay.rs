@@ -8,6 +8,9 @@
 use std::path::Path;
 
 use neokv_inspect::{Source, StoreCopy};
+use neokv_meta::machine::MetaMachine;
+use neokv_redis::machine::RedisMachine;
+use neokv_redis::replay::replay;
 
 use crate::error::CliError;
 
@@ -17,7 +20,11 @@ use crate::error::CliError;
 /// There is no store, a server runs on it, or it cannot be copied, opened or written.
 pub fn open(dir: &Path, now_ms: u64) -> Result<(Source, u64), CliError> {
     let copy = StoreCopy::of(dir)?;
-    let replayed = neokv_redis::replay::replay(copy.path());
+    let is_meta_server = Source::open(copy.path(), now_ms).is_ok_and(|it| it.is_meta_server());
+    let replayed = match is_meta_server {
+        true => replay::<MetaMachine>(copy.path()),
+        false => replay::<RedisMachine>(copy.path()),
+    };
     let replayed = replayed.map_err(|source| CliError::Replay { dir: dir.into(), source })?;
     let mut source = Source::of_copy(copy, now_ms)?;
     for region in &replayed {

@@ -299,7 +299,7 @@ fn hear(watched: Option<Watched>, target: &Target) -> Result<Option<Heard>, CliE
 }
 
 /// What the records of a store say about its replicas. They have no roles.
-fn recorded(source: &Source) -> Result<StoreStatus, CliError> {
+pub(crate) fn recorded(source: &Source) -> Result<StoreStatus, CliError> {
     let replicas =
         source.regions.iter().zip(raft::states(source, None)?).filter_map(|(records, state)| {
             let positions = state.positions();

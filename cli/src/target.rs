@@ -13,7 +13,6 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use clap::builder::FalseyValueParser;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
 use neokv_encoding::region::Descriptor;
@@ -28,6 +27,7 @@ use crate::cluster::{self, Cluster};
 use crate::error::{CliError, missing};
 use crate::output::GLOBAL;
 use crate::output::header::{Header, StoreHeader};
+use crate::redis::tls;
 use crate::replay;
 
 /// How often a store is asked something while others are read.
@@ -43,22 +43,21 @@ pub struct Target {
         global = true,
         value_name = "DIR",
         display_order = GLOBAL,
-        env = "NEOKV_DIR",
-        hide_env_values = true,
         default_value = "./neokv-data"
     )]
     pub dir: PathBuf,
     /// Read its files, and do not ask the server that runs on it
     #[arg(long, global = true, display_order = GLOBAL)]
-    #[arg(env = "NEOKV_OFFLINE", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub offline: bool,
     /// Apply the log first, in a copy: the state that the next start would reach
     #[arg(long, global = true, display_order = GLOBAL)]
-    #[arg(env = "NEOKV_REPLAY", hide_env_values = true, value_parser = FalseyValueParser::new())]
     pub replay: bool,
     /// The live cluster
     #[command(flatten)]
     pub cluster: cluster::Options,
+    /// How its Redis ports are reached
+    #[command(flatten)]
+    pub redis: tls::Options,
     /// What of it was on the command line
     #[arg(skip)]
     pub given: Given,
@@ -122,12 +121,13 @@ impl Target {
     /// The directory of a store, whatever the environment says.
     #[must_use]
     pub fn of_dir(dir: PathBuf) -> Target {
-        let (cluster, surveyed) = Default::default();
+        let (cluster, redis, surveyed) = Default::default();
         Target {
             dir,
             offline: false,
             replay: false,
             cluster,
+            redis,
             given: Given { dir: true, meta: false },
             surveyed,
         }
@@ -149,6 +149,14 @@ impl Target {
     pub fn on_store(&self, store: Option<u64>) -> Target {
         let store = store.or(self.cluster.store);
         Target { cluster: cluster::Options { store, ..self.cluster.clone() }, ..self.clone() }
+    }
+
+    /// The server at this address, with the same certificates and timeout.
+    #[must_use]
+    pub fn at_server(&self, address: String) -> Target {
+        let cluster =
+            cluster::Options { server: Some(address), store: None, ..self.cluster.clone() };
+        Target { cluster, given: Given::default(), ..self.clone() }
     }
 
     /// Notes which of its options were on this command line. If that names a source, the

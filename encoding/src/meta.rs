@@ -36,9 +36,9 @@
 use std::fmt;
 use std::str::FromStr;
 
-use bytes::Bytes;
 use prost::Message;
 
+use crate::layout::{self, Field, Reader, Trace, evidence, show};
 use crate::{error::DecodeError, key::UserKey, slot::slot_of};
 
 /// The messages, generated from `proto/meta.proto`.
@@ -52,6 +52,14 @@ pub mod proto {
 const PREFIX: &str = "{meta}";
 
 const VERSION: u8 = 1;
+
+const VERSION_FIELD: &Field =
+    &Field::new("version", "a record of another release is not misread").evidence(evidence::tag);
+const REVISION: &Field = &Field::new("revision", "the clock of its write; a change expects it")
+    .show(show::hlc)
+    .evidence(evidence::hlc);
+const RECORD: &Field =
+    &Field::new("record", "protobuf, so that a release can add fields").message("Record");
 
 /// The name of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -175,18 +183,32 @@ impl Stored {
     ///
     /// [`DecodeError`]: damage, or a newer release wrote it.
     pub fn decode(bytes: &[u8]) -> Result<Stored, DecodeError> {
-        let truncated = |what, need| DecodeError::Truncated { what, need, have: bytes.len() };
-        let (version, rest) = bytes.split_first().ok_or(truncated("version", 1))?;
-        if *version != VERSION {
-            let value = u64::from(*version);
-            return Err(DecodeError::Unknown { what: "version of a meta record", value });
-        }
-        let (revision, message) = rest.split_first_chunk().ok_or(truncated("revision", 9))?;
-        let damaged = DecodeError::Invalid { what: "meta record", why: "the message is damaged" };
-        let record = proto::Record::decode(Bytes::copy_from_slice(message)).map_err(|_| damaged)?;
-        if record.kind.is_none() {
-            return Err(DecodeError::Unknown { what: "kind of a meta record", value: 0 });
-        }
-        Ok(Stored { revision: u64::from_be_bytes(*revision), record })
+        layout::decode(bytes, "meta record", read)
     }
+}
+
+pub(crate) fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<Stored, DecodeError> {
+    r.tag(VERSION_FIELD, |version| (version == VERSION).then_some(()))?;
+    let revision = r.u64(REVISION)?;
+    let damaged = DecodeError::Invalid { what: "meta record", why: "the message is damaged" };
+    let record = proto::Record::decode(r.rest(RECORD)).map_err(|_| damaged)?;
+    if record.kind.is_none() {
+        return Err(DecodeError::Unknown { what: "kind of a meta record", value: 0 });
+    }
+    Ok(Stored { revision, record })
+}
+
+/// Whether a row of family `metadata` is meant as a record. A client may give its key such a name,
+/// but the value of a user key never begins with this version.
+pub fn is_record(key: &[u8], value: &[u8]) -> bool {
+    value.first() == Some(&VERSION) && Name::of_key(key).is_ok()
+}
+
+/// Whether the command of a log entry changes records. The entry does not say whose it is, but no
+/// Redis command reads as this message: its field 2 has another wire type.
+pub fn is_command(command: &[u8]) -> bool {
+    proto::WriteRequest::decode(command).is_ok_and(|request| {
+        let mut changes = request.writes.iter().flat_map(|write| &write.changes);
+        changes.any(|change| change.name.starts_with(PREFIX))
+    })
 }

@@ -27,6 +27,7 @@ use neokv_encoding::v1;
 use neokv_engine::{Direction, KeyRange};
 
 use crate::error::InspectError;
+use crate::meta::is_record;
 use crate::source::Source;
 
 /// Most rows of a slot's expiries that are searched for stale ones.
@@ -65,6 +66,8 @@ pub enum KeyState {
     Expired,
     /// It does not exist. Remains of earlier incarnations may be stored.
     Absent,
+    /// It is no user key, but a record of the meta servers.
+    Meta,
     /// Its record cannot be read.
     Damaged,
 }
@@ -77,6 +80,7 @@ impl KeyState {
             KeyState::Live => "live",
             KeyState::Expired => "expired",
             KeyState::Absent => "absent",
+            KeyState::Meta => "meta",
             KeyState::Damaged => "damaged",
         }
     }
@@ -287,6 +291,7 @@ impl Collector<'_> {
                 self.expires(metadata.expire_ms());
                 self.metadata = Some(metadata);
             }
+            Err(_) if is_record(&key, &value) => self.dump.state = KeyState::Meta,
             Err(_) => self.dump.state = KeyState::Damaged,
         }
         let rows = vec![row(Family::Metadata, &key, &value, None)];

@@ -8,13 +8,14 @@
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, slot_bounds};
-use neokv_encoding::metadata::{DataType, Metadata, MetadataRef};
+use neokv_encoding::metadata::{DataType, MetadataRef};
 use neokv_encoding::slot::SlotRange;
 pub use neokv_engine::Direction;
 use neokv_engine::KeyRange;
 
 use crate::error::InspectError;
 use crate::key_dump::KeyState;
+use crate::meta::is_record;
 use crate::scan::Problems;
 use crate::source::Source;
 
@@ -136,8 +137,31 @@ pub fn list_of(
     query: &KeyQuery,
     observer: Observer<'_>,
 ) -> Result<KeyList, InspectError> {
+    let mut keys = Vec::new();
+    let mut rest = in_batches(parts, query, observer, |batch| keys.extend(batch))?;
+    keys.append(&mut rest.keys);
+    Ok(KeyList { keys, ..rest })
+}
+
+/// Keys that [`in_batches`] hands over at once.
+pub const BATCH: usize = 4096;
+
+/// As [`list_of`], and hands `take` the keys while it reads. The answer has only the last ones: at
+/// least one, if there is any.
+///
+/// # Errors
+/// Those of [`list`].
+pub fn in_batches(
+    parts: &[Part<'_>],
+    query: &KeyQuery,
+    observer: Observer<'_>,
+    mut take: impl FnMut(Vec<ListedKey>),
+) -> Result<KeyList, InspectError> {
     let (mut list, mut problems) = (KeyList::default(), Problems::default());
     list.next = walk(parts, query, observer, &mut problems, |user, record, now_ms, _| {
+        if list.keys.len() == BATCH {
+            take(std::mem::replace(&mut list.keys, Vec::with_capacity(BATCH)));
+        }
         list.push(user, record, now_ms);
     })?;
     list.problems.extend(problems.sentences());
@@ -189,7 +213,7 @@ impl KeyList {
     fn push(&mut self, user: UserKey, value: &[u8], now_ms: u64) {
         let mut listed =
             ListedKey { user, kind: None, state: KeyState::Damaged, expire_ms: None, size: None };
-        match Metadata::decode(value) {
+        match MetadataRef::decode(value) {
             Ok(metadata) => {
                 let expire_ms = metadata.expire_ms();
                 listed.kind = Some(metadata.kind());
@@ -197,6 +221,7 @@ impl KeyList {
                 listed.expire_ms = (expire_ms != 0).then_some(expire_ms);
                 listed.size = size(&metadata);
             }
+            Err(_) if is_record(&listed.user.metadata(), value) => listed.state = KeyState::Meta,
             Err(error) => {
                 let key = listed.user.key.escape_ascii();
                 self.problems.push(format!("key \"{key}\", metadata: {error}"));
@@ -206,9 +231,9 @@ impl KeyList {
     }
 }
 
-fn size(metadata: &Metadata) -> Option<u64> {
+fn size(metadata: &MetadataRef<'_>) -> Option<u64> {
     match metadata {
-        Metadata::String { value, .. } => u64::try_from(value.len()).ok(),
-        Metadata::Collection(collection) => Some(collection.size),
+        MetadataRef::String(string) => u64::try_from(string.value.len()).ok(),
+        MetadataRef::Collection(collection) => Some(collection.size),
     }
 }

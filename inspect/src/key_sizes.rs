@@ -11,6 +11,7 @@ use neokv_encoding::metadata::{DataType, MetadataRef};
 
 use crate::key_dump::KeyState;
 use crate::key_list::{KeyQuery, Observer, Part, walk};
+use crate::meta::is_record;
 use crate::scan::Problems;
 
 /// The keys of a store in numbers.
@@ -50,6 +51,7 @@ pub fn measure(parts: &[Part<'_>], query: &KeyQuery, observer: Observer<'_>) -> 
     let all = KeyQuery { limit: usize::MAX, ..query.clone() };
     let walked = walk(parts, &all, observer, &mut problems, |user, record, now_ms, problems| {
         match MetadataRef::decode(record) {
+            Err(_) if is_record(&user.metadata(), record) => {}
             Ok(record) => {
                 if let Some(sizes) = types.iter_mut().find(|sizes| sizes.kind == record.kind()) {
                     sizes.add(user, &record, now_ms, query.limit);

@@ -38,6 +38,7 @@
 //! | [`scan`] | long walks |
 //! | `slot_stats` | how many keys the slots have |
 //! | [`region`], [`store`] | answers about Regions and the store |
+//! | [`meta`] | the records of a meta server |
 //! | [`key`], [`resp`] | bytes whose place is unknown |
 //! | [`entry`], [`raft`], [`log_diff`] | answers about the log |
 //! | [`key_dump`], [`key_diff`], [`key_list`], [`key_sizes`], [`value`] | answers about user keys |
@@ -96,6 +97,7 @@ pub mod key_dump;
 pub mod key_list;
 pub mod key_sizes;
 pub mod log_diff;
+pub mod meta;
 pub mod online;
 pub mod progress;
 mod proto;

@@ -27,7 +27,8 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::identity::Identity;
 use neokv_encoding::key;
-use neokv_encoding::meta::{Name, Stored};
+use neokv_encoding::meta::{self, Name, Stored};
+use neokv_encoding::raft::{Entry, Payload};
 use neokv_engine::{Direction, Engine, EngineError, KeyRange, recovery};
 use tempfile::TempDir;
 
@@ -207,7 +208,20 @@ impl Source {
     #[must_use]
     pub fn is_meta_server(&self) -> bool {
         let record = self.get(Family::Metadata, &Name::Cluster.key()).ok().flatten();
+        // One that was killed in its first seconds has all records in its log only.
         record.is_some_and(|record| Stored::decode(&record).is_ok())
+            || (self.session.is_none() && self.log_changes_records() == Some(true))
+    }
+
+    /// Whether the first command in the log is one of meta servers.
+    fn log_changes_records(&self) -> Option<bool> {
+        let mut log = self.cursor(Family::RaftLog, KeyRange::all(), Direction::Forward).ok()?;
+        loop {
+            let entry = Entry::decode(&Bytes::copy_from_slice(log.next().ok()??.1)).ok()?;
+            if let Payload::Command { command, .. } = entry.payload {
+                return Some(meta::is_command(&command));
+            }
+        }
     }
 
     /// The value of a key of a family, as it is stored.

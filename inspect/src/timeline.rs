@@ -31,8 +31,9 @@ impl Timeline {
     /// Takes an event of a store in, unless it is there.
     pub fn add(&mut self, store: u64, event: Event) {
         let place = |(store, event): &(u64, Event)| (event.at_us, *store, event.number);
-        if let Err(at) = self.events.binary_search_by_key(&place(&(store, event)), place) {
-            self.events.insert(at, (store, event));
+        let new = (store, event);
+        if let Err(at) = self.events.binary_search_by_key(&place(&new), place) {
+            self.events.insert(at, new);
             self.events.drain(..self.events.len().saturating_sub(KEPT));
         }
     }
@@ -51,8 +52,8 @@ impl Timeline {
             EventKind::Follows => format!("follows {other} in term {position}"),
             EventKind::LeaderGone => format!("sees that the process of {other} is gone"),
             EventKind::AskedToLead => format!("is asked to lead ← {other}"),
-            EventKind::HandsOver => format!("hands over → {other}, as the meta servers ask"),
-            EventKind::HandsOverToStop => format!("hands over → {other}, before it stops"),
+            EventKind::HandsOver if event.reason.is_empty() => format!("hands over → {other}"),
+            EventKind::HandsOver => format!("hands over → {other}: {}", event.reason),
             EventKind::Truncated => {
                 format!("removes its entries from {position} on: the leader has others")
             }
@@ -73,7 +74,7 @@ impl Timeline {
     pub fn why(&self, at_us: u64) -> Option<String> {
         let is_led = |event: &Event| matches!(event.kind(), EventKind::Leads | EventKind::Follows);
         let known = self.events.iter().filter(|(_, event)| event.at_us <= at_us && is_led(event));
-        let &(winner, won) =
+        let (winner, won) =
             known.max_by_key(|(_, event)| (event.position, event.kind() == EventKind::Leads))?;
         let (term, name) = (won.position, self.name(won.peer));
         if won.kind() == EventKind::Follows {
@@ -82,11 +83,11 @@ impl Timeline {
             ));
         }
         let before = || {
-            self.events.iter().rev().filter(|(_, event)| event.at_us <= won.at_us && *event != won)
+            self.events.iter().rev().filter(|(_, event)| event.at_us <= won.at_us && event != won)
         };
-        let own = before().filter(|(store, _)| *store == winner);
+        let own = before().filter(|(store, _)| store == winner);
         let mut steps: Vec<String> =
-            own.filter_map(|(_, event)| self.cause(&won, event)).take(1).collect();
+            own.filter_map(|(_, event)| self.cause(won, event)).take(1).collect();
         steps.push(format!("{name} asked for votes in term {term}"));
         let is_vote = |event: &Event| {
             (event.kind(), event.position, event.peer) == (EventKind::Votes, term, won.peer)
@@ -106,9 +107,10 @@ impl Timeline {
         let (name, other) = (self.name(won.peer), self.name(event.peer));
         Some(match event.kind() {
             EventKind::LeaderGone => format!("the process of {other} ended"),
-            EventKind::AskedToLead => {
-                format!("{other} handed over, {}", self.why_handed_over(won))
-            }
+            EventKind::AskedToLead => match self.reason_of_hand_over(won) {
+                Some(reason) => format!("{other} handed over ({reason})"),
+                None => format!("{other} handed over, and no longer tells why, as after a stop"),
+            },
             EventKind::Follows => format!("{other} was silent for an election timeout"),
             EventKind::Leads => format!("{name} lost its lead, and no other took it"),
             EventKind::Started => format!("{name} started and heard of no leader"),
@@ -116,19 +118,13 @@ impl Timeline {
         })
     }
 
-    fn why_handed_over(&self, won: &Event) -> &'static str {
+    fn reason_of_hand_over(&self, won: &Event) -> Option<&str> {
         let is_about = |event: &Event| {
             (event.peer, event.position.saturating_add(1)) == (won.peer, won.position)
         };
-        let mut events = self.events.iter().rev().filter(|(_, event)| is_about(event));
-        let told = events.find_map(|(_, event)| match event.kind() {
-            EventKind::HandsOver => Some(
-                "as the meta servers asked: they even out leaders, and pass on what people ask",
-            ),
-            EventKind::HandsOverToStop => Some("because it was being stopped"),
-            _ => None,
-        });
-        told.unwrap_or("and no longer tells why, as after a stop")
+        let mut events = self.events.iter().map(|(_, event)| event);
+        let told = events.rfind(|event| event.kind() == EventKind::HandsOver && is_about(event))?;
+        Some(told.reason.as_str()).filter(|reason| !reason.is_empty())
     }
 
     fn name(&self, peer: u64) -> String {
@@ -150,10 +146,10 @@ mod tests {
             [(2, Campaigns, 2, 12), (3, Votes, 2, 12), (2, Leads, 2, 12), (3, Follows, 2, 12)];
         let events = before.iter().map(|kind| (2, *kind, 1, 11)).chain(won);
         for (at_us, (store, kind, position, peer)) in (1..).zip(events) {
-            let event =
-                Event { number: at_us, at_us, region: 1, kind: kind.into(), position, peer };
+            let (number, kind) = (at_us, kind.into());
+            let event = Event { number, at_us, kind, position, peer, ..Event::default() };
             // A new session tells all events again.
-            (0..2).for_each(|_| timeline.add(store, event));
+            (0..2).for_each(|_| timeline.add(store, event.clone()));
         }
         timeline
     }
@@ -176,14 +172,14 @@ mod tests {
 
     #[test]
     fn the_old_leader_tells_why_it_handed_over() {
-        for (kind, term, words) in [
-            (HandsOver, 1, "meta servers asked"),
-            (HandsOverToStop, 1, "being stopped"),
-            (HandsOver, 0, "no longer tells"),
+        for (position, reason, words) in [
+            (1, "store 1 is drained", "store 1 handed over (store 1 is drained) → "),
+            (1, "", "no longer tells"),
+            (0, "of an earlier term", "no longer tells"),
         ] {
             let mut timeline = election(&[Follows, AskedToLead]);
-            timeline
-                .add(1, Event { kind: kind.into(), position: term, peer: 12, ..Event::default() });
+            let (kind, reason) = (HandsOver.into(), reason.into());
+            timeline.add(1, Event { kind, position, peer: 12, reason, ..Event::default() });
             assert!(timeline.why(u64::MAX).unwrap().contains(words));
         }
     }

@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use crate::cluster::{Cluster, Region, Settings, State};
 use crate::decide::operators::running;
-use crate::operator::{Operator, Progress, Step};
+use crate::operator::{Operator, Progress, Step, without_name};
 use crate::plan::plan;
 use crate::records::Records;
 use crate::reports::Reports;
 
 /// A step for the leader of a Region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Errand {
     /// The store that leads the Region.
     pub leader: u64,
@@ -28,6 +28,8 @@ pub struct Errand {
     pub region: u64,
     /// What it shall do.
     pub step: Step,
+    /// Why. The store remembers it, after the operator has ended too.
+    pub reason: String,
 }
 
 /// What to do next.
@@ -75,7 +77,8 @@ impl Agenda {
         match operator.advance(region, now) {
             Progress::Continue(step) => {
                 if let Some(leader) = region.leader_store() {
-                    self.send.push(Errand { leader, region: id, step });
+                    let reason = without_name(&operator.reason, id);
+                    self.send.push(Errand { leader, region: id, step, reason });
                 }
                 return true;
             }

@@ -149,6 +149,11 @@ pub enum Progress {
     TimedOut,
 }
 
+/// A reason without `region 7: ` before it, for where it stands beside that Region.
+pub fn without_name(reason: &str, region: u64) -> String {
+    reason.strip_prefix(&format!("region {region}: ")).unwrap_or(reason).to_owned()
+}
+
 impl Operator {
     /// Compares the operator with what its Region has reported.
     pub fn advance(&self, region: &Region, now: Duration) -> Progress {

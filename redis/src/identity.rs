@@ -30,6 +30,7 @@ pub struct NodeIdentity {
     /// The configuration file, empty if there is none.
     pub config_file: String,
     port: AtomicU16,
+    tls_port: AtomicU16,
 }
 
 impl NodeIdentity {
@@ -51,6 +52,7 @@ impl NodeIdentity {
                 .unwrap_or_default(),
             config_file,
             port: AtomicU16::new(0),
+            tls_port: AtomicU16::new(0),
         }
     }
 
@@ -60,9 +62,16 @@ impl NodeIdentity {
         self.port.load(Ordering::Relaxed)
     }
 
-    /// Notes the port that is listened on.
-    pub fn set_port(&self, port: u16) {
+    /// The same for TLS; 0 without it.
+    #[must_use]
+    pub fn tls_port(&self) -> u16 {
+        self.tls_port.load(Ordering::Relaxed)
+    }
+
+    /// Notes the ports that are listened on.
+    pub fn set_ports(&self, port: u16, tls_port: u16) {
         self.port.store(port, Ordering::Relaxed);
+        self.tls_port.store(tls_port, Ordering::Relaxed);
     }
 }
 

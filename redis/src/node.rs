@@ -164,7 +164,7 @@ impl Node {
         let server = Server::listen(context, &config.bind, ports, tls, threads).await?;
         let ports = server.ports();
         let port = ports.plain.or(ports.tls).unwrap_or_default();
-        self.context.identity.set_port(port);
+        self.context.identity.set_ports(port, ports.tls.unwrap_or_default());
         self.server = Some(server);
         self.inspection().serve_locally();
         tracing::info!(?ports, dir = %config.dir.display(), sync = ?config.sync, "ready");

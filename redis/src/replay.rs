@@ -9,7 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use neokv_encoding::region::Descriptor;
 use neokv_engine::{Engine, EngineError, Options, identity};
-use neokv_raftstore::{ApplyContext, ApplyError, Outcome, Replayed, StateMachine as _, StoreError};
+use neokv_raftstore::{ApplyContext, ApplyError, Outcome, Replayed, StateMachine, StoreError};
 
 use crate::machine::RedisMachine;
 
@@ -38,16 +38,17 @@ impl ReplayError {
     }
 }
 
-/// Applies the logs in `dir`, and closes the store again.
+/// Applies the logs in `dir` with the machine of the server that wrote them, and closes the store
+/// again.
 ///
 /// # Errors
 /// See [`ReplayError`]. What a single Region lacks is in its [`Replayed`].
-pub fn replay(dir: &Path) -> Result<Vec<Replayed>, ReplayError> {
+pub fn replay<M: StateMachine + Default>(dir: &Path) -> Result<Vec<Replayed>, ReplayError> {
     let engine = Engine::open(dir, &Options { statistics: false, ..Options::default() })?;
     // A directory that no server has begun to use has no Regions either.
     let store = identity::read(&engine)?.map_or(0, |identity| identity.store_id);
     // What an entry may do is in the entry; the machine's own bounds are for new ones.
-    let replayed = neokv_raftstore::replay(&engine, &Arc::new(RedisMachine::default()), store)?;
+    let replayed = neokv_raftstore::replay(&engine, &Arc::new(M::default()), store)?;
     engine.drain()?;
     Ok(replayed)
 }

@@ -36,6 +36,11 @@ pub trait Topology: Send + Sync {
     /// The Redis address of a store as `host:port`, if it is known: for MOVED.
     fn address(&self, store: u64) -> Option<String>;
 
+    /// Where stores and tools reach the store that has this Redis address, if that is known.
+    fn store_address(&self, _client_address: &str) -> Option<String> {
+        None
+    }
+
     /// The connections between this node and others.
     fn connections(&self) -> Vec<Connected> {
         Vec::new()

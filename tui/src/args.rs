@@ -3,11 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::FalseyValueParser;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
 use neoctl::capture::Capture;
 use neoctl::target::Target;
-use neoctl::{CliError, environment, profile};
+use neoctl::{CliError, environment, profile, variables};
 use ratatui::layout::Size;
 
 use crate::export::Format;
@@ -38,29 +37,26 @@ pub(crate) struct Args {
     #[command(flatten)]
     target: Target,
     /// Take the source from a table of ~/.config/neokv/neoctl.toml
-    #[arg(long, value_name = "NAME", env = "NEOKV_PROFILE", hide_env_values = true)]
+    #[arg(long, value_name = "NAME")]
     profile: Option<String>,
     /// Allow changes: traces of writes, and commands of neoctl with --write
     #[arg(short, long)]
     write: bool,
     /// The first screen
     #[arg(long, value_enum, default_value_t)]
-    #[arg(env = "NEOKV_SCREEN", hide_env_values = true)]
     screen: Screen,
     /// Colours [default: dark; mono with NO_COLOR]
-    #[arg(long, value_enum, env = "NEOKV_THEME", hide_env_values = true)]
+    #[arg(long, value_enum)]
     theme: Option<Theme>,
     /// Draw with ASCII only
     #[arg(long)]
-    #[arg(env = "NEOKV_ASCII", hide_env_values = true, value_parser = FalseyValueParser::new())]
     ascii: bool,
     /// Other keys, as lines like: pause = "P f5"
-    #[arg(long, value_name = "FILE", env = "NEOKV_KEYMAP", hide_env_values = true)]
+    #[arg(long, value_name = "FILE")]
     keymap: Option<PathBuf>,
     /// Pause between two looks at the stores
     #[arg(long, value_name = "TIME", default_value = "1s")]
     #[arg(value_parser = neoctl::cluster::duration)]
-    #[arg(env = "NEOKV_INTERVAL", hide_env_values = true)]
     pub(crate) interval: Duration,
     /// Print one screen and end, as where there is no terminal
     #[arg(long)]
@@ -83,7 +79,8 @@ impl Args {
     /// Those of this process. Help and mistakes end it.
     pub(crate) fn read() -> Result<Args, CliError> {
         // A screen should show soon that somebody is silent.
-        let command = Args::command().mut_arg("timeout", |timeout| timeout.default_value("2s"));
+        let command = variables::declare(Args::command())
+            .mut_arg("timeout", |timeout| timeout.default_value("2s"));
         let mut matches = command.clone().get_matches();
         if let Some(name) = matches.get_one::<String>("profile") {
             matches = environment::with_process(|environment| {

@@ -9,12 +9,12 @@ use super::{TEMPLATE, Top, number};
 /// Commands about stores.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Store {
-    /// List the stores of a live cluster
+    /// List the stores of a cluster, live or from the directory of a meta server
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010 store list")]
     List,
-    /// Show one store of a live cluster; or, without --meta, whose directory this is
+    /// Show one store of a cluster; or, without an id, whose directory this is
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl store show

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
 use neokv_encoding::slot::slot_of;
@@ -19,7 +18,7 @@ use crate::error::CliError;
 use crate::guard::{Plan, WriteToken};
 use crate::output::listing::{Listed, Listing, cells};
 use crate::output::print;
-use crate::redis::{self, Connection};
+use crate::redis::{self, Connection, Credentials};
 use crate::survey::{SourceKind, Survey, Surveyor};
 
 /// How many replies took so many microseconds, with two digits kept.
@@ -41,7 +40,9 @@ struct Measured {
 struct Load<'a> {
     bench: Bench,
     survey: &'a Survey,
-    password: Option<OsString>,
+    /// Of the store that each client asks first.
+    address: String,
+    credentials: Credentials,
     timeout: Duration,
     /// Seconds until a key expires.
     expiry: String,
@@ -68,9 +69,15 @@ pub(super) fn run(
     let Some(token) = allow(args, &plan, &survey.header(), environment)? else {
         return Ok(Exit::Ok);
     };
-    let (password, timeout) =
-        ((environment.variable)(redis::PASSWORD), args.target.cluster.timeout);
-    let load = Load { bench, survey: &survey, password, timeout, expiry, _allowed: token };
+    let (credentials, timeout) =
+        (Credentials::new(&args.target.redis, environment)?, args.target.cluster.timeout);
+    let any = survey.stores.values().flatten().next().ok_or_else(|| CliError::Redis {
+        address: survey.asked.clone(),
+        why: "no store answers".into(),
+    })?;
+    let address = credentials.address(any)?;
+    let load =
+        Load { bench, survey: &survey, address, credentials, timeout, expiry, _allowed: token };
     let measured = ["SET", "GET"].into_iter().map(|command| {
         environment
             .progress(&format!("{command} with {} clients for {:?}", bench.clients, bench.time));
@@ -119,7 +126,6 @@ impl Load<'_> {
 
     /// One client's latencies and errors. It asks any store first, and learns from `MOVED`.
     fn client(&self, command: &str, began: Instant) -> Result<(Latencies, u64), CliError> {
-        let any = self.survey.stores.values().flatten().next().cloned().unwrap_or_default().address;
         let (mut leaders, mut connections) = (BTreeMap::new(), BTreeMap::new());
         let (mut latencies, mut errors) = (Latencies::new(), 0);
         let value = "x".repeat(self.bench.size.into());
@@ -128,11 +134,11 @@ impl Load<'_> {
             let slot = slot_of(key.as_bytes());
             let first_slot =
                 self.survey.region_of(slot).map_or(slot, |region| region.descriptor.slots.start);
-            let address = leaders.entry(first_slot).or_insert_with(|| any.clone());
+            let address = leaders.entry(first_slot).or_insert_with(|| self.address.clone());
             let connection = match connections.entry(address.clone()) {
                 Entry::Occupied(known) => known.into_mut(),
                 Entry::Vacant(place) => {
-                    place.insert(Connection::open(address, self.password.as_ref(), self.timeout)?)
+                    place.insert(Connection::open(address, &self.credentials, self.timeout)?)
                 }
             };
             let sent = Instant::now();
@@ -142,7 +148,7 @@ impl Load<'_> {
             };
             let time = microseconds(sent);
             match redis::moved(&reply) {
-                Some(leader) => *address = leader.to_owned(),
+                Some(leader) => *address = self.own_port(leader)?,
                 None if reply.is_error() => errors += 1,
                 None => {
                     *latencies
@@ -152,6 +158,13 @@ impl Load<'_> {
             }
         }
         Ok((latencies, errors))
+    }
+
+    /// Where these clients reach the store that `MOVED` names, which may have two ports.
+    fn own_port(&self, named: &str) -> Result<String, CliError> {
+        let mut stores = self.survey.stores.values().flatten();
+        let store = stores.find(|store| store.address == named || store.tls_address == named);
+        store.map_or_else(|| Ok(named.to_owned()), |store| self.credentials.address(store))
     }
 }
 

@@ -1,31 +1,28 @@
-//! `keys`: walks over the user keys of a store or a cluster, and the answer of `keys list`.
+//! `keys list`, and the walk over the keys that all commands of `keys` make.
 //!
 //! A walk tells a terminal how far it is. Ctrl-C there ends it with what it has found so far and a
 //! cursor; a second Ctrl-C ends the program at once.
 
-use std::fmt::{Display, Write as _};
-use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+mod list;
 
-use csv::{QuoteStyle, WriterBuilder};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::{SLOTS, SlotRange};
-use neokv_inspect::key_list::{self, KeyList, KeyQuery, ListedKey, Observer, Part, Step};
+use neokv_inspect::key_list::{self, BATCH, KeyList, KeyQuery, Observer, Part, Step};
 use neokv_inspect::key_sizes::measure;
-use serde::{Serialize, Serializer};
 use signal_hook::consts::SIGINT;
 use signal_hook::flag;
 
-use super::{cursor, key_sizes, limit};
+use self::list::Keys;
+use super::{key_sizes, limit};
 use crate::args::{self, Args};
-use crate::bytes_input::escape;
 use crate::code::Exit;
-use crate::environment::Environment;
+use crate::environment::{Environment, Progress};
 use crate::error::CliError;
-use crate::output::json::{Number, Timestamp, UserBytes};
-use crate::output::table::Page;
-use crate::output::{Answer, Form, print};
+use crate::output::{Answer, print};
+use crate::target::Keyspace;
 
 /// Keys between two reports of progress.
 const REPORTED: u64 = 1 << 16;
@@ -37,8 +34,11 @@ pub(super) fn run(
 ) -> Result<Exit, CliError> {
     let query = &query(keys, environment)?;
     match keys {
+        args::Keys::List { .. } if query.limit > BATCH && environment.columns.is_none() => {
+            print_while_reading(args, query, environment)
+        }
         args::Keys::List { .. } => walk(args, query, environment, |parts, observer| {
-            Ok(Keys(key_list::list_of(parts, query, observer)?))
+            Ok(Keys::whole(key_list::list_of(parts, query, observer)?))
         }),
         args::Keys::Count(_) => walk(args, query, environment, |parts, observer| {
             Ok(key_sizes::count(measure(parts, query, observer)))
@@ -59,32 +59,100 @@ fn walk<A: Answer>(
     environment: &mut Environment<'_>,
     read: impl FnOnce(&[Part<'_>], Observer<'_>) -> Result<A, CliError>,
 ) -> Result<Exit, CliError> {
-    let start =
-        query.from.as_ref().map_or(0, |from| from.slot).clamp(query.slots.start, query.slots.end);
-    let keyspace = args.target.keyspace(SlotRange { start, ..query.slots }, environment.now_ms)?;
-    // Ctrl-C sets this. Once it is set, Ctrl-C does what it always does.
-    let is_over = Arc::new(AtomicBool::new(false));
-    if environment.stderr_is_terminal && args.watch.is_none() {
-        flag::register_conditional_default(SIGINT, Arc::clone(&is_over))
-            .and_then(|_| flag::register(SIGINT, Arc::clone(&is_over)))
-            .map_err(|why| CliError::local("catch Ctrl-C", why))?;
-    }
-    let mut keys = 0;
-    let mut observer = |user: &UserKey| {
-        keys += 1;
-        if keys % REPORTED == 0 {
-            environment.progress(&format!("{keys} keys read, at slot {} of {SLOTS}", user.slot));
+    let walk = Walk::open(args, query, environment)?;
+    let answer = walk.read(Progress::new(environment.stderr, environment.stderr_is_terminal), read);
+    let exit = print(&answer?, Some(&walk.keyspace.header), &args.output, environment)?;
+    Ok(walk.end(exit, environment))
+}
+
+/// Gives a pipe a long list while another thread reads it: both take about the same time.
+///
+/// That thread never waits for the pipe, so a slow reader does not make a store keep old rows.
+fn print_while_reading(
+    args: &Args,
+    query: &KeyQuery,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let (walk, mut notes) = (&Walk::open(args, query, environment)?, Vec::new());
+    let (send, batches) = mpsc::channel();
+    // The reading thread has stderr for its progress, so notes come at the end.
+    let progress = Progress::new(environment.stderr, environment.stderr_is_terminal);
+    let (stdin, stdout) = (&mut *environment.stdin, &mut *environment.stdout);
+    let mut printing = Environment { stdin, stdout, stderr: &mut notes, ..*environment };
+    let printed = std::thread::scope(|scope| {
+        let reading = scope.spawn(move || {
+            let take = |batch| drop(send.send(batch));
+            walk.read(progress, |parts, observer| {
+                key_list::in_batches(parts, query, observer, take)
+            })
+        });
+        let keys = Keys::arriving(batches, move || {
+            let read = reading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            let failed = |problem| KeyList { problems: vec![problem], ..KeyList::default() };
+            read.unwrap_or_else(|error| failed(format!("{error}: {}", error.why())))
+        });
+        let printed = print(&keys, Some(&walk.keyspace.header), &args.output, &mut printing);
+        // If the reader has left, the rest need not be read.
+        walk.is_over.store(true, Ordering::Relaxed);
+        printed
+    });
+    let _closed = environment.stderr.write_all(&notes);
+    Ok(walk.end(printed?, environment))
+}
+
+/// One walk over the keys.
+struct Walk {
+    keyspace: Keyspace,
+    /// Ctrl-C sets this. Once it is set, Ctrl-C does what it always does.
+    is_over: Arc<AtomicBool>,
+    was_interrupted: AtomicBool,
+}
+
+impl Walk {
+    fn open(
+        args: &Args,
+        query: &KeyQuery,
+        environment: &Environment<'_>,
+    ) -> Result<Walk, CliError> {
+        let SlotRange { start, end } = query.slots;
+        let start = query.from.as_ref().map_or(0, |from| from.slot).clamp(start, end);
+        let keyspace = args.target.keyspace(SlotRange { start, end }, environment.now_ms)?;
+        let is_over = Arc::new(AtomicBool::new(false));
+        if environment.stderr_is_terminal && args.watch.is_none() {
+            flag::register_conditional_default(SIGINT, Arc::clone(&is_over))
+                .and_then(|_| flag::register(SIGINT, Arc::clone(&is_over)))
+                .map_err(|why| CliError::local("catch Ctrl-C", why))?;
         }
-        if is_over.load(Ordering::Relaxed) { Step::Stop } else { Step::Take }
-    };
-    let answer = keyspace.read(|parts| read(parts, &mut observer));
-    let is_interrupted = is_over.swap(true, Ordering::Relaxed);
-    environment.progress("");
-    if is_interrupted {
-        environment.note("interrupted: this is what was read by then");
+        Ok(Walk { keyspace, is_over, was_interrupted: AtomicBool::new(false) })
     }
-    let exit = print(&answer?, Some(&keyspace.header), &args.output, environment)?;
-    Ok(if is_interrupted { Exit::Interrupted } else { exit })
+
+    fn read<T>(
+        &self,
+        mut progress: Progress<'_>,
+        read: impl FnOnce(&[Part<'_>], Observer<'_>) -> T,
+    ) -> T {
+        let mut keys = 0;
+        let mut observer = |user: &UserKey| {
+            keys += 1;
+            if keys % REPORTED == 0 {
+                progress.show(&format!("{keys} keys read, at slot {} of {SLOTS}", user.slot));
+            }
+            if self.is_over.load(Ordering::Relaxed) { Step::Stop } else { Step::Take }
+        };
+        let answer = self.keyspace.read(|parts| read(parts, &mut observer));
+        self.was_interrupted.store(self.is_over.swap(true, Ordering::Relaxed), Ordering::Relaxed);
+        progress.show("");
+        answer
+    }
+
+    /// The exit code, after an answer with this one.
+    fn end(&self, exit: Exit, environment: &mut Environment<'_>) -> Exit {
+        if !self.was_interrupted.load(Ordering::Relaxed) {
+            return exit;
+        }
+        environment.note("interrupted: this is what was read by then");
+        Exit::Interrupted
+    }
 }
 
 /// What the arguments ask for.
@@ -115,145 +183,4 @@ fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeyQuer
         limit,
         ..KeyQuery::default()
     })
-}
-
-/// Some keys of a store.
-#[derive(Debug)]
-struct Keys(KeyList);
-
-impl Keys {
-    fn json_lines(&self) -> io::Result<Vec<u8>> {
-        let mut lines = Vec::new();
-        for listed in &self.0.keys {
-            serde_json::to_writer(&mut lines, &in_json(listed))?;
-            lines.push(b'\n');
-        }
-        Ok(lines)
-    }
-
-    fn separated(&self, csv: &WriterBuilder) -> io::Result<Vec<u8>> {
-        let mut lines = csv.from_writer(Vec::new());
-        for listed in &self.0.keys {
-            lines.serialize(KeyView::new(listed, escape(&listed.user.key), |at| at.to_string()))?;
-        }
-        lines.into_inner().map_err(csv::IntoInnerError::into_error)
-    }
-}
-
-/// One key for scripts. JSON gives name and time in several ways, a cell in one.
-#[derive(Serialize)]
-struct KeyView<K, T> {
-    key: K,
-    namespace: u32,
-    slot: u16,
-    /// Type as TYPE answers it; null if the record cannot be read.
-    #[serde(rename = "type")]
-    kind: Option<&'static str>,
-    /// live, expired or damaged.
-    state: &'static str,
-    /// Number of elements, or bytes of a string.
-    size: Option<Number>,
-    /// When it expires; null for never.
-    expire: Option<T>,
-}
-
-fn in_json(listed: &ListedKey) -> KeyView<UserBytes, Timestamp> {
-    KeyView::new(listed, UserBytes(listed.user.key.clone()), |at| at)
-}
-
-impl<K, T> KeyView<K, T> {
-    fn new(listed: &ListedKey, key: K, time: fn(Timestamp) -> T) -> KeyView<K, T> {
-        KeyView {
-            key,
-            namespace: listed.user.namespace,
-            slot: listed.user.slot,
-            kind: listed.kind.map(|kind| kind.name()),
-            state: listed.state.name(),
-            size: listed.size.map(Number),
-            expire: listed.expire_ms.map(Timestamp).map(time),
-        }
-    }
-}
-
-/// `{keys: […], more, cursor}`.
-impl Serialize for Keys {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        fn each<S: Serializer>(keys: &[ListedKey], serializer: S) -> Result<S::Ok, S::Error> {
-            serializer.collect_seq(keys.iter().map(in_json))
-        }
-        #[derive(Serialize)]
-        struct View<'a> {
-            #[serde(serialize_with = "each")]
-            keys: &'a [ListedKey],
-            more: bool,
-            cursor: Option<String>,
-        }
-        View { keys: &self.0.keys, more: self.0.next.is_some(), cursor: self.cursor() }
-            .serialize(serializer)
-    }
-}
-
-impl Answer for Keys {
-    const SCHEMA: &'static str = "keys-list";
-    const ROWS: Option<&'static str> = Some("keys");
-
-    fn page(&self, page: &mut Page) {
-        if self.0.keys.is_empty() {
-            page.text(if self.0.next.is_some() { "no such keys so far" } else { "no such keys" });
-        } else {
-            let titles = [">slot", ">namespace", "type", ">size", "state", "expires", "key"];
-            page.long_table(titles, &self.0.keys, cells);
-        }
-        if let Some(next) = &self.0.next {
-            page.dim("there are more keys: --limit N, --limit 0 for all, or go on with");
-            page.verbatim(&format!("--from {}", cursor(next)));
-        }
-        for problem in &self.0.problems {
-            page.problem(problem);
-        }
-    }
-
-    fn lines(&self, form: Form) -> Option<io::Result<Vec<u8>>> {
-        let mut csv = WriterBuilder::new();
-        match form {
-            Form::Jsonl => Some(self.json_lines()),
-            Form::Csv => Some(self.separated(&csv)),
-            // An escaped key has no tab and no line end.
-            Form::Raw => {
-                Some(self.separated(
-                    csv.delimiter(b'\t').quote_style(QuoteStyle::Never).has_headers(false),
-                ))
-            }
-            _ => None,
-        }
-    }
-
-    fn cursor(&self) -> Option<String> {
-        self.0.next.as_ref().map(cursor)
-    }
-
-    fn is_negative(&self) -> bool {
-        self.0.keys.is_empty()
-    }
-
-    fn problems(&self) -> Vec<String> {
-        self.0.problems.clone()
-    }
-}
-
-fn cells(listed: &ListedKey, cells: &mut [String; 7]) {
-    let ListedKey { user, kind, state, expire_ms, size } = listed;
-    let expire = expire_ms.map(Timestamp);
-    let values: [&dyn Display; 7] = [
-        &user.slot,
-        &user.namespace,
-        &kind.map_or("-", |kind| kind.name()),
-        size.as_ref().map_or(&"-", |size| size),
-        &state.name(),
-        expire.as_ref().map_or(&"-", |at| at),
-        &UserBytes(user.key.clone()),
-    ];
-    for (cell, value) in cells.iter_mut().zip(values) {
-        let _cannot_fail = write!(cell, "{value}");
-    }
 }

@@ -1,6 +1,5 @@
 //! `man`: the page follows from the declaration of the command line.
 
-use clap::CommandFactory as _;
 use clap_mangen::Man;
 
 use crate::args::Args;
@@ -13,7 +12,7 @@ use crate::error::CliError;
 /// # Errors
 /// There is no such command, or the page cannot be printed.
 pub fn page(words: &[String], environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    let mut program = Args::command();
+    let mut program = Args::with_variables();
     program.build();
     let command = words.iter().try_fold(&program, |above, word| {
         above.find_subcommand(word).ok_or_else(|| CliError::Usage {

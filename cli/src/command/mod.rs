@@ -82,6 +82,7 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
         Command::Get(get) => {
             let user = get.user.read(environment)?;
             answer(args, About::Slot(user.slot), environment, |source| {
+                expect_user_keys(source)?;
                 get::get(user, limit(get.limit), source)
             })
         }
@@ -90,6 +91,7 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
         Command::Time(time) => {
             let user = time.user.read(environment)?;
             answer(args, About::Slot(user.slot), environment, |source| {
+                expect_user_keys(source)?;
                 time::time(time, user, source)
             })
         }
@@ -109,13 +111,7 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
         Command::Store(store) => live::store(args, store, environment),
         Command::Meta(meta) => live::meta(args, meta, environment),
         Command::Namespace(namespace) => live::namespace(args, namespace, environment),
-        Command::Doctor if args.target.asks_cluster()? => live::doctor(args, environment),
-        Command::Doctor => match args.target.open(About::Store, environment.now_ms) {
-            Ok((source, header)) => {
-                print(&doctor::of(&source), Some(&header), options, environment)
-            }
-            Err(error) => print(&doctor::of_failure(&error), None, options, environment),
-        },
+        Command::Doctor => run_doctor(args, environment),
         Command::Verify => {
             let (source, header) = args.target.open(About::Store, environment.now_ms)?;
             let verified = scan(environment, |report| verify::verify(&source, report));
@@ -123,6 +119,18 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
         }
         Command::Completions { shell } => crate::completion::script(*shell, environment),
         Command::Man { words } => manual::page(words, environment),
+    }
+}
+
+fn run_doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+    if args.target.asks_cluster()? {
+        return live::doctor(args, environment);
+    }
+    match args.target.open(About::Store, environment.now_ms) {
+        Ok((source, header)) => {
+            print(&doctor::of(&source), Some(&header), &args.output, environment)
+        }
+        Err(error) => print(&doctor::of_failure(&error), None, &args.output, environment),
     }
 }
 
@@ -158,6 +166,7 @@ fn run_raft(args: &Args, raft: &Raft, environment: &mut Environment<'_>) -> Resu
         }
         Raft::Replay(EntryAt { index, region }) => {
             answer(args, About::Region(region), environment, |source| {
+                expect_user_keys(source)?;
                 time::effects::of(region, index, source)
             })
         }
@@ -226,6 +235,16 @@ fn answer<A: Answer>(
     // A server need not keep its state while somebody reads in a pager.
     drop(source);
     print(&answer, Some(&header), &args.output, environment)
+}
+
+/// Refuses a meta server, which would answer that no key exists and that no entry has written one.
+fn expect_user_keys(source: &Source) -> Result<(), CliError> {
+    if !source.is_meta_server() {
+        return Ok(());
+    }
+    let why = format!("{} has the records of its cluster", source.place);
+    let hint = "a store, or --meta; keys list, dump-key and raft entry show the records";
+    Err(CliError::usage("a meta server has no user keys", why, hint))
 }
 
 /// Asks every replica, and prints what `ask` finds in their answers.

@@ -12,6 +12,7 @@ use crate::error::CliError;
 use crate::output::Answer;
 use crate::output::json::{Number, UserBytes};
 use crate::output::table::{Overflow, Page, Row, Table};
+use crate::recorded;
 
 /// Slots of keys.
 #[derive(Debug, Serialize)]
@@ -20,6 +21,8 @@ pub struct Slots {
     /// Whether a live cluster was asked who serves them.
     #[serde(skip)]
     is_live: bool,
+    #[serde(skip)]
+    problems: Vec<String>,
 }
 
 /// Slot of one key.
@@ -56,15 +59,18 @@ pub fn of(keys: &[BytesArg], environment: &mut Environment<'_>) -> Result<Slots,
         let hashed = UserBytes(Bytes::copy_from_slice(hash_tag(&key)));
         slots.push(KeySlot { slot: slot_of(&key), hashed, key: UserBytes(key), region: None });
     }
-    Ok(Slots { keys: slots, is_live: false })
+    Ok(Slots { keys: slots, is_live: false, problems: Vec::new() })
 }
 
 impl Slots {
-    /// The same, with the Regions that one store has for them.
+    /// The same, with the Regions that one store or one meta server has for them.
     #[must_use]
     pub fn in_store(mut self, source: &Source) -> Slots {
+        let regions;
+        (regions, self.problems) = recorded::regions(source);
         for key in &mut self.keys {
-            let id = source.region_of(key.slot).map(|region| Number(region.id));
+            let found = regions.iter().filter(|region| region.slots.contains(key.slot));
+            let id = found.max_by_key(|it| it.epoch.version).map(|region| Number(region.id));
             key.region = id.map(|id| Serving { id, leader_store: None, client_address: None });
         }
         self
@@ -113,5 +119,10 @@ impl Answer for Slots {
                 "leader: the store that serves the slot; clients: where Redis clients reach it",
             );
         }
+        self.problems.iter().for_each(|problem| page.problem(problem));
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.problems.clone()
     }
 }

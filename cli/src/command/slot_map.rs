@@ -10,6 +10,7 @@ use crate::error::CliError;
 use crate::output::Answer;
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
+use crate::recorded;
 use crate::survey::Survey;
 
 /// Who has which slots.
@@ -33,12 +34,11 @@ struct RangeView {
     stores: Vec<Number>,
 }
 
-/// What the directory of a store knows.
+/// What one store or one meta server knows.
 #[must_use]
 pub fn of(source: &Source) -> SlotMap {
-    let living = source.regions.iter().filter(|region| !region.is_tombstone());
-    let problems = living.clone().flat_map(|region| region.problems()).collect();
-    SlotMap::new(living.filter_map(|region| Some((region.descriptor()?, None))).collect(), problems)
+    let (regions, problems) = recorded::regions(source);
+    SlotMap::new(regions.iter().map(|region| (region, None)).collect(), problems)
 }
 
 /// One Region, and what is before and behind it.

@@ -100,7 +100,7 @@ impl Listed for File {
     const SCHEMA: &'static str = "sst-list";
     const TITLES: &'static [&'static str] = &["file", "family", ">level", ">size", "slots"];
     const NONE: &'static str =
-        "No such file. Young rows are in memory and in the logs; neoctl flush -w makes files.";
+        "No file fits. Young rows are in memory and in the logs; neoctl flush -w makes files.";
     const REMARK: &'static str =
         "a row hides those with its key in the files below · neoctl sst keys FILE";
 

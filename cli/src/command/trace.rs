@@ -29,7 +29,7 @@ use serde::Serialize;
 
 use super::changed_rows::{COMPARED, ChangedRow};
 use super::raft::entry;
-use super::{encode, time};
+use super::{encode, expect_user_keys, time};
 use crate::args::{self, Args};
 use crate::code::Exit;
 use crate::environment::Environment;
@@ -39,7 +39,7 @@ use crate::output::command_line::typed;
 use crate::output::header::Header;
 use crate::output::json::{Number, UserBytes};
 use crate::output::print;
-use crate::redis::{self, Connection};
+use crate::redis::{self, Connection, Credentials};
 use crate::target::{About, Target};
 
 /// How long the followers that the majority did not need are waited for.
@@ -55,10 +55,11 @@ struct Traced {
     is_write: bool,
     key: UserBytes,
     slot: u16,
-    region: Number,
+    /// Null if the store has no replica of it.
+    region: Option<Number>,
     store: Number,
     #[serde(skip)]
-    descriptor: Descriptor,
+    descriptor: Option<Descriptor>,
     /// What the stores have said that were asked before this one.
     redirects: Vec<String>,
     /// Null in a dry run.
@@ -119,109 +120,142 @@ pub(super) fn run(
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     let words = trace.command.read(environment)?;
-    let (mut args, mut redirects) = (args.clone(), Vec::new());
-    loop {
-        let (traced, header) = attempt(&args, trace, &words, environment)?;
-        // A store that answers MOVED has done nothing, so the command can be sent again.
-        if let Some(Reply { moved: Some(address), text, .. }) = &traced.reply
-            && redirects.len() < REDIRECTS
-        {
-            if let Some(store) = store_at(&args.target, address) {
-                redirects.push(format!("store {} answers {text}", traced.store));
-                args.target = args.target.on_store(Some(store));
-                continue;
-            }
-            environment.note("only meta servers tell how tools reach that store: use --meta");
-        }
-        let is_unserved = traced.reply.as_ref().is_some_and(|reply| reply.is_unserved);
-        let exit =
-            print(&Traced { redirects, ..traced }, Some(&header), &args.output, environment)?;
-        return Ok(if is_unserved { Exit::NoAnswer } else { exit });
-    }
-}
-
-/// The store of a cluster that clients reach at an address.
-fn store_at(target: &Target, address: &str) -> Option<u64> {
-    if target.given.dir || target.cluster.server.is_some() {
-        return None;
-    }
-    let known = target.known().ok()?;
-    let mut stores = known.stores.iter().filter_map(|it| Some((it.id, it.store.as_ref()?)));
-    stores.find(|(_, store)| !store.left && store.client_address == address).map(|(id, _)| id)
-}
-
-/// Sends the command to one store.
-fn attempt(
-    args: &Args,
-    trace: &args::Trace,
-    words: &[Bytes],
-    environment: &mut Environment<'_>,
-) -> Result<(Traced, Header), CliError> {
-    let command = encode::logged(trace.namespace, words.to_vec());
-    let (keys, is_write) =
-        (entry::keys(&command), table::find(words).is_ok_and(|(_, it)| it.is_write()));
-    let first = keys.first().ok_or_else(|| {
-        let why = format!("{} is no command with a key", typed(words));
+    let command = encode::logged(trace.namespace, words.clone());
+    let first = entry::keys(&command).into_iter().next().ok_or_else(|| {
+        let why = format!("{} is no command with a key", typed(&words));
         CliError::usage("this cannot be traced", why, "neoctl trace -w SET greeting hello")
     })?;
-    let plan = is_write.then(|| Plan::new(format!("send {}", typed(words))));
+    let is_write = table::find(&words).is_ok_and(|(_, it)| it.is_write());
+    let plan = is_write.then(|| Plan::new(format!("send {}", typed(&words))));
     let token = plan.map(|plan| plan.allow(args.guard, environment)).transpose()?.flatten();
-    let (source, header) = args.target.open(About::Slot(first.slot), environment.now_ms)?;
-    let descriptor = time::region_of(&source, first.slot)?.clone();
-    let mut traced = Traced {
-        request: UserBytes(redis::encode(words).into()),
-        is_write,
-        key: UserBytes(first.key.clone()),
-        slot: first.slot,
-        region: Number(descriptor.id),
-        store: Number(source.identity.map_or(0, |identity| identity.store_id)),
-        descriptor,
-        redirects: Vec::new(),
-        reply: None,
-        write: None,
+    let about = About::Slot(first.slot);
+    let (flush, credentials) = (trace.flush, Credentials::new(&args.target.redis, environment)?);
+    let request = Request { words, command, first, is_write, flush, credentials, token };
+
+    let (mut source, mut header) = args.target.open(about, environment.now_ms)?;
+    let mut redirects = Vec::new();
+    let traced = loop {
+        let traced = request.send(args, &source, environment)?;
+        // A store that answers MOVED has done nothing, so the command can be sent again.
+        match &traced.reply {
+            Some(Reply { moved: Some(address), text, .. }) if redirects.len() < REDIRECTS => {
+                let said = format!("store {} answers {text}", traced.store);
+                (source, header) = follow(&args.target, &source, address, about)
+                    .inspect_err(|_| environment.note(&said))?;
+                redirects.push(said);
+            }
+            _ => break Traced { redirects, ..traced },
+        }
     };
-    if !args.guard.dry_run {
-        let why = "none answers on this directory; --dry-run needs none".into();
-        let session = source
-            .session
-            .clone()
-            .ok_or(InspectError::Server { place: source.place.clone(), why })?;
-        let mut client = connect(&session, args, environment)?;
-        let tracer = token
-            .map(|token| Tracer::begin(&source, session, &traced, command, token))
-            .transpose()?;
+    // A server need not keep its state while somebody reads in a pager.
+    drop(source);
+    let exit = print(&traced, Some(&header), &args.output, environment)?;
+    let is_unserved = traced.reply.is_some_and(|it| it.is_unserved || it.moved.is_some());
+    Ok(if is_unserved { Exit::NoAnswer } else { exit })
+}
+
+/// Opens the store to which another one has sent its client.
+fn follow(
+    target: &Target,
+    from: &Source,
+    client_address: &str,
+    about: About,
+) -> Result<(Source, Header), CliError> {
+    let failed = |why| InspectError::Server { place: from.place.clone(), why };
+    let address = session(from)?.store_address(client_address)?;
+    let address =
+        address.ok_or_else(|| failed(format!("it knows no store at {client_address}")))?;
+    let (source, header) = target.at_server(address).open(about, from.read_at_ms)?;
+    // An address such as 127.0.0.1 leads to another server from another machine.
+    let cluster = |source: &Source| source.identity.map(|identity| identity.cluster_id);
+    if cluster(&source) != cluster(from) {
+        let why = format!("from here the address {} leads to another cluster", source.place);
+        return Err(failed(why).into());
+    }
+    Ok((source, header))
+}
+
+fn session(source: &Source) -> Result<&Session, InspectError> {
+    source.session.as_ref().ok_or_else(|| InspectError::Server {
+        place: source.place.clone(),
+        why: "none answers on this directory; --dry-run needs none".into(),
+    })
+}
+
+/// The command that is traced.
+struct Request {
+    words: Vec<Bytes>,
+    /// As the log would have it.
+    command: WriteCommand,
+    /// Its first key, which tells the slot.
+    first: UserKey,
+    is_write: bool,
+    flush: bool,
+    credentials: Credentials,
+    /// `None` for a read, and in a dry run.
+    token: Option<WriteToken>,
+}
+
+impl Request {
+    /// Sends it to one store.
+    fn send(
+        &self,
+        args: &Args,
+        source: &Source,
+        environment: &mut Environment<'_>,
+    ) -> Result<Traced, CliError> {
+        expect_user_keys(source)?;
+        // A store without a replica is asked all the same: it knows who has one.
+        let descriptor = time::region_of(source, self.first.slot).cloned();
+        let descriptor = if args.guard.dry_run { Some(descriptor?) } else { descriptor.ok() };
+        let mut traced = Traced {
+            request: UserBytes(redis::encode(&self.words).into()),
+            is_write: self.is_write,
+            key: UserBytes(self.first.key.clone()),
+            slot: self.first.slot,
+            region: descriptor.as_ref().map(|it| Number(it.id)),
+            store: Number(source.identity.map_or(0, |identity| identity.store_id)),
+            descriptor,
+            redirects: Vec::new(),
+            reply: None,
+            write: None,
+        };
+        if args.guard.dry_run {
+            return Ok(traced);
+        }
+        let mut client = connect(session(source)?, &self.credentials, args.target.cluster.timeout)?;
+        let region = traced.descriptor.as_ref().filter(|_| self.token.is_some());
+        let tracer = region.map(|it| Tracer::begin(source, it, &self.command)).transpose()?;
         let sent = Instant::now();
-        let reply = client.call(words).inspect_err(|_| {
+        let reply = client.call(&self.words).inspect_err(|_| {
             environment.note("the command was sent, and may have been carried out")
         })?;
-        let microseconds = u64::try_from(sent.elapsed().as_micros()).unwrap_or(u64::MAX);
-        traced.reply = Some(Reply {
+        let reply = Reply {
+            microseconds: u64::try_from(sent.elapsed().as_micros()).unwrap_or(u64::MAX),
             text: redis::in_words(&reply),
             is_error: reply.is_error(),
-            microseconds,
             moved: redis::moved(&reply).map(str::to_owned),
             is_unserved: redis::is_unserved(&reply),
-        });
-        let found = tracer
-            .map(|tracer| tracer.finish(&traced, trace.flush, environment.now_ms))
-            .transpose();
-        // Whoever sees an error must not think that the write was not made.
-        let sent = format!("the command was sent, and its reply is {}", redis::in_words(&reply));
-        traced.write = found.inspect_err(|_| environment.note(&sent))?.flatten();
+        };
+        if let Some(tracer) = tracer.filter(|_| reply.moved.is_none()) {
+            // Whoever sees an error must not think that the write was not made.
+            let sent = format!("the command was sent, and its reply is {}", reply.text);
+            let found = tracer.finish(traced.store, self.flush, environment.now_ms);
+            traced.write = found.inspect_err(|_| environment.note(&sent))?;
+        }
+        Ok(Traced { reply: Some(reply), ..traced })
     }
-    Ok((traced, header))
 }
 
 /// A connection to the Redis port of the server that a session is with.
 fn connect(
     session: &Session,
-    args: &Args,
-    environment: &Environment<'_>,
+    credentials: &Credentials,
+    timeout: Duration,
 ) -> Result<Connection, CliError> {
     let status = session.status(u64::MAX)?.0;
-    let address = status.clients.unwrap_or_default().address;
-    let password = (environment.variable)(redis::PASSWORD);
-    let mut client = Connection::open(&address, password.as_ref(), args.target.cluster.timeout)?;
+    let address = credentials.address(&status.clients.unwrap_or_default())?;
+    let mut client = Connection::open(&address, credentials, timeout)?;
     // An address such as 127.0.0.1 leads to another server from another machine. One that refuses
     // INFO for want of a password refuses the command too.
     let info = client.call(&["INFO", "server"])?;
@@ -234,33 +268,33 @@ fn connect(
 }
 
 /// What was there before a write.
-struct Tracer {
-    session: Session,
-    command: WriteCommand,
+struct Tracer<'a> {
+    session: &'a Session,
+    region: &'a Descriptor,
+    command: &'a WriteCommand,
     applied: u64,
     before: Vec<(KeyDump, Option<StoredRow>)>,
 }
 
-impl Tracer {
+impl<'a> Tracer<'a> {
     fn begin(
-        source: &Source,
-        session: Session,
-        traced: &Traced,
-        command: WriteCommand,
-        _: WriteToken,
-    ) -> Result<Tracer, CliError> {
-        let before = entry::keys(&command)
+        source: &'a Source,
+        region: &'a Descriptor,
+        command: &'a WriteCommand,
+    ) -> Result<Tracer<'a>, CliError> {
+        let session = session(source)?;
+        let before = entry::keys(command)
             .into_iter()
             .map(|user| rows_of(source, user))
             .collect::<Result<_, _>>()?;
-        let applied = source.progress.get(&traced.region.0).and_then(|it| it.applied).unwrap_or(0);
-        session.trace(traced.region.0)?;
-        Ok(Tracer { session, command, applied, before })
+        let applied = source.progress.get(&region.id).and_then(|it| it.applied).unwrap_or(0);
+        session.trace(region.id)?;
+        Ok(Tracer { session, region, command, applied, before })
     }
 
     /// Looks what the write has left; `None` if it is not in the log.
-    fn finish(self, traced: &Traced, flush: bool, now_ms: u64) -> Result<Option<Write>, CliError> {
-        let (source, region) = (Source::online(&self.session, now_ms)?, traced.region.0);
+    fn finish(self, store: Number, flush: bool, now_ms: u64) -> Result<Option<Write>, CliError> {
+        let (source, region) = (Source::online(self.session, now_ms)?, self.region.id);
         let applied = source.progress.get(&region).and_then(|it| it.applied);
         let query = LogQuery {
             region: Some(region),
@@ -269,12 +303,12 @@ impl Tracer {
             limit: usize::MAX,
         };
         let entries = raft::log(&source, &query)?.entries;
-        let Some(own) = entries.iter().rfind(|it| entry::commands(it).contains(&self.command))
+        let Some(own) = entries.iter().rfind(|it| entry::commands(it).contains(self.command))
         else {
             return Ok(None);
         };
-        let steps = self.steps(traced, own.index)?;
-        let keys = entry::keys(&self.command);
+        let steps = self.steps(store, own.index)?;
+        let keys = entry::keys(self.command);
         let named = entries
             .iter()
             .flat_map(entry::commands)
@@ -311,13 +345,13 @@ impl Tracer {
     }
 
     /// For each kind of step, and each follower, the first event that has reached the entry.
-    fn steps(&self, traced: &Traced, index: u64) -> Result<Vec<Step>, CliError> {
-        let (peers, began) = (&traced.descriptor.peers, Instant::now());
+    fn steps(&self, store: Number, index: u64) -> Result<Vec<Step>, CliError> {
+        let (peers, began) = (&self.region.peers, Instant::now());
         let mut events: Vec<Event> = Vec::new();
         loop {
             for event in self
                 .session
-                .trace(traced.region.0)?
+                .trace(self.region.id)?
                 .into_iter()
                 .filter(|event| event.position >= index)
             {
@@ -342,7 +376,7 @@ impl Tracer {
         let steps = events.iter().map(|event| Step {
             microseconds: event.at_us.saturating_sub(first),
             kind: event.kind().as_str_name().to_lowercase(),
-            what: format!("store {} {}", traced.store, timeline.sentence(event)),
+            what: format!("store {store} {}", timeline.sentence(event)),
         });
         Ok(steps.collect())
     }

@@ -15,7 +15,7 @@ use crate::error::CliError;
 use crate::output::paint::Paint;
 use crate::output::table::Page;
 use crate::playground::until;
-use crate::redis::{self, Connection};
+use crate::redis::{self, Connection, Credentials};
 use crate::target::{About, Target};
 
 pub(super) type Result<T = ()> = std::result::Result<T, CliError>;
@@ -78,7 +78,7 @@ impl<'a> Class<'a> {
     /// Sends a Redis command, and returns its reply as it is shown.
     pub(super) fn redis(&mut self, line: &str) -> Result<String> {
         let reply = until("a store answers", || {
-            let reply = Connection::open(&self.address, None, REPLY)?
+            let reply = Connection::open(&self.address, &Credentials::default(), REPLY)?
                 .call(&line.split(' ').collect::<Vec<_>>())?;
             if let Some(leader) = redis::moved(&reply) {
                 self.address = leader.into();

@@ -6,7 +6,7 @@ use super::class::{Class, REPLY, Result};
 use crate::environment::now_ms;
 use crate::output::command_line::argument;
 use crate::playground::{Playground, until};
-use crate::redis::Connection;
+use crate::redis::{Connection, Credentials};
 use crate::survey::{Region, Surveyor};
 use crate::target::About;
 
@@ -86,7 +86,7 @@ pub(super) fn repair(class: &mut Class<'_>, playground: &mut Playground) -> Resu
     let (region, old) = settled(class, 3)?;
     let followers = || region.replicas.keys().copied().filter(|store| *store != old);
     // All of it at once: a leader that has not heard its majority for a while takes no write.
-    let mut client = Connection::open(&class.address, None, REPLY)?;
+    let mut client = Connection::open(&class.address, &Credentials::default(), REPLY)?;
     followers()
         .try_for_each(|store| playground.process(&format!("store-{store}")).map(|it| it.kill()))?;
     client.send(&["SET", "colour", "green"])?;

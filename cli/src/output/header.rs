@@ -105,6 +105,9 @@ pub struct StoreHeader {
     /// Whether the server was asked; absent if its files were read.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     online: bool,
+    /// Whether it is a meta server; absent for a store.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    meta_server: bool,
     /// The Region that the answer is about.
     #[serde(skip)]
     about: Option<u64>,
@@ -123,7 +126,7 @@ pub struct StoreHeader {
     server_text: String,
     /// What is wrong with the source as a whole.
     #[serde(skip)]
-    problems: Vec<String>,
+    pub problems: Vec<String>,
 }
 
 /// Whether a server runs on the directory.
@@ -180,6 +183,7 @@ impl StoreHeader {
         StoreHeader {
             dir: source.place.clone(),
             online: source.session.is_some(),
+            meta_server: source.is_meta_server(),
             about: None,
             server: ServerView { running: source.server.running, pid: source.server.pid },
             store: source.identity.map(StoreView::from),
@@ -235,9 +239,10 @@ impl StoreHeader {
     pub fn page(&self, page: &mut Page) {
         // Paths have any length and are there to be copied: they are not wrapped.
         page.verbatim(&page.paint().dim(&format!("{} ({})", self.dir, self.server_text)));
+        let kind = if self.meta_server { "meta server" } else { "store" };
         let store = self
             .store
-            .map_or_else(|| "no identity yet".into(), |store| format!("store {}", store.store_id));
+            .map_or_else(|| "no identity yet".into(), |store| format!("{kind} {}", store.store_id));
         let mut parts = vec![store];
         let living: Vec<&AppliedView> = self
             .regions

@@ -1,19 +1,48 @@
 //! Values that JSON has no exact form for: large numbers, bytes, spans.
 
-use std::fmt;
+use std::borrow::Cow;
+use std::cell::{RefCell, RefMut};
+use std::{fmt, io};
 
 use bytes::Bytes;
 use neokv_encoding::explain::{self, Span};
 use neokv_encoding::raft::LogId;
 use neokv_encoding::region::Epoch;
 use serde::Serialize;
-use serde::ser::{SerializeStruct as _, Serializer};
+use serde::ser::{Error as _, SerializeStruct as _, Serializer};
+use smallvec::SmallVec;
 
 use crate::bytes_input::escape;
 
 /// Numbers up to here are exact in every JSON reader, also in those that read them as floating
 /// point.
 const EXACT: u64 = 1 << 53;
+
+/// What `serde_json` has written so far, for a formatter that looks at it or changes it.
+#[derive(Default)]
+pub(super) struct Buffer(RefCell<Vec<u8>>);
+
+impl Buffer {
+    pub(super) fn bytes(&self) -> RefMut<'_, Vec<u8>> {
+        self.0.borrow_mut()
+    }
+}
+
+impl io::Write for &Buffer {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.bytes().write(bytes)
+    }
+
+    #[inline]
+    fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.bytes().write_all(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// A 64-bit number: a JSON number if every reader can hold it, a string of digits otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,12 +111,27 @@ pub struct UserBytes(pub Bytes);
 
 impl Serialize for UserBytes {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("UserBytes", 3)?;
-        fields.serialize_field("hex", &hex::encode(&self.0))?;
-        fields.serialize_field("escaped", &escape(&self.0))?;
-        fields.serialize_field("decoded", &std::str::from_utf8(&self.0).ok())?;
-        fields.end()
+        three_ways(&self.0, &std::str::from_utf8(&self.0).ok(), serializer)
     }
+}
+
+/// `{hex, escaped, decoded}`.
+pub(super) fn three_ways<S: Serializer>(
+    bytes: &[u8],
+    decoded: &impl Serialize,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    // `hex::encode` goes letter by letter, and would take an eighth of a scan.
+    let mut hex = SmallVec::<[u8; 128]>::from_elem(0, 2 * bytes.len());
+    hex::encode_to_slice(bytes, &mut hex).map_err(S::Error::custom)?;
+    let mut fields = serializer.serialize_struct("Bytes", 3)?;
+    fields.serialize_field("hex", std::str::from_utf8(&hex).map_err(S::Error::custom)?)?;
+    let is_plain = |text: &&str| text.bytes().all(|byte| byte.escape_ascii().len() == 1);
+    let plain = std::str::from_utf8(bytes).ok().filter(is_plain);
+    fields
+        .serialize_field("escaped", &plain.map_or_else(|| escape(bytes).into(), Cow::Borrowed))?;
+    fields.serialize_field("decoded", decoded)?;
+    fields.end()
 }
 
 /// In quotes, escaped.

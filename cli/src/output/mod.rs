@@ -12,6 +12,7 @@
 //! * [`pager`]: pages that are longer than the terminal.
 //! * [`json`]: numbers and bytes for scripts.
 //! * [`rows`]: one line for each row of an answer: JSON lines, CSV, raw.
+//! * [`yaml`]: the JSON form with indents.
 //! * [`stream`]: several answers, one after the other.
 //! * [`viewer`]: values in JSON or MessagePack.
 //! * [`stored_key`]: keys by meaning.
@@ -32,16 +33,18 @@ pub mod stored_key;
 pub mod stream;
 pub mod table;
 pub mod viewer;
+pub mod yaml;
 
 use std::fmt::Write as _;
-use std::io::{self, BufWriter, Write as _};
+use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
+use serde::ser::{SerializeMap as _, Serializer};
 
 use self::header::Header;
 use self::paint::{Color, Paint, Paints};
-use self::rows::Rows;
+use self::rows::Cells;
 use self::table::Page;
 use crate::code::Exit;
 use crate::environment::Environment;
@@ -62,8 +65,6 @@ pub struct Options {
         display_order = GLOBAL + 1,
         value_name = "FORM",
         value_enum,
-        env = "NEOKV_OUTPUT",
-        hide_env_values = true,
         default_value_t = Form::Table
     )]
     pub form: Form,
@@ -74,30 +75,14 @@ pub struct Options {
         display_order = GLOBAL + 2,
         value_name = "WHEN",
         value_enum,
-        env = "NEOKV_COLOR",
-        hide_env_values = true,
         default_value_t = Color::Auto
     )]
     pub color: Color,
     /// Columns that tables keep to [default: the terminal's; no limit when piped]
-    #[arg(
-        long,
-        global = true,
-        display_order = GLOBAL + 3,
-        value_name = "N",
-        env = "NEOKV_WIDTH",
-        hide_env_values = true
-    )]
+    #[arg(long, global = true, display_order = GLOBAL + 3, value_name = "N")]
     pub width: Option<usize>,
     /// Print a long page at once, and not through PAGER or less
-    #[arg(
-        long,
-        global = true,
-        display_order = GLOBAL + 3,
-        env = "NEOKV_NO_PAGER",
-        hide_env_values = true,
-        value_parser = clap::builder::FalseyValueParser::new()
-    )]
+    #[arg(long, global = true, display_order = GLOBAL + 3)]
     pub no_pager: bool,
 }
 
@@ -122,6 +107,8 @@ pub enum Form {
 }
 
 /// What a command found out: one type per command, printed by every printer.
+///
+/// Printers ask for its rows first and for all else afterwards, so the rows may still be arriving.
 pub trait Answer: Serialize {
     /// Name of the schema in JSON, after `neoctl.`.
     const SCHEMA: &'static str;
@@ -138,9 +125,9 @@ pub trait Answer: Serialize {
         None
     }
 
-    /// The same text as [`rows`] makes for this form, from an answer that may have millions of
-    /// rows. The way through the JSON form takes kilobytes for each.
-    fn lines(&self, _form: Form) -> Option<io::Result<Vec<u8>>> {
+    /// Writes the cells that [`rows`] would make, if there may be millions: their way through the
+    /// JSON form takes three times as long. No cell may have a tab or a line end.
+    fn cells(&self, _csv: &mut csv::Writer<impl Write>) -> Option<csv::Result<()>> {
         None
     }
 
@@ -160,14 +147,21 @@ pub trait Answer: Serialize {
     }
 }
 
-#[derive(Serialize)]
 struct Envelope<'a, A> {
-    schema: String,
-    version: u32,
-    #[serde(skip_serializing_if = "Option::is_none")]
     source: Option<&'a Header>,
     answer: &'a A,
-    problems: Vec<String>,
+}
+
+impl<A: Answer> Serialize for Envelope<'_, A> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut fields = serializer.serialize_map(None)?;
+        fields.serialize_entry("schema", &format!("neoctl.{}", A::SCHEMA))?;
+        fields.serialize_entry("version", &A::VERSION)?;
+        self.source.map_or(Ok(()), |source| fields.serialize_entry("source", source))?;
+        fields.serialize_entry("answer", self.answer)?;
+        fields.serialize_entry("problems", &self.problems())?;
+        fields.end()
+    }
 }
 
 /// Prints an answer in the form that the options ask for.
@@ -180,19 +174,13 @@ pub fn print<A: Answer>(
     options: &Options,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let mut problems: Vec<String> = source.map(Header::problems).unwrap_or_default();
-    problems.extend(answer.problems());
-    let exit = match (problems.is_empty(), answer.is_negative()) {
+    let envelope = Envelope { source, answer };
+    envelope.print(options, environment).map_err(CliError::Output)?;
+    let exit = match (envelope.problems().is_empty(), answer.is_negative()) {
         (false, _) => Exit::NotUnderstood,
         (true, true) => Exit::Negative,
         (true, false) => Exit::Ok,
     };
-    let schema = format!("neoctl.{}", A::SCHEMA);
-    let envelope = Envelope { schema, version: A::VERSION, source, answer, problems };
-    let bytes = envelope.render(options, environment).map_err(CliError::Output)?;
-    if options.no_pager || options.form != Form::Table || !pager::show(&bytes, environment) {
-        write(&bytes, environment)?;
-    }
     if exit == Exit::NotUnderstood && options.form == Form::Table {
         environment.note("not everything was understood; the places are marked ⚠");
     }
@@ -209,66 +197,101 @@ pub fn write(bytes: &[u8], environment: &mut Environment<'_>) -> Result<(), CliE
 }
 
 impl<A: Answer> Envelope<'_, A> {
-    fn render(&self, options: &Options, environment: &mut Environment<'_>) -> io::Result<Vec<u8>> {
-        if let Some(lines) = self.answer.lines(options.form) {
-            self.notes(self.answer.cursor().is_some(), environment);
-            return lines;
-        }
-        let text = match options.form {
-            Form::Table => {
-                let columns = options.width.or(environment.columns).unwrap_or(usize::MAX);
-                let paint = Paints::choose(options.color, environment).stdout;
-                let mut page = Page::new(columns, paint);
-                if let Some(source) = self.source {
-                    source.page(&mut page);
+    fn problems(&self) -> Vec<String> {
+        [self.source.map(Header::problems).unwrap_or_default(), self.answer.problems()].concat()
+    }
+
+    fn print(&self, options: &Options, environment: &mut Environment<'_>) -> io::Result<()> {
+        match options.form {
+            Form::Table => self.page(options, environment),
+            Form::Json => buffered(environment, |out| {
+                serde_json::to_writer_pretty(&mut *out, self)?;
+                writeln!(out)
+            }),
+            Form::JsonLine => buffered(environment, |out| {
+                serde_json::to_writer(&mut *out, self)?;
+                writeln!(out)
+            }),
+            Form::Yaml => buffered(environment, |out| yaml::write(self, out)),
+            Form::Jsonl | Form::Csv | Form::Raw => {
+                // What has no place in a row goes to stderr.
+                note(environment, |page| self.source.iter().for_each(|source| source.page(page)));
+                let has_more = buffered(environment, |out| self.rows(options.form, out))?;
+                let problems = self.answer.problems();
+                note(environment, |page| problems.iter().for_each(|problem| page.problem(problem)));
+                if has_more {
+                    environment.note("there are more rows: --limit N, --limit 0 for all");
                 }
-                self.answer.page(&mut page);
-                page.finish()
+                if let Some(cursor) = self.answer.cursor() {
+                    environment.note(&format!("go on with --from {cursor}"));
+                }
+                Ok(())
             }
-            // It may have hundreds of megabytes, so all but its line end is printed as it is made.
-            Form::Json => {
-                let mut stdout = BufWriter::with_capacity(1 << 16, &mut *environment.stdout);
-                serde_json::to_writer_pretty(&mut stdout, self)?;
-                stdout.flush()?;
-                "\n".into()
-            }
-            Form::JsonLine => serde_json::to_string(&rows::tree(self)?)? + "\n",
-            Form::Yaml => yaml_serde::to_string(&rows::tree(self)?).map_err(io::Error::other)?,
-            Form::Jsonl => self.rows(environment)?.json_lines()?,
-            Form::Csv => return self.rows(environment)?.csv(),
-            Form::Raw => {
-                let rows = self.rows(environment)?;
-                return Ok(self.answer.raw().unwrap_or_else(|| rows.tabs().into_bytes()));
-            }
-        };
-        Ok(text.into_bytes())
+        }
     }
 
-    fn rows(&self, environment: &mut Environment<'_>) -> io::Result<Rows> {
-        let rows = Rows::new(rows::tree(self.answer)?, A::ROWS);
-        self.notes(rows.has_more, environment);
-        Ok(rows)
+    fn page(&self, options: &Options, environment: &mut Environment<'_>) -> io::Result<()> {
+        let columns = options.width.or(environment.columns).unwrap_or(usize::MAX);
+        let mut page = Page::new(columns, Paints::choose(options.color, environment).stdout);
+        self.source.iter().for_each(|source| source.page(&mut page));
+        self.answer.page(&mut page);
+        let text = page.finish().into_bytes();
+        if options.no_pager || !pager::show(&text, environment) {
+            buffered(environment, |out| out.write_all(&text))?;
+        }
+        Ok(())
     }
 
-    /// What has no place in a row goes to stderr.
-    fn notes(&self, has_more: bool, environment: &mut Environment<'_>) {
-        let mut page = Page::new(usize::MAX, Paints::choose(Color::Never, environment).stderr);
-        if let Some(source) = self.source {
-            source.page(&mut page);
+    /// Returns whether a limit has left some out.
+    fn rows(&self, form: Form, out: &mut Stdout<'_>) -> io::Result<bool> {
+        if form == Form::Raw
+            && let Some(bytes) = self.answer.raw()
+        {
+            out.write_all(&bytes)?;
+            return rows::each(self.answer, A::ROWS, &mut |_| Ok(()));
         }
-        self.answer.problems().iter().for_each(|problem| page.problem(problem));
-        if has_more {
-            page.text("there are more rows: --limit N, --limit 0 for all");
+        if form == Form::Jsonl {
+            return rows::each(self.answer, A::ROWS, &mut |row| {
+                out.write_all(row.json)?;
+                out.write_all(b"\n")
+            });
         }
-        self.answer
-            .cursor()
-            .iter()
-            .for_each(|cursor| page.text(&format!("go on with --from {cursor}")));
-        page.finish()
-            .lines()
-            .filter(|line| !line.is_empty())
-            .for_each(|line| environment.note(line));
+        if let Some(written) = self.own_cells(form, out) {
+            return written.map(|()| self.answer.cursor().is_some());
+        }
+        let mut cells = Cells::default();
+        let has_more = rows::each(self.answer, A::ROWS, &mut |row| cells.push(&row))?;
+        if form == Form::Csv { cells.csv(out) } else { cells.tabs(out) }?;
+        Ok(has_more)
     }
+
+    fn own_cells(&self, form: Form, out: &mut Stdout<'_>) -> Option<io::Result<()>> {
+        let mut style = csv::WriterBuilder::new();
+        if form == Form::Raw {
+            style.delimiter(b'\t').quote_style(csv::QuoteStyle::Never).has_headers(false);
+        }
+        let mut csv = style.from_writer(out);
+        Some(self.answer.cells(&mut csv)?.map_err(rows::io_error).and_then(|()| csv.flush()))
+    }
+}
+
+/// Prints the lines of a page as notes.
+fn note(environment: &mut Environment<'_>, write: impl FnOnce(&mut Page)) {
+    let mut page = Page::new(usize::MAX, Paint::new(false));
+    write(&mut page);
+    page.finish().lines().filter(|line| !line.is_empty()).for_each(|line| environment.note(line));
+}
+
+type Stdout<'a> = BufWriter<&'a mut dyn Write>;
+
+/// An answer may have hundreds of megabytes, so it is printed while it is made.
+fn buffered<T>(
+    environment: &mut Environment<'_>,
+    print: impl FnOnce(&mut Stdout<'_>) -> io::Result<T>,
+) -> io::Result<T> {
+    let mut out = Stdout::with_capacity(1 << 16, environment.stdout);
+    let printed = print(&mut out)?;
+    out.flush().map(|()| printed)
 }
 
 /// The text of an error for stderr, up to four lines. `asked` is the source, for an error that does

@@ -7,12 +7,10 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{ExpireKey, ScoreKey, SubkeyKey, UserKey};
 use neokv_encoding::slot::slot_of;
 use neokv_inspect::key::Key;
-use serde::Serialize;
-use serde::ser::{SerializeStruct as _, Serializer};
+use serde::{Serialize, Serializer};
 
 use super::command_line::argument;
-use super::json::{Number, Timestamp, UserBytes};
-use crate::bytes_input::escape;
+use super::json::{Number, Timestamp, UserBytes, three_ways};
 
 /// A key as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,16 +34,16 @@ pub fn in_words(explained: &Explained) -> String {
     let telling = explained.leaves().filter(|leaf| {
         !leaf.field.contains("length") && leaf.field != "tag" && !leaf.range.is_empty()
     });
-    telling.map(|leaf| format!("{} {}", leaf.field, leaf.value)).collect::<Vec<_>>().join(" · ")
+    let mut line = String::with_capacity(80);
+    for leaf in telling {
+        line.extend([if line.is_empty() { "" } else { " · " }, leaf.field, " ", &leaf.value]);
+    }
+    line
 }
 
 impl Serialize for StoredKey {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut fields = serializer.serialize_struct("StoredKey", 4)?;
-        fields.serialize_field("hex", &hex::encode(&self.bytes))?;
-        fields.serialize_field("escaped", &escape(&self.bytes))?;
-        fields.serialize_field("decoded", &Decoded::of(self.family, &self.bytes))?;
-        fields.end()
+        three_ways(&self.bytes, &Decoded::of(self.family, &self.bytes), serializer)
     }
 }
 

@@ -5,20 +5,21 @@
 //! command) or wrapped (a sentence). Without a terminal nothing is cut and nothing is wrapped, so
 //! that `grep` sees whole lines.
 
-use std::iter::repeat_n;
+use std::fmt::{Display, Write as _};
 
 use neokv_encoding::explain::{
     Explained,
-    columns::{break_lines, cut, pad, pad_left, width},
+    columns::{break_lines, cut, pad, width},
     render,
 };
+use smallvec::SmallVec;
 
 use super::paint::Paint;
 
 /// Fewest columns that a page keeps to.
 const NARROWEST: usize = 60;
 /// Columns between two columns of a table.
-const GAP: &str = "  ";
+const GAP: usize = 2;
 
 /// A page that is being written.
 pub struct Page {
@@ -48,7 +49,10 @@ pub struct Table {
 
 /// One row.
 pub struct Row {
-    cells: Vec<String>,
+    /// All its cells. A table may have millions of rows, so each is one text.
+    text: String,
+    /// Where each cell ends.
+    ends: SmallVec<[u32; 8]>,
     kind: Kind,
 }
 
@@ -63,19 +67,40 @@ impl Row {
     /// A row of cells.
     #[must_use]
     pub fn new(cells: Vec<String>) -> Row {
-        Row { cells, kind: Kind::Plain }
+        Row::of(&cells)
+    }
+
+    /// A row with a cell for each value.
+    #[must_use]
+    pub fn of(values: &[impl Display]) -> Row {
+        let mut text = String::with_capacity(64);
+        let ends = values.iter().map(|value| {
+            let _cannot_fail = write!(text, "{value}");
+            u32::try_from(text.len()).unwrap_or(u32::MAX)
+        });
+        Row { ends: ends.collect(), text, kind: Kind::Plain }
+    }
+
+    /// Each with the columns that it takes.
+    fn cells(&self) -> impl Iterator<Item = (&str, usize)> {
+        let (is_ascii, mut start) = (self.text.is_ascii(), 0);
+        self.ends.iter().map(move |&end| {
+            let cell = self.text.get(start..end as usize).unwrap_or_default();
+            start = end as usize;
+            (cell, if is_ascii { cell.len() } else { width(cell) })
+        })
     }
 
     /// A line across, for what the rows below share.
     #[must_use]
     pub fn divider(text: impl Into<String>) -> Row {
-        Row { cells: vec![text.into()], kind: Kind::Divider }
+        Row { text: text.into(), ends: SmallVec::new(), kind: Kind::Divider }
     }
 
     /// Something that is wrong here.
     #[must_use]
     pub fn problem(text: impl Into<String>) -> Row {
-        Row { cells: vec![text.into()], kind: Kind::Problem }
+        Row { text: text.into(), ends: SmallVec::new(), kind: Kind::Problem }
     }
 }
 
@@ -212,110 +237,76 @@ impl Page {
 
     /// A table.
     pub fn table(&mut self, table: &Table) {
-        let widths = table.widths();
-        let last = self.titles(table, &widths);
+        let titles: Vec<_> = table.titles.iter().map(|it| it.trim_start_matches('>')).collect();
+        let titles = Row::of(&titles);
+        let widths = table.widths(&titles);
+        let mut first = Page::new(usize::MAX, self.paint);
+        first.row(table, &titles, &widths);
+        self.verbatim(&self.paint.dim(first.out.trim_end()));
         for row in &table.rows {
-            let text = row.cells.first().map_or("", String::as_str);
             match row.kind {
-                Kind::Plain => self.row(table, row, &widths, last),
-                Kind::Divider => self.dim(text),
-                Kind::Problem => self.problem(text),
+                Kind::Plain => self.row(table, row, &widths),
+                Kind::Divider => self.dim(&row.text),
+                Kind::Problem => self.problem(&row.text),
             }
         }
     }
 
-    /// A table that may have millions of rows, all in ASCII; its last column is cut. `fill` writes
-    /// the cells of one row into empty texts, so no row takes memory of its own.
-    pub fn long_table<T, const N: usize>(
-        &mut self,
-        titles: [&'static str; N],
-        items: &[T],
-        fill: impl Fn(&T, &mut [String; N]),
-    ) {
-        let mut cells = titles.map(|_| String::new());
-        let (mut texts, mut lengths) = (String::new(), Vec::with_capacity(items.len()));
-        let mut widths = titles.map(|title| title.trim_start_matches('>').len());
-        for item in items {
-            cells.iter_mut().for_each(String::clear);
-            fill(item, &mut cells);
-            for (cell, width) in cells.iter().zip(&mut widths) {
-                texts.push_str(cell);
-                *width = cell.len().max(*width);
+    fn row(&mut self, table: &Table, row: &Row, widths: &[usize]) {
+        let mut indent = 0;
+        for (column, (((cell, own), wide), title)) in
+            (1..).zip(row.cells().zip(widths).zip(&table.titles))
+        {
+            let missing = wide.saturating_sub(own);
+            let is_right = title.starts_with('>');
+            if is_right {
+                self.blanks(missing);
             }
-            lengths.push(cells.each_ref().map(String::len));
+            if column == widths.len() {
+                self.last_cell(cell, indent, table.overflow);
+            } else {
+                self.out.push_str(cell);
+                self.blanks(if is_right { GAP } else { missing + GAP });
+                indent += wide + GAP;
+            }
         }
-        let table = Table { titles: titles.into(), rows: Vec::new(), overflow: Overflow::Cut };
-        let (last, mut rest) = (self.titles(&table, &widths), texts.as_str());
-        for lengths in lengths {
-            for (column, ((length, width), title)) in
-                (1..).zip(lengths.into_iter().zip(widths).zip(titles))
-            {
-                let cell;
-                (cell, rest) = rest.split_at(length);
-                if column < N {
-                    let before = if title.starts_with('>') { width - length } else { 0 };
-                    self.out.extend(repeat_n(' ', before));
-                    self.out.push_str(cell);
-                    self.out.extend(repeat_n(' ', width - length - before + GAP.len()));
-                } else if length > last {
-                    self.verbatim(&cut(cell, last));
-                } else {
-                    self.verbatim(cell);
-                }
+        self.out.truncate(self.out.trim_end_matches(' ').len());
+        self.blank();
+    }
+
+    fn last_cell(&mut self, cell: &str, indent: usize, overflow: Overflow) {
+        let room = self.columns.saturating_sub(indent).max(12);
+        match overflow {
+            // No text has more columns than bytes.
+            _ if cell.len() <= room => self.out.push_str(cell),
+            Overflow::Cut => self.out.push_str(&cut(cell, room)),
+            Overflow::Wrap => {
+                let between = format!("\n{}", " ".repeat(indent));
+                self.out.push_str(&break_lines(cell, room).join(&between));
             }
         }
     }
 
-    /// Writes the first line of a table. Returns the columns that are left for its last cells.
-    fn titles(&mut self, table: &Table, widths: &[usize]) -> usize {
-        let titles: Vec<String> =
-            table.titles.iter().map(|title| title.trim_start_matches('>').to_string()).collect();
-        self.verbatim(&self.paint.dim(table.line(&titles, widths).trim_end()));
-        let before: usize = widths.iter().rev().skip(1).map(|width| width + GAP.len()).sum();
-        self.columns.saturating_sub(before).max(12)
-    }
-
-    fn row(&mut self, table: &Table, row: &Row, widths: &[usize], last: usize) {
-        let mut cells = row.cells.clone();
-        let mut more = Vec::new();
-        if let Some(cell) = cells.last_mut() {
-            match table.overflow {
-                Overflow::Cut => *cell = cut(cell, last),
-                Overflow::Wrap => {
-                    let mut lines = break_lines(cell, last).into_iter();
-                    *cell = lines.next().unwrap_or_default();
-                    more.extend(lines);
-                }
-            }
-        }
-        self.verbatim(table.line(&cells, widths).trim_end());
-        let before = widths.iter().rev().skip(1).map(|width| width + GAP.len()).sum();
-        for line in more {
-            self.verbatim(&format!("{:before$}{line}", ""));
-        }
+    fn blanks(&mut self, count: usize) {
+        const BLANKS: &str = "                ";
+        (0..count / BLANKS.len()).for_each(|_| self.out.push_str(BLANKS));
+        self.out.push_str(BLANKS.split_at(count % BLANKS.len()).0);
     }
 }
 
 impl Table {
     /// Natural width of every column.
-    fn widths(&self) -> Vec<usize> {
-        let plain = || self.rows.iter().filter(|row| row.kind == Kind::Plain);
-        let of = |(column, title): (usize, &&str)| {
-            let cells = plain()
-                .filter_map(|row| row.cells.get(column))
-                .map(|cell| width(cell))
-                .max()
-                .unwrap_or(0);
-            cells.max(width(title.trim_start_matches('>')))
-        };
-        self.titles.iter().enumerate().map(of).collect()
-    }
-
-    fn line(&self, cells: &[String], widths: &[usize]) -> String {
-        let aligned = |((cell, width), title): ((&String, &usize), &&str)| {
-            if title.starts_with('>') { pad_left(cell, *width) } else { pad(cell, *width) }
-        };
-        cells.iter().zip(widths).zip(&self.titles).map(aligned).collect::<Vec<_>>().join(GAP)
+    fn widths(&self, titles: &Row) -> Vec<usize> {
+        let mut widths: Vec<usize> = titles.cells().map(|(_, own)| own).collect();
+        // Nothing is aligned by a last column that begins at its left.
+        let is_free = self.titles.last().is_some_and(|title| !title.starts_with('>'));
+        let measured = widths.len() - usize::from(is_free);
+        for row in self.rows.iter().filter(|row| row.kind == Kind::Plain) {
+            for (widest, (_, own)) in widths.iter_mut().take(measured).zip(row.cells()) {
+                *widest = own.max(*widest);
+            }
+        }
+        widths
     }
 }
 

@@ -36,6 +36,11 @@ impl Real {
         until(line, || Ok((self.redis(line) == "OK").then_some(()))).unwrap();
     }
 
+    /// The option that names the directory of a process.
+    fn dir(&mut self, process: &str) -> String {
+        format!("--dir {}", self.0.process(process).unwrap().data().display())
+    }
+
     fn kill(&mut self, store: u16) {
         self.0.process(&format!("store-{store}")).unwrap().kill();
     }
@@ -72,7 +77,7 @@ fn a_leader_and_a_replica_move_and_the_timeline_tells_why() {
     let mut real = Real::cluster(1);
     real.transfer(1);
     real.transfer(2);
-    real.says("raft timeline", 0, "store 1 handed over, as the meta servers asked");
+    real.says("raft timeline", 0, "store 1 handed over (a user asked for it)");
     let steps = column(&real.json("trace -w SET a 1")["write"]["steps"], "/kind");
     let place = |kind| steps.iter().position(|step| step == kind).unwrap();
     assert!(
@@ -196,4 +201,68 @@ fn keys_of_a_leader_that_is_gone_are_marked_and_the_others_are_listed() {
     let page = capture.page("keys list", 0).unwrap();
     assert!(page.contains("are left out: no leader of Region 8 answers"), "{page}");
     assert_eq!(["\"b\"", "\"c\"", "\"a\""].map(|key| page.contains(key)), [true, false, true]);
+}
+
+#[test]
+fn trace_follows_a_redirect_without_any_meta_server() {
+    let mut real = Real::cluster(1);
+    // Store 4 has no replica.
+    real.0.add_store(4).unwrap();
+    let fourth = real.dir("store-4");
+    real.until(&format!("{fourth} trace GET n"), "(nil)");
+    let stores = real.json("store list")["stores"].take();
+    real.0.process("meta-1").unwrap().kill();
+    let mut sources: Vec<_> =
+        column(&stores, "/store_address").iter().map(|it| format!("--server {it}")).collect();
+    sources.push(fourth);
+    let mut followed = 0;
+    for (source, count) in sources.iter().zip(1..) {
+        let traced = real.json(&format!("{source} trace -w INCR n"));
+        assert_eq!(traced["reply"]["text"], format!("(integer) {count}"), "{traced}");
+        assert!(traced["write"]["index"].is_u64(), "{traced}");
+        followed += column(&traced["redirects"], "").len();
+    }
+    assert!(followed >= 4, "only one store leads");
+}
+
+#[test]
+fn one_meta_server_tells_what_it_has_recorded_dead_or_alive() {
+    let mut real = Real::cluster(2);
+    real.says("store label 2 zone=b -w", 0, "zone=b");
+    let mut put = real.command("namespace put 7 --name shop -w");
+    assert!(put.env("NEOKV_TOKEN", "secret").output().unwrap().status.success());
+    real.says("meta settings --labels zone -w", 0, "zone");
+    let recorded = |real: &Real, source: &str| {
+        let ask = |line| real.json(&format!("{source} {line}"));
+        let (stores, map) = (ask("store list"), ask("slot map"));
+        let fields = ["/id", "/wish", "/regions", "/client_address", "/labels"];
+        (
+            fields.map(|field| column(&stores["stores"], field)),
+            ["/start", "/region", "/stores"].map(|field| column(&map["ranges"], field)),
+            column(&ask("slot of a b")["keys"], "/region/id"),
+            column(&ask("store show 2")["replicas"], "/peer"),
+            column(&ask("meta members")["servers"], "/status/id"),
+            ["meta settings", "meta schema"].map(ask),
+        )
+    };
+    let (live, dir) = (recorded(&real, ""), real.dir("meta-1"));
+    assert_eq!(recorded(&real, &format!("--server {}", real.0.target().cluster.meta[0])), live);
+    real.0.process("meta-1").unwrap().kill();
+    let replayed = format!("{dir} --replay");
+    assert_eq!(recorded(&real, &replayed), live);
+
+    let store = real.json(&format!("{replayed} store show 2"));
+    assert!(store["state"] == "unknown" && store["leaders"].is_null(), "{store}");
+    let last = real.json(&format!("{dir} meta members"))["servers"][0]["status"]["last"].take();
+    for (line, exit, words) in [
+        ("keys list", 0, "{meta}cluster"),
+        ("keys count", 1, "meta server 1"),
+        ("dump-key {meta}region/0000000000000004", 0, "Region 4, slots 0-8191"),
+        (&format!("raft entry {last}"), 0, " WriteRequest"),
+        ("get a", 2, "a meta server has no user keys"),
+        ("store drain 2 -w", 2, "this needs a live cluster"),
+        ("meta tso", 2, "this needs a live cluster"),
+    ] {
+        real.says(&format!("{replayed} {line}"), exit, words);
+    }
 }

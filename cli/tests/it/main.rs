@@ -19,6 +19,8 @@ mod process;
 #[cfg(test)]
 mod real;
 #[cfg(test)]
+mod scans;
+#[cfg(test)]
 #[path = "../../../meta/tests/it/simulated.rs"]
 mod simulated;
 #[cfg(test)]

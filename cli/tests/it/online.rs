@@ -13,9 +13,39 @@ use neokv_inspect::key_list::Part;
 use neokv_inspect::online::Session;
 use neokv_inspect::storage::keys_by_slot;
 use neokv_inspect::{Source, value};
+use serde_json::Value;
 
 use crate::real::{Real, TIMEOUT, column};
 use crate::stores::user;
+
+/// What `redis-cli` would print, put together from the rows of a dump.
+fn value_in(key: &str, dump: &Value) -> String {
+    let of = |group: usize, pointer| column(&dump["groups"][group]["rows"], pointer);
+    let bytes = |group| of(group, "/value/hex").into_iter().map(|it| hex::decode(it).unwrap());
+    let values = |group| bytes(group).map(|it| String::from_utf8(it).unwrap());
+    let lines: Vec<String> = match key {
+        // Behind the flags and the expiry.
+        "string" => bytes(0).map(|it| it[9..].escape_ascii().to_string()).collect(),
+        // A chunk that is all zeros has no row.
+        "long" => {
+            let mut whole = "\0".repeat(dump["size"].as_u64().unwrap().try_into().unwrap());
+            for (number, chunk) in of(1, "/key/decoded/subkey/hex").iter().zip(values(1)) {
+                let start = usize::from_str_radix(number, 16).unwrap() * 8192;
+                whole.replace_range(start..start + chunk.len(), &chunk);
+            }
+            vec![whole]
+        }
+        "list" => values(1).collect(),
+        "set" => of(1, "/key/decoded/subkey/decoded"),
+        "hash" => pairs(of(1, "/key/decoded/subkey/decoded"), values(1).collect()),
+        _ => pairs(of(2, "/key/decoded/member/decoded"), of(2, "/key/decoded/score")),
+    };
+    lines.join("\n")
+}
+
+fn pairs(first: Vec<String>, second: Vec<String>) -> Vec<String> {
+    first.into_iter().zip(second).flat_map(<[String; 2]>::from).collect()
+}
 
 #[test]
 fn what_was_acknowledged_is_shown_at_once_and_whole_while_others_write() {
@@ -31,27 +61,20 @@ fn what_was_acknowledged_is_shown_at_once_and_whole_while_others_write() {
             .count()
     });
     let commands = [
-        ("APPEND string #", "GET string", None),
-        ("SETRANGE long 2#000 #", "GET long", None),
-        ("HSET hash # v#", "HGETALL hash", Some(2)),
-        ("LPUSH list #", "LRANGE list 0 -1", Some(1)),
-        ("SADD set #", "SMEMBERS set", Some(1)),
-        ("ZADD zset -#.5 #", "ZRANGE zset 0 -1 WITHSCORES", Some(2)),
+        ("APPEND string #", "GET string"),
+        ("SETRANGE long 2#000 #", "GET long"),
+        ("HSET hash # v#", "HGETALL hash"),
+        ("LPUSH list #", "LRANGE list 0 -1"),
+        ("SADD set #", "SMEMBERS set"),
+        ("ZADD zset -#.5 #", "ZRANGE zset 0 -1 WITHSCORES"),
     ];
-    for (round, (write, read, lines_per_row)) in
-        (0..5).flat_map(|round| commands.map(|it| (round, it)))
-    {
+    for (round, (write, read)) in (0..5).flat_map(|round| commands.map(|it| (round, it))) {
         real.redis(&write.replace('#', &round.to_string()));
         let (key, expected) = (read.split(' ').nth(1).unwrap(), real.redis(read));
         assert_eq!(real.run(&format!("get {key} -o raw")).1.trim_end(), expected, "{read}");
         let dump = real.json(&format!("dump-key {key}"));
         assert_eq!(dump["type"], real.redis(&format!("TYPE {key}")));
-        if let Some(lines) = lines_per_row {
-            assert_eq!(
-                dump["groups"][1]["rows"].as_array().unwrap().len() * lines,
-                expected.lines().count()
-            );
-        }
+        assert!(value_in(key, &dump) == expected, "{read}: {dump:#}");
         // Both indexes and the record are of one state, or these find a problem.
         real.json("dump-key busy --limit 0");
         real.json("verify");

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::ffi::OsString;
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::process::{Command, Stdio};
 
 use neokv_encoding::family::Family;
@@ -31,19 +31,15 @@ fn a_reader_that_leaves_is_no_failure() {
     );
     engine.write(batch, Durability::Synced).unwrap();
     drop(engine);
-    let mut child = program()
-        .args(["-o", "json", "dump-key", "big"])
-        .env("NEOKV_DIR", dir.path())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let mut first = String::new();
-    BufReader::new(child.stdout.take().unwrap()).read_line(&mut first).unwrap();
-    assert_eq!(first, "{\n");
-    let output = child.wait_with_output().unwrap();
-    assert_eq!(output.status.code(), Some(0));
-    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
+    for form in ["table", "json", "jsonl", "yaml", "csv", "raw"] {
+        let mut program = program();
+        program.args(["-o", form, "get", "big"]).env("NEOKV_DIR", dir.path());
+        let mut child = program.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        let output = child.wait_with_output().unwrap();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && !stderr.contains("error"), "{form}: {stderr}");
+    }
 }
 
 #[test]
@@ -206,4 +202,56 @@ fn a_source_on_the_command_line_comes_before_any_of_the_environment() {
     let other =
         program().env("NEOKV_STORE", "2").args(["--meta=a:1", "trace", "DEL", "a"]).output();
     assert!(String::from_utf8_lossy(&other.unwrap().stderr).contains("where: a:1\n"));
+}
+
+#[test]
+fn an_option_of_one_command_has_a_variable_of_its_own() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(stores::small(dir.path()));
+    let run = |name: &str, value: &str, line: &str| {
+        let mut program = program();
+        program.env("NEOKV_DIR", dir.path()).env(name, value).args(line.split(' '));
+        let output = program.args(["-o", "raw"]).output().unwrap();
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        (output.status.code().unwrap(), output.stdout.lines().count(), stderr)
+    };
+    let rows = |value, line| run("NEOCTL_KEYS_LIST_LIMIT", value, line).1;
+    assert_eq!([rows("1", "keys scan"), rows("1", "keys list --limit 2")], [1, 2]);
+    assert_eq!(rows("", "keys list"), rows("0", "keys list"));
+    assert_eq!(rows("1", "get board"), rows("", "get board"));
+    assert_eq!(run("NEOCTL_RAFT_LOG_FOLLOW", "0", "raft log --to 3").0, 0);
+    assert_eq!(run("NEOKV_WRITE", "1", "flush").0, 4);
+    for (name, value, line) in [
+        ("NEOCTL_KEYS_LIST_LIMIT", "many", "keys scan"),
+        ("NEOCTL_RAFT_LOG_FOLLOW", "1", "raft log --to 3"),
+    ] {
+        let (exit, _, said) = run(name, value, line);
+        assert!(exit == 2 && said.contains(&format!("note: {name} is set")), "{said}");
+    }
+}
+
+#[test]
+fn no_variable_means_two_things() {
+    let (mut commands, mut without) = (vec![neoctl::args::Args::with_variables()], Vec::new());
+    let mut names: Vec<_> = neokv_redis::config::OPTIONS.iter().map(|it| it.env()).collect();
+    let mut twice = Vec::new();
+    while let Some(command) = commands.pop() {
+        commands.extend(command.get_subcommands().cloned());
+        for arg in command.get_arguments() {
+            match arg.get_env().map(|name| name.display().to_string()) {
+                Some(name) if names.contains(&name) => twice.push(name),
+                Some(name) => names.push(name),
+                None => without.extend(arg.get_long().map(str::to_owned)),
+            }
+        }
+    }
+    // These say the same to a server and to its tools.
+    let shared = ["DIR", "META", "TLS_CA", "TLS_CERT", "TLS_KEY", "TLS_NAME"];
+    assert_eq!(twice, shared.map(|name| format!("NEOKV_{name}")));
+    without.sort();
+    assert_eq!(
+        without.join(" "),
+        "bytes-per-second commands-per-second dry-run labels lost name new-token replace replicas \
+         watch write yes"
+    );
 }

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use neoctl::playground::{Playground, until};
-use neoctl::redis::Connection;
+use neoctl::redis::{Connection, Credentials};
 use serde_json::Value;
 
 pub const TIMEOUT: Duration = Duration::from_secs(60);
@@ -78,7 +78,7 @@ impl Real {
     }
 
     pub fn connect(&self) -> Connection {
-        Connection::open(&self.0.address(1), None, TIMEOUT).unwrap()
+        Connection::open(&self.0.address(1), &Credentials::default(), TIMEOUT).unwrap()
     }
 }
 

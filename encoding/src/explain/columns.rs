@@ -8,17 +8,13 @@ use unicode_width::UnicodeWidthStr as _;
 
 /// Columns that a text takes.
 pub fn width(text: &str) -> usize {
-    text.width()
+    // Tables ask this of millions of cells.
+    if text.bytes().all(|byte| matches!(byte, b' '..=b'~')) { text.len() } else { text.width() }
 }
 
 /// A text with blanks behind it, so that it takes at least so many columns.
 pub fn pad(text: &str, columns: usize) -> String {
     format!("{text}{:missing$}", "", missing = columns.saturating_sub(width(text)))
-}
-
-/// A text with blanks before it, so that it takes at least so many columns.
-pub fn pad_left(text: &str, columns: usize) -> String {
-    format!("{:missing$}{text}", "", missing = columns.saturating_sub(width(text)))
 }
 
 /// A text of at most so many columns; `…` marks what is missing.
@@ -82,7 +78,6 @@ mod tests {
         for (text, columns) in WIDE {
             assert_eq!(width(text), columns, "{text}");
             assert_eq!(pad(text, 7), format!("{text}{}", " ".repeat(7 - columns)));
-            assert_eq!(pad_left(text, 7), format!("{}{text}", " ".repeat(7 - columns)));
             assert_eq!(pad(text, 0), text);
         }
     }

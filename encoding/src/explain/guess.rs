@@ -1,8 +1,8 @@
 //! Unknown bytes: every plausible reading, the best first.
 
 use super::{
-    Explained, applied, descriptor, entry, key, log_id, manifest, metadata, raw, replica, stats,
-    store_identity, v1_string, vote, write_request,
+    Explained, applied, descriptor, entry, key, log_id, manifest, meta_record, metadata, raw,
+    replica, stats, store_identity, v1_string, vote, write_request,
 };
 use crate::family::Family;
 
@@ -27,6 +27,7 @@ pub fn guess(bytes: &[u8]) -> Vec<Explained> {
         metadata,
         v1_string,
         write_request,
+        meta_record,
     ];
     let mut readings: Vec<Explained> =
         Family::ALL.iter().map(|family| key(*family, bytes)).collect();
@@ -38,6 +39,9 @@ pub fn guess(bytes: &[u8]) -> Vec<Explained> {
         reading.evidence += 56;
     }
     readings.retain(|reading| reading.evidence > 0);
+    // Every log entry begins like a meta record, and would be listed as a damaged one.
+    let most = readings.iter().map(|reading| reading.evidence).max();
+    readings.retain(|it| it.what != "meta record" || it.is_clean() || Some(it.evidence) == most);
     // Stable: equal evidence keeps the order above.
     readings.sort_by_key(|reading| (!reading.is_clean(), -reading.evidence));
     readings.push(raw(bytes));

@@ -1,10 +1,10 @@
-//! Protobuf messages inside log entries, field by field.
+//! Protobuf messages inside log entries and meta records, field by field.
 //!
 //! ```text
 //! 0a 03 73 65 74      tag 0a = field 1, wire type 2 (length-delimited) · length 3 · "set"
 //! ```
 //!
-//! The names, types and comments come from `proto/neokv.proto`, through a table that the build
+//! The names, types and comments come from the files of `proto`, through a table that the build
 //! makes beside prost's types. The server decodes with prost. If prost refuses bytes in which this
 //! module finds nothing wrong, the refusal becomes the problem of the message's span.
 
@@ -14,7 +14,9 @@ use prost::Message as _;
 
 use super::Span;
 use crate::layout::show;
+use crate::meta;
 use crate::proto::{AdminCommand, RedisWriteRequest};
+use crate::region::Descriptor;
 
 /// A message of the `.proto` file.
 struct Message {
@@ -58,11 +60,12 @@ const UNKNOWN: i32 = 16;
 /// Puts the fields of the message `name` under `span`, whose range `bytes` are. Returns the
 /// evidence.
 pub(super) fn explain(name: &'static str, bytes: &[u8], span: &mut Span) -> i32 {
+    let name = if name == "RedisWriteRequest" { of_command(bytes) } else { name };
     let Some(message) = find(name) else { return 0 };
     let mut walker = Walker { evidence: 0 };
     let base = span.range.start;
     span.children = walker.message(message, bytes, base);
-    span.value = format!("{name}, {} bytes", bytes.len());
+    span.value = format!("{name}, {}", show::length(bytes.len()));
     // What the server would say to these bytes.
     let refusal = match name {
         "RedisWriteRequest" => {
@@ -83,6 +86,11 @@ pub(super) fn explain(name: &'static str, bytes: &[u8], span: &mut Span) -> i32 
         span.add_problem(format!("the server refuses this {name}: {refusal}"));
     }
     walker.evidence
+}
+
+/// Which message the command of a log entry is.
+pub(super) fn of_command(command: &[u8]) -> &'static str {
+    if meta::is_command(command) { "WriteRequest" } else { "RedisWriteRequest" }
 }
 
 fn find(name: &str) -> Option<&'static Message> {
@@ -183,7 +191,7 @@ impl Walker {
                 let children = self.message(message, bytes, range.start);
                 Ok((summary(name, &children), children))
             }
-            (FieldKind::Bytes, Wire::Bytes(bytes)) => one(show::bytes(bytes), RUN),
+            (FieldKind::Bytes, Wire::Bytes(bytes)) => one(text(member, bytes), RUN),
             (FieldKind::Fixed64, Wire::Fixed64(value)) => one(number(member, *value), FIXED),
             (FieldKind::Bool | FieldKind::Uint32 | FieldKind::Uint64, Wire::Varint(value)) => {
                 one(number(member, *value), VARINT)
@@ -228,11 +236,21 @@ fn summary(name: &str, children: &[Span]) -> String {
     if children.len() > 8 { format!("{line} … ({} arguments)", children.len()) } else { line }
 }
 
+fn text(member: &Member, bytes: &[u8]) -> String {
+    match (member.name == "descriptor").then(|| Descriptor::decode(bytes)) {
+        Some(Ok(Descriptor { id, slots, epoch, peers, .. })) => {
+            let peers: Vec<_> = peers.iter().map(|it| format!("{}@{}", it.id, it.store)).collect();
+            format!("Region {id}, slots {slots}, epoch {epoch}, peers {}", peers.join(" "))
+        }
+        _ => show::bytes(bytes),
+    }
+}
+
 fn number(member: &Member, value: u64) -> String {
     match (member.name, member.kind) {
         (_, FieldKind::Bool) => show::boolean(u64::from(value != 0)),
-        ("hlc" | "source_clock", _) => show::hlc(value),
-        ("expire_ms", _) => show::time(value),
+        ("hlc" | "source_clock" | "revision", _) => show::hlc(value),
+        ("expire_ms" | "deadline_ms" | "until_ms", _) => show::time(value),
         ("slot", _) => show::slot(value & u64::from(u32::MAX)),
         (_, FieldKind::Uint32) => (value & u64::from(u32::MAX)).to_string(),
         _ => value.to_string(),
@@ -278,7 +296,7 @@ impl<'a> Raw<'a> {
             Wire::Varint(_) => "varint".to_string(),
             Wire::Fixed64(_) => "8 bytes".to_string(),
             Wire::Fixed32 => "4 bytes".to_string(),
-            Wire::Bytes(bytes) => format!("{} bytes", bytes.len()),
+            Wire::Bytes(bytes) => show::length(bytes.len()),
         };
         format!("field {}, {content}", self.number)
     }

@@ -54,7 +54,7 @@ use crate::{
     identity,
     key::{self, DefaultKey, RaftStateKind, RegionKind, SubkeyFamilyRef},
     layout::{Field, Reader, Result, Trace},
-    marker,
+    marker, meta,
     metadata::{self, DataType},
     raft, region, slot, slot_stats, snapshot, synced, v1,
 };
@@ -198,6 +198,7 @@ pub fn value(family: Family, key: &[u8], value: &[u8]) -> Explained {
             Ok((_, RegionKind::Applied)) => applied(value),
             Err(error) => unknown_key(value, &error),
         },
+        Family::Metadata if meta::is_record(key, value) => meta_record(value),
         Family::Metadata => metadata(value),
         Family::Subkey => match SubkeyFamilyRef::decode(key) {
             Ok(SubkeyFamilyRef::V1String { .. }) => v1_string(value),
@@ -260,7 +261,8 @@ pub fn entry(bytes: &[u8]) -> Explained {
 
 /// Explains the message inside a command's log entry.
 pub fn write_request(bytes: &[u8]) -> Explained {
-    let format = Format { name: "RedisWriteRequest", why: message::why("RedisWriteRequest") };
+    let name = message::of_command(bytes);
+    let format = Format { name, why: message::why(name) };
     record(&format, bytes, |r| {
         r.rest(MESSAGE_FIELD);
         Ok(())
@@ -278,6 +280,11 @@ fn metadata(bytes: &[u8]) -> Explained {
         metadata::read,
     )
     .0
+}
+
+fn meta_record(bytes: &[u8]) -> Explained {
+    let format = Format { name: "meta record", why: "one fact that the meta servers keep" };
+    record(&format, bytes, meta::read).0
 }
 
 fn v1_string(bytes: &[u8]) -> Explained {

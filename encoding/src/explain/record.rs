@@ -28,7 +28,7 @@ pub(super) struct Recorder {
 
 impl Recorder {
     fn new(format: &Format, len: usize) -> Recorder {
-        let root = Span::leaf(0..len, format.name, format!("{len} bytes"), format.why);
+        let root = Span::leaf(0..len, format.name, show::length(len), format.why);
         Recorder { root, open: Vec::new(), evidence: 0 }
     }
 

@@ -12,6 +12,7 @@ use super::{
     Explained, Span,
     columns::{break_lines, pad, width},
 };
+use crate::layout::show;
 
 /// Cells (bytes and gaps) in a line of hex.
 const LINE_BYTES: usize = 24;
@@ -49,7 +50,7 @@ pub fn fitted(
     paint: impl Fn(usize, &str) -> String,
 ) -> String {
     let columns = columns.max(NARROWEST);
-    let mut out = format!("{}, {} bytes\n\n", explained.what, bytes.len());
+    let mut out = format!("{}, {}\n\n", explained.what, show::length(bytes.len()));
     for line in lines(explained, bytes, columns) {
         line.print(&mut out, &paint);
     }

@@ -55,6 +55,11 @@ pub(crate) fn bytes(bytes: &[u8]) -> String {
     }
 }
 
+/// `1 byte`, `2 bytes`.
+pub(crate) fn length(bytes: usize) -> String {
+    if bytes == 1 { "1 byte".into() } else { format!("{bytes} bytes") }
+}
+
 /// Date and time of milliseconds since 1970, up to the year 9999: `2023-11-14T22:13:20.123Z`.
 pub fn utc(ms: u64) -> Option<String> {
     const DAY: u64 = 86_400_000;

@@ -1,7 +1,10 @@
 //! The records of the meta servers, byte by byte.
 
+use neokv_encoding::explain;
+use neokv_encoding::family::Family;
 use neokv_encoding::meta::proto::{self, record::Kind};
 use neokv_encoding::meta::{Name, Stored};
+use neokv_encoding::metadata::encode_string;
 use prost::Message;
 
 /// One of each kind, its name, and the bytes of its value.
@@ -127,4 +130,33 @@ fn an_entry_has_these_bytes() {
          12030a0163"
     );
     assert_eq!(proto::WriteRequest::decode(&*bytes).unwrap(), request);
+}
+
+#[test]
+fn records_and_their_entries_are_explained_also_when_a_bit_is_wrong() {
+    for (name, kind, _) in records() {
+        let record = proto::Record { kind: Some(kind) };
+        let value = Stored { revision: 1_700_000_000_000 << 16, record: record.clone() }.encode();
+        let changes = vec![proto::Change { name: name.to_string(), record: Some(record) }];
+        let writes = vec![proto::Write { expects: Vec::new(), changes }];
+        let command = proto::WriteRequest { hlc: 7, writes }.encode_to_vec();
+        for (bytes, what) in [(&value, "meta record"), (&command, "WriteRequest")] {
+            let best = &explain::guess(bytes)[0];
+            assert_eq!((&*best.what, best.is_clean()), (what, true), "{name}");
+            crate::properties::check(best, bytes);
+        }
+        for bit in 8..8 * value.len() {
+            let mut value = value.clone();
+            value[bit / 8] ^= 1 << (bit % 8);
+            let explained = explain::value(Family::Metadata, &name.key(), &value);
+            crate::properties::check(&explained, &value);
+            assert!(Stored::decode(&value).is_ok() || !explained.is_clean(), "{name}, bit {bit}");
+        }
+    }
+}
+
+#[test]
+fn a_user_key_may_have_the_name_of_a_record() {
+    let explained = explain::value(Family::Metadata, &Name::Ids.key(), &encode_string(0, b"a"));
+    assert_eq!((&*explained.what, explained.is_clean()), ("metadata value", true));
 }

@@ -205,7 +205,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
 }
 
 /// The laws of an explanation.
-fn check(explained: &Explained, input: &[u8]) {
+pub fn check(explained: &Explained, input: &[u8]) {
     fn tiles(span: &Span) {
         let mut at = span.range.start;
         for child in &span.children {

@@ -190,6 +190,15 @@ impl Session {
         Ok((answer.status.unwrap_or_default(), answer.slot_counts.unwrap_or_default()))
     }
 
+    /// Where tools reach the store that a `MOVED` of this server names, if it knows.
+    ///
+    /// # Errors
+    /// There is no answer.
+    pub fn store_address(&self, client_address: &str) -> Result<Option<String>, InspectError> {
+        let answer = self.ask(Kind::StoreAddress(client_address.into()));
+        Ok(answer.map_err(|error| error.of("the routes", &self.place))?.store_address)
+    }
+
     /// The last writes in the write-ahead log. A server sends about 2500 at most.
     ///
     /// # Errors
@@ -282,6 +291,7 @@ fn in_words(question: &Kind) -> String {
         Kind::Trace(region) => format!("trace Region {region}"),
         Kind::Messages(region) => format!("messages of Region {region}"),
         Kind::SlotCounts(_) => "commands by slot".into(),
+        Kind::StoreAddress(asked) => format!("which store is at {asked}"),
         Kind::WriteBehind(_) => "write behind".into(),
         Kind::Flush(_) => "flush".into(),
         Kind::Compact(asked) => format!("compact {}", range(asked)),

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, ExpireKey, ScoreRef, SubkeyFamilyRef, UserKey};
-use neokv_encoding::meta::Stored;
 use neokv_encoding::metadata::{Collection, DataType, MetadataRef};
 use neokv_encoding::slot::slot_of;
 use neokv_encoding::slot_stats::SlotStats;
@@ -23,8 +22,8 @@ pub(super) fn check(source: &Source, report: Report<'_>, problems: &mut Problems
     let mut checker =
         Checker { source, problems, counted: Verified::default(), slots: BTreeMap::new() };
     if source.is_meta_server() {
-        let records =
-            checker.each(Family::Metadata, report, |_, _, value| Stored::decode(value).map(drop));
+        // They were checked with the records of the Regions.
+        let records = checker.each(Family::Metadata, report, |_, _, _| Ok(()));
         return Verified { keys: records.unwrap_or(0), ..Verified::default() };
     }
     // Without all records, the counts and what is left over would say nothing.

@@ -3,6 +3,7 @@
 //! | what | must hold |
 //! | --- | --- |
 //! | Regions | their records can be read; no slot is in two of them |
+//! | records of a meta server | they can be read; each slot is in exactly one of their Regions |
 //! | logs | entries can be read and follow each other; none is gone before it was applied |
 //! | keys | each is in the slot of its name, and in a Region of this store |
 //! | collections | as many rows as the record says; a list has no hole, a string no chunk behind its end |

@@ -5,6 +5,7 @@ use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::SlotRange;
 
 use crate::entry::LogEntry;
+use crate::meta::{self, MetaRecords};
 use crate::progress::span;
 use crate::raft::{self, GroupState};
 use crate::region::uncovered;
@@ -28,13 +29,9 @@ pub(crate) fn gaps(source: &Source) -> Vec<SlotRange> {
 /// What a few records of each Region tell, however large the store is.
 pub(crate) fn check_records(source: &Source, problems: &mut Problems) {
     source.regions.iter().flat_map(|region| region.problems()).for_each(|one| problems.push(one));
-    for pair in descriptors(source).windows(2) {
-        if let [left, right] = pair
-            && right.slots.start < left.slots.end
-        {
-            let (slot, left, right) = (right.slots.start, left.id, right.id);
-            problems.push(format!("Regions {left} and {right} both have slot {slot}"));
-        }
+    check_overlaps(&descriptors(source), problems);
+    if let Some(records) = meta::records(source) {
+        check_cluster(records, problems);
     }
     for state in problems.note(raft::states(source, None)).unwrap_or_default() {
         let GroupState { region, purged, applied, .. } = state;
@@ -45,6 +42,32 @@ pub(crate) fn check_records(source: &Source, problems: &mut Problems) {
             problems.push(format!(
                 "Region {region}: the log is purged up to {purged}, but applied up to {applied}"
             ));
+        }
+    }
+}
+
+/// Of Regions in the order of their first slots.
+fn check_overlaps(regions: &[&Descriptor], problems: &mut Problems) {
+    for pair in regions.windows(2) {
+        if let [left, right] = pair
+            && right.slots.start < left.slots.end
+        {
+            let (slot, left, right) = (right.slots.start, left.id, right.id);
+            problems.push(format!("Regions {left} and {right} both have slot {slot}"));
+        }
+    }
+}
+
+/// A meta server has all Regions of its cluster, so there a gap is wrong too.
+fn check_cluster(records: MetaRecords, problems: &mut Problems) {
+    records.problems.into_iter().for_each(|one| problems.push(one));
+    let mut regions: Vec<_> = records.regions.iter().filter(|it| !it.slots.is_empty()).collect();
+    regions.sort_by_key(|region| region.slots.start);
+    check_overlaps(&regions, problems);
+    // A cluster that has not begun has none.
+    if !regions.is_empty() {
+        for gap in uncovered(regions.iter().map(|region| region.slots)) {
+            problems.push(format!("no recorded Region has the slots {gap}"));
         }
     }
 }

@@ -4,10 +4,13 @@ use neokv_encoding::family::Family::{
     self, Expire, Metadata, RaftLog, RaftState, SlotStats, Subkey, ZsetScore,
 };
 use neokv_encoding::key::{self, RaftStateKind};
+use neokv_encoding::meta::proto::{self, record::Kind};
+use neokv_encoding::meta::{Name, Stored};
 use neokv_encoding::metadata::{Collection, DataType, LIST_MIDDLE, encode_string};
 use neokv_encoding::raft::{Entry, LogId, Payload};
+use neokv_encoding::region::{Descriptor, Epoch, RegionState};
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::{Batch, Durability};
+use neokv_engine::{Batch, Durability, Engine, Options};
 use neokv_inspect::log_diff::{Relation, compare};
 use neokv_inspect::verify::{Verified, verify};
 use neokv_inspect::{Source, value};
@@ -146,4 +149,37 @@ fn logs_may_differ_only_behind_what_both_have_committed() {
     assert_eq!(other_leader, [(1, 3, Purged), (4, 5, Same), (6, 7, Conflict), (8, 9, Behind)]);
     assert!(runs(|batch| blank(batch, 3, 5)).contains(&(5, 5, Damaged)), "committed on both");
     assert!(runs(|batch| blank(batch, 2, 7)).contains(&(7, 7, Damaged)), "of the same leader");
+}
+
+#[test]
+fn the_regions_of_a_meta_server_have_each_slot_once() {
+    let descriptor = |id, start, end| {
+        let (slots, epoch) = (SlotRange { start, end }, Epoch { version: 1, conf_ver: 1 });
+        Descriptor { id, slots, epoch, peers: Vec::new(), state: RegionState::Normal }.encode()
+    };
+    let gap = "no recorded Region has the slots 100-16383";
+    for (second, expected) in [
+        (descriptor(8, 100, 16384), &[][..]),
+        (descriptor(8, 101, 16384), &["no recorded Region has the slots 100"]),
+        (descriptor(8, 99, 16384), &["Regions 4 and 8 both have slot 99"]),
+        (vec![1], &["metadata", gap]),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        let mut batch = engine.batch();
+        let region = |bytes: Vec<u8>| Kind::Region(proto::Region { descriptor: bytes.into() });
+        for (name, kind) in [
+            (Name::Cluster, Kind::Cluster(proto::Cluster::default())),
+            (Name::Region(4), region(descriptor(4, 0, 100))),
+            (Name::Region(8), region(second)),
+        ] {
+            let record = proto::Record { kind: Some(kind) };
+            batch.put(Metadata, name.key(), Stored { revision: 1, record }.encode());
+        }
+        engine.write(batch, Durability::Synced).unwrap();
+        drop(engine);
+        let found = verify(&Source::open(dir.path(), NOW_MS).unwrap(), &mut |_| {}).problems;
+        let fits = found.iter().zip(expected).all(|(found, words)| found.contains(words));
+        assert!(fits && found.len() == expected.len(), "{found:#?}");
+    }
 }

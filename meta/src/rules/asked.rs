@@ -25,7 +25,8 @@ pub fn operator(
     let steps = cluster
         .why_not(region, now)
         .map_or_else(|| steps(&Counted::new(cluster), region, asked, now), Err);
-    let proposal = Proposal::new(region, steps.map_err(|why| refused(&why))?, "it was asked for");
+    let proposal =
+        Proposal::new(region, steps.map_err(|why| refused(&why))?, "a user asked for it");
     proposal.begin(region, proposal.deadline(region, now)).ok_or_else(|| refused("it has changed"))
 }
 

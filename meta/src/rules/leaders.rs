@@ -30,7 +30,7 @@ pub fn propose(cluster: &Cluster, now: Duration) -> Found {
             (Some(why), _) => Err(why),
             (None, None) => Err(format!("store {from} shall lead nothing and no other can")),
             (None, Some(store)) => {
-                let why = format!("store {from} shall lead nothing; store {store} leads");
+                let why = format!("store {from} shall lead nothing; store {store} takes this one");
                 Ok(Proposal::new(region, vec![Step::TransferLeader { store }], &why))
             }
         };

@@ -1,10 +1,25 @@
 //! Everything that is known, for people.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use super::Lead;
 use crate::api;
 use crate::cluster::{Cluster, Counted, Settings};
 use crate::records::Records;
 use crate::registry::Registry;
+use crate::reports::Reports;
+
+/// What the records alone tell: for a tool that reads one server, which may be dead.
+///
+/// The reports of the stores are in the leader's memory only. So this names no leader and no size,
+/// and a store's state is empty.
+pub fn describe_records(records: &Records) -> api::DescribeReply {
+    let cluster = Reports::since(Duration::ZERO).cluster(records, Settings::default());
+    let mut described = known(records, &cluster, &BTreeMap::new(), Duration::ZERO);
+    described.stores.iter_mut().for_each(|store| store.state.clear());
+    described
+}
 
 /// The answer to Describe.
 pub(super) fn describe(
@@ -12,9 +27,23 @@ pub(super) fn describe(
     records: &Records,
     lead: &Lead,
     settings: Settings,
-    now: std::time::Duration,
+    now: Duration,
 ) -> api::DescribeReply {
-    let cluster = lead.reports.cluster(records, settings);
+    api::DescribeReply {
+        leader: registry.server(),
+        term: lead.term,
+        members: registry.members(),
+        ..known(records, &lead.reports.cluster(records, settings), &lead.waiting, now)
+    }
+}
+
+/// All but who answers. `waiting` tells why the change of a Region waits.
+fn known(
+    records: &Records,
+    cluster: &Cluster,
+    waiting: &BTreeMap<u64, String>,
+    now: Duration,
+) -> api::DescribeReply {
     let operators = records.operators();
     let operators = operators.map(|(region, operator)| api::DescribedOperator {
         region,
@@ -26,19 +55,17 @@ pub(super) fn describe(
         api::DescribedNamespace { id, namespace: Some(namespace) }
     });
     api::DescribeReply {
-        leader: registry.server(),
-        term: lead.term,
-        members: registry.members(),
         cluster: records.cluster().cloned(),
-        stores: stores(records, &cluster, now),
-        regions: regions(&cluster, lead),
+        stores: stores(records, cluster, now),
+        regions: regions(cluster, waiting),
         operators: operators.collect(),
         namespaces: namespaces.collect(),
+        ..api::DescribeReply::default()
     }
 }
 
 /// The answer to Rules.
-pub(super) fn rules(cluster: &Cluster, now: std::time::Duration) -> api::RulesReply {
+pub(super) fn rules(cluster: &Cluster, now: Duration) -> api::RulesReply {
     let rules = crate::rules::ALL.iter().map(|&(name, rule, aim)| {
         let found = rule(cluster, now);
         api::DescribedRule {
@@ -70,11 +97,7 @@ pub(super) fn status(registry: &Registry) -> api::StatusReply {
 }
 
 /// Every store, those that have left too.
-fn stores(
-    records: &Records,
-    cluster: &Cluster,
-    now: std::time::Duration,
-) -> Vec<api::DescribedStore> {
+fn stores(records: &Records, cluster: &Cluster, now: Duration) -> Vec<api::DescribedStore> {
     let counted = Counted::new(cluster);
     let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     let stores = records.stores().map(|(id, store)| {
@@ -94,13 +117,13 @@ fn stores(
     stores.collect()
 }
 
-fn regions(cluster: &Cluster, lead: &Lead) -> Vec<api::DescribedRegion> {
+fn regions(cluster: &Cluster, waiting: &BTreeMap<u64, String>) -> Vec<api::DescribedRegion> {
     let regions = cluster.regions.values().map(|region| api::DescribedRegion {
         descriptor: region.descriptor.encode().into(),
         leader: region.leader.unwrap_or(0),
         bytes: region.bytes,
         pending: region.pending.iter().copied().collect(),
-        waiting: lead.waiting.get(&region.id()).cloned().unwrap_or_default(),
+        waiting: waiting.get(&region.id()).cloned().unwrap_or_default(),
     });
     regions.collect()
 }

@@ -38,6 +38,7 @@ use neokv_encoding::meta::proto;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+pub use self::describe::describe_records;
 use crate::agenda::{Agenda, Errand};
 use crate::api;
 use crate::api::meta_server::MetaServer;
@@ -231,7 +232,7 @@ impl MetaService {
     async fn send(&self, records: &Records, agenda: Agenda) -> Result<(), MetaError> {
         let mut errands: BTreeMap<u64, Vec<api::Errand>> = BTreeMap::new();
         let mut new_peers = BTreeMap::new();
-        for Errand { leader, region, step } in agenda.send {
+        for Errand { leader, region, step, reason } in agenda.send {
             let Some(descriptor) = records.region(region) else { continue };
             let new_peer = match step {
                 Step::AddLearner { store } => {
@@ -247,7 +248,7 @@ impl MetaService {
             };
             let step = Some(operators::stored_step(step));
             let conf_ver = descriptor.epoch.conf_ver;
-            let errand = api::Errand { region, conf_ver, step, new_peer };
+            let errand = api::Errand { region, conf_ver, step, new_peer, reason };
             errands.entry(leader).or_default().push(errand);
         }
         let mut lead = self.lead.lock();

@@ -328,9 +328,9 @@ fn stores_that_shall_not_lead_hand_over() {
          region 1: 1* 2 3
          region 2: 1* 2! 3
          region 3: 1* 2! 3!",
-        "region 1: store 1 shall lead nothing; store 2 leads
+        "region 1: store 1 shall lead nothing; store 2 takes this one
          > lead 2
-         region 2: store 1 shall lead nothing; store 3 leads
+         region 2: store 1 shall lead nothing; store 3 takes this one
          > lead 3
          left out 3: store 1 shall lead nothing and no other can",
     );

@@ -13,15 +13,18 @@ use super::exchanges::Exchanges;
 use super::now_us;
 use super::proto::{Event, EventKind};
 
-/// Most events of a store, and of a traced Region: less than a megabyte.
+/// Most events of a store, and of a traced Region: about a megabyte.
 const KEPT: usize = 1 << 14;
+
+/// Most bytes of a reason, which another server may have written.
+const REASON: usize = 256;
 
 /// The last events, the oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Events(Mutex<VecDeque<Event>>);
 
 impl Events {
-    fn push(&self, region: u64, kind: EventKind, position: u64, peer: u64) {
+    fn push(&self, region: u64, kind: EventKind, position: u64, peer: u64, reason: &str) {
         let mut events = self.0.lock();
         let number = events.back().map_or(1, |last| last.number + 1);
         if events.len() == KEPT {
@@ -34,13 +37,14 @@ impl Events {
             kind: kind.into(),
             position,
             peer,
+            reason: reason.split_at(reason.floor_char_boundary(REASON)).0.into(),
         });
     }
 
     /// Those with a greater number.
     pub(super) fn after(&self, number: u64) -> Vec<Event> {
         let events = self.0.lock();
-        events.range(events.partition_point(|event| event.number <= number)..).copied().collect()
+        events.range(events.partition_point(|event| event.number <= number)..).cloned().collect()
     }
 }
 
@@ -63,13 +67,18 @@ impl Recorder {
 
     /// Something rare has happened. The kind tells what the numbers mean.
     pub(crate) fn record(&self, kind: EventKind, position: u64, peer: Option<u64>) {
-        self.of_store.push(self.region, kind, position, peer.unwrap_or(0));
+        self.of_store.push(self.region, kind, position, peer.unwrap_or(0), "");
+    }
+
+    /// The leader of this term hands over to a peer.
+    pub(crate) fn hands_over(&self, term: u64, to: u64, reason: &str) {
+        self.of_store.push(self.region, EventKind::HandsOver, term, to, reason);
     }
 
     /// The entries up to this index have made a step.
     pub(crate) fn step(&self, kind: EventKind, index: u64, peer: Option<u64>) {
         if self.traces.load(Ordering::Acquire) > 0 {
-            self.steps.push(self.region, kind, index, peer.unwrap_or(0));
+            self.steps.push(self.region, kind, index, peer.unwrap_or(0), "");
         }
     }
 }
@@ -109,6 +118,13 @@ mod tests {
         let kept = recorder.of_store.after(0);
         assert_eq!((kept.len(), kept[0].number), (KEPT, 3));
         assert_eq!(recorder.of_store.after(KEPT as u64).len(), 2);
+    }
+
+    #[test]
+    fn a_long_reason_is_cut_between_letters() {
+        let recorder = Recorder::default();
+        recorder.hands_over(1, 2, &"界".repeat(REASON));
+        assert_eq!(recorder.of_store.after(0)[0].reason, "界".repeat(REASON / 3));
     }
 
     #[test]

@@ -69,6 +69,9 @@ pub trait Traffic: Send + Sync {
 
     /// Which slots they have asked about.
     fn slot_counts(&self) -> SlotCounts;
+
+    /// Where tools reach the store that clients are sent to with this address.
+    fn store_address(&self, client_address: &str) -> Option<String>;
 }
 
 /// What the sessions of one store share.

@@ -89,6 +89,9 @@ impl<'a> Session<'a> {
                 answer.status = Some(self.status());
                 answer.slot_counts = self.traffic().map(|traffic| traffic.slot_counts());
             }
+            Kind::StoreAddress(asked) => {
+                answer.store_address = self.traffic().and_then(|it| it.store_address(&asked));
+            }
             Kind::WriteBehind(_) => engine.drain()?,
             Kind::Flush(_) => engine.flush()?,
             Kind::Compact(asked) => {

@@ -30,7 +30,6 @@ use tokio::time::timeout;
 use super::takeover::campaign_at_once;
 use crate::error::StoreError;
 use crate::group::Raft;
-use crate::inspection::EventKind;
 use crate::machine::StateMachine;
 use crate::random::place_of;
 use crate::region::Region;
@@ -56,18 +55,15 @@ fn has_log(metrics: &Metrics, peer: u64, but: u64) -> bool {
 
 impl<M: StateMachine> Region<M> {
     /// Hands leadership to another voter; returns when that one leads. Writes that come meanwhile
-    /// wait, or are refused: nothing happened to them.
+    /// wait, or are refused: nothing happened to them. Tools show `reason` to whoever asks why the
+    /// leader has changed.
     ///
     /// # Errors
     ///
     /// [`StoreError::NotLeader`] if another replica leads, [`StoreError::Refused`] if the peer is
     /// no voter, does not answer, lacks a part of the log or did not take over. Then this replica
     /// goes on to lead, if its majority lets it.
-    pub async fn transfer_leadership(&self, to: u64) -> Result<(), StoreError> {
-        self.transfer(to, EventKind::HandsOver).await
-    }
-
-    async fn transfer(&self, to: u64, cause: EventKind) -> Result<(), StoreError> {
+    pub async fn transfer_leadership(&self, to: u64, reason: &str) -> Result<(), StoreError> {
         if !self.is_serving() {
             return Err(self.not_serving().into());
         }
@@ -94,7 +90,7 @@ impl<M: StateMachine> Region<M> {
         if !matches!(timeout(STEP, ready).await, Ok(Ok(_))) {
             return refused(format!("peer {to} does not have the whole log yet; try again"));
         }
-        self.published.events.record(cause, metrics.current_term, Some(to));
+        self.published.events.hands_over(metrics.current_term, to, reason);
         let trigger = raft.trigger();
         trigger.transfer_leader(to).await.map_err(|fatal| self.group_error(&fatal))?;
         if self.is_led_elsewhere(raft).await {
@@ -153,7 +149,7 @@ impl<M: StateMachine> Region<M> {
             if !self.published.leads() {
                 return;
             }
-            if let Err(error) = self.transfer(to, EventKind::HandsOverToStop).await {
+            if let Err(error) = self.transfer_leadership(to, "it was being stopped").await {
                 tracing::info!(region = self.id, %error, "its leadership was not handed over");
             }
         }

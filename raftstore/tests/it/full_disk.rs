@@ -42,7 +42,7 @@ async fn a_store_ends_while_a_vote_waits_for_space() {
     let (there, here) = (one.region(), two.region());
     until("a leader", || there.is_serving() || here.is_serving()).await;
     if !here.is_serving() {
-        there.transfer_leadership(2).await.unwrap();
+        there.transfer_leadership(2, "a test").await.unwrap();
         here.wait_serving().await.unwrap();
     }
     two.add(key_in(slots(0, 8192)), 5).await;
@@ -51,7 +51,7 @@ async fn a_store_ends_while_a_vote_waits_for_space() {
     while write(&lone, &[Command::Pad(1 << 16)]).await.is_ok() {}
     // The other store campaigns, and its vote is to be saved here: that ends the leadership.
     assert!(here.is_serving());
-    let transferring = tokio::spawn(async move { here.transfer_leadership(1).await });
+    let transferring = tokio::spawn(async move { here.transfer_leadership(1, "a test").await });
     let here = two.region();
     until("the vote is to be saved", || !here.is_serving()).await;
     transferring.abort();

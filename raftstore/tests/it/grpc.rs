@@ -163,7 +163,7 @@ async fn led_by_one(regions: u16, tune: fn(&mut Config)) -> Vec<Member> {
 async fn lead_by_one(members: &[Member], region: &Region<Toy>) {
     let others = members[1..].iter().filter_map(|member| member.node.store.region(region.id()));
     match others.into_iter().find(|region| region.is_serving()) {
-        Some(leader) => drop(leader.transfer_leadership(region.peer()).await),
+        Some(leader) => drop(leader.transfer_leadership(region.peer(), "a test").await),
         None if region.status().leader.is_none() => region.campaign().await.unwrap(),
         None => {}
     }
@@ -249,7 +249,7 @@ async fn leadership_moves_under_writes_and_no_outcome_is_unknown() {
     for turn in 0..12 {
         let (from, to) = (&regions[turn % 3], &regions[(turn + 1) % 3]);
         // Under a heavy load the other one may lack the end of the log for a while.
-        while let Err(error) = from.transfer_leadership(to.peer()).await {
+        while let Err(error) = from.transfer_leadership(to.peer(), "a test").await {
             assert!(matches!(error, StoreError::Refused { .. }), "{error}");
         }
         to.wait_serving().await.unwrap();

@@ -56,7 +56,7 @@ async fn a_follower_that_reads_gets_what_was_held_back() {
 async fn a_spare_follower_can_take_the_leadership() {
     let cluster = cluster(NEVER).await;
     let written = write_until_held_back(&cluster).await;
-    cluster.nodes[0].region().transfer_leadership(3).await.unwrap();
+    cluster.nodes[0].region().transfer_leadership(3, "a test").await.unwrap();
     assert_eq!(cluster.leader(1).await.add(1, 1).await, written + 1);
     cluster.close().await;
 }

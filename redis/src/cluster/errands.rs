@@ -57,7 +57,7 @@ impl Errands {
     /// Begins steps, each in a task of its own: one may take seconds.
     pub fn begin(&self, errands: &[api::Errand]) {
         for errand in errands {
-            let (region, new_peer) = (errand.region, errand.new_peer);
+            let region = errand.region;
             let step = errand.step.as_ref().and_then(read_step);
             let found = self.store.region(region).filter(|found| found.is_serving());
             let (Some(step), Some(found)) = (step, found) else { continue };
@@ -66,9 +66,10 @@ impl Errands {
                 continue;
             }
             let Some(under_way) = UnderWay::begin(region, &self.under_way) else { continue };
+            let errand = errand.clone();
             tokio::spawn(async move {
                 let _under_way = under_way;
-                match carry_out(&found, &descriptor, step, new_peer).await {
+                match carry_out(&found, &descriptor, step, &errand).await {
                     Ok(()) => tracing::info!(region, %step, "a step is done"),
                     Err(error) => tracing::info!(region, %step, %error, "a step is not done"),
                 }
@@ -82,7 +83,7 @@ async fn carry_out(
     region: &Region<RedisMachine>,
     seen: &Descriptor,
     step: Step,
-    new_peer: u64,
+    errand: &api::Errand,
 ) -> Result<(), StoreError> {
     let on = |store: u64| {
         let peer = seen.peers.iter().find(|peer| peer.store == store);
@@ -95,7 +96,7 @@ async fn carry_out(
     };
     match step {
         Step::AddLearner { store } => {
-            let peer = Peer { id: new_peer, store, role: PeerRole::Learner };
+            let peer = Peer { id: errand.new_peer, store, role: PeerRole::Learner };
             // The meta servers wait until it has caught up, or ask for another step.
             region.admit_learner(seen.epoch, peer).await.map(drop)
         }
@@ -104,7 +105,9 @@ async fn carry_out(
             voters.insert(on(store)?.id);
             region.change_voters(seen.epoch, voters).await
         }
-        Step::TransferLeader { store } => region.transfer_leadership(on(store)?.id).await,
+        Step::TransferLeader { store } => {
+            region.transfer_leadership(on(store)?.id, &errand.reason).await
+        }
         Step::Remove { peer, .. } => {
             let mut voters = voters();
             if voters.remove(&peer) {

@@ -150,6 +150,13 @@ impl Topology for ClusterTopology {
         self.routes.load().stores.get(&store).map(|route| route.client_address.clone())
     }
 
+    fn store_address(&self, client_address: &str) -> Option<String> {
+        let routes = self.routes.load();
+        // A new store may have the address of one that is lost. It has the greater id.
+        let found = routes.stores.values().rfind(|store| store.client_address == client_address);
+        found.map(|store| store.store_address.clone())
+    }
+
     fn connections(&self) -> Vec<Connected> {
         self.store.connections()
     }

@@ -56,14 +56,40 @@ impl Host for Context {
 impl Traffic for Context {
     fn clients(&self) -> inspection::Clients {
         let config = &self.settings.config;
-        let bound =
-            || Some(SocketAddr::new(*config.bind.first()?, self.identity.port()).to_string());
-        let address = config.port.and_then(|_| config.advertise.clone().or_else(bound));
-        inspection::Clients { address: address.unwrap_or_default(), commands: self.stats.calls() }
+        let plain = config.port.map(|_| self.identity.port());
+        let tls = config.redis_tls_port.map(|_| self.identity.tls_port());
+        let address = |own, other| match &config.advertise {
+            Some(advertised) => Some(beside(advertised, own, other)),
+            None => Some(SocketAddr::new(*config.bind.first()?, own).to_string()),
+        };
+        inspection::Clients {
+            address: plain.and_then(|own| address(own, tls)).unwrap_or_default(),
+            tls_address: tls.and_then(|own| address(own, plain)).unwrap_or_default(),
+            commands: self.stats.calls(),
+        }
     }
 
     fn slot_counts(&self) -> SlotCounts {
         let [reads, writes] = [Use::Read, Use::Write].map(|kind| self.stats.slots(kind));
         SlotCounts { reads, writes }
+    }
+
+    fn store_address(&self, client_address: &str) -> Option<String> {
+        self.topology.store_address(client_address)
+    }
+}
+
+/// Where one of two ports is reached. Only one is advertised: the other one is at the same host.
+fn beside(advertised: &str, own: u16, other: Option<u16>) -> String {
+    let host = other.and_then(|other| advertised.strip_suffix(&format!(":{other}")));
+    host.map_or_else(|| advertised.to_owned(), |host| format!("{host}:{own}"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_port_that_is_not_advertised_is_at_the_same_host() {
+        let found = ["a:1", "a:2", "a:21"].map(|advertised| super::beside(advertised, 2, Some(1)));
+        assert_eq!(found, ["a:2", "a:2", "a:21"]);
     }
 }

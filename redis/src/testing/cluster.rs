@@ -149,7 +149,7 @@ impl Cluster {
         while self.leader(region).await != to {
             let leader = self.leader(region).await;
             // It refuses while the other replica lacks an entry.
-            let _ = self.region(leader, region).transfer_leadership(peer).await;
+            let _ = self.region(leader, region).transfer_leadership(peer, "a test").await;
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }

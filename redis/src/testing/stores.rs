@@ -93,7 +93,7 @@ impl TwoStores {
     pub async fn hand_over(&self) {
         let region = self.node.context().store.region(1).unwrap();
         // The other voter may still lack the last entry.
-        while let Err(error) = region.transfer_leadership(20).await {
+        while let Err(error) = region.transfer_leadership(20, "a test").await {
             assert!(matches!(error, StoreError::Refused { .. }), "{error}");
             tokio::task::yield_now().await;
         }

@@ -77,3 +77,37 @@ fn a_cluster_with_certificates_keeps_others_out() {
     let said = refusal(&cluster, &flags[..1]);
     assert!(said.contains("--tls-ca, --tls-cert and --tls-key are needed together"), "{said}");
 }
+
+#[test]
+fn trace_and_bench_are_clients_of_ports_with_tls() {
+    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let [files, foreign] = folders.each_ref().map(|folder| certificates(folder.path()));
+    let [ca, cert, key] = [&files.authority, &files.certificate, &files.key].map(|it| it.display());
+    let tls = format!(
+        "--redis-tls-port=0 --redis-tls-ca={ca} --redis-tls-cert={cert} --redis-tls-key={key}"
+    );
+    // Its stores send clients to each other's plain ports.
+    let store_arguments = tls.split(' ').map(str::to_owned).collect();
+    let cluster = Cluster::start(Options { store_arguments, ..Options::default() }).unwrap();
+    let plain = Server::neokv(&[]).unwrap();
+    let meta = format!("--timeout 60s --meta {}", cluster.meta_addresses());
+    let own = format!("--redis-ca {ca} --redis-cert {cert} --redis-key {key}");
+    let (trace, foreign) = ("trace -w INCR n", foreign.authority.display());
+    for (line, exit, words) in [
+        (format!("{meta} --store 1 {own} {trace}"), 0, "(integer) 1"),
+        (format!("{meta} --store 2 {own} {trace}"), 0, "(integer) 2"),
+        (format!("{meta} {own} bench -w --clients 2 --time 200ms"), 0, "GET"),
+        (format!("{meta} --redis-ca {ca} {trace}"), 3, "NEO-C-0007"),
+        (format!("{meta} {own} --redis-name elsewhere {trace}"), 3, "not valid for name"),
+        (format!("{meta} --redis-ca {foreign} {trace}"), 3, "invalid peer certificate"),
+        (format!("{meta} --redis-ca {key} {trace}"), 2, "key.pem"),
+        (format!("{meta} --redis-cert {cert} {trace}"), 2, "certificates is missing"),
+        (format!("--dir {} {own} {trace}", plain.data().display()), 3, "speaks no TLS"),
+        (format!("{meta} {trace}"), 0, "(integer) 3"),
+    ] {
+        let mut neoctl = std::process::Command::new(built_binary("neoctl").unwrap());
+        let output = neoctl.args(line.split(' ')).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.code() == Some(exit) && said.contains(words), "{line}: {said}");
+    }
+}

@@ -249,7 +249,7 @@ async fn replicas_of_one_log_are_equal_byte_for_byte_whatever_their_flush_times(
             let change = replicas[0].region();
             // Refused while the other one lacks a part of the log.
             let _ = tokio::runtime::Handle::current()
-                .block_on(change.transfer_leadership(SECOND_LEADER));
+                .block_on(change.transfer_leadership(SECOND_LEADER, "a test"));
             replicas[1].region().is_serving()
         });
         commands.pipelines(ports[1], &replicas);

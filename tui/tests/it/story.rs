@@ -23,8 +23,7 @@ use crate::stores::NOW_MS;
 
 /// Store n leads Region n. Store 1 is away from second 6 to 9, and then behind.
 pub fn survey(second: u64) -> Survey {
-    let clients =
-        |store| Clients { address: String::new(), commands: store * second * second * 100 };
+    let clients = |store| Clients { commands: store * second * second * 100, ..Clients::default() };
     Survey {
         at_ms: NOW_MS + second * 1000,
         asked: "10.0.0.1:8010 (live cluster)".into(),
@@ -137,6 +136,7 @@ fn region(id: u64, slots: SlotRange, second: u64) -> Region {
                 kind: kind.into(),
                 position,
                 peer,
+                reason: String::new(),
             },
         );
     }

@@ -210,6 +210,17 @@ fn a_lesson_is_played() {
 }
 
 #[test]
+fn the_quiz_asks_about_the_store_that_is_shown() {
+    let terminal = Terminal::on_directory();
+    terminal.start("neotui --screen learn");
+    terminal.shows("Questions about your own keys");
+    terminal.press("G Enter");
+    assert!(!terminal.shows("a letter predicts").contains("It says"));
+    terminal.press("a");
+    terminal.shows("It says");
+}
+
+#[test]
 fn neoctl_pages_what_is_longer_than_the_terminal() {
     let terminal = Terminal::on_directory();
     terminal.enter("export PAGER='sed s/^/paged:/'; clear");
@@ -224,7 +235,7 @@ fn bash_completes_commands_and_the_ids_of_the_source_that_the_line_names() {
     let (terminal, mut cluster) = (Terminal::on_directory(), Playground::temporary().unwrap());
     cluster.start_cluster(1, 3).unwrap();
     let meta = &cluster.target().cluster.meta[0];
-    terminal.enter("PS1=ba''sh: NEOKV_TIMEOUT=60s HISTFILE= bash --norc");
+    terminal.enter("PS1=ba''sh: NEOCTL_TIMEOUT=60s HISTFILE= bash --norc");
     terminal.shows("bash:");
     terminal.enter("source <(neoctl completions bash); PS1=rea''dy:");
     terminal.shows("ready:");

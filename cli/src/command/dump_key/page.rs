@@ -38,6 +38,7 @@ fn summary(dump: &KeyDump) -> String {
     let key = quoted(&dump.user.key);
     let Some(kind) = dump.kind else {
         return match dump.state {
+            KeyState::Meta => format!("{key}: a record of the meta servers"),
             KeyState::Damaged => format!("{key}: a damaged record"),
             _ if dump.groups.is_empty() => format!("{key}: absent"),
             _ => format!("{key}: absent, with rows of earlier versions"),

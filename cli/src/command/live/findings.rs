@@ -67,7 +67,7 @@ fn of_store(store: &DescribedStore) -> Option<Finding> {
         Severity::Warning.finding(what, "free some space, or add a store")
     } else if wishes.evict_leaders {
         let next = format!("when the work on it is done: neoctl store serve {id} -w");
-        Severity::Note.finding(format!("store {id} may lead nothing"), next)
+        Severity::Note.finding(format!("store {id} shall lead nothing"), next)
     } else {
         return None;
     })

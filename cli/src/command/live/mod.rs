@@ -5,6 +5,8 @@
 //!   change    describe ──► plan ──► allowed? ──► change ──► what was changed, as it is now
 //! ```
 //!
+//! With `--dir` or `--server` one meta server answers what it has [`recorded`], dead or alive.
+//!
 //! | file | what it is |
 //! | --- | --- |
 //! | `consistency` | whether replicas hold the same |
@@ -29,9 +31,13 @@ mod settings;
 mod stores;
 mod tso;
 
+use neokv_inspect::Source;
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{ChangeSettings, DescribeReply, LabelNames};
+use neokv_meta::records::Records;
+use neokv_meta::service::describe_records;
 
+use super::allow;
 use super::doctor::{self, Findings};
 use super::slot::Slots;
 use super::slot_map::SlotMap;
@@ -40,10 +46,12 @@ use crate::cluster::Cluster;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::{CliError, missing};
-use crate::guard::{Plan, WriteToken};
+use crate::guard::Plan;
 use crate::output::header::{ClusterHeader, Header};
 use crate::output::json::{Number, Timestamp};
 use crate::output::{Answer, print};
+use crate::recorded;
+use crate::target::About;
 
 /// `region show`, and without an id `region list`.
 ///
@@ -54,12 +62,9 @@ pub fn region(
     id: Option<u64>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let cluster = open(args)?;
     match id {
-        None => answer(args, &cluster, environment, |known| Ok(regions::Regions::new(known))),
-        Some(id) => {
-            answer(args, &cluster, environment, |known| regions::OneRegion::find(known, id))
-        }
+        None => answer(args, environment, |known| Ok(regions::Regions::new(known))),
+        Some(id) => answer(args, environment, |known| regions::OneRegion::find(known, id)),
     }
 }
 
@@ -72,10 +77,9 @@ pub fn consistency(
     id: Option<u64>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let cluster = open(args)?;
-    let known = cluster.describe()?;
+    let (cluster, known, header) = describe(args, environment)?;
     let compared = consistency::Compared::ask(&cluster, &known, id, environment)?;
-    print(&compared, Some(&header(&cluster, Some(&known), environment)), &args.output, environment)
+    print(&compared, Some(&header), &args.output, environment)
 }
 
 /// Begins an operator.
@@ -87,16 +91,15 @@ pub fn change_region(
     change: RegionChange,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let cluster = open(args)?;
-    let known = cluster.describe()?;
+    let (cluster, known, header) = describe(args, environment)?;
     let (asked, plan) = plan::region(change);
     regions::OneRegion::find(&known, asked.region)?;
-    let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+    let Some(token) = allow(args, &plan, &header, environment)? else {
         return Ok(Exit::Ok);
     };
     cluster.change(Change::Region(asked), token)?;
     let begun = operators::Begun { region: Number(asked.region), effect: plan.effect };
-    print(&begun, Some(&header(&cluster, Some(&known), environment)), &args.output, environment)
+    print(&begun, Some(&header), &args.output, environment)
 }
 
 /// Commands about stores.
@@ -108,10 +111,9 @@ pub fn store(
     store: &Store,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let cluster = open(args)?;
     let id = match store {
         Store::List => {
-            return answer(args, &cluster, environment, |known| Ok(stores::Stores::new(known)));
+            return answer(args, environment, |known| Ok(stores::Stores::new(known)));
         }
         Store::Show { id: Some(id) } => *id,
         Store::Show { id: None } => {
@@ -128,14 +130,14 @@ pub fn store(
         | Store::Remove { id } => *id,
     };
     if let Some(change) = stores::change(store) {
-        let known = cluster.describe()?;
+        let (cluster, known, header) = describe(args, environment)?;
         let plan = plan::store(&known, store, id)?;
-        let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+        let Some(token) = allow(args, &plan, &header, environment)? else {
             return Ok(Exit::Ok);
         };
         cluster.change(change, token)?;
     }
-    answer(args, &cluster, environment, |known| stores::OneStore::find(known, id))
+    answer(args, environment, |known| stores::OneStore::find(known, id))
 }
 
 /// Commands about the meta servers.
@@ -143,44 +145,47 @@ pub fn store(
 /// # Errors
 /// There is no answer, or a change is refused.
 pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    let cluster = open(args)?;
     match meta {
+        Meta::Members if !args.target.asks_cluster()? => {
+            let (source, header, _) = meta_server(args, environment)?;
+            print(&servers::Members::of(&source)?, Some(&header), &args.output, environment)
+        }
         Meta::Members => {
+            let cluster = open(args)?;
             let header = header(&cluster, None, environment);
             let members = servers::Members::new(cluster.statuses());
             print(&members, Some(&header), &args.output, environment)
         }
-        Meta::Operators => {
-            answer(args, &cluster, environment, |known| Ok(operators::Operators::new(known)))
-        }
+        Meta::Operators => answer(args, environment, |known| Ok(operators::Operators::new(known))),
         Meta::Schedulers => {
-            answer(args, &cluster, environment, |_| cluster.rules().map(operators::rules))
+            let rules = operators::rules(open(args)?.rules()?);
+            answer(args, environment, |_| Ok(rules))
         }
         Meta::Schema => namespace(args, &Namespace::List, environment),
         Meta::Tso => {
-            answer(args, &cluster, environment, |_| cluster.timestamp().map(tso::Taken::from))
+            let taken = tso::Taken::from(open(args)?.timestamp()?);
+            answer(args, environment, |_| Ok(taken))
         }
         Meta::Settings { replicas, labels } => {
             if let Some(plan) = plan::settings(*replicas, labels.as_deref()) {
-                let known = cluster.describe()?;
-                let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+                let (cluster, _, header) = describe(args, environment)?;
+                let Some(token) = allow(args, &plan, &header, environment)? else {
                     return Ok(Exit::Ok);
                 };
                 let labels = labels.clone().map(|names| LabelNames { names });
                 let settings = ChangeSettings { replicas: *replicas, labels };
                 cluster.change(Change::Settings(settings), token)?;
             }
-            answer(args, &cluster, environment, |known| Ok(settings::Settings::new(known)))
+            answer(args, environment, settings::Settings::find)
         }
         &Meta::Cancel { region } => {
-            let known = cluster.describe()?;
+            let (cluster, known, header) = describe(args, environment)?;
             let cancelled = operators::Cancelled::find(&known, region)?;
             let plan = Plan::new(format!("give up the change of Region {region}"));
-            let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+            let Some(token) = allow(args, &plan, &header, environment)? else {
                 return Ok(Exit::Ok);
             };
             cluster.change(Change::CancelOperator(region), token)?;
-            let header = header(&cluster, Some(&known), environment);
             print(&cancelled, Some(&header), &args.output, environment)
         }
     }
@@ -195,17 +200,14 @@ pub fn namespace(
     namespace: &Namespace,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let cluster = open(args)?;
-    let known = cluster.describe()?;
-    let header = header(&cluster, Some(&known), environment);
     match namespace {
         Namespace::List => {
-            let namespaces = namespaces::Namespaces::new(&known);
-            print(&namespaces, Some(&header), &args.output, environment)
+            answer(args, environment, |known| Ok(namespaces::Namespaces::new(known)))
         }
         Namespace::Put(put) => {
+            let (cluster, known, header) = describe(args, environment)?;
             let plan = plan::namespace(&known, put);
-            let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+            let Some(token) = allow(args, &plan, &header, environment)? else {
                 return Ok(Exit::Ok);
             };
             let (change, changed) = namespaces::put(&known, put, environment)?;
@@ -213,9 +215,10 @@ pub fn namespace(
             print(&changed, Some(&header), &args.output, environment)
         }
         Namespace::Remove { id } => {
+            let (cluster, known, header) = describe(args, environment)?;
             let removed = namespaces::removed(&known, *id)?;
             let plan = Plan::removal(format!("remove namespace {id} and its token"), (*id).into());
-            let Some(token) = allow(args, &cluster, &known, &plan, environment)? else {
+            let Some(token) = allow(args, &plan, &header, environment)? else {
                 return Ok(Exit::Ok);
             };
             cluster.change(Change::RemoveNamespace(*id), token)?;
@@ -233,8 +236,7 @@ pub fn slots(
     slots: Slots,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let cluster = open(args)?;
-    answer(args, &cluster, environment, |known| Ok(slots.served(regions::serving(known))))
+    answer(args, environment, |known| Ok(slots.served(regions::serving(known))))
 }
 
 /// `slot map`.
@@ -242,7 +244,7 @@ pub fn slots(
 /// # Errors
 /// There is no answer.
 pub fn slot_map(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    answer(args, &open(args)?, environment, |known| {
+    answer(args, environment, |known| {
         let (regions, problems) = regions::read(known);
         let led = regions.iter().map(|region| (&region.descriptor, region.leader_store()));
         Ok(SlotMap::new(led.collect(), problems))
@@ -266,54 +268,67 @@ pub fn doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, Cl
     print(&Findings::new(found, further), Some(&header), &args.output, environment)
 }
 
-/// Asks whether a change of this cluster may be carried out.
-fn allow(
-    args: &Args,
-    cluster: &Cluster,
-    known: &DescribeReply,
-    plan: &Plan,
-    environment: &mut Environment<'_>,
-) -> Result<Option<WriteToken>, CliError> {
-    super::allow(args, plan, &header(cluster, Some(known), environment), environment)
-}
-
 /// The cluster that the command line or the environment names.
 pub(super) fn open(args: &Args) -> Result<Cluster, CliError> {
-    let is_directory = !args.target.asks_cluster()?;
-    if is_directory && args.target.given.dir {
-        return Err(CliError::Usage {
-            what: "a directory does not answer this".into(),
-            why: "only the meta servers know the whole cluster".into(),
-            hint: "--meta HOST:PORT,… instead of --dir".into(),
-        });
-    }
-    if args.target.cluster.store.is_some() || args.target.cluster.server.is_some() {
-        let why = "only the meta servers know the whole cluster";
+    if !args.target.asks_cluster()? {
         return Err(CliError::usage(
-            "one store does not answer this",
-            why,
-            "--meta HOST:PORT,… alone",
+            "this needs a live cluster",
+            "only the meta server that leads can do it",
+            "--meta HOST:PORT,… alone, or NEOKV_META: where neometa listens for stores",
         ));
     }
-    if is_directory {
-        return Err(CliError::Usage {
-            what: "no cluster is named".into(),
-            why: "only the meta servers of a live cluster can answer this".into(),
-            hint: "--meta HOST:PORT,… or NEOKV_META: where neometa listens for stores".into(),
-        });
-    }
     Cluster::open(&args.target.cluster)
+}
+
+/// The same, with what its meta servers know now, and who has said that.
+fn describe(
+    args: &Args,
+    environment: &Environment<'_>,
+) -> Result<(Cluster, DescribeReply, Header), CliError> {
+    let cluster = open(args)?;
+    let known = cluster.describe()?;
+    let header = header(&cluster, Some(&known), environment);
+    Ok((cluster, known, header))
+}
+
+/// The one meta server that is named, and its records.
+fn meta_server(
+    args: &Args,
+    environment: &Environment<'_>,
+) -> Result<(Source, Header, Records), CliError> {
+    let refused = |what| {
+        let hint = "--meta HOST:PORT,… alone, or --dir with the directory of a neometa";
+        CliError::usage(what, "only the meta servers know the whole cluster", hint)
+    };
+    let target = &args.target;
+    if !(target.given.dir || target.is_remote()? || target.dir.exists()) {
+        return Err(refused("no cluster is named"));
+    }
+    let (source, mut header) = target.open(About::Store, environment.now_ms)?;
+    let (records, problems) =
+        recorded::records(&source).ok_or_else(|| refused("one store does not answer this"))?;
+    if let Header::Store(header) = &mut header {
+        header.problems.extend(problems);
+    }
+    Ok((source, header, records))
 }
 
 /// Prints what `ask` finds in the description of the cluster.
 fn answer<A: Answer>(
     args: &Args,
-    cluster: &Cluster,
     environment: &mut Environment<'_>,
     ask: impl FnOnce(&DescribeReply) -> Result<A, CliError>,
 ) -> Result<Exit, CliError> {
-    let known = cluster.describe()?;
-    let header = header(cluster, Some(&known), environment);
+    let (known, header) = if args.target.asks_cluster()? {
+        describe(args, environment).map(|(_, known, header)| (known, header))?
+    } else {
+        let (source, header, records) = meta_server(args, environment)?;
+        let lags = source.progress.values().any(|progress| progress.lag() > 0);
+        if lags && !source.server.running && !args.target.replay {
+            environment.note("the newest records are only in the log: --replay applies it");
+        }
+        (describe_records(&records), header)
+    };
     print(&ask(&known)?, Some(&header), &args.output, environment)
 }
 

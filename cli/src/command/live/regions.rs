@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use neokv_encoding::raft::Peer;
 use neokv_encoding::region::Descriptor;
 use neokv_meta::api::{DescribeReply, DescribedRegion};
+use neokv_meta::operator::without_name;
 use serde::{Serialize, Serializer};
 
 use super::missing;
@@ -75,11 +76,6 @@ impl Region {
         let news = [self.changing.as_deref(), self.waiting.as_deref()];
         news.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
-}
-
-/// A reason without `region 7: ` before it: it stands beside the Region.
-fn without_name(reason: &str, id: u64) -> String {
-    reason.strip_prefix(&format!("region {id}: ")).unwrap_or(reason).to_owned()
 }
 
 /// All Regions by their slots, and what cannot be read.
@@ -227,6 +223,7 @@ impl Answer for Regions {
                 .text(&format!("{more} Regions have no leader: their slots are not served now.")),
         }
         page.dim("epoch: version-conf_ver · leader, peers: peer@store · behind: lacks entries");
+        page.dim("size: in the leader's files; young rows are only in memory and in the log");
         for problem in &self.problems {
             page.problem(problem);
         }

@@ -1,13 +1,17 @@
 //! `meta members`: each meta server, asked for itself.
 
+use neokv_inspect::Source;
+use neokv_inspect::online::ReplicaStatus;
 use neokv_meta::api::StatusReply;
 use neokv_meta::registry::MetaError;
 use serde::Serialize;
 
 use crate::command::or_dash;
+use crate::error::CliError;
 use crate::output::Answer;
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
+use crate::survey;
 
 /// The meta servers that were asked.
 #[derive(Debug, Serialize)]
@@ -32,10 +36,10 @@ struct MemberView {
 #[derive(Debug, Serialize)]
 struct StatusView {
     id: Number,
-    /// leader, follower, candidate, learner or stopped.
+    /// leader, follower, candidate, learner or stopped; from its files: on disk.
     role: String,
     term: Number,
-    /// The server that it takes for the leader.
+    /// The server that it takes for the leader; only with `--meta`.
     leader: Option<Number>,
     /// Last entry in its log.
     last: Number,
@@ -57,6 +61,20 @@ impl From<&StatusReply> for StatusView {
 }
 
 impl Members {
+    /// One server or its directory, and the members that it knows.
+    pub(super) fn of(source: &Source) -> Result<Members, CliError> {
+        let status = match &source.session {
+            Some(session) => session.status(u64::MAX)?.0,
+            None => survey::recorded(source)?,
+        };
+        let ReplicaStatus { role, term, last, applied, .. } =
+            status.replicas.into_iter().next().unwrap_or_default();
+        let peers = source.region(None)?.descriptor().into_iter().flat_map(|region| &region.peers);
+        let members = peers.map(|peer| peer.store).collect();
+        let own = StatusReply { id: status.store, role, term, leader: 0, last, applied, members };
+        Ok(Members::new(vec![(&source.place, Ok(own))]))
+    }
+
     pub(super) fn new(asked: Vec<(&str, Result<StatusReply, MetaError>)>) -> Members {
         let replies = || asked.iter().filter_map(|(_, answer)| answer.as_ref().ok());
         let mut not_asked: Vec<Number> =

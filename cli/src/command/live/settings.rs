@@ -3,6 +3,7 @@
 use neokv_meta::api::DescribeReply;
 use serde::Serialize;
 
+use crate::error::CliError;
 use crate::output::Answer;
 use crate::output::table::Page;
 
@@ -15,9 +16,13 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn new(known: &DescribeReply) -> Settings {
-        let cluster = known.cluster.clone().unwrap_or_default();
-        Settings { replicas: cluster.replicas, labels: cluster.labels }
+    pub(super) fn find(known: &DescribeReply) -> Result<Settings, CliError> {
+        let cluster = known.cluster.clone().ok_or_else(|| CliError::Missing {
+            what: "there are no settings".into(),
+            why: "the cluster is not recorded yet".into(),
+            hint: "again in a moment, or of a directory with --replay",
+        })?;
+        Ok(Settings { replicas: cluster.replicas, labels: cluster.labels })
     }
 }
 

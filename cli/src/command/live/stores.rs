@@ -1,4 +1,4 @@
-//! `store list` and `store show` of a live cluster, and the wishes that people have for a store.
+//! `store list` and `store show` of a cluster, and the wishes that people have for a store.
 //!
 //! ```text
 //!   serve ──drain──► draining ──nothing left on it──► drained ──remove──► left
@@ -24,6 +24,10 @@ use crate::output::Answer;
 use crate::output::amount::{Age, Size};
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
+
+/// The state of a store of which only the record was read.
+const UNKNOWN: &str = "unknown";
+const WHY_UNKNOWN: &str = "State, leaders and disks are not recorded: only --meta tells them.";
 
 /// What a command asks of the meta servers; `None` if it only looks.
 pub(super) fn change(command: &args::Store) -> Option<Change> {
@@ -53,19 +57,20 @@ pub(super) fn described(known: &DescribeReply, id: u64) -> Result<&DescribedStor
 #[derive(Clone, Debug, Serialize)]
 struct StoreView {
     id: Number,
-    /// up, disconnected, down, draining, drained or left.
+    /// up, disconnected, down, draining, drained or left. Records alone tell only the last:
+    /// else it is unknown, and what stores report is null.
     state: String,
     /// serve, drain or evict.
     wish: &'static str,
     /// Milliseconds since it was heard of.
-    silent_ms: Number,
+    silent_ms: Option<Number>,
     /// Regions with a replica on it.
     regions: Number,
     /// Regions that it leads.
-    leaders: Number,
+    leaders: Option<Number>,
     /// Bytes of its disk, in all and in use.
-    capacity: Number,
-    used: Number,
+    capacity: Option<Number>,
+    used: Option<Number>,
     client_address: String,
     store_address: String,
     labels: BTreeMap<String, String>,
@@ -77,6 +82,7 @@ impl From<&DescribedStore> for StoreView {
         // What the meta servers call a tombstone has two reasons, of which one can be taken back.
         let state = match (store.left, described.state.as_str()) {
             (true, _) => "left",
+            (false, "") => UNKNOWN,
             (false, "a tombstone") => "drained",
             (false, state) => state,
         };
@@ -85,16 +91,17 @@ impl From<&DescribedStore> for StoreView {
             (false, true) => "evict",
             (false, false) => "serve",
         };
+        let reported = |number| (!described.state.is_empty()).then_some(Number(number));
         let labels = store.labels.into_iter().map(|label| (label.name, label.value));
         StoreView {
             id: Number(described.id),
             state: state.to_owned(),
             wish,
-            silent_ms: Number(described.silent_ms),
+            silent_ms: reported(described.silent_ms),
             regions: Number(described.replicas),
-            leaders: Number(described.leaders),
-            capacity: Number(described.capacity),
-            used: Number(described.used),
+            leaders: reported(described.leaders),
+            capacity: reported(described.capacity),
+            used: reported(described.used),
             client_address: store.client_address,
             store_address: store.store_address,
             labels: labels.collect(),
@@ -107,7 +114,7 @@ impl StoreView {
     fn state(&self) -> String {
         match self.state.as_str() {
             state @ ("down" | "disconnected") => {
-                format!("{state} for {}", Age(self.silent_ms.0))
+                format!("{state} for {}", or_dash(self.silent_ms.map(|ms| Age(ms.0))))
             }
             state => state.to_owned(),
         }
@@ -121,10 +128,8 @@ impl StoreView {
 
     /// `1.2 GiB of 93 GiB`.
     fn disk(&self) -> String {
-        match self.capacity.0 {
-            0 => "-".into(),
-            capacity => format!("{} of {}", Size(self.used.0), Size(capacity)),
-        }
+        let disk = self.used.zip(self.capacity).filter(|(_, capacity)| capacity.0 > 0);
+        or_dash(disk.map(|(used, capacity)| format!("{} of {}", Size(used.0), Size(capacity.0))))
     }
 
     /// What follows from its state, and what can be done next.
@@ -134,6 +139,7 @@ impl StoreView {
             ("left", _) => "It has left the cluster for good. End its process; its directory is \
                             not needed any more."
                 .into(),
+            (UNKNOWN, _) => WHY_UNKNOWN.into(),
             ("drained", _) => format!(
                 "Nothing is on it. neoctl store remove {id} -w lets it leave for good, neoctl \
                  store serve {id} -w takes it back."
@@ -153,7 +159,7 @@ impl StoreView {
             (_, "evict") => format!(
                 "It shall lead nothing, and leads {} Regions. neoctl store serve {id} -w takes the \
                  wish back.",
-                self.leaders
+                or_dash(self.leaders)
             ),
             ("disconnected", _) => {
                 "It has been silent for a while. Its Regions are served by the others if they have \
@@ -178,7 +184,7 @@ impl Stores {
         let wanted = known.cluster.as_ref().map(|cluster| cluster.replicas);
         Stores {
             stores: known.stores.iter().map(StoreView::from).collect(),
-            awaited: wanted.filter(|_| known.regions.is_empty()),
+            awaited: wanted.filter(|_| known.regions.is_empty() && known.leader != 0),
         }
     }
 }
@@ -197,7 +203,7 @@ impl Answer for Stores {
                     store.state(),
                     store.wish.into(),
                     store.regions.to_string(),
-                    store.leaders.to_string(),
+                    or_dash(store.leaders),
                     store.disk(),
                     store.client_address.clone(),
                     store.store_address.clone(),
@@ -211,6 +217,9 @@ impl Answer for Stores {
             let rows = present.iter().map(row).collect();
             page.table(&Table { titles, rows, overflow: Overflow::Wrap });
             page.blank();
+        }
+        if present.iter().any(|store| store.state == UNKNOWN) {
+            page.text(WHY_UNKNOWN);
         }
         if let Some(wanted) = self.awaited {
             page.text(&format!(
@@ -246,19 +255,20 @@ struct ReplicaView {
     peer: Number,
     /// voter or learner.
     role: &'static str,
-    leads: bool,
+    /// Null from records alone.
+    leads: Option<bool>,
     /// What the Region is waiting for.
     #[serde(skip)]
     news: String,
 }
 
 impl ReplicaView {
-    fn new(region: &Region, peer: &Peer) -> ReplicaView {
+    fn new(region: &Region, peer: &Peer, is_reported: bool) -> ReplicaView {
         ReplicaView {
             region: Number(region.descriptor.id),
             peer: Number(peer.id),
             role: peer.role.name(),
-            leads: region.leader_store() == Some(peer.store),
+            leads: is_reported.then(|| region.leader_store() == Some(peer.store)),
             news: region.news(),
         }
     }
@@ -271,7 +281,7 @@ impl OneStore {
         let (regions, problems) = regions::read(known);
         let replica = |region: &Region| {
             let peer = region.descriptor.peers.iter().find(|peer| peer.store == id);
-            peer.map(|peer| ReplicaView::new(region, peer))
+            peer.map(|peer| ReplicaView::new(region, peer, !found.state.is_empty()))
         };
         Ok(OneStore {
             store: found.into(),
@@ -295,14 +305,14 @@ impl Answer for OneStore {
             ("place", store.place(), "labels that keep replicas apart"),
             ("disk", store.disk(), "in use"),
             ("Regions", store.regions.to_string(), "with a replica on it"),
-            ("leads", store.leaders.to_string(), "of them"),
+            ("leads", or_dash(store.leaders), "of them"),
         ]);
         page.blank();
         page.text(&store.next());
         if !self.replicas.is_empty() {
             page.blank();
             let row = |replica: &ReplicaView| {
-                let role = if replica.leads { "leader" } else { replica.role };
+                let role = if replica.leads == Some(true) { "leader" } else { replica.role };
                 let (region, peer) = (replica.region.to_string(), replica.peer.to_string());
                 Row::new(vec![region, peer, role.into(), replica.news.clone()])
             };

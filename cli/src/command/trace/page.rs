@@ -17,28 +17,20 @@ impl Answer for Traced {
         page.heading("1. The client sends bytes");
         page.explained(&resp::explain(&self.request.0), &self.request.0);
         part("2. The key tells the Region", page);
-        let region = &self.descriptor;
-        let peers: Vec<_> = region.peers.iter().map(peer_at).collect();
-        page.facts(&[
-            (
-                "hashed",
-                format!("\"{}\"", hash_tag(&self.key.0).escape_ascii()),
-                "the part in {…}, or all of the key",
-            ),
-            ("slot", self.slot.to_string(), "CRC-16 of that, modulo 16384"),
-            ("Region", format!("{}: slots {}", region.id, region.slots), ""),
-            ("epoch", region.epoch.to_string(), "checked before the log, and again at apply"),
-            ("peers", peers.join(" "), "peer@store"),
-        ]);
+        self.routing(page);
         self.redirects.iter().for_each(|redirect| page.hanging("  ", redirect));
         let Some(reply) = &self.reply else {
             page.blank();
             return page.dim("A dry run ends here: nothing was sent.");
         };
-        match &self.write {
-            Some(write) => write.page(region.id, page),
-            None if self.is_write || reply.is_error => part("3. No entry of the log has it", page),
-            None => {
+        match (&self.write, self.region) {
+            (Some(write), Some(region)) => write.page(region.0, page),
+            _ if reply.is_error => part("3. No entry of the log has it", page),
+            _ if self.is_write => {
+                part("3. This store has applied no entry with it", page);
+                page.text("A store with --proxy passes commands on: trace at the leader.");
+            }
+            _ => {
                 part("3. A read needs no entry", page);
                 page.text("The leader makes sure that it still leads, and reads its own rows.");
             }
@@ -59,6 +51,27 @@ impl Answer for Traced {
 
     fn is_negative(&self) -> bool {
         self.reply.as_ref().is_some_and(|reply| reply.is_error)
+    }
+}
+
+impl Traced {
+    fn routing(&self, page: &mut Page) {
+        let hashed = format!("\"{}\"", hash_tag(&self.key.0).escape_ascii());
+        let mut facts = vec![
+            ("hashed", hashed, "the part in {…}, or all of the key"),
+            ("slot", self.slot.to_string(), "CRC-16 of that, modulo 16384"),
+        ];
+        if let Some(region) = &self.descriptor {
+            let peers: Vec<_> = region.peers.iter().map(peer_at).collect();
+            facts.extend([
+                ("Region", format!("{}: slots {}", region.id, region.slots), ""),
+                ("epoch", region.epoch.to_string(), "checked before the log, and again at apply"),
+                ("peers", peers.join(" "), "peer@store"),
+            ]);
+        } else {
+            facts.push(("Region", "none of this store".into(), ""));
+        }
+        page.facts(&facts);
     }
 }
 

@@ -272,7 +272,7 @@ impl History {
         let to = self.random.choice(region.status().voters.concat());
         self.changes.push(tokio::spawn(async move {
             if let Some(to) = to {
-                let _ = region.transfer_leadership(to).await;
+                let _ = region.transfer_leadership(to, "a test").await;
             }
         }));
     }

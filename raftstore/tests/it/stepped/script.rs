@@ -263,7 +263,7 @@ fn on_region(
         }
         "transfer" => {
             let to = number(args)?;
-            async move { told(region.transfer_leadership(to).await) }.boxed()
+            async move { told(region.transfer_leadership(to, "a test").await) }.boxed()
         }
         "split" => {
             let (slot, child) = (number(args)?, number(args)?);

@@ -1,0 +1,116 @@
+//! TLS to a Redis port.
+//!
+//! Its options are apart from `--tls-ca` and its like, because a cluster may have one authority for
+//! its own servers and another one for its clients, or only one of the two.
+
+use std::io;
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+
+use crate::error::CliError;
+
+/// Title of these options in help.
+const HEADING: &str = "TLS to Redis ports, for trace and bench";
+
+/// Place of these options in help: behind those of the cluster.
+const ORDER: usize = 700;
+
+/// The certificates of a Redis client.
+#[derive(Clone, Debug, Default, Args)]
+#[group(skip)]
+pub struct Options {
+    /// Speak TLS, and trust the authorities in this file of PEM
+    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(help_heading = HEADING, display_order = ORDER)]
+    redis_ca: Option<PathBuf>,
+    /// Certificate to show, where a store asks for one
+    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(help_heading = HEADING, display_order = ORDER + 1)]
+    redis_cert: Option<PathBuf>,
+    /// Private key of that certificate
+    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(help_heading = HEADING, display_order = ORDER + 2)]
+    redis_key: Option<PathBuf>,
+    /// Name in the stores' certificates [default: the host in their addresses]
+    #[arg(long, global = true, value_name = "NAME")]
+    #[arg(help_heading = HEADING, display_order = ORDER + 3)]
+    redis_name: Option<String>,
+}
+
+/// What makes handshakes.
+pub(super) struct Connector {
+    config: Arc<ClientConfig>,
+    name: Option<String>,
+}
+
+impl Connector {
+    /// Reads the files; `None` if no TLS is asked for.
+    pub(super) fn new(options: &Options) -> Result<Option<Connector>, CliError> {
+        let Options { redis_ca, redis_cert, redis_key, redis_name: name } = options;
+        let (file, own) = match (redis_ca, redis_cert, redis_key) {
+            (None, None, None) if name.is_none() => return Ok(None),
+            (Some(file), None, None) => (file, None),
+            (Some(file), Some(certificate), Some(key)) => (file, Some((certificate, key))),
+            _ => {
+                return Err(CliError::usage(
+                    "a part of the certificates is missing",
+                    "TLS needs an authority, and a certificate needs its key",
+                    "--redis-ca FILE, alone or with --redis-cert FILE --redis-key FILE",
+                ));
+            }
+        };
+        let mut authorities = RootCertStore::empty();
+        for authority in certificates(file)? {
+            authorities.add(authority).map_err(|why| unusable(file, why))?;
+        }
+        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|why| CliError::local("prepare TLS", why))?
+            .with_root_certificates(authorities);
+        let config = match own {
+            None => config.with_no_client_auth(),
+            Some((own, file)) => {
+                let key = PrivateKeyDer::from_pem_file(file).map_err(|why| unusable(file, why))?;
+                let config = config.with_client_auth_cert(certificates(own)?, key);
+                config.map_err(|why| unusable(file, why))?
+            }
+        };
+        Ok(Some(Connector { config: Arc::new(config), name: name.clone() }))
+    }
+
+    /// Encrypts a socket to `HOST:PORT`. The first write makes the handshake.
+    pub(super) fn encrypt(
+        &self,
+        address: &str,
+        socket: TcpStream,
+    ) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+        let name = self.name.as_deref().unwrap_or(host.trim_matches(['[', ']']));
+        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+        let session = ClientConnection::new(Arc::clone(&self.config), name);
+        Ok(StreamOwned::new(session.map_err(io::Error::other)?, socket))
+    }
+}
+
+/// Those in a file, at least one.
+fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, CliError> {
+    let all: Result<Vec<_>, _> = CertificateDer::pem_file_iter(file).and_then(Iterator::collect);
+    all.and_then(|all| if all.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(all) })
+        .map_err(|why| unusable(file, why))
+}
+
+fn unusable(file: &Path, why: impl ToString) -> CliError {
+    let why = format!("{}: {}", file.display(), why.to_string());
+    CliError::usage(
+        "the certificates cannot be used",
+        why,
+        "the files that redis-cli takes as --cacert, --cert and --key",
+    )
+}
