@@ -25,7 +25,7 @@ const AT_ONCE: usize = 1 << 16;
 /// Prints a value, with a line end.
 pub(super) fn write(value: &impl Serialize, out: &mut dyn Write) -> io::Result<()> {
     let text = Buffer::default();
-    let layout = Layout { text: &text, out, depth: 0, name: 0 };
+    let layout = Layout { text: &text, out, depth: 0, name: None };
     value.serialize(&mut Serializer::with_formatter(&text, layout))?;
     text.bytes().push(b'\n');
     out.write_all(&text.bytes())
@@ -38,12 +38,13 @@ struct Layout<'a> {
     out: &'a mut dyn Write,
     /// Objects and arrays that are open.
     depth: usize,
-    /// Where in `text` the name of the current field begins.
-    name: usize,
+    /// Where in `text` the name of a field begins, while it is written.
+    name: Option<usize>,
 }
 
 impl Layout<'_> {
     /// Goes to where a field or an item begins. The first one behind a dash stays in its line.
+    #[inline]
     fn next_line(&mut self) -> io::Result<()> {
         let mut text = self.text.bytes();
         if text.is_empty() || text.ends_with(b"- ") {
@@ -56,6 +57,15 @@ impl Layout<'_> {
             text.clear();
         }
         (1..self.depth).for_each(|_| text.extend_from_slice(b"  "));
+        Ok(())
+    }
+
+    /// Most names need none, so a name gets its quotes when it is whole.
+    #[inline]
+    fn quote(&mut self) -> io::Result<()> {
+        if self.name.is_none() {
+            self.text.bytes().push(b'"');
+        }
         Ok(())
     }
 
@@ -76,17 +86,19 @@ impl Formatter for Layout<'_> {
         self.open()
     }
 
+    #[inline]
     fn begin_object_key<W: Write + ?Sized>(&mut self, _: &mut W, _: bool) -> io::Result<()> {
         self.next_line()?;
-        self.name = self.text.bytes().len();
+        self.name = Some(self.text.bytes().len());
         Ok(())
     }
 
+    #[inline]
     fn begin_object_value<W: Write + ?Sized>(&mut self, _: &mut W) -> io::Result<()> {
         let mut text = self.text.bytes();
-        if matches!(text.get(self.name..), Some([b'"', name @ .., b'"']) if is_plain(name)) {
-            text.pop();
-            text.remove(self.name);
+        if let Some(start) = self.name.take().filter(|start| !is_plain(text.split_at(*start).1)) {
+            text.insert(start, b'"');
+            text.push(b'"');
         }
         text.write_all(b": ")
     }
@@ -108,25 +120,42 @@ impl Formatter for Layout<'_> {
         self.close(b"[]")
     }
 
+    #[inline]
+    fn begin_string<W: Write + ?Sized>(&mut self, _: &mut W) -> io::Result<()> {
+        self.quote()
+    }
+
+    #[inline]
+    fn end_string<W: Write + ?Sized>(&mut self, _: &mut W) -> io::Result<()> {
+        self.quote()
+    }
+
+    #[inline]
     fn write_string_fragment<W: Write + ?Sized>(
         &mut self,
         text: &mut W,
         part: &str,
     ) -> io::Result<()> {
-        if part.bytes().all(|byte| byte <= b'~') {
-            return text.write_all(part.as_bytes());
+        match part.bytes().all(|byte| byte <= b'~') {
+            true => text.write_all(part.as_bytes()),
+            false => write_unicode(text, part),
         }
-        part.chars().try_for_each(|letter| match letter {
-            // JSON allows these as they are. YAML forbids them, or takes them for line ends.
-            '\x7f'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
-                write!(text, "\\u{:04x}", u32::from(letter))
-            }
-            _ => write!(text, "{letter}"),
-        })
     }
 }
 
+#[cold]
+fn write_unicode(text: &mut (impl Write + ?Sized), part: &str) -> io::Result<()> {
+    part.chars().try_for_each(|letter| match letter {
+        // JSON allows these as they are. YAML forbids them, or takes them for line ends.
+        '\x7f'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
+            write!(text, "\\u{:04x}", u32::from(letter))
+        }
+        _ => write!(text, "{letter}"),
+    })
+}
+
 /// Whether every reader takes this name for a text without quotes. Users choose those of labels.
+#[inline]
 fn is_plain(name: &[u8]) -> bool {
     matches!(name, [b'a'..=b'z', _, ..])
         && name.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_'))
