@@ -54,3 +54,16 @@ fn sources_that_do_not_go_together_are_compiled_one_by_one() {
     };
     assert!(build_and_run(folder.path(), text));
 }
+
+#[test]
+fn the_scripts_of_two_checkouts_do_not_call_each_other() {
+    let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts");
+    let other = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(&scripts, other.path().join("scripts")).unwrap();
+    let (own, other) = (scripts.display(), other.path().display());
+    let rest = std::env::var("PATH").unwrap();
+    let path = format!("{own}/compiler:{other}/scripts/compiler:{rest}");
+    // The limit only ends a loop.
+    let done = Command::new("timeout").args(["60", "c++", "--version"]).env("PATH", path).output();
+    assert!(done.unwrap().status.success());
+}
