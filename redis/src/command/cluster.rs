@@ -58,92 +58,87 @@ use crate::number;
 
 /// CLUSTER.
 pub const COMMANDS: &[Command] = commands! { Cluster;
-    "cluster", -2, Container, [], "3.0.0", "Depends on subcommand.",
-        "A container for cluster commands",
+    "cluster", -2, Container, [], "3.0.0", "That of the subcommand",
+        "Inspect slots, nodes and Raft connections.",
         subcommands: commands! { Cluster;
             "cluster|countkeysinslot", 3, Read(count_keys_in_slot, Latest), [Stale], "3.0.0",
-                "O(N) where N is the number of keys in the slot.",
-                "Return the number of local keys in the specified hash slot",
+                "O(1)",
+                "Read a slot's key count from the Region that holds the slot.",
                 scope: Some(Slot(slot_argument)),
                 arguments: &[integer("slot")],
-                help: &["COUNTKEYSINSLOT <slot>", "    Return the number of keys in <slot>."];
+                help: &[
+                    "COUNTKEYSINSLOT <slot>", "    Reads the slot's key count from its Region.",
+                ];
             "cluster|getkeysinslot", 4, Read(get_keys_in_slot, Budgeted), [Stale], "3.0.0",
-                "O(log(N)) where N is the number of requested keys",
-                "Return local key names in the specified hash slot",
+                "O(N) for N names in the reply",
+                "List up to count keys of a slot, sorted by name.",
                 scope: Some(Slot(slot_argument)),
                 arguments: &[integer("slot"), integer("count")],
                 tips: &["nondeterministic_output"],
                 help: &[
                     "GETKEYSINSLOT <slot> <count>",
-                    "    Return key names stored by current node in a slot.",
+                    "    Lists up to <count> keys of the slot, sorted by name.",
                 ];
             "cluster|help", 2, Session(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
-                "Show helpful text about the different subcommands";
+                "List the CLUSTER subcommands with their syntax.";
             "cluster|info", 2, Session(info), [Stale], "3.0.0", "O(1)",
-                "Provides info about Redis Cluster node state",
+                "Report cluster health, slot coverage and node counts.",
                 tips: &["nondeterministic_output"],
-                help: &["INFO", "    Return information about the cluster."];
-            "cluster|keyslot", 3, Session(key_slot), [Stale], "3.0.0",
-                "O(N) where N is the number of bytes in the key",
-                "Returns the hash slot of the specified key",
+                help: &["INFO", "    Reports health, slot coverage and node counts."];
+            "cluster|keyslot", 3, Session(key_slot), [Stale], "3.0.0", "O(N) for a key of N bytes",
+                "Compute which slot a key name maps to.",
                 arguments: &[string("key")],
-                help: &["KEYSLOT <key>", "    Return the hash slot for <key>."];
-            "cluster|links", 2, Session(links), [Stale], "7.0.0",
-                "O(N) where N is the total number of Cluster nodes",
-                "Returns a list of all TCP links to and from peer nodes in cluster",
+                help: &["KEYSLOT <key>", "    Computes which slot the name maps to."];
+            "cluster|links", 2, Session(links), [Stale], "7.0.0", "O(N) for N nodes",
+                "List this node's Raft connections, one per peer and direction.",
                 tips: &["nondeterministic_output"],
                 help: &[
                     "LINKS",
-                    "    Return information about the links between this node and its peers.",
+                    "    Lists this node's Raft connections, one per peer and direction.",
                 ];
             "cluster|myid", 2, Session(my_id), [Stale], "3.0.0", "O(1)",
-                "Return the node id",
-                help: &["MYID", "    Return the node id."];
-            "cluster|nodes", 2, Session(nodes), [Stale], "3.0.0",
-                "O(N) where N is the total number of Cluster nodes",
-                "Get Cluster config for the node",
+                "Show the 40-character name that identifies this node.",
+                help: &["MYID", "    Shows this node's 40-character name."];
+            "cluster|nodes", 2, Session(nodes), [Stale], "3.0.0", "O(N) for N nodes",
+                "Describe every node on one line, with the slots it leads.",
                 tips: &["nondeterministic_output"],
                 help: &[
                     "NODES",
-                    "    Return cluster configuration seen by node. Output format:",
-                    "    <id> <ip:port@bus-port> <flags> <master> <pings> <pongs> <epoch> <link> \
-                     <slot> ...",
+                    "    Describes every node on one line. All appear as masters:",
+                    "    <node-id> <address>@0 <flags> - 0 0 <epoch> <state> <slots it leads>",
                 ];
             "cluster|replicas", 3, Session(replicas), [Admin Stale], "5.0.0", "O(1)",
-                "List replica nodes of the specified master node",
+                "List the nodes that follow a Region led by the named node.",
                 arguments: &[string("node-id")],
                 tips: &["nondeterministic_output"],
                 help: &[
                     "REPLICAS <node-id>",
-                    "    Return the nodes that follow regions which <node-id> leads.",
+                    "    Lists the nodes that follow a Region led by <node-id>.",
                 ];
-            "cluster|shards", 2, Session(shards), [Stale], "7.0.0",
-                "O(N) where N is the total number of cluster nodes",
-                "Get array of cluster slots to node mappings",
+            "cluster|shards", 2, Session(shards), [Stale], "7.0.0", "O(N) for N nodes",
+                "Group slot ranges by their leader and followers.",
                 tips: &["nondeterministic_output"],
                 help: &[
                     "SHARDS",
-                    "    Return information about slot range mappings and the nodes associated \
-                     with them.",
+                    "    Groups slot ranges by their leader and followers.",
                 ];
             "cluster|slaves", 3, Session(replicas), [Admin Stale], "3.0.0", "O(1)",
-                "List replica nodes of the specified master node",
+                "Run CLUSTER REPLICAS under its older name.",
                 arguments: &[string("node-id")],
                 deprecated: Some(("5.0.0", "`CLUSTER REPLICAS`")),
                 tips: &["nondeterministic_output"];
-            "cluster|slots", 2, Session(slots), [Stale], "3.0.0",
-                "O(N) where N is the total number of Cluster nodes",
-                "Get array of Cluster slot to node mappings",
+            "cluster|slots", 2, Session(slots), [Stale], "3.0.0", "O(N) for N nodes",
+                "List slot ranges with their leader and, after READONLY, their followers.",
                 history: &[
-                    ("4.0.0", "Added node IDs."),
-                    ("7.0.0", "Added additional networking metadata field."),
+                    ("4.0.0", "Each node comes with its ID."),
+                    ("7.0.0", "Each node comes with a fourth item, empty here."),
                 ],
                 deprecated: Some(("7.0.0", "`CLUSTER SHARDS`")),
                 tips: &["nondeterministic_output"],
                 help: &[
                     "SLOTS",
-                    "    Return information about slots range mappings. Each range is made of:",
-                    "    start, end, master and, after READONLY, replicas IP addresses, ports, ids",
+                    "    Lists slot ranges: first slot, last slot, then the leader's host, port",
+                    "    and ID. After READONLY, the followers come next.",
                 ];
         };
 };

@@ -25,14 +25,14 @@ use crate::{REDIS_VERSION, number};
 /// The connection's commands. CLIENT is in [`mod@client`].
 pub const COMMANDS: &[Command] = commands! { Connection;
     "ping", -1, Session(ping), [Fast], "1.0.0", "O(1)",
-        "Ping the server",
+        "Reply with PONG, or with the message if there is one.",
         arguments: &[string("message").optional()],
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"];
     "echo", 2, Session(echo), [Loading Stale Fast], "1.0.0", "O(1)",
-        "Echo the given string",
+        "Send the message back unchanged.",
         arguments: &[string("message")];
     "hello", -1, Session(hello), [NoScript Loading Stale Fast NoAuth AllowBusy], "6.0.0", "O(1)",
-        "Handshake with Redis",
+        "Choose RESP2 or RESP3, optionally log in, and describe the server.",
         arguments: &[
             block("arguments", &[
                 integer("protover"),
@@ -42,38 +42,37 @@ pub const COMMANDS: &[Command] = commands! { Connection;
             ]).optional()
         ],
         history: &[
-            ("6.2.0", "`protover` made optional; when called without arguments the command \
-             reports the current connection's context."),
+            ("6.2.0", "A bare `HELLO` is valid and keeps the protocol."),
         ];
     "auth", -2, Session(auth), [NoScript Loading Stale Fast NoAuth AllowBusy], "1.0.0",
-        "O(N) where N is the number of passwords defined for the user",
-        "Authenticate to the server",
+        "O(N) for N namespaces",
+        "Log in with the password, or with a token that selects a namespace.",
         arguments: &[string("username").optional().since("6.0.0"), string("password")],
-        history: &[("6.0.0", "Added ACL style (username and password).")];
+        history: &[("6.0.0", "A user name may precede the password.")];
     "quit", -1, Session(quit), [NoScript Loading Stale Fast NoAuth AllowBusy], "1.0.0", "O(1)",
-        "Close the connection";
+        "Reply with OK, then disconnect.";
     "reset", 1, Session(reset), [NoScript Loading Stale Fast NoAuth AllowBusy], "6.2.0", "O(1)",
-        "Reset the connection";
+        "Put this connection back in its initial state, login included.";
     "select", 2, Session(select), [Loading Stale Fast], "1.0.0", "O(1)",
-        "Change the selected database for the current connection",
+        "Accept database 0; any other index blocks key commands until a SELECT succeeds.",
         arguments: &[integer("index")];
     "readonly", 1, Session(readonly), [Loading Stale Fast], "3.0.0", "O(1)",
-        "Enables read queries for a connection to a cluster replica node",
+        "Let followers serve this connection's reads.",
         categories: &["@connection"],
         group: CommandGroup::Cluster;
     "readwrite", 1, Session(readwrite), [Loading Stale Fast], "3.0.0", "O(1)",
-        "Disables read queries for a connection to a cluster replica node",
+        "Undo READONLY, so that this connection's reads go to leaders.",
         categories: &["@connection"],
         group: CommandGroup::Cluster;
     "asking", 1, Session(asking), [Fast], "3.0.0", "O(1)",
-        "Sent by cluster clients after an -ASK redirect",
+        "Let the next command run through this node even where it is only a follower.",
         categories: &["@connection"],
         group: CommandGroup::Cluster;
     "unwatch", 1, Session(unwatch), [NoScript Loading Stale Fast AllowBusy], "2.2.0", "O(1)",
-        "Forget about all watched keys",
+        "Reply with OK and do nothing, because WATCH is not supported.",
         group: CommandGroup::Transactions;
     "time", 1, Session(time), [Loading Stale Fast], "2.6.0", "O(1)",
-        "Return the current server time",
+        "Read this node's clock as Unix seconds plus microseconds.",
         tips: &["nondeterministic_output"],
         group: CommandGroup::Server;
 };

@@ -12,11 +12,11 @@ use crate::error::CommandError;
 pub fn subcommand_help(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let container = cx.commands.lookup(args::get(args, 0)?).ok_or(CommandError::Syntax)?;
     let head = format!(
-        "{} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
+        "Usage: {} followed by one of these subcommands.",
         container.name.to_ascii_uppercase()
     );
     let texts = container.subcommands.iter().flat_map(|subcommand| subcommand.help);
-    let texts = texts.chain(&["HELP", "    Prints this help."]);
+    let texts = texts.chain(&["HELP", "    Lists these subcommands."]);
     let mut lines = vec![Reply::Simple(Cow::Owned(head))];
     lines.extend(texts.map(|line| Reply::Simple(Cow::Borrowed(*line))));
     Ok(Reply::Array(lines))

@@ -19,53 +19,53 @@ const CONDITION: Argument =
     one_of("condition", &[token("NX"), token("XX"), token("GT"), token("LT")])
         .optional()
         .since("7.0.0");
-const CONDITION_ADDED: &[Change] = &[("7.0.0", "Added options: `NX`, `XX`, `GT` and `LT`.")];
-const MINUS_TWO_ADDED: &[Change] = &[("2.8.0", "Added the -2 reply.")];
+const CONDITION_ADDED: &[Change] = &[("7.0.0", "Takes a condition on the current expiry.")];
+const MINUS_TWO_ADDED: &[Change] = &[("2.8.0", "A missing key gives -2 instead of -1.")];
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = commands! { Generic;
     "expire", -3, Write(expire), [Write Fast], "1.0.0", "O(1)",
-        "Set a key's time to live in seconds",
+        "Schedule a key's deletion a number of seconds from now.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("seconds"), CONDITION],
         history: CONDITION_ADDED;
     "pexpire", -3, Write(pexpire), [Write Fast], "2.6.0", "O(1)",
-        "Set a key's time to live in milliseconds",
+        "Schedule a key's deletion a number of milliseconds from now.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("milliseconds"), CONDITION],
         history: CONDITION_ADDED;
     "expireat", -3, Write(expireat), [Write Fast], "1.2.0", "O(1)",
-        "Set the expiration for a key as a UNIX timestamp",
+        "Schedule a key's deletion for an absolute time, in Unix seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-seconds"), CONDITION],
         history: CONDITION_ADDED;
     "pexpireat", -3, Write(pexpireat), [Write Fast], "2.6.0", "O(1)",
-        "Set the expiration for a key as a UNIX timestamp specified in milliseconds",
+        "Schedule a key's deletion for an absolute time, in Unix milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-milliseconds"), CONDITION],
         history: CONDITION_ADDED;
     "ttl", 2, Read(ttl, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
-        "Get the time to live for a key in seconds",
+        "Report the seconds until a key expires: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         history: MINUS_TWO_ADDED,
         tips: &["nondeterministic_output"];
     "pttl", 2, Read(pttl, Latest), [ReadOnly Fast], "2.6.0", "O(1)",
-        "Get the time to live for a key in milliseconds",
+        "Report the milliseconds until a key expires: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         history: MINUS_TWO_ADDED,
         tips: &["nondeterministic_output"];
     "expiretime", 2, Read(expiretime, Latest), [ReadOnly Fast], "7.0.0", "O(1)",
-        "Get the expiration Unix timestamp for a key",
+        "Report when a key expires, in Unix seconds: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY];
     "pexpiretime", 2, Read(pexpiretime, Latest), [ReadOnly Fast], "7.0.0", "O(1)",
-        "Get the expiration Unix timestamp for a key in milliseconds",
+        "Report when a key expires, in Unix milliseconds: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY];
     "persist", 2, Write(persist), [Write Fast], "2.2.0", "O(1)",
-        "Remove the expiration from a key",
+        "Cancel a key's scheduled deletion.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY];
 };

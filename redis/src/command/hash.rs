@@ -31,85 +31,78 @@ use crate::number;
 
 /// The hash commands.
 pub const COMMANDS: &[Command] = commands! { Hash;
-    "hset", -4, Write(hset), [Write DenyOom Fast], "2.0.0",
-        "O(1) for each field/value pair added, so O(N) to add N field/value pairs when the \
-         command is called with multiple field/value pairs.",
-        "Set the string value of a hash field",
+    "hset", -4, Write(hset), [Write DenyOom Fast], "2.0.0", "O(1) per field",
+        "Write field-value pairs to a hash and count the fields that are new.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, block("field_value", &[string("field"), string("value")]).multiple()],
-        history: &[("4.0.0", "Accepts multiple `field` and `value` arguments.")];
-    "hmset", -4, Write(hmset), [Write DenyOom Fast], "2.0.0",
-        "O(N) where N is the number of fields being set.",
-        "Set multiple hash fields to multiple values",
+        history: &[("4.0.0", "One call can write several fields.")];
+    "hmset", -4, Write(hmset), [Write DenyOom Fast], "2.0.0", "O(N) for N fields",
+        "Write field-value pairs to a hash and reply with OK.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, block("field_value", &[string("field"), string("value")]).multiple()],
-        deprecated: Some(("4.0.0", "`HSET` with multiple field-value pairs"));
+        deprecated: Some(("4.0.0", "`HSET`"));
     "hsetnx", 4, Write(hsetnx), [Write DenyOom Fast], "2.0.0", "O(1)",
-        "Set the value of a hash field, only if the field does not exist",
+        "Insert a field into a hash, never overwriting one.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("field"), string("value")];
     "hincrby", 4, Write(hincrby), [Write DenyOom Fast], "2.0.0", "O(1)",
-        "Increment the integer value of a hash field by the given number",
+        "Add a signed integer to a hash field; a missing field counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, string("field"), integer("increment")];
     "hincrbyfloat", 4, Write(hincrbyfloat), [Write DenyOom Fast], "2.6.0", "O(1)",
-        "Increment the float value of a hash field by the given amount",
+        "Add a decimal number to a hash field; a missing field counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, string("field"), double("increment")];
-    "hdel", -3, Write(hdel), [Write Fast], "2.0.0",
-        "O(N) where N is the number of fields to be removed.",
-        "Delete one or more hash fields",
+    "hdel", -3, Write(hdel), [Write Fast], "2.0.0", "O(N) for N fields named",
+        "Drop the named fields from a hash and count those that existed.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("field").multiple()],
-        history: &[("2.4.0", "Accepts multiple `field` arguments.")];
+        history: &[("2.4.0", "One call can drop several fields.")];
     "hget", 3, Read(hget, Snapshot), [ReadOnly Fast], "2.0.0", "O(1)",
-        "Get the value of a hash field",
+        "Look up one field in a hash; nil if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("field")];
-    "hmget", -3, Read(hmget, Budgeted), [ReadOnly Fast], "2.0.0",
-        "O(N) where N is the number of fields being requested.",
-        "Get the values of all the given hash fields",
+    "hmget", -3, Read(hmget, Budgeted), [ReadOnly Fast], "2.0.0", "O(N) for N fields named",
+        "Look up several fields in a hash, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("field").multiple()];
     "hexists", 3, Read(hexists, Snapshot), [ReadOnly Fast], "2.0.0", "O(1)",
-        "Determine if a hash field exists",
+        "Test a hash for a field: 1 if present, 0 if not.",
         keys: &[one(&[Ro])],
         arguments: &[KEY, string("field")];
     "hstrlen", 3, Read(hstrlen, Snapshot), [ReadOnly Fast], "3.2.0", "O(1)",
-        "Get the length of the value of a hash field",
+        "Measure a hash field's value in bytes; 0 if it is missing.",
         keys: &[one(&[Ro])],
         arguments: &[KEY, string("field")];
     "hlen", 2, Read(hlen, Latest), [ReadOnly Fast], "2.0.0", "O(1)",
-        "Get the number of fields in a hash",
+        "Report how many fields a hash holds.",
         keys: &[one(&[Ro])],
         arguments: &[KEY];
-    "hgetall", 2, Read(hgetall, Budgeted), [ReadOnly], "2.0.0",
-        "O(N) where N is the size of the hash.",
-        "Get all the fields and values in a hash",
+    "hgetall", 2, Read(hgetall, Budgeted), [ReadOnly], "2.0.0", "O(N) for a hash of N fields",
+        "Read a whole hash as field-value pairs.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         tips: &["nondeterministic_output_order"];
-    "hkeys", 2, Read(hkeys, Budgeted), [ReadOnly], "2.0.0", "O(N) where N is the size of the hash.",
-        "Get all the fields in a hash",
+    "hkeys", 2, Read(hkeys, Budgeted), [ReadOnly], "2.0.0", "O(N) for a hash of N fields",
+        "List a hash's field names, without their values.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         tips: &["nondeterministic_output_order"];
-    "hvals", 2, Read(hvals, Budgeted), [ReadOnly], "2.0.0", "O(N) where N is the size of the hash.",
-        "Get all the values in a hash",
+    "hvals", 2, Read(hvals, Budgeted), [ReadOnly], "2.0.0", "O(N) for a hash of N fields",
+        "List a hash's values, without their field names.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         tips: &["nondeterministic_output_order"];
     "hrandfield", -2, Read(hrandfield, Blocking), [ReadOnly], "6.2.0",
-        "O(log N) per field returned, for a hash of N fields.",
-        "Get one or multiple random fields from a hash",
+        "O(log N) per field drawn from a hash of N fields",
+        "Sample a hash's fields; a negative count allows repeats.",
         keys: &[one(&[Ro, Access])],
         arguments: &[
             KEY, block("options", &[integer("count"), token("WITHVALUES").optional()]).optional()
         ],
         tips: &["nondeterministic_output"];
-    "hscan", -3, Read(hscan, Blocking), [ReadOnly], "2.8.0",
-        page::SCAN_COST,
-        "Incrementally iterate hash fields and associated values",
+    "hscan", -3, Read(hscan, Blocking), [ReadOnly], "2.8.0", page::SCAN_COST,
+        "Read the next page of a hash's field-value pairs from a cursor.",
         keys: &[one(&[Ro, Access])],
         arguments: page::SCAN_ARGUMENTS,
         tips: &["nondeterministic_output"];

@@ -26,9 +26,9 @@ use super::{Args, Command, CommandResult, args};
 /// INFO. CONFIG is in [`mod@config`].
 pub const COMMANDS: &[Command] = commands! { Server;
     "info", -1, Session(info), [Loading Stale], "1.0.0", "O(1)",
-        "Get information and statistics about the server",
+        "Report this node's state and counters as text, section by section.",
         arguments: &[string("section").optional().multiple()],
-        history: &[("7.0.0", "Added support for taking multiple section arguments.")],
+        history: &[("7.0.0", "One call can name several sections.")],
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         categories: &["@dangerous"];
 };

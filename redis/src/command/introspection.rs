@@ -29,58 +29,60 @@ use crate::keyspace::reply_limit::{ReplyLimit, reply_bytes};
 
 /// COMMAND.
 pub const COMMANDS: &[Command] = commands! { Server;
-    "command", -1, Session(command), [Loading Stale], "2.8.13",
-        "O(N) where N is the total number of Redis commands",
-        "Get array of Redis command details",
+    "command", -1, Session(command), [Loading Stale], "2.8.13", "O(N) for N supported commands",
+        "Describe every supported command, as COMMAND INFO does.",
         tips: &["nondeterministic_output_order"],
         categories: &["@connection"],
         subcommands: commands! { Server;
             "command|count", 2, Session(count), [Loading Stale], "2.8.13", "O(1)",
-                "Get total number of Redis commands",
+                "Report how many commands are supported, not counting subcommands.",
                 categories: &["@connection"],
-                help: &["COUNT", "    Return the total number of commands in this server."];
+                help: &["COUNT", "    Reports how many commands are supported."];
             "command|docs", -2, Session(docs), [Loading Stale], "7.0.0",
-                "O(N) where N is the number of commands to look up",
-                "Get array of specific Redis command documentation",
+                "O(N) for N commands described",
+                "Show the summary, cost and syntax of the named commands, or of all.",
                 arguments: &[string("command-name").optional().multiple()],
                 tips: &["nondeterministic_output_order"],
                 categories: &["@connection"],
                 help: &[
                     "DOCS [<command-name> ...]",
-                    "    Return documentation of the named commands, or of all.",
+                    "    Shows summary, cost and syntax; without names, for every command.",
                 ];
             "command|getkeys", -4, Session(get_keys), [Loading Stale], "2.8.13",
-                "O(N) where N is the number of arguments to the command",
-                "Extract keys given a full Redis command",
+                "O(N) for a command line of N words",
+                "Pick out the key names in a command line without running it.",
                 categories: &["@connection"],
-                help: &["GETKEYS <full-command>", "    Return the keys from a full command."];
+                help: &[
+                    "GETKEYS <full-command>",
+                    "    Picks out the key names in a command line without running it.",
+                ];
             "command|getkeysandflags", -4, Session(get_keys_and_flags), [Loading Stale], "7.0.0",
-                "O(N) where N is the number of arguments to the command",
-                "Extract keys and access flags given a full Redis command",
+                "O(N) for a command line of N words",
+                "Pick out the key names in a command line, each with how it would be used.",
                 categories: &["@connection"],
                 help: &[
                     "GETKEYSANDFLAGS <full-command>",
-                    "    Return the keys and the access flags from a full command.",
+                    "    Does as GETKEYS, and adds how each key would be used.",
                 ];
             "command|help", 2, Session(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
-                "Show helpful text about the different subcommands",
+                "List the COMMAND subcommands with their syntax.",
                 categories: &["@connection"];
             "command|info", -2, Session(info), [Loading Stale], "2.8.13",
-                "O(N) where N is the number of commands to look up",
-                "Get array of specific Redis command details, or all when no argument is given.",
+                "O(N) for N commands described",
+                "Show the arity, flags and key positions of the named commands, or of all.",
                 arguments: &[string("command-name").optional().multiple()],
                 history: &[
-                    ("7.0.0", "Allowed to be called with no argument to get info on all commands."),
+                    ("7.0.0", "Without names, describes every command."),
                 ],
                 tips: &["nondeterministic_output_order"],
                 categories: &["@connection"],
                 help: &[
                     "INFO [<command-name> ...]",
-                    "    Return details about the named commands, or about all.",
+                    "    Shows arity, flags and key positions; without names, for every command.",
                 ];
             "command|list", -2, Session(list), [Loading Stale], "7.0.0",
-                "O(N) where N is the total number of Redis commands",
-                "Get an array of Redis command names",
+                "O(N) for N supported commands",
+                "Name the supported commands and subcommands, optionally filtered.",
                 arguments: &[
                     one_of("filterby", &[
                         string("module-name").after("MODULE"), string("category").after("ACLCAT"),
@@ -91,7 +93,7 @@ pub const COMMANDS: &[Command] = commands! { Server;
                 categories: &["@connection"],
                 help: &[
                     "LIST [FILTERBY <MODULE name|ACLCAT category|PATTERN pattern>]",
-                    "    Return a list of all commands.",
+                    "    Names the supported commands and subcommands.",
                 ];
         };
 };
@@ -410,7 +412,8 @@ mod tests {
     fn docs_name_only_known_commands() {
         assert_eq!(
             run("command docs foo get").as_deref(),
-            Ok("*2\r\n$3\r\nget\r\n*10\r\n$7\r\nsummary\r\n$22\r\nGet the value of a key\r\n\
+            Ok("*2\r\n$3\r\nget\r\n*10\r\n$7\r\nsummary\r\n\
+                $41\r\nRead a string; nil if the key is missing.\r\n\
                 $5\r\nsince\r\n$5\r\n1.0.0\r\n$5\r\ngroup\r\n$6\r\nstring\r\n\
                 $10\r\ncomplexity\r\n$4\r\nO(1)\r\n$9\r\narguments\r\n*1\r\n*6\r\n$4\r\nname\r\n\
                 $3\r\nkey\r\n$4\r\ntype\r\n$3\r\nkey\r\n$14\r\nkey_spec_index\r\n:0\r\n")

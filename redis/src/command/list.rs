@@ -64,51 +64,44 @@ impl End {
 const SIDES: &[Argument] = &[token("LEFT"), token("RIGHT")];
 
 /// What a push costs.
-const EACH_ELEMENT: &str = "O(1) for each element added, so O(N) to add N elements when the \
-                            command is called with multiple arguments.";
+const EACH_ELEMENT: &str = "O(1) per element";
 
 /// The list commands.
 pub const COMMANDS: &[Command] = commands! { List;
-    "lpush", -3, Write(ends::lpush), [Write DenyOom Fast], "1.0.0",
-        EACH_ELEMENT,
-        "Prepend one or multiple elements to a list",
+    "lpush", -3, Write(ends::lpush), [Write DenyOom Fast], "1.0.0", EACH_ELEMENT,
+        "Insert elements at a list's head, one after another, and report the new length.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
-        history: &[("2.4.0", "Accepts multiple `element` arguments.")];
-    "rpush", -3, Write(ends::rpush), [Write DenyOom Fast], "1.0.0",
-        EACH_ELEMENT,
-        "Append one or multiple elements to a list",
+        history: &[("2.4.0", "One call can insert several elements.")];
+    "rpush", -3, Write(ends::rpush), [Write DenyOom Fast], "1.0.0", EACH_ELEMENT,
+        "Insert elements at a list's tail, one after another, and report the new length.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
-        history: &[("2.4.0", "Accepts multiple `element` arguments.")];
-    "lpushx", -3, Write(ends::lpushx), [Write DenyOom Fast], "2.2.0",
-        EACH_ELEMENT,
-        "Prepend an element to a list, only if the list exists",
+        history: &[("2.4.0", "One call can insert several elements.")];
+    "lpushx", -3, Write(ends::lpushx), [Write DenyOom Fast], "2.2.0", EACH_ELEMENT,
+        "Insert elements at a list's head as LPUSH does, but never create the list.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
-        history: &[("4.0.0", "Accepts multiple `element` arguments.")];
-    "rpushx", -3, Write(ends::rpushx), [Write DenyOom Fast], "2.2.0",
-        EACH_ELEMENT,
-        "Append an element to a list, only if the list exists",
+        history: &[("4.0.0", "One call can insert several elements.")];
+    "rpushx", -3, Write(ends::rpushx), [Write DenyOom Fast], "2.2.0", EACH_ELEMENT,
+        "Insert elements at a list's tail as RPUSH does, but never create the list.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
-        history: &[("4.0.0", "Accepts multiple `element` arguments.")];
-    "lpop", -2, Write(ends::lpop), [Write Fast], "1.0.0",
-        "O(N) where N is the number of elements returned",
-        "Remove and get the first elements in a list",
+        history: &[("4.0.0", "One call can insert several elements.")];
+    "lpop", -2, Write(ends::lpop), [Write Fast], "1.0.0", "O(N) for N elements taken",
+        "Take one element, or up to count, off a list's head.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
-        history: &[("6.2.0", "Added the `count` argument.")];
-    "rpop", -2, Write(ends::rpop), [Write Fast], "1.0.0",
-        "O(N) where N is the number of elements returned",
-        "Remove and get the last elements in a list",
+        history: &[("6.2.0", "Takes a `count`.")];
+    "rpop", -2, Write(ends::rpop), [Write Fast], "1.0.0", "O(N) for N elements taken",
+        "Take one element, or up to count, off a list's tail.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
-        history: &[("6.2.0", "Added the `count` argument.")];
+        history: &[("6.2.0", "Takes a `count`.")];
     "lmove", 5, Write(ends::lmove), [Write DenyOom], "6.2.0", "O(1)",
-        "Pop an element from a list, push it to another list and return it",
+        "Transfer one element atomically between the chosen ends of two lists.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
         arguments: &[
@@ -117,14 +110,14 @@ pub const COMMANDS: &[Command] = commands! { List;
             one_of("whereto", SIDES)
         ];
     "rpoplpush", 3, Write(ends::rpoplpush), [Write DenyOom], "1.2.0", "O(1)",
-        "Remove the last element in a list, prepend it to another list and return it",
+        "Transfer one element atomically from the source's tail to the destination's head.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
         arguments: &[key("source", 0), key("destination", 1)],
-        deprecated: Some(("6.2.0", "`LMOVE` with the `RIGHT` and `LEFT` arguments"));
+        deprecated: Some(("6.2.0", "`LMOVE source destination RIGHT LEFT`"));
     "lmpop", -4, Write(ends::lmpop), [Write], "7.0.0",
-        "O(N+M) where N is the number of provided keys and M is the number of elements returned.",
-        "Pop elements from a list",
+        "O(N+M) for N keys named and M elements taken",
+        "Take elements off one end of the first named list that is not empty.",
         keys: &[counted(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[
@@ -133,23 +126,21 @@ pub const COMMANDS: &[Command] = commands! { List;
             integer("count").after("COUNT").optional()
         ];
     "llen", 2, Read(read::llen, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
-        "Get the length of a list",
+        "Report how many elements a list holds.",
         keys: &[one(&[Ro])],
         arguments: &[KEY];
     "lindex", 3, Read(read::lindex, Snapshot), [ReadOnly], "1.0.0", "O(1)",
-        "Get an element from a list by its index",
+        "Read the list element at a position; negative positions count from the tail.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("index")];
     "lrange", 4, Read(read::lrange, Budgeted), [ReadOnly], "1.0.0",
-        "O(N) where N is the number of elements in the specified range.",
-        "Get a range of elements from a list",
+        "O(N) for N elements in the reply",
+        "Read a list from position start to position stop, both included.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("stop")];
     "lpos", -3, Read(read::lpos, Budgeted), [ReadOnly], "6.0.6",
-        "O(N) where N is the number of elements in the list, for the average case. When \
-         searching for elements near the head or the tail of the list, or when the MAXLEN \
-         option is provided, the command may run in constant time.",
-        "Return the index of matching elements on a list",
+        "O(N) for N elements compared, which MAXLEN limits",
+        "Search a list for a value and report the positions where it occurs.",
         keys: &[one(&[Ro, Access])],
         arguments: &[
             KEY, string("element"), integer("rank").after("RANK").optional(),
@@ -157,26 +148,24 @@ pub const COMMANDS: &[Command] = commands! { List;
             integer("len").after("MAXLEN").optional()
         ];
     "lset", 4, Write(edit::lset), [Write DenyOom], "1.0.0", "O(1)",
-        "Set the value of an element in a list by its index",
+        "Replace the list element at an existing position.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("index"), string("element")];
     "linsert", 5, Write(edit::linsert), [Write DenyOom], "2.2.0",
-        "O(N+M) where N is the number of elements before the pivot and M the number of \
-         elements on its shorter side.",
-        "Insert an element before or after another element in a list",
+        "O(N+M) for N elements before the pivot and M on its shorter side",
+        "Place a new list element next to the first occurrence of a pivot value.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[
             KEY, one_of("where", &[token("BEFORE"), token("AFTER")]), string("pivot"),
             string("element")
         ];
     "lrem", 4, Write(edit::lrem), [Write], "1.0.0",
-        "O(N+M) where N is the length of the list and M is the number of elements removed.",
-        "Remove elements from a list",
+        "O(N+M) for a list of N elements, M of which are dropped",
+        "Drop occurrences of a value from a list; count sets the limit and the direction.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("count"), string("element")];
-    "ltrim", 4, Write(edit::ltrim), [Write], "1.0.0",
-        "O(N) where N is the number of elements to be removed by the operation.",
-        "Trim a list to the specified range",
+    "ltrim", 4, Write(edit::ltrim), [Write], "1.0.0", "O(N) for N elements dropped",
+        "Drop every list element outside positions start to stop.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("start"), integer("stop")];
 };

@@ -16,23 +16,23 @@ use crate::number;
 /// The commands of this file.
 pub const COMMANDS: &[Command] = commands! { String;
     "incr", 2, Write(incr), [Write DenyOom Fast], "1.0.0", "O(1)",
-        "Increment the integer value of a key by one",
+        "Add 1 to a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY];
     "decr", 2, Write(decr), [Write DenyOom Fast], "1.0.0", "O(1)",
-        "Decrement the integer value of a key by one",
+        "Subtract 1 from a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY];
     "incrby", 3, Write(incrby), [Write DenyOom Fast], "1.0.0", "O(1)",
-        "Increment the integer value of a key by the given amount",
+        "Add a signed integer to a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, integer("increment")];
     "decrby", 3, Write(decrby), [Write DenyOom Fast], "1.0.0", "O(1)",
-        "Decrement the integer value of a key by the given number",
+        "Subtract a signed integer from a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, integer("decrement")];
     "incrbyfloat", 3, Write(incrbyfloat), [Write DenyOom Fast], "2.6.0", "O(1)",
-        "Increment the float value of a key by the given amount",
+        "Add a decimal number to a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, double("increment")];
 };

@@ -26,22 +26,19 @@ use crate::keyspace::{CursorTable, View};
 /// The commands of this file.
 pub const COMMANDS: &[Command] = commands! { Generic;
     "scan", -2, Read(scan, Blocking), [ReadOnly], "2.8.0",
-        "O(1) for every call. O(N) for a complete iteration, including enough command calls \
-         for the cursor to return back to 0. N is the number of elements inside the \
-         collection.",
-        "Incrementally iterate the keys space",
+        "O(1) per page for a fixed COUNT, while the server remembers the cursor",
+        "Read the next page of key names from a cursor, slot by slot.",
         scope: Some(Slot(cursor_slot)),
         arguments: &[
             integer("cursor"), pattern("pattern").after("MATCH").optional(),
             integer("count").after("COUNT").optional(),
             string("type").after("TYPE").optional().since("6.0.0")
         ],
-        history: &[("6.0.0", "Added the `TYPE` subcommand.")],
+        history: &[("6.0.0", "Can filter by `TYPE`.")],
         tips: &["nondeterministic_output", "request_policy:special"];
     "keys", 2, Read(keys, Blocking), [ReadOnly], "1.0.0",
-        "O(N) with N being the number of keys in the database, under the assumption that the \
-         key names in the database and the given pattern have limited length.",
-        "Find all keys matching the given pattern",
+        "O(N) for N keys in the namespace, matching or not",
+        "List, in a single reply, every key name that fits a glob pattern.",
         scope: Some(EveryRegion(join_arrays)),
         arguments: &[pattern("pattern")],
         tips: &["request_policy:all_shards", "nondeterministic_output_order"],

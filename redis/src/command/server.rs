@@ -17,27 +17,24 @@ use crate::keyspace::{Tx, View};
 /// The option of FLUSHDB and FLUSHALL.
 const FLUSH_MODE: Argument =
     one_of("async", &[token("ASYNC").since("4.0.0"), token("SYNC").since("6.2.0")]).optional();
-const FLUSH_MODES_ADDED: &[Change] = &[
-    ("4.0.0", "Added the `ASYNC` flushing mode modifier."),
-    ("6.2.0", "Added the `SYNC` flushing mode modifier."),
-];
+const FLUSH_MODES_ADDED: &[Change] = &[("4.0.0", "Takes `ASYNC`."), ("6.2.0", "Takes `SYNC`.")];
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = commands! { Server;
     "dbsize", 1, Read(dbsize, Budgeted), [ReadOnly Fast], "1.0.0", "O(1)",
-        "Return the number of keys in the selected database",
+        "Count this namespace's keys, including expired ones not yet cleaned up.",
         scope: Some(EveryRegion(sum)),
         tips: &["request_policy:all_shards", "response_policy:agg_sum"],
         categories: &["@keyspace"];
     "flushdb", -1, WriteAlone(flush), [Write], "1.0.0", "O(1)",
-        "Remove all keys from the current database",
+        "Empty this namespace with range deletes; ASYNC and SYNC behave alike.",
         scope: Some(EveryRegion(all_ok)),
         arguments: &[FLUSH_MODE],
         history: FLUSH_MODES_ADDED,
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
         categories: &["@dangerous", "@keyspace"];
     "flushall", -1, WriteAlone(flush), [Write], "1.0.0", "O(1)",
-        "Remove all keys from all databases",
+        "Empty this namespace, exactly as FLUSHDB does; other namespaces keep their keys.",
         scope: Some(EveryRegion(all_ok)),
         arguments: &[FLUSH_MODE],
         history: FLUSH_MODES_ADDED,

@@ -34,60 +34,55 @@ use crate::number;
 
 /// The commands on one set, and SMOVE.
 pub const COMMANDS: &[Command] = commands! { Set;
-    "sadd", -3, Write(sadd), [Write DenyOom Fast], "1.0.0",
-        "O(1) for each element added, so O(N) to add N elements when the command is called \
-         with multiple arguments.",
-        "Add one or more members to a set",
+    "sadd", -3, Write(sadd), [Write DenyOom Fast], "1.0.0", "O(1) per member",
+        "Insert members into a set and count those that are new.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("member").multiple()],
-        history: &[("2.4.0", "Accepts multiple `member` arguments.")];
-    "srem", -3, Write(srem), [Write Fast], "1.0.0",
-        "O(N) where N is the number of members to be removed.",
-        "Remove one or more members from a set",
+        history: &[("2.4.0", "One call can name several members.")];
+    "srem", -3, Write(srem), [Write Fast], "1.0.0", "O(N) for N members named",
+        "Drop the named members from a set and count those that existed.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("member").multiple()],
-        history: &[("2.4.0", "Accepts multiple `member` arguments.")];
+        history: &[("2.4.0", "One call can name several members.")];
     "spop", -2, Write(spop), [Write Fast], "1.0.0",
-        "O(log N) per member returned, for a set of N members.",
-        "Remove and return one or multiple random members from a set",
+        "O(log N) per member drawn from a set of N members",
+        "Draw one member, or up to count, out of a set at random.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("3.2.0")],
-        history: &[("3.2.0", "Added the `count` argument.")],
+        history: &[("3.2.0", "Takes a `count`.")],
         tips: &["nondeterministic_output"];
     "smove", 4, Write(smove), [Write Fast], "1.0.0", "O(1)",
-        "Move a member from one set to another",
+        "Transfer a member atomically between two sets.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         arguments: &[key("source", 0), key("destination", 1), string("member")];
     "sismember", 3, Read(sismember, Snapshot), [ReadOnly Fast], "1.0.0", "O(1)",
-        "Determine if a given value is a member of a set",
+        "Test a set for a member: 1 if present, 0 if not.",
         keys: &[one(&[Ro])],
         arguments: &[KEY, string("member")];
     "smismember", -3, Read(smismember, Budgeted), [ReadOnly Fast], "6.2.0",
-        "O(N) where N is the number of elements being checked for membership",
-        "Returns the membership associated with the given elements for a set",
+        "O(N) for N members named",
+        "Test a set for several members, with 1 or 0 for each.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member").multiple()];
     "scard", 2, Read(scard, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
-        "Get the number of members in a set",
+        "Report how many members a set holds.",
         keys: &[one(&[Ro])],
         arguments: &[KEY];
-    "smembers", 2, Read(smembers, Budgeted), [ReadOnly], "1.0.0",
-        "O(N) where N is the set cardinality.",
-        "Get all the members in a set",
+    "smembers", 2, Read(smembers, Budgeted), [ReadOnly], "1.0.0", "O(N) for a set of N members",
+        "Read a whole set in a single reply.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY],
         tips: &["nondeterministic_output_order"];
     "srandmember", -2, Read(srandmember, Blocking), [ReadOnly], "1.0.0",
-        "O(log N) per member returned, for a set of N members.",
-        "Get one or multiple random members from a set",
+        "O(log N) per member drawn from a set of N members",
+        "Sample a set without changing it; a negative count allows repeats.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("count").optional().since("2.6.0")],
-        history: &[("2.6.0", "Added the optional `count` argument.")],
+        history: &[("2.6.0", "Takes a `count`.")],
         tips: &["nondeterministic_output"];
-    "sscan", -3, Read(sscan, Blocking), [ReadOnly], "2.8.0",
-        page::SCAN_COST,
-        "Incrementally iterate Set elements",
+    "sscan", -3, Read(sscan, Blocking), [ReadOnly], "2.8.0", page::SCAN_COST,
+        "Read the next page of a set's members from a cursor.",
         keys: &[one(&[Ro, Access])],
         arguments: page::SCAN_ARGUMENTS,
         tips: &["nondeterministic_output"];

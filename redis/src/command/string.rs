@@ -31,15 +31,12 @@ pub const MAX_STRING: u64 = 512 * 1024 * 1024;
 /// The commands of this file.
 pub const COMMANDS: &[Command] = commands! { String;
     "get", 2, Read(get, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
-        "Get the value of a key",
+        "Read a string; nil if the key is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY];
     "set", -3, Write(set), [Write DenyOom], "1.0.0", "O(1)",
-        "Set the string value of a key",
-        keys: &[
-            one(&[Rw, Access, Update, Variable]).note("RW and ACCESS due to the optional `GET` \
-             argument")
-        ],
+        "Write a string over whatever a key holds, with an optional condition and expiry.",
+        keys: &[one(&[Rw, Access, Update, Variable]).note("`GET` reads the old value.")],
         answers: StoredWith("get"),
         arguments: &[
             KEY, string("value"),
@@ -54,37 +51,37 @@ pub const COMMANDS: &[Command] = commands! { String;
             ]).optional()
         ],
         history: &[
-            ("2.6.12", "Added the `EX`, `PX`, `NX` and `XX` options."),
-            ("6.0.0", "Added the `KEEPTTL` option."),
-            ("6.2.0", "Added the `GET`, `EXAT` and `PXAT` option."),
-            ("7.0.0", "Allowed the `NX` and `GET` options to be used together."),
+            ("2.6.12", "Takes a condition (`NX`, `XX`) and a relative expiry (`EX`, `PX`)."),
+            ("6.0.0", "Can preserve the expiry with `KEEPTTL`."),
+            ("6.2.0", "Takes an absolute expiry (`EXAT`, `PXAT`), and `GET` for the old value."),
+            ("7.0.0", "`GET` no longer conflicts with `NX`."),
         ];
     "setnx", 3, Write(setnx), [Write DenyOom Fast], "1.0.0", "O(1)",
-        "Set the value of a key, only if the key does not exist",
+        "Write a string to a new key, never overwriting one.",
         keys: &[one(&[Ow, Insert])],
         arguments: &[KEY, string("value")];
     "setex", 4, Write(setex), [Write DenyOom], "2.0.0", "O(1)",
-        "Set the value and expiration of a key",
+        "Write a string that expires after a number of seconds.",
         keys: &[one(&[Ow, Update])],
         arguments: &[KEY, integer("seconds"), string("value")];
     "psetex", 4, Write(psetex), [Write DenyOom], "2.6.0", "O(1)",
-        "Set the value and expiration in milliseconds of a key",
+        "Write a string that expires after a number of milliseconds.",
         keys: &[one(&[Ow, Update])],
         arguments: &[KEY, integer("milliseconds"), string("value")];
     "getset", 3, Write(getset), [Write DenyOom Fast], "1.0.0", "O(1)",
-        "Set the string value of a key and return its old value",
+        "Swap in a new string and reply with the one it replaces.",
         keys: &[one(&[Rw, Access, Update])],
         answers: Stored,
         arguments: &[KEY, string("value")],
-        deprecated: Some(("6.2.0", "`SET` with the `!GET` argument"));
+        deprecated: Some(("6.2.0", "`SET key value GET`"));
     "getdel", 2, Write(getdel), [Write Fast], "6.2.0", "O(1)",
-        "Get the value of a key and delete the key",
+        "Read a string and drop its key in one atomic step.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY];
     "getex", -2, Write(getex), [Write Fast], "6.2.0", "O(1)",
-        "Get the value of a key and optionally set its expiration",
-        keys: &[one(&[Rw, Access, Update]).note("RW and UPDATE because it changes the TTL")],
+        "Read a string and, if asked, change or cancel its expiry.",
+        keys: &[one(&[Rw, Access, Update]).note("An expiry option writes to the key.")],
         answers: Stored,
         arguments: &[
             KEY,
@@ -94,46 +91,40 @@ pub const COMMANDS: &[Command] = commands! { String;
                 unix_time("unix-time-milliseconds").after("PXAT"), token("PERSIST")
             ]).optional()
         ];
-    "mget", -2, Read(mget, Budgeted), [ReadOnly Fast], "1.0.0",
-        "O(N) where N is the number of keys to retrieve.",
-        "Get the values of all the given keys",
+    "mget", -2, Read(mget, Budgeted), [ReadOnly Fast], "1.0.0", "O(N) for N keys",
+        "Read several strings, with nil for each key that is missing or of another type.",
         keys: &[all(&[Ro, Access])],
         arguments: &[KEYS],
         tips: &["request_policy:multi_shard"];
-    "mset", -3, Write(mset), [Write DenyOom], "1.0.1", "O(N) where N is the number of keys to set.",
-        "Set multiple keys to multiple values",
+    "mset", -3, Write(mset), [Write DenyOom], "1.0.1", "O(N) for N keys",
+        "Write several key-value pairs as strings in one command.",
         keys: &[pairs(&[Ow, Update])],
         arguments: &[block("key_value", &[KEY, string("value")]).multiple()],
         tips: &["request_policy:multi_shard", "response_policy:all_succeeded"];
-    "msetnx", -3, Write(msetnx), [Write DenyOom], "1.0.1",
-        "O(N) where N is the number of keys to set.",
-        "Set multiple keys to multiple values, only if none of the keys exist",
+    "msetnx", -3, Write(msetnx), [Write DenyOom], "1.0.1", "O(N) for N keys",
+        "Write several strings if all their keys are new; otherwise write nothing.",
         keys: &[pairs(&[Ow, Insert])],
         arguments: &[block("key_value", &[KEY, string("value")]).multiple()],
         tips: &["request_policy:multi_shard", "response_policy:agg_min"];
     "strlen", 2, Read(strlen, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
-        "Get the length of the value stored in a key",
+        "Measure a string in bytes; 0 if the key is missing.",
         keys: &[one(&[Ro])],
         arguments: &[KEY];
-    "append", 3, Write(append), [Write DenyOom Fast], "2.0.0",
-        "O(N) where N is the length of the appended value.",
-        "Append a value to a key",
+    "append", 3, Write(append), [Write DenyOom Fast], "2.0.0", "O(N) for N bytes added",
+        "Extend a string at its end and report the new length.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("value")];
-    "getrange", 4, Read(getrange, Latest), [ReadOnly], "2.4.0",
-        "O(N) where N is the length of the returned string.",
-        "Get a substring of the string stored at a key",
+    "getrange", 4, Read(getrange, Latest), [ReadOnly], "2.4.0", "O(N) for N bytes in the reply",
+        "Read a string's bytes from offset start to offset end, both included.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("end")];
-    "substr", 4, Read(getrange, Latest), [ReadOnly], "1.0.0",
-        "O(N) where N is the length of the returned string.",
-        "Get a substring of the string stored at a key",
+    "substr", 4, Read(getrange, Latest), [ReadOnly], "1.0.0", "O(N) for N bytes in the reply",
+        "Run GETRANGE under its older name.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("end")],
         deprecated: Some(("2.0.0", "`GETRANGE`"));
-    "setrange", 4, Write(setrange), [Write DenyOom], "2.2.0",
-        "O(N) where N is the length of the value argument.",
-        "Overwrite part of a string at key starting at the specified offset",
+    "setrange", 4, Write(setrange), [Write DenyOom], "2.2.0", "O(N) for N bytes written",
+        "Write bytes into a string at an offset, filling any gap with zero bytes.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("offset"), string("value")];
 };

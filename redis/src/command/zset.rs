@@ -49,24 +49,17 @@ use super::scan::page;
 const LIMIT: Argument =
     block("offset_count", &[integer("offset"), integer("count")]).after("LIMIT").optional();
 
-const RANGE_COST: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M \
-                          the number of elements being returned. If M is constant (e.g. always \
-                          asking for the first 10 elements with LIMIT), you can consider it \
-                          O(log(N)).";
-const POP_COST: &str = "O(log(N)*M) with N being the number of elements in the sorted set, and M \
-                        being the number of elements popped.";
-const REMOVAL_COST: &str = "O(log(N)+M) with N being the number of elements in the sorted set and \
-                            M the number of elements removed by the operation.";
-const COUNT_COST: &str = "O(log(N)+M) with N being the number of elements in the sorted set and M \
-                          the number of elements counted.";
-const RANK_COST: &str =
-    "O(D) where D is the distance of the member from the nearer end of the sorted set.";
+const RANGE_COST: &str = "O(log(N)+M) for M members skipped or read in a sorted set of N";
+const POP_COST: &str = "O(log(N)*M) for M members taken from a sorted set of N";
+const REMOVAL_COST: &str = "O(log(N)+M) for M members dropped from a sorted set of N";
+const COUNT_COST: &str = "O(log(N)+M) for M members counted in a sorted set of N";
+const RANK_COST: &str = "O(D) for a member D ranks from the nearer end";
 
 /// The sorted set commands.
 pub const COMMANDS: &[Command] = commands! { SortedSet;
     "zadd", -4, Write(add::zadd), [Write DenyOom Fast], "1.2.0",
-        "O(log(N)) for each item added, where N is the number of elements in the sorted set.",
-        "Add one or more members to a sorted set, or update its score if it already exists",
+        "O(log(N)) per member written to a sorted set of N members",
+        "Write score-member pairs to a sorted set, subject to optional conditions.",
         keys: &[one(&[Rw, Update])],
         arguments: &[
             KEY, one_of("condition", &[token("NX"), token("XX")]).optional().since("3.0.2"),
@@ -76,94 +69,82 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
             block("score_member", &[double("score"), string("member")]).multiple()
         ],
         history: &[
-            ("2.4.0", "Accepts multiple elements."),
-            ("3.0.2", "Added the `XX`, `NX`, `CH` and `INCR` options."),
-            ("6.2.0", "Added the `GT` and `LT` options."),
+            ("2.4.0", "One call can name several members."),
+            ("3.0.2", "Takes a condition (`NX`, `XX`), `CH` to count changes and `INCR` to add."),
+            ("6.2.0", "Takes a condition on the current score (`GT`, `LT`)."),
         ];
     "zincrby", 4, Write(add::zincrby), [Write DenyOom Fast], "1.2.0",
-        "O(log(N)) where N is the number of elements in the sorted set.",
-        "Increment the score of a member in a sorted set",
+        "O(log(N)) for a sorted set of N members",
+        "Add a number to a member's score; a missing member starts at 0.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, integer("increment"), string("member")];
     "zrem", -3, Write(remove::zrem), [Write Fast], "1.2.0",
-        "O(M*log(N)) with N being the number of elements in the sorted set and M the number of \
-         elements to be removed.",
-        "Remove one or more members from a sorted set",
+        "O(M*log(N)) for M members named and a sorted set of N",
+        "Drop the named members from a sorted set and count those that existed.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("member").multiple()],
-        history: &[("2.4.0", "Accepts multiple elements.")];
-    "zpopmin", -2, Write(remove::zpopmin), [Write Fast], "5.0.0",
-        POP_COST,
-        "Remove and return members with the lowest scores in a sorted set",
+        history: &[("2.4.0", "One call can name several members.")];
+    "zpopmin", -2, Write(remove::zpopmin), [Write Fast], "5.0.0", POP_COST,
+        "Take one member, or up to count, off the low end of a sorted set.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional()];
-    "zpopmax", -2, Write(remove::zpopmax), [Write Fast], "5.0.0",
-        POP_COST,
-        "Remove and return members with the highest scores in a sorted set",
+    "zpopmax", -2, Write(remove::zpopmax), [Write Fast], "5.0.0", POP_COST,
+        "Take one member, or up to count, off the high end of a sorted set.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional()];
     "zremrangebyrank", 4, Write(remove::zremrangebyrank), [Write], "2.0.0",
-        "O(D+M) with D being the distance of the range from the nearer end of the sorted set \
-         and M the number of elements removed.",
-        "Remove all members in a sorted set within the given indexes",
+        "O(D+M) for M members dropped, D ranks from the nearer end",
+        "Drop a sorted set's members from rank start to rank stop.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("start"), integer("stop")];
-    "zremrangebyscore", 4, Write(remove::zremrangebyscore), [Write], "1.2.0",
-        REMOVAL_COST,
-        "Remove all members in a sorted set within the given scores",
+    "zremrangebyscore", 4, Write(remove::zremrangebyscore), [Write], "1.2.0", REMOVAL_COST,
+        "Drop a sorted set's members that score from min to max.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, double("min"), double("max")];
-    "zremrangebylex", 4, Write(remove::zremrangebylex), [Write], "2.8.9",
-        REMOVAL_COST,
-        "Remove all members in a sorted set between the given lexicographical range",
+    "zremrangebylex", 4, Write(remove::zremrangebylex), [Write], "2.8.9", REMOVAL_COST,
+        "Drop a sorted set's members whose names sort from min to max.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("min"), string("max")];
     "zcard", 2, Read(read::zcard, Latest), [ReadOnly Fast], "1.2.0", "O(1)",
-        "Get the number of members in a sorted set",
+        "Report how many members a sorted set holds.",
         keys: &[one(&[Ro])],
         arguments: &[KEY];
     "zscore", 3, Read(read::zscore, Snapshot), [ReadOnly Fast], "1.2.0", "O(1)",
-        "Get the score associated with the given member in a sorted set",
+        "Look up one member's score; nil if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member")];
     "zmscore", -3, Read(read::zmscore, Budgeted), [ReadOnly Fast], "6.2.0",
-        "O(N) where N is the number of members being requested.",
-        "Get the score associated with the given members in a sorted set",
+        "O(N) for N members named",
+        "Look up several members' scores, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member").multiple()];
-    "zrank", 3, Read(read::zrank, Budgeted), [ReadOnly Fast], "2.0.0",
-        RANK_COST,
-        "Determine the index of a member in a sorted set",
+    "zrank", 3, Read(read::zrank, Budgeted), [ReadOnly Fast], "2.0.0", RANK_COST,
+        "Count the members that sort before a member; nil if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member")];
-    "zrevrank", 3, Read(read::zrevrank, Budgeted), [ReadOnly Fast], "2.0.0",
-        RANK_COST,
-        "Determine the index of a member in a sorted set, with scores ordered from high to low",
+    "zrevrank", 3, Read(read::zrevrank, Budgeted), [ReadOnly Fast], "2.0.0", RANK_COST,
+        "Count the members that sort after a member; nil if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member")];
-    "zcount", 4, Read(read::zcount, Budgeted), [ReadOnly Fast], "2.0.0",
-        COUNT_COST,
-        "Count the members in a sorted set with scores within the given values",
+    "zcount", 4, Read(read::zcount, Budgeted), [ReadOnly Fast], "2.0.0", COUNT_COST,
+        "Report how many members score from min to max.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, double("min"), double("max")];
-    "zlexcount", 4, Read(read::zlexcount, Budgeted), [ReadOnly Fast], "2.8.9",
-        COUNT_COST,
-        "Count the number of members in a sorted set between a given lexicographical range",
+    "zlexcount", 4, Read(read::zlexcount, Budgeted), [ReadOnly Fast], "2.8.9", COUNT_COST,
+        "Report how many member names sort from min to max.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("min"), string("max")];
-    "zscan", -3, Read(read::zscan, Blocking), [ReadOnly], "2.8.0",
-        page::SCAN_COST,
-        "Incrementally iterate sorted sets elements and associated scores",
+    "zscan", -3, Read(read::zscan, Blocking), [ReadOnly], "2.8.0", page::SCAN_COST,
+        "Read the next page of a sorted set's member-score pairs from a cursor.",
         keys: &[one(&[Ro, Access])],
         arguments: page::SCAN_ARGUMENTS,
         tips: &["nondeterministic_output"];
     "zrange", -4, Read(range::zrange, Budgeted), [ReadOnly], "1.2.0",
-        "O(D+M) with D being the distance of the range from the nearer end of the sorted set \
-         and M the number of elements returned. O(log(N)+M) with BYSCORE or BYLEX, N being the \
-         size.",
-        "Return a range of members in a sorted set",
+        "O(D+M) for M members read, D ranks from the nearer end; O(log(N)+M) by score or name in \
+         a sorted set of N",
+        "Read a slice of a sorted set by rank, score or name, in either direction.",
         keys: &[one(&[Ro, Access])],
         arguments: &[
             KEY, string("start"), string("stop"),
@@ -173,51 +154,48 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
                 integer("offset"), integer("count")
             ]).after("LIMIT").optional().since("6.2.0"), token("WITHSCORES").optional()
         ],
-        history: &[("6.2.0", "Added the `REV`, `BYSCORE`, `BYLEX` and `LIMIT` options.")];
+        history: &[
+            ("6.2.0", "Can select by score or name, reverse the order and limit the reply."),
+        ];
     "zrevrange", -4, Read(range::zrevrange, Budgeted), [ReadOnly], "1.2.0",
-        "O(D+M) with D being the distance of the range from the nearer end of the sorted set \
-         and M the number of elements returned.",
-        "Return a range of members in a sorted set, by index, with scores ordered from high to low",
+        "O(D+M) for M members read, D ranks from the nearer end",
+        "Read the members from rank start to rank stop, counting from the high end.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("stop"), token("WITHSCORES").optional()],
-        deprecated: Some(("6.2.0", "`ZRANGE` with the `REV` argument"));
-    "zrangebyscore", -4, Read(range::zrangebyscore, Budgeted), [ReadOnly], "1.0.5",
-        RANGE_COST,
-        "Return a range of members in a sorted set, by score",
+        deprecated: Some(("6.2.0", "`ZRANGE key start stop REV`"));
+    "zrangebyscore", -4, Read(range::zrangebyscore, Budgeted), [ReadOnly], "1.0.5", RANGE_COST,
+        "Read the members that score from min to max, ascending.",
         keys: &[one(&[Ro, Access])],
         arguments: &[
             KEY, double("min"), double("max"), token("WITHSCORES").optional().since("2.0.0"),
             LIMIT
         ],
-        history: &[("2.0.0", "Added the `WITHSCORES` modifier.")],
-        deprecated: Some(("6.2.0", "`ZRANGE` with the `BYSCORE` argument"));
+        history: &[("2.0.0", "Can include scores in the reply.")],
+        deprecated: Some(("6.2.0", "`ZRANGE key min max BYSCORE`"));
     "zrevrangebyscore", -4, Read(range::zrevrangebyscore, Budgeted), [ReadOnly], "2.2.0",
         RANGE_COST,
-        "Return a range of members in a sorted set, by score, with scores ordered from high to low",
+        "Read the members that score from max to min, descending.",
         keys: &[one(&[Ro, Access])],
         arguments: &[
             KEY, double("max"), double("min"), token("WITHSCORES").optional(),
             LIMIT
         ],
-        history: &[("2.1.6", "`min` and `max` can be exclusive.")],
-        deprecated: Some(("6.2.0", "`ZRANGE` with the `REV` and `BYSCORE` arguments"));
-    "zrangebylex", -4, Read(range::zrangebylex, Budgeted), [ReadOnly], "2.8.9",
-        RANGE_COST,
-        "Return a range of members in a sorted set, by lexicographical range",
+        history: &[("2.1.6", "A leading `(` leaves a bound out of the range.")],
+        deprecated: Some(("6.2.0", "`ZRANGE key max min BYSCORE REV`"));
+    "zrangebylex", -4, Read(range::zrangebylex, Budgeted), [ReadOnly], "2.8.9", RANGE_COST,
+        "Read the members whose names sort from min to max, ascending.",
         keys: &[one(&[Ro, Access])],
         arguments: &[
             KEY, string("min"), string("max"),
             LIMIT
         ],
-        deprecated: Some(("6.2.0", "`ZRANGE` with the `BYLEX` argument"));
-    "zrevrangebylex", -4, Read(range::zrevrangebylex, Budgeted), [ReadOnly], "2.8.9",
-        RANGE_COST,
-        "Return a range of members in a sorted set, by lexicographical range, ordered from \
-         higher to lower strings.",
+        deprecated: Some(("6.2.0", "`ZRANGE key min max BYLEX`"));
+    "zrevrangebylex", -4, Read(range::zrevrangebylex, Budgeted), [ReadOnly], "2.8.9", RANGE_COST,
+        "Read the members whose names sort from max to min, descending.",
         keys: &[one(&[Ro, Access])],
         arguments: &[
             KEY, string("max"), string("min"),
             LIMIT
         ],
-        deprecated: Some(("6.2.0", "`ZRANGE` with the `REV` and `BYLEX` arguments"));
+        deprecated: Some(("6.2.0", "`ZRANGE key max min BYLEX REV`"));
 };

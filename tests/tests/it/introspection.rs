@@ -1,12 +1,14 @@
 //! What COMMAND tells about every command and subcommand that is served, compared with what
 //! `redis-server` tells, field by field. Where the two differ on purpose, [`DIFFERENCES`] says why.
+//! The facts must be equal; the prose must not be.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use neokv_resp::client::Value;
 use neokv_tests::client::Connection;
+use neokv_tests::process::{Server, free_port};
 
-use crate::support::{Both, ask, send, show, text};
+use crate::support::{Both, array, ask, neokv, send, show, text};
 
 /// The fields of COMMAND INFO in their order. The last one, the subcommands, are commands of their
 /// own here.
@@ -24,8 +26,8 @@ const INFO_FIELDS: [&str; 9] = [
 
 /// Long strings are rows of a fixed size: a part of one is read or written with its rows.
 const CHUNKS: &str = "of a long string, the chunks that a command concerns are read or written";
-/// Deleting drops one record, whatever it holds.
-const ONE_RECORD: &str = "dropping a collection or a keyspace takes constant time";
+/// A flush deletes ranges, whatever they hold.
+const RANGES: &str = "dropping a keyspace takes constant time";
 /// Random elements are drawn by seeks in byte order.
 const SEEKS: &str = "each element is found by a seek";
 /// Lists are rows with an index, not linked nodes.
@@ -38,13 +40,9 @@ const NEWER: &str = "introduced after 7.0, served because clients send it when t
 /// Commands that differ on purpose: the command, the fields, the reason.
 const DIFFERENCES: &[(&str, &[&str], &str)] = &[
     ("append", &["complexity"], CHUNKS),
-    ("getrange", &["complexity"], CHUNKS),
-    ("substr", &["complexity"], CHUNKS),
     ("setrange", &["complexity"], CHUNKS),
-    ("del", &["complexity"], ONE_RECORD),
-    ("unlink", &["complexity"], ONE_RECORD),
-    ("flushdb", &["complexity"], ONE_RECORD),
-    ("flushall", &["complexity"], ONE_RECORD),
+    ("flushdb", &["complexity"], RANGES),
+    ("flushall", &["complexity"], RANGES),
     ("hrandfield", &["complexity"], SEEKS),
     ("spop", &["complexity"], SEEKS),
     ("srandmember", &["complexity"], SEEKS),
@@ -59,7 +57,8 @@ const DIFFERENCES: &[(&str, &[&str], &str)] = &[
     ("zremrangebyrank", &["complexity"], NO_RANKS),
     ("zcount", &["complexity"], NO_RANKS),
     ("zlexcount", &["complexity"], NO_RANKS),
-    ("cluster|countkeysinslot", &["complexity"], "the keys of a slot are counted one by one"),
+    ("cluster|getkeysinslot", &["complexity"], "each key in the reply is one row to read"),
+    ("client|unblock", &["complexity"], "no client is ever blocked, so none is looked up"),
     ("client|setinfo", &["all"], NEWER),
     ("client|no-touch", &["all"], NEWER),
 ];
@@ -76,10 +75,37 @@ fn canonical(value: &Value) -> String {
             format!("<{}>", items.into_iter().collect::<Vec<_>>().join(" "))
         }
         Value::Map(pairs) => {
-            let pair = |(name, value): &(Value, Value)| (canonical(name), canonical(value));
+            let pair = |(name, value): &(Value, Value)| (canonical(name), facts(name, value));
             format!("{:?}", pairs.iter().map(pair).collect::<BTreeMap<_, _>>())
         }
         other => show(other),
+    }
+}
+
+/// The value of a field as text, without its prose: the first formula of a cost, the versions of a
+/// history, the command that replaces a deprecated one.
+fn facts(field: &Value, value: &Value) -> String {
+    match (field.as_text(), value) {
+        (Some("summary" | "notes"), _) => String::new(),
+        (Some("complexity"), _) => {
+            let cost = text(value).replace("O(log N)", "O(log(N))");
+            let formula = cost.split_whitespace().find(|word| word.starts_with("O("));
+            formula.unwrap_or_default().trim_end_matches(['.', ',', ';']).to_owned()
+        }
+        (Some("replaced_by"), _) => {
+            let words = text(value).split('`').nth(1).unwrap_or_default().split(' ');
+            // CLUSTER is the only container with deprecated subcommands.
+            let length = if text(value).starts_with("`CLUSTER ") { 2 } else { 1 };
+            words.take(length).collect::<Vec<_>>().join(" ")
+        }
+        (Some("history"), Value::Set(changes) | Value::Array(changes)) => {
+            let version = |change: &Value| match change {
+                Value::Array(parts) => canonical(&parts[0]),
+                other => panic!("expected a version and a note, got {other:?}"),
+            };
+            changes.iter().map(version).collect::<Vec<_>>().join(" ")
+        }
+        _ => canonical(value),
     }
 }
 
@@ -97,7 +123,7 @@ fn describe(connection: &mut Connection, name: &str) -> Option<Fields> {
     let Value::Map(document) = documents.remove(0).1 else { panic!("{name} has no document") };
     let document = document
         .iter()
-        .map(|(field, value)| (text(field).to_owned(), canonical(value)))
+        .map(|(field, value)| (text(field).to_owned(), facts(field, value)))
         .filter(|(field, _)| field != "subcommands");
     Some(info.chain(document).collect())
 }
@@ -146,6 +172,86 @@ fn command_info_and_docs_are_those_of_redis() {
         .flat_map(|(command, fields, _)| fields.iter().map(|field| ((*command).to_owned(), *field)))
         .collect();
     assert_eq!(differing, listed, "left: what differs; right: what DIFFERENCES lists");
+}
+
+/// The words of a text, without case and punctuation.
+fn normalized(text: &str) -> String {
+    let words = text.split(|c: char| !c.is_alphanumeric()).filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join(" ").to_lowercase()
+}
+
+/// Collects the prose in a reply of COMMAND INFO or COMMAND DOCS, normalized. A text without lower
+/// case letters is no prose: it is a version, a bare formula or the name of a command.
+fn collect_prose(value: &Value, is_prose: bool, found: &mut BTreeSet<String>) {
+    match value {
+        Value::Array(items) | Value::Set(items) => {
+            for item in items {
+                collect_prose(item, is_prose, found);
+            }
+        }
+        Value::Map(pairs) => {
+            let fields = ["summary", "complexity", "history", "replaced_by", "notes"];
+            for (field, value) in pairs {
+                collect_prose(value, fields.contains(&text(field)), found);
+            }
+        }
+        _ if is_prose && text(value).contains(char::is_lowercase) => {
+            found.insert(normalized(text(value)));
+        }
+        _ => {}
+    }
+}
+
+#[test]
+fn summaries_and_notes_are_not_those_of_redis() {
+    let mut both = Both::start();
+    for connection in [&mut both.neokv, &mut both.redis] {
+        send(connection, "HELLO 3");
+    }
+    let (mut mine, mut theirs) = (BTreeSet::new(), BTreeSet::new());
+    for name in names(&mut both.neokv) {
+        let line = format!("COMMAND DOCS {name}");
+        let Value::Map(documents) = send(&mut both.neokv, &line) else { panic!("{line}: no map") };
+        let Value::Map(document) = &documents[0].1 else { panic!("{name} has no document") };
+        let summary = document.iter().find(|(field, _)| text(field) == "summary");
+        let summary = summary.map_or("", |(_, summary)| text(summary));
+        assert!(summary.contains(char::is_lowercase), "{name} has no summary");
+        for line in [line, format!("COMMAND INFO {name}")] {
+            collect_prose(&send(&mut both.neokv, &line), false, &mut mine);
+            collect_prose(&send(&mut both.redis, &line), false, &mut theirs);
+        }
+    }
+    assert!(mine.len() > 150 && theirs.len() > 150, "{} and {} texts", mine.len(), theirs.len());
+    let copied: Vec<&String> = mine.intersection(&theirs).collect();
+    assert!(copied.is_empty(), "Redis has the same texts: {copied:#?}");
+}
+
+/// The heading and the descriptions in the HELP of every container, normalized. The other lines
+/// are syntax: a subcommand at the margin, or an option after a `*`.
+fn help_prose(server: &Server) -> BTreeSet<String> {
+    let mut connection = server.connect().unwrap();
+    let mut found = BTreeSet::new();
+    for container in ["CLIENT", "CLUSTER", "COMMAND", "CONFIG"] {
+        let lines = array(&mut connection, &format!("{container} HELP"));
+        assert!(lines.len() > 3, "{container}: {lines:?}");
+        for (at, line) in lines.iter().map(text).enumerate() {
+            if at == 0 || (line.starts_with(' ') && !line.trim_start().starts_with('*')) {
+                found.insert(normalized(line));
+            }
+        }
+    }
+    found
+}
+
+#[test]
+fn help_descriptions_are_not_those_of_redis() {
+    // Redis answers CLUSTER HELP only in cluster mode. Its default bus port, 10000 above the port
+    // for clients, may be taken.
+    let bus_port = free_port().unwrap().to_string();
+    let redis = Server::redis(&["--cluster-enabled", "yes", "--cluster-port", &bus_port]).unwrap();
+    let (mine, theirs) = (help_prose(&neokv(&[])), help_prose(&redis));
+    let copied: Vec<&String> = mine.intersection(&theirs).collect();
+    assert!(copied.is_empty(), "Redis has the same lines: {copied:#?}");
 }
 
 /// One valid call of every command with keys, and more where the place of a key varies.

@@ -22,38 +22,37 @@ use crate::session::ReplyMode;
 
 /// CLIENT.
 pub const COMMANDS: &[Command] = commands! { Connection;
-    "client", -2, Container, [], "2.4.0", "Depends on subcommand.",
-        "A container for client connection commands",
+    "client", -2, Container, [], "2.4.0", "That of the subcommand",
+        "Inspect, configure and close connections.",
         subcommands: commands! { Connection;
             "client|caching", 3, Session(caching), [NoScript Loading Stale], "6.0.0", "O(1)",
-                "Instruct the server about tracking or not keys in the next request",
+                "Always fail, because key tracking is not supported.",
                 arguments: &[one_of("mode", &[token("YES"), token("NO")])],
                 help: &[
                     "CACHING (YES|NO)",
-                    "    Enable/disable tracking of the keys for next command in OPTIN/OPTOUT \
-                     modes.",
+                    "    Always fails: key tracking is not supported.",
                 ];
             "client|getname", 2, Session(get_name), [NoScript Loading Stale], "2.6.9", "O(1)",
-                "Get the current connection name",
-                help: &["GETNAME", "    Return the name of the current connection."];
+                "Show the label set with CLIENT SETNAME, or nil.",
+                help: &["GETNAME", "    Shows the label set with SETNAME, or nil."];
             "client|getredir", 2, Session(get_redirect), [NoScript Loading Stale], "6.0.0", "O(1)",
-                "Get tracking notifications redirection client ID if any",
+                "Reply with -1, because key tracking is not supported.",
                 help: &[
                     "GETREDIR",
-                    "    Return the client ID we are redirecting to when tracking is enabled.",
+                    "    Always -1: key tracking is not supported.",
                 ];
             "client|help", 2, Session(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
-                "Show helpful text about the different subcommands";
+                "List the CLIENT subcommands with their syntax.";
             "client|id", 2, Session(id), [NoScript Loading Stale], "5.0.0", "O(1)",
-                "Returns the client ID for the current connection",
-                help: &["ID", "    Return the ID of the current connection."];
+                "Show the number that identifies this connection on this node.",
+                help: &["ID", "    Shows this connection's number on this node."];
             "client|info", 2, Session(info), [NoScript Loading Stale], "6.2.0", "O(1)",
-                "Returns information about the current client connection.",
+                "Show this connection's line of CLIENT LIST.",
                 tips: &["nondeterministic_output"],
-                help: &["INFO", "    Return information about the current client connection."];
+                help: &["INFO", "    Shows this connection's line of LIST."];
             "client|kill", -3, Session(kill), [Admin NoScript Loading Stale], "2.4.0",
-                "O(N) where N is the number of client connections",
-                "Kill the connection of a client",
+                "O(N) for N open connections",
+                "Disconnect the clients that match an address or a set of filters.",
                 arguments: &[
                     one_of("filter", &[
                         string("ip:port").deprecated("2.8.12"),
@@ -71,32 +70,31 @@ pub const COMMANDS: &[Command] = commands! { Connection;
                     ])
                 ],
                 history: &[
-                    ("2.8.12", "Added new filter format."),
-                    ("2.8.12", "`ID` option."),
-                    ("3.2.0", "Added `master` type in for `TYPE` option."),
-                    ("5.0.0", "Replaced `slave` `TYPE` with `replica`. `slave` still supported \
-                     for backward compatibility."),
-                    ("6.2.0", "`LADDR` option."),
+                    ("2.8.12", "Filters may replace the single address."),
+                    ("2.8.12", "Can filter by `ID`."),
+                    ("3.2.0", "`TYPE` takes `master`."),
+                    ("5.0.0", "`TYPE` takes `replica` as a synonym of `slave`."),
+                    ("6.2.0", "Can filter by `LADDR`."),
                 ],
                 help: &[
                     "KILL <ip:port>",
-                    "    Kill connection made from <ip:port>.",
+                    "    Disconnects the client with that remote address.",
                     "KILL <option> <value> [<option> <value> [...]]",
-                    "    Kill connections. Options are:",
+                    "    Disconnects and counts the clients that match every filter:",
                     "    * ADDR <ip:port>",
-                    "      Kill connections made from the specified address",
+                    "      The client's end of the socket.",
                     "    * LADDR <ip:port>",
-                    "      Kill connections made to specified local address",
+                    "      The server's end of the socket.",
                     "    * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)",
-                    "      Kill connections by type.",
+                    "      NORMAL matches every client; the others match none.",
                     "    * USER <username>",
-                    "      Kill connections authenticated by <username>.",
+                    "      Only default is accepted; it matches every client.",
                     "    * SKIPME (YES|NO)",
-                    "      Skip killing current connection (default: yes).",
+                    "      The caller stays connected unless this is NO.",
                 ];
             "client|list", -2, Session(list), [Admin NoScript Loading Stale], "2.4.0",
-                "O(N) where N is the number of client connections",
-                "Get the list of client connections",
+                "O(N) for N open connections",
+                "Describe this node's open connections, one per line.",
                 arguments: &[
                     one_of("normal_master_replica_pubsub", &[
                         token("NORMAL"), token("MASTER"), token("REPLICA"), token("PUBSUB")
@@ -106,47 +104,47 @@ pub const COMMANDS: &[Command] = commands! { Connection;
                     ]).after("ID").optional().since("6.2.0")
                 ],
                 history: &[
-                    ("2.8.12", "Added unique client `id` field."),
-                    ("5.0.0", "Added optional `TYPE` filter."),
-                    ("6.0.0", "Added `user` field."),
-                    ("6.2.0", "Added `argv-mem`, `tot-mem`, `laddr` and `redir` fields and the \
-                     optional `ID` filter."),
-                    ("7.0.0", "Added `resp`, `multi-mem`, `rbs` and `rbp` fields."),
-                    ("7.0.3", "Added `ssub` field."),
+                    ("2.8.12", "Lines include `id`."),
+                    ("5.0.0", "Can filter by `TYPE`."),
+                    ("6.0.0", "Lines include `user`."),
+                    ("6.2.0", "Can filter by `ID`; lines include `laddr`, `redir`, `argv-mem`, \
+                     `tot-mem`."),
+                    ("7.0.0", "Lines include `rbs`, `rbp`, `multi-mem`, `resp`."),
+                    ("7.0.3", "Lines include `ssub`."),
                 ],
                 tips: &["nondeterministic_output"],
                 help: &[
                     "LIST [options ...]",
-                    "    Return information about client connections. Options:",
+                    "    Describes open connections, one per line. Takes one filter:",
                     "    * TYPE (NORMAL|MASTER|REPLICA|PUBSUB)",
-                    "      Return clients of specified type.",
+                    "      NORMAL matches every client; the others match none.",
                     "    * ID <id> [...]",
-                    "      Return the clients with these IDs.",
+                    "      Only the connections with these numbers.",
                 ];
             "client|no-evict", 3, Session(no_evict), [Admin NoScript Loading Stale], "7.0.0",
                 "O(1)",
-                "Set client eviction mode for the current connection",
+                "Toggle the e flag in CLIENT LIST, which has no other effect.",
                 arguments: &[one_of("enabled", &[token("ON"), token("OFF")])],
                 help: &[
                     "NO-EVICT (ON|OFF)",
-                    "    Protect current client connection from eviction.",
+                    "    Toggles the e flag in LIST; no other effect.",
                 ];
             "client|no-touch", 3, Session(no_touch), [NoScript Loading Stale], "7.2.0", "O(1)",
-                "Controls whether commands sent by the client affect the LRU/LFU of accessed keys.",
+                "Toggle the T flag in CLIENT LIST, which has no other effect.",
                 arguments: &[one_of("enabled", &[token("ON"), token("OFF")])],
                 help: &[
                     "NO-TOUCH (ON|OFF)",
-                    "    Will not touch LRU/LFU stats when this mode is on.",
+                    "    Toggles the T flag in LIST; no other effect.",
                 ];
             "client|reply", 3, Session(reply), [NoScript Loading Stale], "3.2.0", "O(1)",
-                "Instruct the server whether to reply to commands",
+                "Mute or unmute replies on this connection, or drop only the next one.",
                 arguments: &[one_of("on_off_skip", &[token("ON"), token("OFF"), token("SKIP")])],
                 help: &[
                     "REPLY (ON|OFF|SKIP)",
-                    "    Control the replies sent to the current connection.",
+                    "    OFF mutes replies until ON; SKIP drops only the next one.",
                 ];
             "client|setinfo", 4, Session(set_info), [NoScript Loading Stale], "7.2.0", "O(1)",
-                "Sets information specific to the client or connection.",
+                "Record the client library's name or version for CLIENT LIST.",
                 arguments: &[
                     one_of("attr", &[
                         string("libname").after("LIB-NAME"), string("libver").after("LIB-VER")
@@ -155,15 +153,14 @@ pub const COMMANDS: &[Command] = commands! { Connection;
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &[
                     "SETINFO <option> <value>",
-                    "    Set client meta attr. Options are LIB-NAME and LIB-VER.",
+                    "    Records the client library's LIB-NAME or LIB-VER for LIST.",
                 ];
             "client|setname", 3, Session(set_name), [NoScript Loading Stale], "2.6.9", "O(1)",
-                "Set the current connection name",
+                "Label this connection in CLIENT LIST; an empty name clears the label.",
                 arguments: &[string("connection-name")],
-                help: &["SETNAME <name>", "    Assign the name <name> to the current connection."];
-            "client|tracking", -3, Session(tracking), [NoScript Loading Stale], "6.0.0",
-                "O(1). Some options may introduce additional complexity.",
-                "Enable or disable server assisted client side caching support",
+                help: &["SETNAME <name>", "    Labels this connection in LIST."];
+            "client|tracking", -3, Session(tracking), [NoScript Loading Stale], "6.0.0", "O(1)",
+                "Accept OFF and reject ON, because key tracking is not supported.",
                 arguments: &[
                     one_of("status", &[token("ON"), token("OFF")]),
                     integer("client-id").after("REDIRECT").optional(),
@@ -173,24 +170,21 @@ pub const COMMANDS: &[Command] = commands! { Connection;
                 ],
                 help: &[
                     "TRACKING OFF",
-                    "    Control server assisted client side caching, which this server does not \
-                     have.",
+                    "    Does nothing. ON fails: key tracking is not supported.",
                 ];
             "client|trackinginfo", 2, Session(tracking_info), [NoScript Loading Stale], "6.2.0",
                 "O(1)",
-                    "Return information about server assisted client side caching for the current \
-                     connection",
-                help: &["TRACKINGINFO", "    Report tracking status for the current connection."];
-            "client|unblock", -3, Session(unblock), [Admin NoScript Loading Stale], "5.0.0",
-                "O(log N) where N is the number of client connections",
-                "Unblock a client blocked in a blocking command from a different connection",
+                "Report that key tracking is off, as it always is.",
+                help: &["TRACKINGINFO", "    Shows that key tracking is off."];
+            "client|unblock", -3, Session(unblock), [Admin NoScript Loading Stale], "5.0.0", "O(1)",
+                "Reply with 0, because there are no blocking commands to interrupt.",
                 arguments: &[
                     integer("client-id"),
                     one_of("timeout_error", &[token("TIMEOUT"), token("ERROR")]).optional()
                 ],
                 help: &[
                     "UNBLOCK <clientid> [TIMEOUT|ERROR]",
-                    "    Unblock the specified blocked client.",
+                    "    Always 0: there are no blocking commands.",
                 ];
         };
 };

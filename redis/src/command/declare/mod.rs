@@ -7,11 +7,14 @@
 //! ```ignore
 //! pub const COMMANDS: &[Command] = commands! { String;
 //!     "strlen", 2, Read(strlen, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
-//!         "Get the length of the value stored in a key",
+//!         "Measure a string in bytes; 0 if the key is missing.",
 //!         keys: &[one(&[Ro])],
 //!         arguments: &[KEY];
 //! };
 //! ```
+//!
+//! Summary, cost, history and HELP lines describe this server, and are never copied from Redis. A
+//! summary is one imperative sentence; a cost starts with its formula: `O(N) for N keys`.
 //!
 //! Everything else follows from the row: the arity check, the keys (and with them slot, Region,
 //! CROSSSLOT), whether the command goes through the log, on which threads it runs, and what

@@ -25,44 +25,43 @@ const BUFFER_LIMIT: &str = "client-output-buffer-limit";
 
 /// CONFIG.
 pub const COMMANDS: &[Command] = commands! { Server;
-    "config", -2, Container, [], "2.0.0", "Depends on subcommand.",
-        "A container for server configuration commands",
+    "config", -2, Container, [], "2.0.0", "That of the subcommand",
+        "Inspect this node's settings and clear its counters.",
         subcommands: commands! { Server;
             "config|get", -3, Session(get), [Admin NoScript Loading Stale], "2.0.0",
-                "O(N) when N is the number of configuration parameters provided",
-                "Get the values of configuration parameters",
+                "O(N) for N patterns",
+                "Show each setting whose name matches one of the glob patterns.",
                 arguments: &[block("parameter", &[string("parameter")]).multiple()],
                 history: &[
-                    ("7.0.0", "Added the ability to pass multiple pattern parameters in one call"),
+                    ("7.0.0", "Takes several patterns."),
                 ],
                 help: &[
                     "GET <pattern>",
-                    "    Return parameters matching the glob-like <pattern> and their values.",
+                    "    Shows each setting whose name matches the glob pattern.",
                 ];
             "config|help", 2, Session(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
-                "Show helpful text about the different subcommands";
+                "List the CONFIG subcommands with their syntax.";
             "config|resetstat", 2, Session(reset_stat), [Admin NoScript Loading Stale], "2.0.0",
                 "O(1)",
-                "Reset the stats returned by INFO",
-                help: &["RESETSTAT", "    Reset statistics reported by the INFO command."];
+                "Restart this node's INFO counters from zero.",
+                help: &["RESETSTAT", "    Restarts this node's INFO counters from zero."];
             "config|rewrite", 2, Session(rewrite), [Admin NoScript Loading Stale], "2.8.0", "O(1)",
-                "Rewrite the configuration file with the in memory configuration",
+                "Always fail; neokv --print-config generates a configuration file instead.",
                 help: &[
                     "REWRITE",
-                    "    Refused: neokv --print-config writes a file with every option.",
+                    "    Always fails: neokv --print-config writes a file with every option.",
                 ];
             "config|set", -4, Session(set), [Admin NoScript Loading Stale], "2.0.0",
-                "O(N) when N is the number of configuration parameters provided",
-                "Set configuration parameters to the given values",
+                "O(N) for N settings",
+                "Accept settings that leave the server's behavior unchanged, and reject others.",
                 arguments: &[
                     block("parameter_value", &[string("parameter"), string("value")]).multiple()
                 ],
-                history: &[("7.0.0", "Added the ability to set multiple parameters in one call.")],
+                history: &[("7.0.0", "Takes several name-value pairs.")],
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &[
-                    "SET <directive> <value>",
-                    "    Set <directive> to <value>, if that changes nothing. See neokv --help \
-                     for options.",
+                    "SET <name> <value>",
+                    "    Accepts only values that leave behavior unchanged. See neokv --help.",
                 ];
         };
 };

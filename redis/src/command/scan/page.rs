@@ -48,9 +48,8 @@ pub const SCAN_ARGUMENTS: &[Argument] = &[
 ];
 
 /// What these commands cost.
-pub const SCAN_COST: &str = "O(1) for every call. O(N) for a complete iteration, including enough \
-                             command calls for the cursor to return back to 0. N is the number of \
-                             elements inside the collection..";
+pub const SCAN_COST: &str =
+    "O(1) per page for a fixed COUNT, while the server remembers the cursor";
 
 /// The options of the SCAN family.
 #[derive(Debug)]
