@@ -3,6 +3,7 @@
 //! This module declares arguments and help texts; [`crate::bytes_input`] reads the bytes in them.
 //! Help begins with examples, because most readers look for one line to copy.
 
+mod deprecated;
 mod directory;
 mod encode;
 mod interactive;
@@ -21,6 +22,7 @@ use neokv_encoding::key::{RaftStateKind, RegionKind, UserKey};
 use neokv_encoding::metadata::DataType;
 use neokv_encoding::slot::SLOTS;
 
+pub use self::deprecated::*;
 pub use self::directory::{Annotate, DumpKey, EntryAt, Get, KeyFilter, Keys, Raft, RaftLog, Time};
 pub use self::encode::{
     CollectionArgs, CollectionValue, DataKey, Encode, EncodedValue, StringValue, SystemKey,

@@ -318,6 +318,10 @@ pub(crate) fn nearest(id: u64, known: impl Iterator<Item = u64>) -> String {
     words.reduce(|all, next| format!("{all}, {next}")).unwrap_or_else(|| "none".into())
 }
 
+/// Former name of `neoctl::Exit`.
+#[deprecated(note = "use `neoctl::Exit`")]
+pub type Exit = crate::code::Exit;
+
 #[cfg(test)]
 mod tests {
     use super::nearest;

@@ -49,6 +49,7 @@
 //! | [`capture`] | the page of a command as a text, for lessons and `neotui` |
 //! | [`playground`] | servers on this machine |
 //! | [`learn`] | lessons and the quiz |
+//! | `deprecated` | names of earlier releases |
 //!
 //! # The contract
 //!
@@ -76,6 +77,7 @@ pub mod cluster;
 pub mod code;
 pub mod command;
 pub mod completion;
+mod deprecated;
 pub mod environment;
 pub mod error;
 pub mod guard;
@@ -99,6 +101,7 @@ use std::process::ExitCode;
 use args::{Args, Command, Interactive, Raft};
 use clap::CommandFactory as _;
 pub use code::Exit;
+pub use deprecated::*;
 pub use environment::Environment;
 pub use error::CliError;
 use output::paint::Paints;

@@ -43,6 +43,7 @@
 //! | [`orphans`], `health` | RocksDB's work in the background |
 //! | `engine` | all of them behind one type |
 //! | [`identity`], `maintenance`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
+//! | `deprecated` | names of earlier releases |
 //!
 //! # Example
 //!
@@ -73,6 +74,7 @@ mod budgeted_read;
 mod copy;
 mod cursor;
 mod db;
+mod deprecated;
 pub mod digest;
 #[cfg(test)]
 #[path = "../tests/it/disk_trace.rs"]
@@ -109,6 +111,7 @@ pub use budget::ReadBudget;
 pub use budgeted_read::BudgetedRead;
 pub use copy::copy_stopped;
 pub use cursor::Cursor;
+pub use deprecated::*;
 pub use digest::{Digest, FrozenEngine};
 pub use engine::{Durability, Engine};
 pub use error::{Action, EngineError, Result};

@@ -75,6 +75,7 @@
 //! | `operation` | what changes a Region itself |
 //! | `open` | how a store opens |
 //! | `replay` | what a start applies, for tools |
+//! | `deprecated` | names of earlier releases |
 //!
 //! # Example
 //!
@@ -93,6 +94,7 @@ pub(crate) mod apply;
 mod blocking;
 pub mod clock;
 mod config;
+mod deprecated;
 pub(crate) mod digest;
 mod error;
 pub(crate) mod group;
@@ -123,6 +125,7 @@ pub(crate) mod types;
 
 pub use clock::Clock;
 pub use config::{Config, Execution, FatalError, FatalHook, SyncMode};
+pub use deprecated::*;
 pub use error::{Action, ProposeError, ReadError, StoreError};
 pub use machine::{ApplyContext, ApplyError, Leadership, Outcome, Stamp, StateMachine};
 pub use operation::split::SplitPlan;

@@ -38,6 +38,7 @@
 //! | [`node`] | all of them together, opened and stopped in order |
 //! | [`launch`] | from the command line to a node that serves, and back |
 //! | [`cluster`] | a node that is one store of several |
+//! | `deprecated` | names of earlier releases |
 //!
 //! Commands know neither the server nor the node: what they see is a [`View`](keyspace::View), a
 //! [`Tx`](keyspace::Tx) or a [`Host`](host::Host). What a log entry does is a pure function of the
@@ -49,6 +50,7 @@ pub mod clock;
 pub mod cluster;
 pub mod command;
 pub mod config;
+mod deprecated;
 pub mod disk;
 pub mod error;
 pub mod facts;

@@ -354,6 +354,10 @@ fn float(value: u64) -> f64 {
     value as f64
 }
 
+/// Former name of `neokv_raftstore::metrics::MetricKind`.
+#[deprecated(note = "use `neokv_raftstore::metrics::MetricKind`")]
+pub type Kind = MetricKind;
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -19,6 +19,7 @@
 //! work that may wait for the disk.
 
 pub mod deployment;
+mod deprecated;
 pub mod directory;
 mod error;
 #[cfg(test)]
@@ -38,6 +39,7 @@ use tokio::task::JoinHandle;
 
 pub use self::deployment::Deployment;
 use self::deployment::missing_regions;
+pub use self::deprecated::*;
 pub use self::directory::Directory;
 use self::directory::row_bytes;
 pub use self::error::NodeError;

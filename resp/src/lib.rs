@@ -62,6 +62,7 @@
 //! | `parser` | from bytes to commands |
 //! | `reply` | from replies to bytes |
 //! | [`client`] | the other side: from bytes to replies |
+//! | `deprecated` | names of earlier releases |
 //!
 //! # What a hostile peer can cost
 //!
@@ -75,6 +76,7 @@
 //! RESP3 attributes (`|`), streamed strings and streamed aggregates: Redis 7.0 sends none of them.
 
 pub mod client;
+mod deprecated;
 mod double;
 mod error;
 pub mod inline;
@@ -82,6 +84,7 @@ mod number;
 mod parser;
 mod reply;
 
+pub use deprecated::*;
 pub use double::format_double;
 pub use error::ProtocolError;
 pub use number::parse_integer;

@@ -43,7 +43,8 @@ use serde::Serialize;
 use serde::ser::{SerializeMap as _, Serializer};
 
 use self::header::Header;
-use self::paint::{Color, Paint, Paints};
+pub use self::paint::Paint;
+use self::paint::{Color, Paints};
 use self::rows::Cells;
 use self::table::Page;
 use crate::code::Exit;

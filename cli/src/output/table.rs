@@ -7,9 +7,10 @@
 
 use std::fmt::{Display, Write as _};
 
+pub use neokv_encoding::explain::columns::cut;
 use neokv_encoding::explain::{
     Explained,
-    columns::{break_lines, cut, pad, width},
+    columns::{break_lines, pad, width},
     render,
 };
 use smallvec::SmallVec;

@@ -10,7 +10,7 @@ use std::fmt::Write as _;
 
 use super::{
     Explained, Span,
-    columns::{break_lines, pad, width},
+    columns::{self, pad, width},
 };
 use crate::layout::show;
 
@@ -269,7 +269,7 @@ fn table(
 /// A problem, marked, on lines of its own.
 fn warn(problem: &str, indent: usize, columns: usize, out: &mut String) {
     for (number, line) in
-        break_lines(problem, columns.saturating_sub(indent + 2)).iter().enumerate()
+        columns::break_lines(problem, columns.saturating_sub(indent + 2)).iter().enumerate()
     {
         let mark = if number == 0 { "⚠ " } else { "  " };
         let _ = writeln!(out, "{:indent$}{mark}{line}", "");
@@ -277,11 +277,17 @@ fn warn(problem: &str, indent: usize, columns: usize, out: &mut String) {
 }
 
 fn wrap(text: &str, columns: usize, widths: &Widths) -> Vec<String> {
-    if widths.wrapped { break_lines(text, columns) } else { vec![text.to_string()] }
+    if widths.wrapped { columns::break_lines(text, columns) } else { vec![text.to_string()] }
 }
 
 fn range(span: &Span) -> String {
     format!("{}..{}", span.range.start, span.range.end)
+}
+
+/// Former name of `neokv_encoding::explain::columns::break_lines`.
+#[deprecated(note = "use `neokv_encoding::explain::columns::break_lines`")]
+pub fn break_lines(text: &str, columns: usize) -> Vec<String> {
+    columns::break_lines(text, columns)
 }
 
 #[cfg(test)]
@@ -304,5 +310,11 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    #[expect(deprecated, reason = "the deprecated name is under test")]
+    fn break_lines_is_still_at_its_former_path() {
+        assert_eq!(crate::explain::render::break_lines("one two", 80), ["one two"]);
     }
 }

@@ -221,3 +221,7 @@ impl Transport for NoPeers {
         })
     }
 }
+
+/// Former name of `neokv_raftstore::transport::MessageKind`.
+#[deprecated(note = "use `neokv_raftstore::transport::MessageKind`")]
+pub type Kind = MessageKind;

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use super::Args;
+pub use super::deprecated::in_args::*;
 use crate::error::CommandError;
 use crate::number;
 

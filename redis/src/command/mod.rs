@@ -27,6 +27,7 @@ pub mod cluster;
 pub mod connection;
 pub mod container;
 pub mod declare;
+mod deprecated;
 pub mod expiry;
 pub mod hash;
 pub mod info;
@@ -46,7 +47,8 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 
 pub use self::declare::{Command, Handler};
-use crate::error::CommandError;
+pub use self::deprecated::*;
+pub use crate::error::CommandError;
 
 /// The words of a request. `args[0]` is the command's name as the client wrote it, or in lower case
 /// when it comes out of the log; the number of words has been checked against the command's arity

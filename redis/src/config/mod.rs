@@ -26,6 +26,7 @@
 
 mod buffer_limit;
 mod command_line;
+mod deprecated;
 mod error;
 mod load;
 mod options;
@@ -39,6 +40,7 @@ mod value;
 
 pub use buffer_limit::{buffer_limit_text, is_buffer_limit};
 pub use command_line::command;
+pub use deprecated::*;
 pub use error::ConfigError;
 pub use load::{Request, Setting, Settings, defaults, load, load_for};
 pub use options::{Config, ConfigOption, DamagedLog, LogFormat, OPTIONS, OptionGroup, Sync};

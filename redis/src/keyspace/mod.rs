@@ -39,6 +39,7 @@
 
 mod collection;
 pub mod cursor_table;
+mod deprecated;
 pub mod float;
 pub mod glob;
 mod iterate;
@@ -56,6 +57,7 @@ mod write_batch;
 
 pub use self::collection::Collection;
 pub use self::cursor_table::CursorTable;
+pub use self::deprecated::*;
 pub use self::iterate::{ScoreSpan, Scores, Subkeys};
 pub use self::latest::Latest;
 pub use self::reply_limit::ReplyLimit;

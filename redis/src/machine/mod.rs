@@ -339,5 +339,9 @@ fn fault(error: CommandError) -> ApplyError {
     }
 }
 
+/// Former name of `neokv_redis::schema::OPEN_NAMESPACE`.
+#[deprecated(note = "use `neokv_redis::schema::OPEN_NAMESPACE`")]
+pub const NAMESPACE: u32 = crate::schema::OPEN_NAMESPACE;
+
 #[cfg(test)]
 mod tests;

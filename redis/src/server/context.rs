@@ -20,7 +20,7 @@ use crate::disk::DiskGuard;
 use crate::identity::NodeIdentity;
 use crate::keyspace::CursorTable;
 use crate::machine::RedisMachine;
-use crate::password::Password;
+pub use crate::password::Password;
 use crate::schema::Schema;
 use crate::stats::ServerStats;
 use crate::topology::Topology;
@@ -179,3 +179,7 @@ impl From<&Config> for ServerLimits {
         }
     }
 }
+
+/// Former name of `neokv_redis::server::ServerLimits`.
+#[deprecated(note = "use `neokv_redis::server::ServerLimits`")]
+pub type Limits = ServerLimits;

@@ -55,6 +55,7 @@
 pub mod buffers;
 pub mod connection;
 pub mod context;
+mod deprecated;
 pub mod destination;
 pub mod dispatch;
 mod gathered;
@@ -78,5 +79,6 @@ mod waiting;
 pub mod writes;
 
 pub use self::context::{Context, ContextSource, ServerLimits};
+pub use self::deprecated::*;
 pub use self::listener::{ListenError, Ports, Server};
 pub use self::threads::Threads;

@@ -48,6 +48,11 @@ impl Source {
         self.path.contains("tests/") || self.path.ends_with("/tests.rs")
     }
 
+    /// Whether the file keeps names of earlier releases, which may be ones that are avoided now.
+    fn is_deprecated(&self) -> bool {
+        self.path.ends_with("/deprecated.rs")
+    }
+
     /// What breaks the rules, one line for each.
     fn faults(&self) -> Vec<String> {
         let mut faults = self.faults_of_text();
@@ -96,7 +101,7 @@ impl Source {
             let code = code.split("//").next().unwrap_or_default();
             // That one is the name of a crate.
             let code = &code.replace("tower::", "");
-            for name in words(code).filter(|word| is_avoided(word)) {
+            for name in words(code).filter(|word| is_avoided(word) && !self.is_deprecated()) {
                 faults.push(format!("{}:{number}: {name} is no word of the field", self.path));
             }
         }
@@ -245,6 +250,7 @@ fn faults_are_found() {
     assert_eq!(faults("a.md", &format!("```\n```\n{wide}\n")), "a.md:3: 101 columns");
     let named = "// Beyond words\nlet x = \"Beyond\";\nlet landed = InFlight;\n";
     assert_eq!(faults("a.rs", named), "a.rs:3: landed is no word of the field");
+    assert_eq!(faults("src/deprecated.rs", named), "");
 }
 
 #[test]
