@@ -49,7 +49,6 @@ use self::lease::Lease;
 use crate::config::Config;
 use crate::error::ReadError;
 use crate::group::Raft;
-use crate::machine::StateMachine;
 use crate::published::Published;
 use crate::region_clock::RegionClock;
 use crate::transport::link::Sender;
@@ -129,7 +128,7 @@ impl ReadRounds {
 
 /// The task that makes the rounds. A replica makes one kind of them at a time, except while its
 /// role changes.
-pub(crate) async fn run<M: StateMachine>(confirmer: Confirmer<M>, asked: Asked) {
+pub(crate) async fn run(confirmer: Confirmer, asked: Asked) {
     let confirmer = &confirmer;
     let lease = &Lease::new(Arc::clone(&confirmer.config), Arc::clone(&confirmer.published));
     let majority = confirmer.make_rounds(asked.majority, || confirmer.ask_majority(lease));
@@ -148,8 +147,8 @@ fn answer(round: &mut Vec<Asker>, outcome: &Result<Confirmed, ReadError>) {
 }
 
 /// Finds out on behalf of reads that this replica may answer them.
-pub(crate) struct Confirmer<M: StateMachine> {
-    pub(crate) raft: Raft<M>,
+pub(crate) struct Confirmer {
+    pub(crate) raft: Raft,
     pub(crate) region: u64,
     pub(crate) clock: RegionClock,
     pub(crate) published: Arc<Published>,
@@ -157,7 +156,7 @@ pub(crate) struct Confirmer<M: StateMachine> {
     pub(crate) sender: Sender,
 }
 
-impl<M: StateMachine> Confirmer<M> {
+impl Confirmer {
     /// Makes one round after the other, each for all who wait when it begins.
     async fn make_rounds<F>(&self, mut asked: mpsc::Receiver<Asker>, confirm: impl Fn() -> F)
     where

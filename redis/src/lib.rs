@@ -38,6 +38,7 @@
 //! | [`node`] | all of them together, opened and stopped in order |
 //! | [`launch`] | from the command line to a node that serves, and back |
 //! | [`cluster`] | a node that is one store of several |
+//! | [`programs`] | `neokv` and `neostore` |
 //! | `deprecated` | names of earlier releases |
 //!
 //! Commands know neither the server nor the node: what they see is a [`View`](keyspace::View), a
@@ -64,6 +65,7 @@ pub mod node;
 pub mod number;
 pub mod password;
 pub mod process;
+pub mod programs;
 pub mod quota;
 pub mod replay;
 pub mod schema;

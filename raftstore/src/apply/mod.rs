@@ -44,6 +44,6 @@ pub(crate) mod pool;
 mod tests;
 
 pub(crate) use applier::{Applier, ApplierParts};
-pub(crate) use chunk::Chunk;
+pub(crate) use chunk::{Chunk, ChunkEnd};
 pub(crate) use operations::{AdminOutcome, AdminRefusal, Change, OperationContext, Operations};
-pub(crate) use pool::{ApplyPool, Lane};
+pub(crate) use pool::{ApplyPool, Job, Lane};

@@ -17,20 +17,40 @@ mod state_machine;
 #[cfg(test)]
 mod suite;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) use log_store::LogStore;
 pub(crate) use network::{PeerConnections, Unlisted};
 use openraft::SnapshotPolicy;
+use openraft::errors::Fatal;
 pub(crate) use pace::{Pace, Periods};
 pub(crate) use state_machine::Adapter;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
 
 use crate::config::{Config, Execution};
 use crate::error::StoreError;
 use crate::types::TypeConfig;
 
 /// A running group.
-pub(crate) type Raft<M> = openraft::Raft<TypeConfig, Adapter<M>>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, Adapter>;
+
+/// Starts a group on a runtime.
+///
+/// This function is neither generic nor `async`, so openraft is compiled here, and not again in
+/// every crate that opens a store.
+#[inline(never)]
+pub(crate) fn start(
+    runtime: &Handle,
+    peer: u64,
+    settings: openraft::Config,
+    links: PeerConnections,
+    log: LogStore,
+    adapter: Adapter,
+) -> JoinHandle<Result<Raft, Fatal<TypeConfig>>> {
+    runtime.spawn(Raft::new(peer, Arc::new(settings), links, log, adapter))
+}
 
 /// The group's settings. `elect`: it may campaign from the start.
 pub(crate) fn settings(

@@ -6,6 +6,11 @@
 //! applied record, which is enough to let Raft purge the log. The data is taken when a peer must
 //! have it, from one engine snapshot, whose applied record then *is* the meta that travels with it
 //! (see [`crate::snapshot`]).
+//!
+//! # The machine's type is erased
+//!
+//! openraft is generic over its state machine. If [`Adapter`] were generic too, all of openraft
+//! would be compiled again for each machine, in each crate that names one.
 
 use std::io;
 use std::sync::Arc;
@@ -16,11 +21,13 @@ use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use tokio::sync::oneshot;
 
-use crate::apply::{Applier, Chunk, Lane};
+use crate::apply::{Applier, Chunk, ChunkEnd, Job, Lane};
 use crate::blocking::blocking;
+use crate::error::StoreError;
 use crate::inspection::EventKind;
 use crate::log::LogWriter;
 use crate::machine::StateMachine;
+use crate::published::Published;
 use crate::snapshot::{SnapshotData, Snapshots};
 use crate::types::{
     Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, entry_weight, log_id_in,
@@ -37,31 +44,26 @@ const SHORT_ENTRIES: usize = 8;
 /// An apply of so few bytes is short.
 const SHORT_BYTES: usize = 256 << 10;
 
-/// See the module.
-pub(crate) struct Adapter<M: StateMachine> {
-    applier: Arc<Applier<M>>,
-    snapshots: Arc<Snapshots<M>>,
-    writer: LogWriter,
-    lane: Lane,
-    /// Dropped with the adapter: Raft's worker drains its queue before it lets go, and a store that
-    /// ends must wait.
-    _alive: Option<oneshot::Sender<()>>,
+/// What the adapter needs of a Region, without the type of its state machine.
+trait Replica: Send + Sync {
+    /// The applied state as a snapshot.
+    fn snapshot(&self) -> SnapshotOf<TypeConfig, SnapshotData>;
+    /// The job that applies these entries, and its result.
+    fn chunk(&self, entries: Vec<Entry>, responders: Responders) -> (Box<dyn Job>, ChunkEnd);
+    /// Replaces the Region's data with a snapshot. Blocks on disk.
+    fn install(&self, data: SnapshotData, expected: Option<LogId>) -> Result<(), StoreError>;
+    /// Stops the Region.
+    fn stop(&self, why: &str);
 }
 
-impl<M: StateMachine> Adapter<M> {
-    /// Joins a Region's apply and its thread; `snapshots` are the Region's, `writer` writes its
-    /// log, `alive` is dropped at the end.
-    pub(crate) fn new(
-        applier: Arc<Applier<M>>,
-        snapshots: Arc<Snapshots<M>>,
-        writer: LogWriter,
-        lane: Lane,
-        alive: Option<oneshot::Sender<()>>,
-    ) -> Adapter<M> {
-        Adapter { applier, snapshots, writer, lane, _alive: alive }
-    }
+type Responders = Vec<Option<ApplyResponder<TypeConfig>>>;
 
-    /// The applied state as a snapshot.
+struct ReplicaOf<M: StateMachine> {
+    applier: Arc<Applier<M>>,
+    snapshots: Arc<Snapshots<M>>,
+}
+
+impl<M: StateMachine> Replica for ReplicaOf<M> {
     fn snapshot(&self) -> SnapshotOf<TypeConfig, SnapshotData> {
         let applied = self.applier.applied();
         let meta = SnapshotMeta {
@@ -71,18 +73,57 @@ impl<M: StateMachine> Adapter<M> {
         Snapshot { meta, snapshot: SnapshotData::Here(self.snapshots.source()) }
     }
 
+    fn chunk(&self, entries: Vec<Entry>, responders: Responders) -> (Box<dyn Job>, ChunkEnd) {
+        let (chunk, end) = Chunk::new(Arc::clone(&self.applier), entries, responders);
+        (Box::new(chunk), end)
+    }
+
+    fn install(&self, data: SnapshotData, expected: Option<LogId>) -> Result<(), StoreError> {
+        self.snapshots.install(self.snapshots.received(data)?, expected, &self.applier)
+    }
+
+    fn stop(&self, why: &str) {
+        self.applier.stop(why);
+    }
+}
+
+/// A Region as openraft's state machine.
+pub(crate) struct Adapter {
+    replica: Arc<dyn Replica>,
+    published: Arc<Published>,
+    writer: LogWriter,
+    lane: Lane,
+    /// Dropped with the adapter: Raft's worker drains its queue before it lets go, and a store that
+    /// ends must wait.
+    _alive: Option<oneshot::Sender<()>>,
+}
+
+impl Adapter {
+    /// Joins a Region's apply and its thread; `snapshots` are the Region's, `writer` writes its
+    /// log, `alive` is dropped at the end.
+    pub(crate) fn new<M: StateMachine>(
+        applier: Arc<Applier<M>>,
+        snapshots: Arc<Snapshots<M>>,
+        writer: LogWriter,
+        lane: Lane,
+        alive: Option<oneshot::Sender<()>>,
+    ) -> Adapter {
+        let published = Arc::clone(&applier.parts().published);
+        let replica = Arc::new(ReplicaOf { applier, snapshots });
+        Adapter { replica, published, writer, lane, _alive: alive }
+    }
+
     /// Applies one chunk of so many bytes: on the Region's thread, unless it is short.
     async fn apply_chunk(
         &self,
         entries: Vec<Entry>,
         bytes: usize,
-        responders: Vec<Option<ApplyResponder<TypeConfig>>>,
+        responders: Responders,
     ) -> Result<(), io::Error> {
         let is_short = entries.len() <= SHORT_ENTRIES && bytes <= SHORT_BYTES;
-        let (chunk, end) = Chunk::new(Arc::clone(&self.applier), entries, responders);
+        let (job, end) = self.replica.chunk(entries, responders);
         let ending = || io::Error::other("the apply thread has ended");
-        let job = Box::new(chunk);
-        let sent = match self.applier.parts().published.sole() {
+        let sent = match self.published.sole() {
             true if is_short => self.lane.send_short(job),
             true => self.lane.send(job),
             false => self.lane.send_with_others(job),
@@ -92,13 +133,13 @@ impl<M: StateMachine> Adapter<M> {
     }
 }
 
-impl<M: StateMachine> RaftStateMachine<TypeConfig> for Adapter<M> {
+impl RaftStateMachine<TypeConfig> for Adapter {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder<M>;
+    type SnapshotBuilder = Builder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        let applied = self.applier.applied();
-        Ok((applied.log_id.map(log_id_in), membership_in(&applied.membership)))
+        let meta = self.replica.snapshot().meta;
+        Ok((meta.last_log_id, meta.last_membership))
     }
 
     async fn apply<Strm>(&mut self, mut entries: Strm) -> Result<(), io::Error>
@@ -127,18 +168,12 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Adapter<M> {
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder<M>> {
+    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
         Some(self.get_snapshot_builder().await)
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder<M> {
-        Builder(Adapter::new(
-            Arc::clone(&self.applier),
-            Arc::clone(&self.snapshots),
-            self.writer.clone(),
-            self.lane.clone(),
-            None,
-        ))
+    async fn get_snapshot_builder(&mut self) -> Builder {
+        Builder(Arc::clone(&self.replica))
     }
 
     /// Not on the apply thread: other Regions share it, and taking files in may wait for the disk.
@@ -148,20 +183,16 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Adapter<M> {
         meta: &SnapshotMeta,
         data: SnapshotData,
     ) -> Result<(), io::Error> {
-        let applier = Arc::clone(&self.applier);
-        let (expected, snapshots) = (meta.last_log_id, Arc::clone(&self.snapshots));
-        let installed = blocking(move || {
-            let received = snapshots.received(data)?;
-            snapshots.install(received, expected, &applier)
-        });
+        let (expected, replica) = (meta.last_log_id, Arc::clone(&self.replica));
+        let installed = blocking(move || replica.install(data, expected));
         let outcome = match self.writer.synced_barrier().await {
             Ok(()) => installed.await.and_then(|outcome| outcome.map_err(io::Error::other)),
             Err(error) => Err(error),
         };
         outcome.inspect_err(|error| {
-            self.applier.stop(&format!("a snapshot could not be installed: {error}"));
+            self.replica.stop(&format!("a snapshot could not be installed: {error}"));
         })?;
-        let published = &self.applier.parts().published;
+        let published = &self.published;
         published.events.record(EventKind::SnapshotInstalled, published.applied_index(), None);
         Ok(())
     }
@@ -169,14 +200,14 @@ impl<M: StateMachine> RaftStateMachine<TypeConfig> for Adapter<M> {
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<SnapshotOf<TypeConfig, SnapshotData>>, io::Error> {
-        Ok(Some(self.snapshot()).filter(|snapshot| snapshot.meta.last_log_id.is_some()))
+        Ok(Some(self.replica.snapshot()).filter(|snapshot| snapshot.meta.last_log_id.is_some()))
     }
 }
 
 /// Builds the virtual snapshot.
-pub(crate) struct Builder<M: StateMachine>(Adapter<M>);
+pub(crate) struct Builder(Arc<dyn Replica>);
 
-impl<M: StateMachine> RaftSnapshotBuilder<TypeConfig> for Builder<M> {
+impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<SnapshotOf<TypeConfig, SnapshotData>, io::Error> {

@@ -18,7 +18,7 @@ use crate::log::{GroupLog, LogWriter, TailBudget, TailLimits};
 use crate::ownership::Ownership;
 use crate::snapshot::{SnapshotData, Snapshots};
 use crate::space::SpaceAlarm;
-use crate::testing::{self, Nothing};
+use crate::testing;
 use crate::types::{Entry, LogId, SnapshotMeta, StoredMembership, TypeConfig, log_id};
 
 /// Every store of the suite has an engine of its own, and a Region with peer id 0.
@@ -42,11 +42,11 @@ impl Drop for Guard {
 
 /// The suite applies entries with gaps between them, which Raft never does and which our state
 /// machine asserts: the gaps are filled with blank entries.
-struct WithoutGaps(Adapter<Nothing>);
+struct WithoutGaps(Adapter);
 
 impl RaftStateMachine<TypeConfig> for WithoutGaps {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = SnapshotBuilder<Nothing>;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         self.0.applied_state().await
@@ -71,7 +71,7 @@ impl RaftStateMachine<TypeConfig> for WithoutGaps {
         self.0.apply(stream::iter(dense)).await
     }
 
-    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<Nothing> {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         self.0.get_snapshot_builder().await
     }
 

@@ -121,17 +121,17 @@ fn take_over<M: StateMachine>(inner: &Inner<M>, lost: u64) {
 }
 
 /// What this replica does about the loss of its leader.
-struct Succession<M: StateMachine> {
-    raft: Raft<M>,
+struct Succession {
+    raft: Raft,
     /// The lost leader.
     old: u64,
     /// How many voters campaign before this one.
     place: u32,
 }
 
-impl<M: StateMachine> Succession<M> {
+impl Succession {
     /// `None` if the Region was not led by that store, or this replica has no vote.
-    fn of(region: &Region<M>, lost: u64) -> Option<Succession<M>> {
+    fn of<M: StateMachine>(region: &Region<M>, lost: u64) -> Option<Succession> {
         let raft = region.raft.get()?.clone();
         let metrics = raft.metrics().borrow_watched().clone();
         let members = &metrics.membership_config;
@@ -146,7 +146,7 @@ impl<M: StateMachine> Succession<M> {
     }
 
     /// Campaigns when it is this replica's turn, unless there is a leader by then.
-    async fn run(self, region: &Region<M>) {
+    async fn run<M: StateMachine>(self, region: &Region<M>) {
         let turn = region.config.takeover_turn;
         // The first one alone finds the term as it was.
         let (mut attempts, delay) = match self.place {
@@ -178,11 +178,7 @@ impl<M: StateMachine> Succession<M> {
 
 /// Campaigns as if a leader had handed its leadership over, unless reads rely on the promise to the
 /// old one: see the module. `vote` is what this replica has voted last.
-pub(super) async fn campaign_at_once<M: StateMachine>(
-    raft: &Raft<M>,
-    region: &Region<M>,
-    vote: Vote,
-) {
+pub(super) async fn campaign_at_once<M: StateMachine>(raft: &Raft, region: &Region<M>, vote: Vote) {
     if region.lease.is_some() {
         let _ = region.campaign().await;
         return;

@@ -102,7 +102,7 @@ impl<M: StateMachine> Region<M> {
     }
 
     /// Whether a follower answers a heartbeat that is sent now.
-    async fn answers(&self, raft: &Raft<M>, peer: u64) -> Result<bool, StoreError> {
+    async fn answers(&self, raft: &Raft, peer: u64) -> Result<bool, StoreError> {
         let asked = TypeConfig::now();
         self.heartbeat().await?;
         let answered = |now: &Metrics| {
@@ -113,13 +113,13 @@ impl<M: StateMachine> Region<M> {
     }
 
     /// Waits, for a moment, until another replica leads.
-    async fn is_led_elsewhere(&self, raft: &Raft<M>) -> bool {
+    async fn is_led_elsewhere(&self, raft: &Raft) -> bool {
         let other = |now: &Metrics| now.current_leader.is_some_and(|leader| leader != self.peer);
         raft.wait(Some(STEP)).metrics(other, "another leader").await.is_ok()
     }
 
     /// The voter did not take over: see the module.
-    async fn take_back(&self, raft: &Raft<M>, to: u64) {
+    async fn take_back(&self, raft: &Raft, to: u64) {
         let metrics = raft.metrics().borrow_watched().clone();
         let mut vote = metrics.vote;
         if metrics.state == ServerState::Leader && self.lease.is_none() {

@@ -172,7 +172,7 @@ impl<M: StateMachine> Proposer<M> {
     }
 
     /// The task. Ends when the queue is closed.
-    pub(crate) async fn run(self: Arc<Self>, raft: Raft<M>, rounds: Rounds) {
+    pub(crate) async fn run(self: Arc<Self>, raft: Raft, rounds: Rounds) {
         let mut stamps = Stamps::new();
         while let Some(bytes) = self.ready().await {
             // An entry that is large is worth a frame and a sync of its own.
@@ -238,12 +238,7 @@ impl<M: StateMachine> Proposer<M> {
     }
 
     /// Hands an entry to Raft.
-    async fn offer_to_raft(
-        self: Arc<Self>,
-        raft: Raft<M>,
-        entry: Arc<InFlightOf<M>>,
-        offer: Offer,
-    ) {
+    async fn offer_to_raft(self: Arc<Self>, raft: Raft, entry: Arc<InFlightOf<M>>, offer: Offer) {
         let data = Data::Command { epoch: offer.epoch, command: offer.command.clone() };
         let responder = Responder::new(EntryResponder {
             proposer: Arc::clone(&self),
@@ -402,7 +397,7 @@ struct EntryResponder<M: StateMachine> {
     proposer: Arc<Proposer<M>>,
     entry: Arc<InFlightOf<M>>,
     offer: Offer,
-    raft: Raft<M>,
+    raft: Raft,
     runtime: tokio::runtime::Handle,
 }
 

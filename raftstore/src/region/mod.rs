@@ -42,7 +42,7 @@ pub struct Region<M: StateMachine> {
     pub(crate) id: u64,
     pub(crate) peer: u64,
     /// The group, once it runs.
-    pub(crate) raft: OnceLock<Raft<M>>,
+    pub(crate) raft: OnceLock<Raft>,
     pub(crate) engine: Engine,
     pub(crate) clock: RegionClock,
     pub(crate) log: Arc<GroupLog>,
@@ -249,7 +249,7 @@ impl<M: StateMachine> Region<M> {
     }
 
     /// The same for a group that is about to be this Region's.
-    pub(crate) fn adjust_ticks_of(&self, raft: &Raft<M>, peers: usize) {
+    pub(crate) fn adjust_ticks_of(&self, raft: &Raft, peers: usize) {
         if self.ticks {
             raft.runtime_config().tick(peers != 1);
         }
@@ -266,7 +266,7 @@ impl<M: StateMachine> Region<M> {
     /// # Errors
     ///
     /// [`StoreError::NotReady`] while it starts, [`StoreError::Group`] if it could not.
-    pub(crate) fn group(&self) -> Result<&Raft<M>, StoreError> {
+    pub(crate) fn group(&self) -> Result<&Raft, StoreError> {
         self.raft.get().ok_or_else(|| self.not_serving().into())
     }
 

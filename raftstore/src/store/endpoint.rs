@@ -201,7 +201,7 @@ impl Handler {
     async fn vote<M: StateMachine>(
         &self,
         region: &Region<M>,
-        raft: &Raft<M>,
+        raft: &Raft,
         message: Message,
     ) -> Result<Bytes, TransportError> {
         let request: VoteRequest<TypeConfig> = wire::vote_in(message.body)?;
@@ -225,7 +225,7 @@ impl Handler {
     async fn install<M: StateMachine>(
         &self,
         region: &Region<M>,
-        raft: &Raft<M>,
+        raft: &Raft,
         body: Bytes,
     ) -> Result<Bytes, TransportError> {
         // The place is held until the install is over, and so is the claim of the shape.

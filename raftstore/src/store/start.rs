@@ -256,10 +256,10 @@ impl<M: StateMachine> Inner<M> {
             unlisted: self.unlisted(id, peer),
         };
         let may_be_quiet = recovered && !config.quiet().is_zero();
-        let settings = Arc::new(group::settings(config, id, !may_be_quiet)?);
+        let settings = group::settings(config, id, !may_be_quiet)?;
         let log = LogStore::new(Arc::clone(&region.log), self.writer.clone(), peer);
         *region.gone.lock() = Some(gone);
-        let starting = self.handle.spawn(Raft::<M>::new(peer, settings, links, log, adapter));
+        let starting = group::start(&self.handle, peer, settings, links, log, adapter);
         let raft = starting.await.map_err(|error| {
             if error.is_panic() {
                 region.failure_handler().panicked("the start of the group", &error.to_string());
@@ -314,7 +314,7 @@ impl<M: StateMachine> Inner<M> {
     }
 
     /// Neither votes nor campaigns until the quiet period is over.
-    fn keep_quiet(&self, id: u64, raft: Raft<M>) {
+    fn keep_quiet(&self, id: u64, raft: Raft) {
         let until = Instant::now() + self.config.quiet();
         self.quiet.write().insert(id, until);
         self.handle.spawn(async move {
@@ -332,7 +332,7 @@ impl<M: StateMachine> Inner<M> {
 /// The newest configuration in a group's log.
 async fn effective<M: StateMachine>(
     region: &Region<M>,
-    raft: &Raft<M>,
+    raft: &Raft,
 ) -> Result<Effective, StoreError> {
     let peer = region.peer;
     let read = raft.with_raft_state(move |state| {

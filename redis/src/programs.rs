@@ -1,0 +1,70 @@
+//! The two programs, from their command line to their exit code.
+//!
+//! They are here and not in `bin` because a future is compiled in the crate that polls it: each
+//! program would compile the whole server again. [`launch`] tells how a process starts and exits.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use crate::cluster::Membership;
+use crate::config::{Program, Settings};
+use crate::launch;
+use crate::node::{Deployment, Directory, Node, NodeError};
+
+/// How long a stop may wait until other stores lead the Regions that this one leads.
+const HAND_OVER: Duration = Duration::from_secs(10);
+
+/// Runs `neokv`, the standalone server.
+#[must_use]
+pub fn neokv() -> ExitCode {
+    launch::run(Program::Neokv, serve_standalone)
+}
+
+/// Runs `neostore`, one store of a cluster.
+///
+/// ```text
+/// directory ─▶ join the cluster ─▶ node, without clients ─▶ store port, heartbeats to meta
+///           ─▶ namespaces are known ─▶ client port ─▶ NEOKV_READY
+/// signal    ─▶ leader transfer ─▶ heartbeats stop ─▶ clients are closed ─▶ exit
+/// ```
+#[must_use]
+pub fn neostore() -> ExitCode {
+    launch::run(Program::Neostore, serve_in_cluster)
+}
+
+/// Serves until a signal asks for a clean stop, or a Region cannot go on: a part of the keyspace
+/// would be missing.
+async fn serve_standalone(settings: Settings) -> Result<(), NodeError> {
+    let deployment = Deployment::standalone(settings.config.initial_regions);
+    let mut node = Node::open(settings, deployment).await?;
+    let outcome = launch::serve_until_stopped(&mut node, Node::failed).await;
+    node.stop().await;
+    outcome
+}
+
+/// Serves until a signal asks for a clean stop. A Region that has failed is no reason to end: the
+/// others have replicas of it.
+async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeError> {
+    let directory = Directory::open(&settings.config).await?;
+    let membership = Membership::join(&mut settings.config, &directory).await?;
+    let mut node = Node::open_in(directory, settings, membership.deployment()).await?;
+    let link = match membership.begin(&node).await {
+        Ok(link) => link,
+        Err(error) => {
+            node.stop().await;
+            return Err(error);
+        }
+    };
+    link.ready().await;
+    let outcome = launch::serve_until_stopped(&mut node, async |_| std::future::pending().await);
+    let outcome = outcome.await;
+    // While clients are still served: they are told who leads now.
+    let left = node.context().store.hand_over_leaderships(HAND_OVER).await;
+    if left > 0 {
+        tracing::warn!(regions = left, "no other store took over their leadership; one will");
+    }
+    let connections = link.stop().await;
+    node.stop().await;
+    connections.close().await;
+    outcome
+}
