@@ -1,91 +1,134 @@
-# NeoKV's verbs. `make` alone lists them.
-#
-# The build directory lies outside the sources: RocksDB takes many minutes to compile once, and a
-# fresh checkout finds it again there. One Cargo profile serves the server, the tests and the
-# benchmarks for the same reason.
+# `make` alone lists the targets. docs/develop.md explains profiles and caches.
 SHELL := /bin/bash
-export CARGO_TARGET_DIR ?= $(HOME)/.cache/neokv/target
 export PATH := $(HOME)/.cargo/bin:$(PATH)
-
-# A compiler cache, where there is one, compiles RocksDB once for all checkouts and after every
-# `cargo clean`. Else RocksDB is compiled in large pieces, in a third of the time. (By the PATH:
-# Cargo would compile it again whenever CXX changes.)
-ifeq ($(origin CXX),default)
-ifneq ($(shell command -v ccache),)
-export CXX := ccache c++
-else
-export PATH := $(CURDIR)/scripts/compiler:$(PATH)
-endif
-endif
+export CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
 
 CARGO ?= cargo
 ARGS ?=
-BIN_DIR := $(CARGO_TARGET_DIR)/debug
+PREFIX ?= /usr/local
+BIN_DIR := $(CARGO_TARGET_DIR)/release
+PROGRAMS := neokv neostore neometa neoctl neotui
+
+# Always the whole workspace: another selection of packages changes the features of dependencies,
+# and compiles them again.
+WORKSPACE := --workspace --locked
+BUILD := $(CARGO) build --release $(WORKSPACE)
+
+# nextest runs all test programs in one pool. Without it they run one after the other.
+ifeq ($(shell PATH="$(PATH)" command -v cargo-nextest),)
+RUN_TESTS := $(CARGO) test $(WORKSPACE) --tests
+else
+RUN_TESTS := $(CARGO) nextest run $(WORKSPACE)
+endif
 
 # The rules rely on their order, also under `make -j`: what a build needs is installed, or refused,
 # before RocksDB compiles.
 .NOTPARALLEL:
 
-.PHONY: help setup build run cluster test lint fix bench bench-cluster bench-tui fuzz crash chaos histories oracle ci
+.PHONY: help setup rocksdb build run cluster install dist test test-one test-long test-package lint fix \
+	record-release bench bench-cluster bench-tui oracle crash chaos histories fuzz ci
 
 help: ## Show this list
-	@awk -F ':[a-z ]*## ' '/^[a-z-]+:[a-z ]*## / { printf "  make %-13s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':[a-z ]*## ' '/^[a-z-]+:[a-z ]*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## Install what build, tests and benchmarks need (apt-get when root, else it says what is missing)
+setup: ## Install what tests and benchmarks need (with apt-get as root; otherwise list what is missing)
 	@scripts/setup
 
-build: ## Set up and build everything
+# RocksDB is the longest step, and Cargo would start it late.
+rocksdb:
 	@scripts/setup build
-	$(CARGO) build --workspace --locked
+	@scripts/target-dir prepare release
+	$(CARGO) build --release --locked --package rust-librocksdb-sys
 
-run: ## Build and start the server: make run ARGS='--port 7000 --dir /tmp/data'
+build: rocksdb ## Set up, and build the five programs into target/release
+	$(BUILD) $(PROGRAMS:%=--bin %)
+	@scripts/target-dir save release
+
+run: rocksdb ## Set up, build and start a server: make run ARGS='--port 7000 --dir /tmp/data'
+	$(BUILD) --bin neokv
+	@scripts/target-dir save release
+	@exec "$(BIN_DIR)/neokv" $(ARGS)
+
+cluster: build ## Run three meta servers and three stores until Ctrl-C: make cluster ARGS='--port 7001'
+	@exec "$(BIN_DIR)/neoctl" playground $(ARGS)
+
+install: build ## Install programs, man pages, completions and systemd units: make install PREFIX=~/.local
+	$(BUILD) --bin neokv-manuals
+	@DESTDIR="$(DESTDIR)" scripts/install "$(BIN_DIR)" "$(PREFIX)"
+
+dist: build ## Build a tarball and a .deb into dist/
+	$(BUILD) --bin neokv-manuals
+	@scripts/dist "$(BIN_DIR)" dist
+
+test: setup lint ## Set up, lint, and run the test suite
+	$(CARGO) test $(WORKSPACE) --no-run --quiet
+	@scripts/target-dir save debug
+	$(RUN_TESTS) --no-fail-fast
+	$(CARGO) test $(WORKSPACE) --doc
+	$(CARGO) test $(WORKSPACE) --test rust_api
+	$(CARGO) package $(WORKSPACE) --exclude neokv-tests --exclude neokv-release --no-verify --allow-dirty --quiet
+	@scripts/target-dir prepare fuzz
+	CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/fuzz" fuzz/run all 5
+	@scripts/target-dir save fuzz
+
+test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
+	$(if $(T),,$(error name the tests to run: make test-one T=hash::tests))
+	@scripts/target-dir prepare debug
+	$(RUN_TESTS) $(ARGS) -- $(T)
+
+test-long: setup build ## Run the suite at full length in the release profile, then the long fault runs
+	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast
+	$(MAKE) test-package oracle crash histories chaos fuzz ARGS=
+
+test-package: ## Check that every crate builds from its .crate file alone
 	@scripts/setup build
-	$(CARGO) build --workspace --locked
-	@exec $(BIN_DIR)/neokv $(ARGS)
+	$(CARGO) package $(WORKSPACE) --exclude neokv-tests --exclude neokv-release --allow-dirty
 
-cluster: ## Three meta servers and three stores on this machine, until Ctrl-C: make cluster ARGS='--port 7001'
-	@scripts/setup build
-	$(CARGO) build --workspace --locked
-	@exec $(BIN_DIR)/neoctl playground $(ARGS)
-
-test: setup lint ## Set up, check formatting and lints, run every test
-	$(CARGO) test --workspace --locked
-	CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/fuzz fuzz/run all 5
-
-lint: ## Check formatting, lints and documentation, change no source
-	@scripts/setup build
+lint: ## Check formatting, lints, documentation and shell scripts
+	@scripts/setup lint
+	@scripts/target-dir prepare debug
+	shellcheck scripts/* fuzz/run .ci/run packaging/deb/p*
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
-	RUSTDOCFLAGS='-D warnings' $(CARGO) doc --workspace --no-deps --document-private-items --locked --quiet
+	$(CARGO) build --locked --package rust-librocksdb-sys
+	$(CARGO) clippy $(WORKSPACE) --all-targets --test rust_api -- -D warnings
+	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(WORKSPACE) --no-deps --document-private-items --quiet
 
 fix: ## Format the sources
 	$(CARGO) fmt --all
 
-bench: setup build ## Print NeoKV against Redis in the same run: make bench ARGS='--rounds 1 --only set'
-	@$(BIN_DIR)/bench $(ARGS)
+record-release: setup ## At a release: add today's interfaces to release/promised
+	NEOKV_RECORD_RELEASE=1 $(CARGO) test $(WORKSPACE) --test it --test rust_api -- released_
 
-bench-cluster: ## Print a cluster of NeoKV against etcd in the same run: make bench-cluster ARGS='--rounds 1 --only set'
+bench: setup build ## Compare NeoKV with Redis in one run: make bench ARGS='--rounds 1 --only set'
+	$(BUILD) --bin $@
+	@"$(BIN_DIR)/$@" $(ARGS)
+
+bench-cluster: build ## Compare a cluster with etcd in one run: make bench-cluster ARGS='--rounds 1 --only set'
 	@scripts/setup etcd
-	$(CARGO) build --workspace --locked
-	@$(BIN_DIR)/bench-cluster $(ARGS)
+	$(BUILD) --bin $@
+	@"$(BIN_DIR)/$@" $(ARGS)
 
-bench-tui: setup build ## Print what it costs a busy server and a busy cluster that neotui watches
-	@scripts/bench-tui $(BIN_DIR) $(ARGS)
+bench-tui: setup build ## Measure what neotui costs a busy server and a busy cluster
+	@scripts/bench-tui "$(BIN_DIR)" $(ARGS)
 
-oracle: setup build ## Millions of random commands, every reply compared with redis-server's: make oracle ARGS='--commands 5000000'
-	@$(BIN_DIR)/oracle $(ARGS)
+oracle: setup build ## Compare the replies to millions of random commands with Redis: make oracle ARGS='--commands 5000000'
+	$(BUILD) --bin $@
+	@"$(BIN_DIR)/$@" $(ARGS)
 
-crash: setup build ## Five hundred kills under load and during recovery, every acknowledged write is there once: make crash ARGS='--kills 50'
-	@$(BIN_DIR)/crash $(ARGS)
+crash: setup build ## Kill a server 500 times and check every acknowledged write: make crash ARGS='--kills 50'
+	$(BUILD) --bin $@
+	@"$(BIN_DIR)/$@" $(ARGS)
 
-chaos: setup build ## A cluster of processes under load and faults, every answer checked: make chaos ARGS='--minutes 10 --seed 7'
-	@$(BIN_DIR)/chaos $(ARGS)
+chaos: setup build ## Check linearizability of a cluster under faults: make chaos ARGS='--minutes 10 --seed 7'
+	$(BUILD) --bin $@
+	@"$(BIN_DIR)/$@" $(ARGS)
 
-histories: setup ## Raft groups in one thread, crashes and lost messages drawn from thousands of seeds: make histories ARGS=5000..9000
-	NEOKV_HISTORIES=$(or $(ARGS),0..5000) $(CARGO) test -p neokv-raftstore --test it --locked whatever_happens
+histories: setup build ## Simulate Raft groups with crashes and lost messages: make histories ARGS=5000..9000
+	NEOKV_HISTORIES=$(or $(ARGS),0..5000) $(CARGO) test --release --locked -p neokv-raftstore --test it whatever_happens
 
-fuzz: setup ## Fuzz the RESP parser and every decoder for half a minute each: make fuzz ARGS='explain 600'
-	@CARGO_TARGET_DIR=$(CARGO_TARGET_DIR)/fuzz fuzz/run $(ARGS)
+fuzz: setup ## Fuzz the RESP parser and every decoder for 30 s each: make fuzz ARGS='explain 600'
+	@scripts/target-dir prepare fuzz
+	@CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/fuzz" fuzz/run $(ARGS)
 
-ci: ## What continuous integration runs
+ci: ## Run what continuous integration runs
 	@.ci/run

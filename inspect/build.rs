@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-const FOLDER: &str = "../raftstore/proto";
+/// Holds a link to the file of `neokv-raftstore`, which `cargo package` turns into a copy.
+const FOLDER: &str = "proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed={FOLDER}/inspection.proto");

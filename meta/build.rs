@@ -4,13 +4,14 @@
 use std::error::Error;
 
 const PROTO: &str = "proto/api.proto";
-const RECORDS: &str = "../encoding/proto";
+/// A link to the file of `neokv-encoding`, which `cargo package` turns into a copy.
+const RECORDS: &str = "proto/meta.proto";
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed={PROTO}");
-    println!("cargo:rerun-if-changed={RECORDS}/meta.proto");
+    println!("cargo:rerun-if-changed={RECORDS}");
     println!("cargo:rerun-if-changed=build.rs");
-    let files = protox::compile([PROTO], ["proto", RECORDS])?;
+    let files = protox::compile([PROTO], ["proto"])?;
     tonic_prost_build::configure()
         .bytes(".")
         .extern_path(".neokv.meta", "::neokv_encoding::meta::proto")

@@ -24,7 +24,7 @@ use crate::profile;
 use crate::target::{About, Target};
 
 /// The script puts the name of its shell into this variable.
-const VARIABLE: &str = "NEOCTL_COMPLETE";
+pub const VARIABLE: &str = "NEOCTL_COMPLETE";
 
 /// How long Tab waits for a server, unless `--timeout` is given.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -85,6 +85,9 @@ pub mod families;
 mod health;
 pub mod identity;
 #[cfg(test)]
+#[path = "../../tests/tests/it/length.rs"]
+mod length;
+#[cfg(test)]
 #[path = "../tests/it/log_bytes.rs"]
 mod log_bytes;
 mod maintenance;

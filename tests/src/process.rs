@@ -16,6 +16,8 @@ use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net as unix;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
@@ -394,7 +396,12 @@ pub fn free_port() -> io::Result<u16> {
     let first = u16::try_from(std::process::id() % 1000 * 10).map_err(io::Error::other)?;
     for _ in 0..12_000 {
         let port = 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed) % 12_000) % 12_000;
+        // Tests in other processes must not take the port while its server is down. An abstract
+        // socket reserves it until this process exits.
+        let name = unix::SocketAddr::from_abstract_name(format!("neokv-test-port-{port}"))?;
+        let Ok(reservation) = unix::UnixDatagram::bind_addr(&name) else { continue };
         if TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
+            std::mem::forget(reservation);
             return Ok(port);
         }
     }

@@ -75,12 +75,17 @@ pub(crate) struct Args {
     pub(crate) panic: bool,
 }
 
+/// The command line of `neotui`, with its environment variables.
+#[must_use]
+pub fn command() -> clap::Command {
+    // A screen should show soon that a server is unreachable.
+    variables::declare(Args::command()).mut_arg("timeout", |timeout| timeout.default_value("2s"))
+}
+
 impl Args {
     /// Those of this process. Help and mistakes end it.
     pub(crate) fn read() -> Result<Args, CliError> {
-        // A screen should show soon that somebody is silent.
-        let command = variables::declare(Args::command())
-            .mut_arg("timeout", |timeout| timeout.default_value("2s"));
+        let command = command();
         let mut matches = command.clone().get_matches();
         if let Some(name) = matches.get_one::<String>("profile") {
             matches = environment::with_process(|environment| {

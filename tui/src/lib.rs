@@ -58,6 +58,7 @@ use neoctl::survey::Surveyor;
 use neoctl::{CliError, environment};
 
 use self::args::Args;
+pub use self::args::command;
 use self::once::Once;
 use self::update::Message;
 

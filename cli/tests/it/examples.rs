@@ -16,7 +16,7 @@ use crate::real::Real;
 use crate::stores;
 
 /// How examples name a cluster.
-const META: &str = "neoctl --meta 10.0.0.1:8010 ";
+pub const META: &str = "neoctl --meta 10.0.0.1:8010 ";
 
 /// Commands that ask the stores, which then must be real.
 const OF_STORES: [&str; 10] = [
@@ -51,7 +51,7 @@ fn example(line: &str) -> Option<String> {
 }
 
 /// Runs an example on the live cluster.
-fn run_live(example: &str, live: &Live) -> (u8, String, String) {
+pub fn run_live(example: &str, live: &Live) -> (u8, String, String) {
     let line = example.replace(",10.0.0.2:8010", "").replace("10.0.0.1:8010", &live.address);
     let words = neokv_resp::inline::split_args(line.as_bytes()).unwrap();
     let arguments = words.into_iter().map(OsString::from_vec).collect();
@@ -60,7 +60,7 @@ fn run_live(example: &str, live: &Live) -> (u8, String, String) {
 }
 
 /// Runs an example on the small store.
-fn run(example: &str, dir: &Path) -> (u8, String, String) {
+pub fn run(example: &str, dir: &Path) -> (u8, String, String) {
     // Input redirected by a shell is the key of a record here.
     let (line, stdin) = match example.split_once(" < ") {
         Some((line, _file)) => (line, &b"\x2f\x96\0\0\0\0foo"[..]),
@@ -85,7 +85,7 @@ fn run(example: &str, dir: &Path) -> (u8, String, String) {
 }
 
 /// All examples. The guides for clusters and the README's part on them take NEOKV_META as set.
-fn all() -> BTreeSet<String> {
+pub fn all() -> BTreeSet<String> {
     let (cluster, inside) =
         include_str!("../../../README.md").split_once("## Look inside").unwrap();
     let of = |texts: &[&str]| {
@@ -106,7 +106,7 @@ fn all() -> BTreeSet<String> {
     found.into_iter().collect()
 }
 
-fn needs_stores(example: &str) -> bool {
+pub fn needs_stores(example: &str) -> bool {
     example.contains("--meta") && OF_STORES.iter().any(|word| example.contains(word))
 }
 

@@ -9,6 +9,8 @@ mod golden;
 #[cfg(test)]
 mod inverse;
 #[cfg(test)]
+mod json_fields;
+#[cfg(test)]
 mod lessons;
 #[cfg(test)]
 mod live;
@@ -16,6 +18,9 @@ mod live;
 mod online;
 #[cfg(test)]
 mod process;
+#[cfg(test)]
+#[path = "../../../release/tests/it/promised.rs"]
+mod promised;
 #[cfg(test)]
 mod real;
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -24,7 +26,11 @@ fn free_port() -> u16 {
     loop {
         let port = 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000;
         let port = u16::try_from(port).unwrap();
+        // The reservation of `neokv_tests::process::free_port`, for tests in other processes.
+        let name = SocketAddr::from_abstract_name(format!("neokv-test-port-{port}")).unwrap();
+        let Ok(reservation) = UnixDatagram::bind_addr(&name) else { continue };
         if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            std::mem::forget(reservation);
             return port;
         }
     }

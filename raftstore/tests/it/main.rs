@@ -15,6 +15,9 @@ mod full_disk;
 mod grpc;
 mod installs;
 mod known_bugs;
+#[cfg(test)]
+#[path = "../../../tests/tests/it/length.rs"]
+mod length;
 mod many;
 mod node;
 mod pace;

@@ -7,5 +7,8 @@
 
 mod binary;
 mod harness;
+#[cfg(test)]
+#[path = "../../../tests/tests/it/length.rs"]
+mod length;
 mod server;
 mod tls;

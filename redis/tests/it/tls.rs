@@ -15,6 +15,7 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName}
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use crate::harness::{DEADLINE, Server, run};
+use crate::length::short_or_long;
 
 /// Files of an authority, and of a certificate for loopback that it has signed.
 struct Files {
@@ -112,7 +113,8 @@ fn a_long_pipeline_and_long_values_pass_through_tls() {
     let server = files.serve(dir.path(), false, &[]);
     let mut client = files.connect(&server, false);
     for _ in 0..3 {
-        let count = 50_000;
+        // Each SET waits for the GET before it, so each is a sync of its own.
+        let count = short_or_long(3_000, 50_000);
         client.write_all("SET a 1\r\nGET a\r\nPING\r\n".repeat(count).as_bytes()).expect("send");
         expect(&mut client, &"+OK\r\n$1\r\n1\r\n+PONG\r\n".repeat(count));
     }

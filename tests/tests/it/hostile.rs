@@ -11,6 +11,7 @@ use neokv_tests::bench::procfs;
 use neokv_tests::client::Connection;
 use neokv_tests::process::Server;
 
+use crate::length::short_or_long;
 use crate::support::{array, ask, check, info, neokv, noise, peak, resident, until};
 
 const MB: u64 = 1 << 20;
@@ -528,7 +529,7 @@ fn commands_over_many_keys_do_not_hold_up_other_clients() {
     ] {
         let command = [start, &names.iter().map(String::as_str).collect::<Vec<_>>()].concat();
         let before = used();
-        for _ in 0..4 {
+        for _ in 0..short_or_long(1, 4) {
             assert!(!c.call(&command).unwrap().is_error());
         }
         let after = used();

@@ -32,6 +32,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "neokv-resp",
         ],
     ),
+    ("neokv-release", &["neokv-meta", "neokv-redis", "neoctl", "neotui"]),
     ("neokv-tests", &["neokv-check", "neokv-encoding", "neokv-meta", "neokv-resp"]),
 ];
 
@@ -43,7 +44,7 @@ const HOMES: &[(&str, &[&str])] = &[
         "tokio",
         &["neokv-raftstore", "neokv-redis", "neokv-meta", "neokv-inspect", "neoctl", "neokv-tests"],
     ),
-    ("clap", &["neokv-redis", "neokv-meta", "neoctl", "neotui"]),
+    ("clap", &["neokv-redis", "neokv-meta", "neoctl", "neotui", "neokv-release"]),
     ("ratatui", &["neotui"]),
 ];
 

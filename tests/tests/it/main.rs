@@ -25,6 +25,8 @@ mod introspection;
 #[cfg(test)]
 mod layering;
 #[cfg(test)]
+mod length;
+#[cfg(test)]
 mod modules;
 #[cfg(test)]
 mod offline;

@@ -6,6 +6,8 @@ use neokv_tests::oracle::compare::sorted;
 use neokv_tests::oracle::{Protocol, Run};
 use neokv_tests::process::Server;
 
+use crate::length::short_or_long;
+
 fn agree(seed: u64, protocol: Protocol, commands: u64) {
     compare(seed, protocol, commands, |run| run);
 }
@@ -21,12 +23,12 @@ fn compare(seed: u64, protocol: Protocol, commands: u64, how: fn(Run) -> Run) {
 
 #[test]
 fn replies_agree_in_resp2() {
-    agree(20_261, Protocol::Resp2, 30_000);
+    agree(20_261, Protocol::Resp2, short_or_long(12_000, 30_000));
 }
 
 #[test]
 fn replies_agree_in_resp3() {
-    agree(20_262, Protocol::Resp3, 30_000);
+    agree(20_262, Protocol::Resp3, short_or_long(12_000, 30_000));
 }
 
 #[test]

@@ -65,7 +65,7 @@ fn a_cluster_does_what_the_readme_says() {
     let mut before = "redis-cli() { command redis-cli --no-raw \"$@\"; }\n".to_owned();
     for (command, expected) in steps {
         let mut command = command
-            .replace("~/.cache/neokv/target/debug", programs.parent().unwrap().to_str().unwrap())
+            .replace("$PWD/target/release", programs.parent().unwrap().to_str().unwrap())
             .replace("neokv-cluster", cluster.0.data().to_str().unwrap());
         for place in [0, 1, 2, 200, 201, 202] {
             command = command.replace(&(PORT + place).to_string(), &(port + place).to_string());

@@ -27,6 +27,7 @@ use neokv_redis::node::{Deployment, Node};
 use neokv_tests::client::Connection;
 use neokv_tests::oracle::generator::Generator;
 
+use crate::length::short_or_long;
 use crate::support::{noise, until};
 
 const STORES: [u64; 3] = [1, 2, 3];
@@ -171,7 +172,7 @@ impl Commands {
     /// Sends pipelines to the leader, and lets replicas flush between them.
     fn pipelines(&mut self, leader: u16, replicas: &[Replica]) {
         let mut connection = Connection::open(leader).unwrap();
-        for _ in 0..PIPELINES {
+        for _ in 0..short_or_long(PIPELINES / 3, PIPELINES) {
             self.pipeline(&mut connection);
             for replica in replicas {
                 let engine = &replica.node.context().engine;

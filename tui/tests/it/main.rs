@@ -5,6 +5,9 @@ mod examples;
 #[cfg(test)]
 mod golden;
 #[cfg(test)]
+#[path = "../../../tests/tests/it/length.rs"]
+mod length;
+#[cfg(test)]
 mod promises;
 #[cfg(test)]
 #[path = "../../../inspect/tests/it/stores.rs"]

@@ -6,6 +6,7 @@ use neotui::query::{Answer, Query};
 use neotui::update::{Effect, Message, Mouse, Taught, update};
 
 use crate::golden::Program;
+use crate::length::short_or_long;
 use crate::story;
 
 #[test]
@@ -22,7 +23,7 @@ fn no_keys_and_no_size_make_it_panic() {
         if source != "story" {
             program.store(source);
         }
-        for step in 0..2500 {
+        for step in 0..short_or_long(800, 2500) {
             let (x, y) = if random.bool() {
                 (random.u16(..140), random.u16(..50))
             } else {

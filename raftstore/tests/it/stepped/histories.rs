@@ -29,6 +29,7 @@ use neokv_raftstore::{
 use tokio::task::JoinHandle;
 
 use super::{Cluster, PROMISE};
+use crate::length::short_or_long;
 use crate::toy::{Command, Reply, Toy, slot, sum};
 
 /// The keys that are written: of different slots.
@@ -84,7 +85,7 @@ struct History {
 fn whatever_happens_no_write_is_lost_or_doubled() {
     let seeds = std::env::var("NEOKV_HISTORIES").ok();
     let seeds = seeds.as_deref().and_then(|text| text.split_once(".."));
-    let (first, last) = seeds.map_or((0, 12), |(from, to)| {
+    let (first, last) = seeds.map_or((0, short_or_long(4, 12)), |(from, to)| {
         (from.parse().expect("a number"), to.parse().expect("a number"))
     });
     for seed in first..last {

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use neokv_resp::client::Value;
 use neokv_tests::client::Connection;
 
+use crate::length::short_or_long;
 use crate::support::{Both, check, neokv, send, show, text};
 
 /// Elements that are there all the time, and the most steps that a walk may take.
@@ -73,7 +74,8 @@ fn every_stable_element_is_seen_while_others_come_and_go() {
     ] {
         fill(&mut c, |n| words(add.replace("ELEMENT", &format!("stable:{n}"))));
         fill(&mut c, |n| words(add.replace("ELEMENT", &format!("moving:{n}"))));
-        for count in [1, 10, 100] {
+        // One element at a time takes thousands of steps, each with four writes.
+        for count in [short_or_long(4, 1), 10, 100] {
             let seen = walk(&mut c, command, &format!("COUNT {count}"), pairs, |c, steps| {
                 // Some elements are removed, some added, some added again, also next to the cursor.
                 for (line, n) in [

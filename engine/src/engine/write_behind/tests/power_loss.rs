@@ -15,6 +15,7 @@ use neokv_encoding::key;
 
 use crate::disk_trace::{Disk, Event, Loss, note, record, without_syncs};
 use crate::engine::{Durability, Engine};
+use crate::length::short_or_long;
 use crate::marker;
 use crate::options::{DamagedLog, Options};
 use crate::recovery;
@@ -128,7 +129,12 @@ impl Trace {
 
     /// Loses power after each event, in several ways. Returns how many images were opened, or how
     /// the first was broken.
-    fn survive(&self, mut promise: Promise) -> Result<usize, String> {
+    fn survive(&self, promise: Promise) -> Result<usize, String> {
+        self.survive_sampled(promise, 1)
+    }
+
+    /// As [`Trace::survive`], but opens only every `stride`-th image. Returns how many there are.
+    fn survive_sampled(&self, mut promise: Promise, stride: usize) -> Result<usize, String> {
         let (mut disk, mut seen) = (self.before.clone(), BTreeSet::new());
         for (at, event) in self.events.iter().enumerate() {
             disk.play(event);
@@ -144,7 +150,7 @@ impl Trace {
             let whole = [Loss::Nothing, Loss::Everything, Loss::Names, Loss::Bytes];
             for loss in whole.into_iter().chain([some]) {
                 let image = disk.lose_power(loss);
-                if seen.insert((image.digest(), promise)) {
+                if seen.insert((image.digest(), promise)) && seen.len() % stride == 0 {
                     let found = promise.is_kept(image.restore().path());
                     found.map_err(|error| {
                         format!("{error}\n{promise:?}, {loss:?} after event {at}: {event:.100?}")
@@ -226,13 +232,17 @@ fn is_marked(dir: &Path) -> crate::Result<bool> {
 
 #[test]
 fn a_power_loss_at_any_moment_leaves_the_state_of_one_round_and_the_log_behind_it() {
-    let images = Trace::of_rounds("rounds").survive(Promise::default()).unwrap();
+    let images = Trace::of_rounds("rounds")
+        .survive_sampled(Promise::default(), short_or_long(3, 1))
+        .unwrap();
     assert!(images > 150, "{images}");
 }
 
 #[test]
 fn files_follow_files_and_nothing_else_syncs_what_is_logged() {
-    let images = Trace::of_rounds("unsynced").survive(Promise::default()).unwrap();
+    let images = Trace::of_rounds("unsynced")
+        .survive_sampled(Promise::default(), short_or_long(3, 1))
+        .unwrap();
     assert!(images > 150, "{images}");
 }
 

@@ -1,0 +1,21 @@
+# An image from the tarball of `make dist`:
+#
+#   make dist && docker build -t neokv .
+#   docker run -p 127.0.0.1:16379:16379 -v neokv:/var/lib/neokv neokv
+#
+# The base needs a glibc at least as new as that of the machine that ran `make dist`.
+ARG BASE=debian:trixie-slim
+
+FROM ${BASE} AS unpacked
+ADD dist/neokv-*-linux.tar.gz /unpacked/
+RUN mv /unpacked/neokv-* /unpacked/local
+
+FROM ${BASE}
+COPY --from=unpacked /unpacked/local/bin/ /usr/local/bin/
+RUN useradd --system --user-group --home-dir /var/lib/neokv neokv \
+    && install -d -o neokv -g neokv /var/lib/neokv
+USER neokv
+WORKDIR /var/lib/neokv
+VOLUME /var/lib/neokv
+EXPOSE 16379
+CMD ["neokv", "--bind", "0.0.0.0", "--dir", "/var/lib/neokv"]

@@ -1,0 +1,12 @@
+//! What a release ships works, and what earlier releases promised still holds.
+
+#[cfg(test)]
+mod installation;
+#[cfg(test)]
+mod interface;
+#[cfg(test)]
+mod promised;
+#[cfg(test)]
+mod services;
+#[cfg(test)]
+mod stored_data;

@@ -1,0 +1,129 @@
+//! Directories that released programs wrote open whole, and take writes.
+//!
+//! Each archive in `release/samples` has `expected.json` with every key's type, value and expiry.
+//! Its servers were killed right after the last write, so some keys are only in the Raft log.
+
+use std::collections::VecDeque;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::process::Command;
+
+use neokv_resp::client::Value as Reply;
+use neokv_tests::cluster::client::{Client, Outcome};
+use neokv_tests::cluster::sandbox;
+use neokv_tests::process::{Server, built_binary};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// Unpacks a sample, and reads its `expected.json`.
+fn unpack(sample: &str) -> (TempDir, Value) {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("samples/{sample}.tar.gz"));
+    let dir = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(archive).arg("--no-same-owner").current_dir(&dir);
+    assert!(tar.status().unwrap().success());
+    let expected = std::fs::read(dir.path().join("expected.json")).unwrap();
+    (dir, serde_json::from_slice(&expected).unwrap())
+}
+
+fn text(reply: &Reply) -> String {
+    reply.as_text().unwrap_or_else(|| panic!("expected text, got {reply:?}")).to_owned()
+}
+
+/// A key in the form of `expected.json`.
+fn read_key(call: &mut impl FnMut(&[&str]) -> Reply, key: &str) -> Value {
+    let kind = text(&call(&["TYPE", key]));
+    let Reply::Integer(expiry) = call(&["PEXPIRETIME", key]) else { panic!("{key}: no expiry") };
+    let mut texts = |words: &[&str]| match call(words) {
+        Reply::Array(replies) => replies.iter().map(text).collect(),
+        reply => vec![text(&reply)],
+    };
+    let value = match kind.as_str() {
+        "string" => json!(texts(&["GET", key])[0]),
+        "list" => json!(texts(&["LRANGE", key, "0", "-1"])),
+        "zset" => json!(texts(&["ZRANGE", key, "0", "-1", "WITHSCORES"])),
+        "set" => {
+            let mut members = texts(&["SMEMBERS", key]);
+            members.sort();
+            json!(members)
+        }
+        "hash" => {
+            let pairs = texts(&["HGETALL", key]);
+            pairs.chunks(2).map(|pair| (pair[0].clone(), json!(pair[1]))).collect()
+        }
+        _ => Value::Null,
+    };
+    json!({"type": kind, "value": value, "expires_at_ms": expiry})
+}
+
+/// Compares every key, and writes one more.
+fn check_keys(mut call: impl FnMut(&[&str]) -> Reply, expected: &Value) {
+    let keys = expected["keys"].as_object().unwrap();
+    assert!(keys.len() >= 300);
+    for (key, stored) in keys {
+        assert_eq!(&read_key(&mut call, key), stored, "{key}");
+    }
+    assert_eq!(call(&["SADD", "upgraded", "yes"]), Reply::Integer(1));
+    assert_eq!(call(&["DEL", "upgraded"]), Reply::Integer(1));
+}
+
+/// Runs `neoctl` on a stopped server's directory with its log applied, and returns the answer.
+fn inspect(dir: &Path, words: &[&str]) -> Value {
+    let mut neoctl = Command::new(built_binary("neoctl").unwrap());
+    neoctl.args(["--replay", "-o", "json", "--dir"]).arg(dir).args(words);
+    let output = neoctl.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice::<Value>(&output.stdout).unwrap()["answer"].take()
+}
+
+/// The directory is consistent, and has no key beside the expected ones.
+fn check_files(dir: &Path, expected: &Value) {
+    inspect(dir, &["verify"]);
+    let count = expected["keys"].as_object().unwrap().len();
+    assert_eq!(inspect(dir, &["store", "show"])["keys"], count);
+}
+
+#[test]
+fn a_standalone_directory_of_format_2_opens_whole() {
+    let (dir, expected) = unpack("format-2-bd4e984-standalone");
+    let data = dir.path().join("data");
+    check_files(&data, &expected);
+    let mut server = Server::neokv_in(&data, &[]).unwrap();
+    // The second round reads what this release has made of the directory.
+    for _ in 0..2 {
+        let mut connection = server.connect().unwrap();
+        check_keys(|words| connection.call(words).unwrap(), &expected);
+        server.restart().unwrap();
+    }
+    assert!(server.terminate().unwrap().success());
+    check_files(&data, &expected);
+}
+
+#[test]
+fn a_cluster_of_format_2_opens_whole() {
+    // The directories name the ports that the cluster had, so it gets a network of its own.
+    if !sandbox::test("stored_data::a_cluster_of_format_2_opens_whole") {
+        return;
+    }
+    let (dir, expected) = unpack("format-2-bd4e984-cluster");
+    let mut servers = Vec::new();
+    for (name, line) in expected["commands"].as_object().unwrap() {
+        let words = line.as_array().unwrap().iter().map(|word| word.as_str().unwrap());
+        let words: Vec<&str> = words.filter(|word| *word != "--dir" && word != name).collect();
+        let program = vec![built_binary(words[0]).unwrap().into()];
+        let data = dir.path().join(name);
+        servers.push(Server::member(program, &[], &words[1..], Some(&data)).unwrap());
+    }
+    let stores = &mut servers[1..];
+    let addresses = stores.iter().map(|it| SocketAddr::from((Ipv4Addr::LOCALHOST, it.port())));
+    let mut client = Client::new(addresses.collect::<VecDeque<_>>());
+    let call = |words: &[&str]| match client.call(words[1], words) {
+        Outcome::Answered(reply) => reply,
+        failed => panic!("{words:?}: {failed:?}"),
+    };
+    check_keys(call, &expected);
+    for store in stores {
+        assert!(store.terminate().unwrap().success(), "{}", store.log());
+        inspect(store.data(), &["verify"]);
+    }
+}
