@@ -1,7 +1,7 @@
 # `make` alone lists the targets. docs/develop.md explains profiles and caches.
 SHELL := /bin/bash
 export PATH := $(HOME)/.cargo/bin:$(PATH)
-export CARGO_TARGET_DIR := $(abspath $(or $(CARGO_TARGET_DIR),target))
+export CARGO_TARGET_DIR := $(shell CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" scripts/target-dir path)
 
 CARGO ?= cargo
 ARGS ?=
@@ -17,6 +17,8 @@ BUILD := $(CARGO) build --release $(WORKSPACE)
 # nextest runs all test programs in one pool. Without it they run one after the other.
 ifeq ($(shell PATH="$(PATH)" command -v cargo-nextest),)
 RUN_TESTS := $(CARGO) test $(WORKSPACE) --tests
+# A filter that matches nothing is a mistake, as it is for nextest.
+ONE_MUST_RUN := | awk '{ print } /^test result: ok. [1-9]/ { ran = 1 } END { if (!ran) print "no test passed"; exit !ran }'
 else
 RUN_TESTS := $(CARGO) nextest run $(WORKSPACE)
 endif
@@ -73,8 +75,9 @@ test: setup lint ## Set up, lint, and run the test suite
 
 test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 	$(if $(T),,$(error name the tests to run: make test-one T=hash::tests))
+	@scripts/setup build >/dev/null
 	@scripts/target-dir prepare debug
-	$(RUN_TESTS) $(ARGS) -- $(T)
+	@set -o pipefail; $(RUN_TESTS) -- $(T) $(ARGS) $(ONE_MUST_RUN)
 
 test-long: setup build ## Run the suite at full length in the release profile, then the long fault runs
 	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast
@@ -82,6 +85,7 @@ test-long: setup build ## Run the suite at full length in the release profile, t
 
 test-package: ## Check that every crate builds from its .crate file alone
 	@scripts/setup build
+	@scripts/target-dir prepare debug
 	$(CARGO) package $(WORKSPACE) --exclude neokv-tests --exclude neokv-release --allow-dirty
 
 lint: ## Check formatting, lints, documentation and shell scripts

@@ -90,9 +90,12 @@ fn released_json_fields_of_a_directory_still_exist() {
     stores::small(dir.path()).flush().unwrap();
     let files = run("neoctl -o json sst list", dir.path()).1;
     fields.read(&files);
-    let number = &serde_json::from_str::<Value>(&files).unwrap()["answer"]["rows"][0]["number"];
+    let name = &serde_json::from_str::<Value>(&files).unwrap()["answer"]["rows"][0]["name"];
     for command in ["props", "keys"] {
-        fields.read(&run(&format!("neoctl -o json sst {command} {number}"), dir.path()).1);
+        let (exit, stdout, stderr) =
+            run(&format!("neoctl -o json sst {command} {name}"), dir.path());
+        assert_eq!(exit, 0, "sst {command}: {stderr}");
+        fields.read(&stdout);
     }
     check("json-directory.txt", fields);
 }

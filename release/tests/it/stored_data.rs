@@ -122,8 +122,20 @@ fn a_cluster_of_format_2_opens_whole() {
         failed => panic!("{words:?}: {failed:?}"),
     };
     check_keys(call, &expected);
+    // A deleted key that came back would be one too many.
+    let count = i64::try_from(expected["keys"].as_object().unwrap().len()).unwrap();
+    assert_eq!(client.call("", &["DBSIZE"]), Outcome::Answered(Reply::Integer(count)));
     for store in stores {
         assert!(store.terminate().unwrap().success(), "{}", store.log());
         inspect(store.data(), &["verify"]);
+    }
+}
+
+/// Unlike the test above, this one needs no namespaces.
+#[test]
+fn every_directory_of_a_cluster_of_format_2_is_consistent() {
+    let (dir, _) = unpack("format-2-bd4e984-cluster");
+    for server in ["meta-1", "store-1", "store-2", "store-3"] {
+        inspect(&dir.path().join(server), &["verify"]);
     }
 }
