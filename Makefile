@@ -63,7 +63,7 @@ dist: build ## Build a tarball and a .deb into dist/
 	@scripts/dist "$(BIN_DIR)" dist
 
 test: setup lint ## Set up, lint, and run the test suite
-	$(CARGO) test $(WORKSPACE) --no-run --quiet
+	$(CARGO) test $(WORKSPACE) --no-run
 	@scripts/target-dir save debug
 	$(RUN_TESTS) --no-fail-fast
 	$(CARGO) test $(WORKSPACE) --doc
@@ -127,7 +127,7 @@ chaos: setup build ## Check linearizability of a cluster under faults: make chao
 	$(BUILD) --bin $@
 	@"$(BIN_DIR)/$@" $(ARGS)
 
-histories: setup build ## Simulate Raft groups with crashes and lost messages: make histories ARGS=5000..9000
+histories: setup rocksdb ## Simulate Raft groups with crashes and lost messages: make histories ARGS=5000..9000
 	NEOKV_HISTORIES=$(or $(ARGS),0..5000) $(CARGO) test --release --locked -p neokv-raftstore --test it whatever_happens
 
 fuzz: setup ## Fuzz the RESP parser and every decoder for 30 s each: make fuzz ARGS='explain 600'
