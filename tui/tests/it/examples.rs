@@ -33,10 +33,11 @@ fn each_example_prints_its_screen() {
     let examples: BTreeSet<_> = lines.filter_map(|line| line.split("  ").next()).collect();
     let files = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/examples");
     for example in &examples {
-        // A new cluster needs a moment until all its stores have reported.
+        // A new cluster needs a moment until all its stores have reported and caught up.
         let is_ready = |screen: &String| {
             !example.contains("--meta")
                 || (screen.contains("Nothing wrong")
+                    && !screen.contains("severity")
                     && screen.matches(" up ").count() == 3
                     && screen.contains("(leader)"))
         };
