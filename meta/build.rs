@@ -14,6 +14,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let files = protox::compile([PROTO], ["proto"])?;
     tonic_prost_build::configure()
         .bytes(".")
+        .btree_map(".")
         .extern_path(".neokv.meta", "::neokv_encoding::meta::proto")
         .compile_fds(files)?;
     Ok(())

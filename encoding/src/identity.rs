@@ -29,7 +29,7 @@ const STORE_ID: &Field =
 /// Whose data directory this is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// Format of everything in the directory; see [`crate::FORMAT_VERSION`].
+    /// Format level of the directory; see [`crate::level`].
     pub format_version: u32,
     /// The cluster.
     pub cluster_id: u64,

@@ -41,6 +41,7 @@
 //! | `error` | why bytes were refused |
 //! | [`slot`] | which of 16384 parts of the key space a key belongs to |
 //! | [`family`] | the nine column families |
+//! | [`level`] | what may be written while releases are mixed |
 //! | [`hlc`] | the clock that apply sees |
 //! | [`proto`] | messages inside log entries |
 //! | `layout` | how a format is written down once, and read by server and tools |
@@ -54,6 +55,7 @@
 //! | [`region`] | replicas, descriptors, applied states |
 //! | [`slot_stats`] | how many keys a slot holds |
 //! | [`meta`] | what the meta servers of a cluster keep |
+//! | `lineage` | how an old copy of a data directory is recognised |
 //! | [`snapshot`] | what a snapshot of a Region consists of |
 //! | [`identity`] | whose data directory this is |
 //! | [`synced`] | how far the write-ahead log is known to be on the disk |
@@ -72,7 +74,7 @@
 //!   listens to.
 //! * Formats are frozen: `tests/scripts` holds the exact bytes of each, readable as documentation.
 //!   A change to one of those files is a change of the format and needs a new version byte, or a
-//!   new [`FORMAT_VERSION`], and a reader for the old one.
+//!   new [`level`], and a reader for the old one.
 //!
 //! This crate is not a serialisation framework, not a schema language, and not the wire protocol of
 //! clients (that is `neokv-resp`).
@@ -90,6 +92,8 @@ pub mod hlc;
 pub mod identity;
 pub mod key;
 mod layout;
+pub mod level;
+mod lineage;
 pub mod marker;
 pub mod meta;
 pub mod metadata;
@@ -104,5 +108,5 @@ pub mod v1;
 
 pub use error::DecodeError;
 
-/// Number of the on-disk format as a whole. A directory with another number is refused at open.
-pub const FORMAT_VERSION: u32 = 2;
+/// The format level of a new directory. [`level`] has the levels that it can be raised to.
+pub const FORMAT_VERSION: u32 = level::BASE;

@@ -9,6 +9,7 @@
 //! is text: a person who finds the directory can read it. The first line is the same in every
 //! format, what follows belongs to the format that it names.
 
+use crate::level;
 use crate::{
     FORMAT_VERSION,
     error::DecodeError,
@@ -45,7 +46,7 @@ const OTHER: &Field = &Field::new("rest", "belongs to a format that this release
 /// What a marker says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marker {
-    /// The directory is a store of the format [`FORMAT_VERSION`].
+    /// The directory is a store at a [`level`] that this release supports.
     Current {
         /// Marks the notes in its write-ahead log ([`crate::synced`]).
         tag: Tag,
@@ -69,14 +70,31 @@ impl Marker {
 
 /// The marker of a directory whose log has this tag.
 pub fn encode(tag: Tag) -> String {
-    format!("{NAME_TEXT}{FORMAT_VERSION}{TAG_TEXT}{:032x}\n", u128::from_be_bytes(tag))
+    encode_at(FORMAT_VERSION, tag)
+}
+
+/// The marker of a directory at a format level.
+pub fn encode_at(level: u32, tag: Tag) -> String {
+    format!("{NAME_TEXT}{level}{TAG_TEXT}{:032x}\n", u128::from_be_bytes(tag))
+}
+
+/// The format level that a marker names.
+///
+/// # Errors
+/// Bytes that no release writes.
+pub fn format_level(bytes: &[u8]) -> std::result::Result<u32, DecodeError> {
+    read_format(&mut Reader::new(bytes, layout::Off))
+}
+
+fn read_format<T: Trace>(r: &mut Reader<'_, T>) -> Result<u32> {
+    read_text(r, NAME, NAME_TEXT)?;
+    let digits = r.peek().iter().take_while(|byte| byte.is_ascii_digit()).count();
+    parse_format(r.bytes(FORMAT, digits)?)
 }
 
 pub(crate) fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<Marker> {
-    read_text(r, NAME, NAME_TEXT)?;
-    let digits = r.peek().iter().take_while(|byte| byte.is_ascii_digit()).count();
-    let format_version = parse_format(r.bytes(FORMAT, digits)?)?;
-    if format_version != FORMAT_VERSION {
+    let format_version = read_format(r)?;
+    if !level::is_supported(format_version) {
         r.rest(OTHER);
         return Ok(Marker::Other { format_version });
     }

@@ -99,7 +99,7 @@ pub(crate) struct Inner {
     pub(crate) reads: ReadOptions,
     writes: WriteOptions,
     /// What each batch says in the log; `None` in a store that is open for reading only.
-    notes: Option<SyncedNotes>,
+    pub(crate) notes: Option<SyncedNotes>,
     log_finder: LogFinder,
     pub(crate) mode: Mode,
     pub(crate) readers: Arc<Readers>,
@@ -472,7 +472,9 @@ impl Parts {
         let own = Engine(Arc::new(Handle { _thread: None, inner: Arc::clone(&inner) }));
         let thread = (mode == Mode::Owner).then(|| WriteBehind::start(own)).transpose()?;
         let engine = Engine(Arc::new(Handle { _thread: thread, inner }));
-        if mode == Mode::Owner {
+        if let Some(notes) = &engine.0.notes {
+            // RocksDB has flushed what it recovered from the write-ahead log.
+            notes.sequence.advance(engine.0.db.raw().latest_sequence_number());
             files::finish(&engine)?;
         }
         if let Some(record) = engine.get(Family::Default, IDENTITY)? {

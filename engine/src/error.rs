@@ -56,7 +56,7 @@ pub enum EngineError {
         detail: String,
     },
     /// The file system failed.
-    #[error("input/output error: {detail}; check the disk and the system log")]
+    #[error("input/output error: {detail}; {}", io_advice(.detail))]
     Io {
         /// RocksDB's or the system's message.
         detail: String,
@@ -72,8 +72,8 @@ pub enum EngineError {
     },
     /// The directory was written in a format that this release does not know.
     #[error(
-        "{} has data of format {found}, this release reads format {supported}; run the release \
-         that wrote it",
+        "{} has data of format {found}, this release reads up to format {supported}; run the \
+         release that wrote it",
         .dir.display()
     )]
     FormatVersion {
@@ -81,7 +81,7 @@ pub enum EngineError {
         dir: PathBuf,
         /// Format version of the data.
         found: u32,
-        /// Format version of this release.
+        /// The highest format level of this release.
         supported: u32,
     },
     /// The directory belongs to another store or cluster.
@@ -203,6 +203,14 @@ impl EngineError {
 impl From<rocksdb::Error> for EngineError {
     fn from(error: rocksdb::Error) -> EngineError {
         EngineError::from_rocksdb(error)
+    }
+}
+
+/// What to do about an IO error. Running out of file descriptors is no fault of the disk.
+fn io_advice(detail: &str) -> &'static str {
+    match detail.contains("Too many open files") {
+        true => "raise the limit of open files (ulimit -n, LimitNOFILE)",
+        false => "check the disk and the system log",
     }
 }
 

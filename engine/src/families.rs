@@ -54,8 +54,9 @@
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{ScoreRef, SubkeyFamilyRef, prefix_end};
 use rocksdb::{
-    BlockBasedOptions, BlockBasedPinningTier, Cache, DBCompactionPri, DBCompressionType,
-    DBRecoveryMode, DataBlockIndexType, EnvOptions, LogLevel, SliceTransform, WriteBufferManager,
+    BlockBasedIndexType, BlockBasedOptions, BlockBasedPinningTier, Cache, DBCompactionPri,
+    DBCompressionType, DBRecoveryMode, DataBlockIndexType, EnvOptions, LogLevel, SliceTransform,
+    WriteBufferManager,
 };
 
 use crate::options::{DamagedLog, Options};
@@ -98,7 +99,8 @@ pub(crate) fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     db.set_write_buffer_manager(&shared.memtables);
     write_ahead_log(&mut db, options);
     background_work(&mut db, options);
-    db.set_max_open_files(-1);
+    let open_files = options.max_open_files.and_then(|files| i32::try_from(files).ok());
+    db.set_max_open_files(open_files.unwrap_or(-1));
     db.set_avoid_unnecessary_blocking_io(true);
     db.set_skip_stats_update_on_db_open(true);
     db.set_keep_log_file_num(4);
@@ -208,11 +210,15 @@ fn table(shared: &Shared) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&shared.cache);
     table.set_block_size(8 * KIB);
-    // Indexes and filters count against the cache, so memory stays bounded, and are pinned, so a
-    // look-up does not search it.
+    // Indexes and filters grow with the data, so they are cut into partitions that the cache can
+    // evict. Only their small top level is pinned, and all of the few files of level 0.
+    table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    table.set_partition_filters(true);
     table.set_cache_index_and_filter_blocks(true);
     table.set_cache_index_and_filter_blocks_with_high_priority(true);
-    table.set_unpartitioned_pinning_tier(BlockBasedPinningTier::All);
+    table.set_top_level_index_pinning_tier(BlockBasedPinningTier::All);
+    table.set_partition_pinning_tier(BlockBasedPinningTier::FlushAndSimilar);
+    table.set_unpartitioned_pinning_tier(BlockBasedPinningTier::FlushAndSimilar);
     table.set_optimize_filters_for_memory(true);
     table
 }

@@ -10,15 +10,16 @@
 //!    written once, when the store joins its cluster, and compared at every start: a disk that was
 //!    moved to another machine, or a copied directory, must not pass for another store.
 
-use neokv_encoding::FORMAT_VERSION;
 use neokv_encoding::family::Family;
 use neokv_encoding::identity::Identity;
 use neokv_encoding::key::IDENTITY;
+use neokv_encoding::level;
 use neokv_encoding::synced::Tag;
 
 use crate::engine::{Durability, Engine};
 use crate::error::{EngineError, Result};
 use crate::marker;
+use crate::synced::SyncedSequence;
 
 /// The identity that the store was given, or `None` before it joined a cluster.
 ///
@@ -44,12 +45,48 @@ pub fn establish(engine: &Engine, cluster_id: u64, store_id: u64) -> Result<bool
             store: store_id,
         }),
         None => {
-            let identity = Identity { format_version: FORMAT_VERSION, cluster_id, store_id };
-            let mut batch = engine.log_batch();
-            batch.put(Family::Default, IDENTITY, identity.encode());
-            engine.write_log(batch, Durability::Synced)?;
+            write(
+                engine,
+                &Identity { format_version: format_level(engine), cluster_id, store_id },
+            )?;
             Ok(true)
         }
+    }
+}
+
+fn write(engine: &Engine, identity: &Identity) -> Result<()> {
+    let mut batch = engine.log_batch();
+    batch.put(Family::Default, IDENTITY, identity.encode());
+    engine.write_log(batch, Durability::Synced)
+}
+
+/// The format level of a directory that this process owns. Does not read the disk.
+pub fn format_level(engine: &Engine) -> u32 {
+    engine.0.lock.as_ref().map_or(level::BASE, marker::DirLock::level)
+}
+
+/// Durably raises the directory to a format level, unless it has that or a higher one. Releases that
+/// do not support the level refuse the directory from then on.
+///
+/// # Errors
+/// This release does not support the level, the engine is read-only, or a write failed.
+pub fn raise_format_level(engine: &Engine, to: u32) -> Result<()> {
+    let invalid = |detail| EngineError::Invalid { detail };
+    let lock = engine.0.lock.as_ref();
+    let lock = lock.ok_or_else(|| invalid("the store is open for reading only".into()))?;
+    if to > level::MAX {
+        return Err(invalid(format!("format level {to}: this release ends at {}", level::MAX)));
+    }
+    // The marker comes first, because it is what an earlier release reads before it changes
+    // anything. After a crash in between, the next call completes the record.
+    if lock.level() < to {
+        lock.set_level(to).map_err(|error| EngineError::from_io(engine.dir(), error))?;
+    }
+    match read(engine)? {
+        Some(found) if found.format_version < lock.level() => {
+            write(engine, &Identity { format_version: lock.level(), ..found })
+        }
+        _ => Ok(()),
     }
 }
 
@@ -57,4 +94,9 @@ pub fn establish(engine: &Engine, cluster_id: u64, store_id: u64) -> Result<bool
 /// all others before it has an identity. `None` for tools, which do not own the directory.
 pub fn directory_tag(engine: &Engine) -> Option<Tag> {
     engine.0.lock.as_ref().map(|lock| lock.tag)
+}
+
+/// How far the directory's writes are durable. It tells the directory from an earlier copy of it.
+pub fn synced_sequence(engine: &Engine) -> SyncedSequence {
+    engine.0.notes.as_ref().map(|notes| notes.sequence.clone()).unwrap_or_default()
 }

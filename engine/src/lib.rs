@@ -22,6 +22,7 @@
 //! | how a deleted million-element collection disappears | [`orphans`], [`readers`] |
 //! | how a log torn by a crash is told from a damaged one | [`recovery`] |
 //! | whose directory it is | [`identity`] |
+//! | when the space of deleted data returns | [`reclaim`] |
 //! | what a full disk does | [`space`] |
 //! | how a range of slots moves to another store | [`transfer`] |
 //! | how the data of two stores are compared without sending them | [`digest`] |
@@ -43,6 +44,7 @@
 //! | [`orphans`], `health` | RocksDB's work in the background |
 //! | `engine` | all of them behind one type |
 //! | [`identity`], `maintenance`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
+//! | [`reclaim`] | giving back the space of deleted data |
 //! | `deprecated` | names of earlier releases |
 //!
 //! # Example
@@ -98,6 +100,7 @@ mod per_family;
 mod range;
 mod read;
 pub mod readers;
+pub mod reclaim;
 pub mod recovery;
 pub mod rows;
 mod snapshot;
@@ -127,3 +130,4 @@ pub use rows::RowStats;
 pub use snapshot::Snapshot;
 pub use space::Space;
 pub use stats::{EngineStats, FamilyStats};
+pub use synced::SyncedSequence;

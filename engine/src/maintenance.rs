@@ -53,13 +53,18 @@ impl Engine {
     /// A background job failed.
     pub fn compact(&self, family: Family, range: &KeyRange) -> Result<()> {
         self.drain()?;
+        self.compact_files(family, range);
+        self.wait_for_background_work()
+    }
+
+    /// Rewrites every file of `range` in `family`. A failure shows in [`Engine::health`].
+    pub(crate) fn compact_files(&self, family: Family, range: &KeyRange) {
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         options.set_exclusive_manual_compaction(false);
         let start = (!range.start.is_empty()).then_some(&range.start);
         let end = (!range.end.is_empty()).then_some(&range.end);
         self.0.db.raw().compact_range_cf_opt(self.0.db.handle(family), start, end, &options);
-        self.wait_for_background_work()
     }
 
     /// Ends what [`Engine::compact`] has begun, now and from now on: for a store about to close.

@@ -6,10 +6,12 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 
-use neokv_encoding::FORMAT_VERSION;
 use neokv_encoding::identity::Identity;
+use neokv_encoding::level;
 use neokv_encoding::marker::{self, Marker};
 use neokv_encoding::synced::Tag;
 use rustix::fs::{FlockOperation, flock};
@@ -25,6 +27,23 @@ pub(crate) struct DirLock {
     file: File,
     /// What marks the notes in the directory's log.
     pub(crate) tag: Tag,
+    level: AtomicU32,
+}
+
+impl DirLock {
+    /// The format level in the marker.
+    pub(crate) fn level(&self) -> u32 {
+        self.level.load(Ordering::Acquire)
+    }
+
+    /// Durably writes a format level into the marker. The file is overwritten in place, within one
+    /// sector: its inode holds the lock and names the inspection socket.
+    pub(crate) fn set_level(&self, level: u32) -> std::io::Result<()> {
+        self.file.write_all_at(marker::encode_at(level, self.tag).as_bytes(), 0)?;
+        self.file.sync_all()?;
+        self.level.store(level, Ordering::Release);
+        Ok(())
+    }
 }
 
 impl Drop for DirLock {
@@ -59,7 +78,7 @@ pub(crate) fn claim(dir: &Path) -> Result<DirLock> {
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
         return Err(EngineError::Locked { dir: dir.to_path_buf() });
     }
-    let mut lock = DirLock { file, tag: Tag::default() };
+    let mut lock = DirLock { file, tag: Tag::default(), level: AtomicU32::new(level::BASE) };
     let file = &mut lock.file;
     if file.metadata().map_err(io(&path))?.len() == 0 {
         let text = marker::encode(random_tag().map_err(io(Path::new(RANDOM)))?);
@@ -67,7 +86,9 @@ pub(crate) fn claim(dir: &Path) -> Result<DirLock> {
         file.sync_all().map_err(io(&path))?;
         File::open(dir).and_then(|dir| dir.sync_all()).map_err(io(dir))?;
     }
-    lock.tag = read(dir)?;
+    let (tag, level) = read_with_level(dir)?;
+    lock.tag = tag;
+    *lock.level.get_mut() = level;
     Ok(lock)
 }
 
@@ -83,6 +104,10 @@ fn random_tag() -> std::io::Result<Tag> {
 /// # Errors
 /// There is no store, or it has another format.
 pub(crate) fn read(dir: &Path) -> Result<Tag> {
+    read_with_level(dir).map(|(tag, _)| tag)
+}
+
+fn read_with_level(dir: &Path) -> Result<(Tag, u32)> {
     let path = dir.join(marker::FILE_NAME);
     let mut bytes = Vec::new();
     match File::open(&path) {
@@ -95,10 +120,10 @@ pub(crate) fn read(dir: &Path) -> Result<Tag> {
         }
         Err(error) => return Err(EngineError::from_io(&path, error)),
     };
-    match Marker::decode(&bytes) {
-        Ok(Marker::Current { tag }) => Ok(tag),
-        Ok(Marker::Other { format_version }) => {
-            let (dir, supported) = (dir.to_path_buf(), FORMAT_VERSION);
+    match Marker::decode(&bytes).and_then(|found| Ok((found, marker::format_level(&bytes)?))) {
+        Ok((Marker::Current { tag }, level)) => Ok((tag, level)),
+        Ok((Marker::Other { format_version }, _)) => {
+            let (dir, supported) = (dir.to_path_buf(), level::MAX);
             Err(EngineError::FormatVersion { dir, found: format_version, supported })
         }
         Err(error) => Err(EngineError::Corruption {
@@ -120,21 +145,21 @@ fn refuse_foreign(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Reads an identity record ([`crate::identity`]) and compares its format version with that of this
-/// release.
+/// Reads an identity record ([`crate::identity`]) and checks that this release supports its format
+/// level.
 ///
 /// # Errors
 /// The record is damaged, or of another format version.
 pub(crate) fn decode_identity(dir: &Path, bytes: &[u8]) -> Result<Identity> {
     let identity =
         Identity::decode(bytes).map_err(|e| EngineError::from_decode("store identity", e))?;
-    if identity.format_version == FORMAT_VERSION {
+    if level::is_supported(identity.format_version) {
         return Ok(identity);
     }
     Err(EngineError::FormatVersion {
         dir: dir.to_path_buf(),
         found: identity.format_version,
-        supported: FORMAT_VERSION,
+        supported: level::MAX,
     })
 }
 

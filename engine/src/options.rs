@@ -41,6 +41,8 @@ pub struct Options {
     pub background_bytes_per_second: Option<NonZeroU64>,
     /// Threads for flushes and compactions.
     pub background_jobs: u16,
+    /// Table files that RocksDB keeps open; `None` for all of them.
+    pub max_open_files: Option<u32>,
     /// Below this much free disk space the store calls itself low on space.
     pub low_space_bytes: u64,
     /// What to do with a damaged write-ahead log.
@@ -60,6 +62,7 @@ impl Default for Options {
             max_wal_bytes: 128 << 20,
             background_bytes_per_second: NonZeroU64::new(128 << 20),
             background_jobs: 2,
+            max_open_files: None,
             low_space_bytes: 256 << 20,
             damaged_log: DamagedLog::Refuse,
             statistics: true,

@@ -23,6 +23,9 @@
 //!    not match ([`crate::Engine::hold_orphans`]).
 //! 5. The newest metadata does not carry V. This follows from 1; it is checked all the same,
 //!    because a mistake would lose data.
+//! 6. **The view is durable**: the write-ahead log is synced after the view was taken. Otherwise a
+//!    power loss could undo the delete but not the compaction, and the entries that are applied
+//!    again would read a collection without its rows.
 //!
 //! ```text
 //! time ──▶   A opens     HSET k (V=7)     B opens           DEL k     view     B leaves
@@ -36,7 +39,7 @@
 //!
 //! The rows of a collection lie side by side, so one verdict serves them all; a live collection
 //! costs one metadata look-up per compaction. A view costs one RocksDB snapshot for the length of
-//! the compaction.
+//! the compaction, and one sync if it finds an orphan.
 
 use std::ffi::{CStr, CString};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -181,6 +184,8 @@ struct View {
     /// Drawn after the snapshot was taken: see [`crate::readers`].
     mark: u64,
     clocks: Vec<(SlotRange, u64)>,
+    /// The outcome of the sync that the first orphan asked for.
+    is_durable: OnceLock<bool>,
 }
 
 impl View {
@@ -193,7 +198,7 @@ impl View {
             Frozen { options, _snapshot: snapshot }
         });
         let mark = readers.mark();
-        let mut view = View { frozen, mark, clocks: Vec::new() };
+        let mut view = View { frozen, mark, clocks: Vec::new(), is_durable: OnceLock::new() };
         view.clocks = view.read_clocks()?;
         Ok(view)
     }
@@ -246,7 +251,7 @@ impl View {
         self.clocks.iter().any(|(slots, clock)| slots.contains(slot) && version < *clock)
     }
 
-    /// Conditions 1, 2 and 5 of the module header.
+    /// Conditions 1, 2, 5 and 6 of the module header.
     fn is_dead(&self, row: &families::CollectionRow<'_>) -> Result<bool> {
         if !self.born_before(row.slot, row.version) {
             return Ok(false);
@@ -256,13 +261,15 @@ impl View {
         }
         let db = self.frozen.borrow_owner();
         let newest = db.raw().get_pinned_cf(db.handle(Family::Metadata), &row.metadata_key)?;
-        Ok(!carries(newest.as_deref(), row.version))
+        // A failed sync keeps the rows. RocksDB then refuses writes, which reports it.
+        let sync = || db.raw().flush_wal(true).is_ok();
+        Ok(!carries(newest.as_deref(), row.version) && *self.is_durable.get_or_init(sync))
     }
 }
 
 /// Whether a metadata record keeps rows of `version` alive: one of a collection or of a string in
 /// chunks may. So may a record that cannot be read.
-fn carries(record: Option<&[u8]>, version: u64) -> bool {
+pub(crate) fn carries(record: Option<&[u8]>, version: u64) -> bool {
     match record.map(MetadataRef::decode) {
         None | Some(Ok(MetadataRef::String(_))) => false,
         Some(Ok(MetadataRef::Collection(collection))) => collection.version == version,

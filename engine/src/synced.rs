@@ -7,6 +7,7 @@
 //! Syncs are not held up and hold nobody up.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use neokv_encoding::synced::{SyncedNote, Tag};
@@ -16,6 +17,22 @@ use rocksdb::WriteBatch;
 use crate::{recovery, wal};
 
 type Result = std::result::Result<(), rocksdb::Error>;
+
+/// RocksDB's sequence number of the last write that is known to be on the disk. It only grows, also
+/// across restarts, unless the directory loses synced writes. Does not keep the engine open.
+#[derive(Clone, Debug, Default)]
+pub struct SyncedSequence(Arc<AtomicU64>);
+
+impl SyncedSequence {
+    /// The number as of now.
+    pub fn get(&self) -> u64 {
+        self.0.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn advance(&self, to: u64) {
+        self.0.fetch_max(to, Ordering::AcqRel);
+    }
+}
 
 /// The notes of one open store.
 ///
@@ -27,6 +44,7 @@ pub(crate) struct SyncedNotes {
     writing: Mutex<()>,
     written: AtomicU64,
     synced: Mutex<Synced>,
+    pub(crate) sequence: SyncedSequence,
 }
 
 /// The last write that a finished sync covered, and the number of the log that holds it.
@@ -43,6 +61,7 @@ impl SyncedNotes {
             writing: Mutex::new(()),
             written: AtomicU64::new(0),
             synced: Mutex::new(Synced::default()),
+            sequence: SyncedSequence::default(),
         }
     }
 
@@ -76,6 +95,7 @@ impl SyncedNotes {
     ) -> Result {
         let written = self.written.load(Ordering::Acquire);
         sync()?;
+        self.sequence.advance(written);
         if written > self.synced.lock().write {
             let found = Synced { write: written, log: log_of(written) };
             let mut synced = self.synced.lock();

@@ -48,7 +48,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
     region.wait_serving().await?;
     let registry = Registry::new(region, machine);
 
-    let wish = proto::Cluster { id: 7, replicas: 1, initial_regions: 2, labels: Vec::new() };
+    let wish = proto::Cluster {
+        id: 7,
+        replicas: 1,
+        initial_regions: 2,
+        labels: Vec::new(),
+        ..Default::default()
+    };
     match registry.edit(|draft| cluster::make(draft, wish.clone())).await {
         Ok(_) => println!("a new cluster"),
         Err(why) => println!("{why}"),

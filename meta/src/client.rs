@@ -7,20 +7,28 @@
 //!           the next one … and so on in turn, until the deadline
 //! ```
 //!
+//! A server that does not lead is asked for the members. So one address is enough, and a member that
+//! came in place of another one is found.
+//!
 //! A call is repeated only where that does no harm: after a refusal that says that nothing
 //! happened, and for calls that may come twice. [`MetaError::Unknown`] is for those that may not.
+
+mod servers;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use neokv_encoding::region::Descriptor;
-pub use neokv_raftstore::transport::grpc::TlsFiles;
-use neokv_raftstore::transport::grpc::compare_replicas;
+pub use neokv_raftstore::transport::grpc::{ClusterSecret, TlsFiles};
+use neokv_raftstore::transport::grpc::{Credentials, StoreTools};
 pub use neokv_raftstore::{Consistency, ReplicaDigest};
 use tokio::time::Instant;
-use tonic::transport::{Channel, Endpoint};
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
 use tonic::{Response, Status};
 
+pub(crate) use self::servers::is_loopback;
+use self::servers::{Server, Servers};
 use crate::api;
 use crate::api::meta_client::MetaClient;
 use crate::registry::MetaError;
@@ -29,26 +37,18 @@ use crate::service::status;
 /// Pause after all servers were asked in vain.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Longest wait for a connection.
-const CONNECT: Duration = Duration::from_millis(500);
+/// The API of one server.
+type Api = MetaClient<InterceptedService<Channel, Credentials>>;
 
 /// Asks the meta servers. Connections are made when they are needed, and kept.
 #[derive(Debug)]
 pub struct Client {
-    servers: Vec<Server>,
+    servers: Servers,
     /// The one that answered last.
     current: AtomicUsize,
     /// How long a call may take, all attempts together.
     deadline: Duration,
-    /// For calls of stores.
-    tls: Option<TlsFiles>,
-}
-
-/// One of the meta servers.
-#[derive(Debug)]
-struct Server {
-    address: String,
-    api: MetaClient<Channel>,
+    secret: Option<ClusterSecret>,
 }
 
 impl Client {
@@ -64,29 +64,25 @@ impl Client {
         tls: Option<&TlsFiles>,
         deadline: Duration,
     ) -> Result<Client, MetaError> {
-        let refused = |error: &dyn std::fmt::Display| MetaError::Refused(error.to_string());
-        let files = tls.cloned();
-        let tls = tls.map(|files| files.client(CONNECT)).transpose();
-        let tls = tls.map_err(|error| refused(&error))?;
-        let scheme = if tls.is_some() { "https" } else { "http" };
-        let server = |address: &String| {
-            let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"));
-            let mut endpoint = endpoint.map_err(|error| {
-                MetaError::Refused(format!("{address:?} is no address of a meta server: {error}"))
-            })?;
-            if let Some(tls) = &tls {
-                endpoint = endpoint.tls_config(tls.clone()).map_err(|error| refused(&error))?;
-            }
-            // An attempt takes a part of the time only, so that a server that hangs is not the end.
-            let endpoint = endpoint.connect_timeout(CONNECT).timeout(deadline / 2);
-            let api = MetaClient::new(endpoint.connect_lazy());
-            Ok(Server { address: address.clone(), api })
-        };
-        let servers = addresses.iter().map(server).collect::<Result<Vec<_>, MetaError>>()?;
-        if servers.is_empty() {
-            return Err(MetaError::Refused("name at least one meta server".into()));
-        }
-        Ok(Client { servers, current: AtomicUsize::new(0), deadline, tls: files })
+        // An attempt takes a part of the time only, so that a server that hangs is not the end.
+        let servers = Servers::new(addresses, tls, deadline / 2)?;
+        Ok(Client { servers, current: AtomicUsize::new(0), deadline, secret: None })
+    }
+
+    /// The same client, which presents a cluster secret with every call.
+    #[must_use]
+    pub fn with_secret(self, secret: Option<ClusterSecret>) -> Client {
+        Client { secret, ..self }
+    }
+
+    /// Takes these as the meta servers, beside those that the client was made with. It must be
+    /// called on a tokio runtime.
+    pub fn learn(&self, servers: &api::MetaServers) {
+        self.servers.learn(&servers.addresses.values().collect::<Vec<_>>(), true);
+    }
+
+    fn api(&self, server: &Server) -> Api {
+        MetaClient::with_interceptor(server.channel.clone(), Credentials::new(self.secret.as_ref()))
     }
 
     /// A store announces itself.
@@ -95,7 +91,7 @@ impl Client {
     ///
     /// [`MetaError`]. A retry does no harm: at worst an id is lost.
     pub async fn join(&self, request: api::JoinRequest) -> Result<api::JoinReply, MetaError> {
-        let call = |mut server: MetaClient<Channel>| {
+        let call = |mut server: Api| {
             let request = request.clone();
             async move { server.join(request).await }
         };
@@ -111,7 +107,7 @@ impl Client {
         &self,
         request: api::HeartbeatRequest,
     ) -> Result<api::HeartbeatReply, MetaError> {
-        let call = |mut server: MetaClient<Channel>| {
+        let call = |mut server: Api| {
             let request = request.clone();
             async move { server.heartbeat(request).await }
         };
@@ -125,8 +121,7 @@ impl Client {
     /// [`MetaError`]. A retry does no harm.
     pub async fn timestamps(&self, count: u64) -> Result<u64, MetaError> {
         let request = api::TimestampsRequest { count };
-        let call =
-            |mut server: MetaClient<Channel>| async move { server.timestamps(request).await };
+        let call = |mut server: Api| async move { server.timestamps(request).await };
         Ok(self.ask(Repeat::Always, call).await?.first)
     }
 
@@ -137,7 +132,7 @@ impl Client {
     /// [`MetaError`]. A retry does no harm.
     pub async fn describe(&self) -> Result<api::DescribeReply, MetaError> {
         let request = api::DescribeRequest {};
-        let call = |mut server: MetaClient<Channel>| async move { server.describe(request).await };
+        let call = |mut server: Api| async move { server.describe(request).await };
         self.ask(Repeat::Always, call).await
     }
 
@@ -147,9 +142,7 @@ impl Client {
     ///
     /// [`MetaError`]. A retry does no harm.
     pub async fn rules(&self) -> Result<api::RulesReply, MetaError> {
-        let call = |mut server: MetaClient<Channel>| async move {
-            server.rules(api::RulesRequest {}).await
-        };
+        let call = |mut server: Api| async move { server.rules(api::RulesRequest {}).await };
         self.ask(Repeat::Always, call).await
     }
 
@@ -160,7 +153,7 @@ impl Client {
     /// [`MetaError`]; [`MetaError::Unknown`] if the change may have been made.
     pub async fn change(&self, change: api::change_request::Change) -> Result<(), MetaError> {
         let request = api::ChangeRequest { change: Some(change) };
-        let call = |mut server: MetaClient<Channel>| {
+        let call = |mut server: Api| {
             let request = request.clone();
             async move { server.change(request).await }
         };
@@ -178,49 +171,105 @@ impl Client {
         known: &api::DescribeReply,
         region: u64,
     ) -> Result<Consistency, MetaError> {
-        let refused = |why: &str| MetaError::Refused(format!("region {region}: {why}"));
+        let refused = |why: String| MetaError::Refused(format!("region {region}: {why}"));
+        let leader = self.leader_of(known, region).map_err(|why| refused(why.into()))?;
+        leader.compare_replicas(region).await.map_err(refused)
+    }
+
+    /// Has the store that leads a Region take its clock back to the store's own time, and returns by
+    /// how much.
+    ///
+    /// # Errors
+    ///
+    /// [`MetaError::Refused`]: there is no such Region, it has no leader, or that one cannot do it.
+    pub async fn rewind_clock(
+        &self,
+        known: &api::DescribeReply,
+        region: u64,
+    ) -> Result<Duration, MetaError> {
+        let refused = |why: String| MetaError::Refused(format!("region {region}: {why}"));
+        let leader = self.leader_of(known, region).map_err(|why| refused(why.into()))?;
+        leader.rewind_clock(region).await.map_err(refused)
+    }
+
+    /// The store that leads a Region.
+    fn leader_of<'a>(
+        &'a self,
+        known: &'a api::DescribeReply,
+        region: u64,
+    ) -> Result<StoreTools<'a>, &'static str> {
         let found = known.regions.iter().find_map(|described| {
             let descriptor = Descriptor::decode(&described.descriptor).ok()?;
             (descriptor.id == region).then_some((described.leader, descriptor.peers))
         });
-        let (leader, peers) = found.ok_or_else(|| refused("the cluster does not have it"))?;
+        let (leader, peers) = found.ok_or("the cluster does not have it")?;
         let leader = peers.iter().find(|peer| peer.id == leader);
-        let leader = leader.ok_or_else(|| refused("it has no leader; try again"))?;
+        let leader = leader.ok_or("it has no leader; try again")?;
         let store = known.stores.iter().find(|store| store.id == leader.store);
         let store = store.and_then(|store| store.store.as_ref());
-        let store = store.ok_or_else(|| refused("the store of its leader is not known"))?;
-        let cluster = known.cluster.as_ref().map_or(0, |cluster| cluster.id);
-        let compared = compare_replicas(&store.store_address, self.tls.as_ref(), cluster, region);
-        compared.await.map_err(|why| refused(&why))
+        Ok(StoreTools {
+            address: &store.ok_or("the store of its leader is not known")?.store_address,
+            tls: self.servers.tls.as_ref(),
+            secret: self.secret.as_ref(),
+            cluster: known.cluster.as_ref().map_or(0, |cluster| cluster.id),
+        })
     }
 
-    /// What each server says of itself, with its address: also of those that do not lead, and why
-    /// there is no answer.
+    /// What each server that the client was made with says of itself, with its address: also of
+    /// those that do not lead, and why there is no answer.
     pub async fn statuses(&self) -> Vec<(&str, Result<api::StatusReply, MetaError>)> {
         let mut statuses = Vec::new();
-        for Server { address, api } in &self.servers {
-            let asked = api.clone().status(api::StatusRequest {}).await;
-            let answer = asked.map(Response::into_inner).map_err(|error| status::error(&error));
-            statuses.push((address.as_str(), answer));
+        for (address, server) in self.servers.given.iter().zip(self.servers.all()) {
+            statuses.push((address.as_str(), self.status(&server).await));
         }
         statuses
+    }
+
+    /// The same for the members that those name, and that are not among them.
+    pub async fn other_statuses(
+        &self,
+        given: &[(&str, Result<api::StatusReply, MetaError>)],
+    ) -> Vec<(String, Result<api::StatusReply, MetaError>)> {
+        let answers = || given.iter().filter_map(|(_, status)| status.as_ref().ok());
+        let newest = answers().max_by_key(|status| status.applied);
+        let named = newest.and_then(|status| status.servers.as_ref());
+        let named = named.into_iter().flat_map(|servers| &servers.addresses);
+        let others = named.filter(|(id, _)| answers().all(|status| status.id != **id));
+        let others: Vec<&String> = others.map(|(_, address)| address).collect();
+        let mut statuses = Vec::new();
+        for server in self.servers.all().into_iter().skip(self.servers.given.len()) {
+            if others.contains(&&server.address) {
+                statuses.push((server.address.clone(), self.status(&server).await));
+            }
+        }
+        statuses
+    }
+
+    /// Asks a server for its status, and learns the members that it names.
+    async fn status(&self, server: &Server) -> Result<api::StatusReply, MetaError> {
+        let asked = self.api(server).status(api::StatusRequest {}).await;
+        let status = asked.map(Response::into_inner).map_err(|error| status::error(&error))?;
+        let named = status.servers.iter().flat_map(|servers| servers.addresses.values());
+        // A server that was replaced may name old members, so none is forgotten on its word.
+        self.servers.learn(&named.collect::<Vec<_>>(), false);
+        Ok(status)
     }
 
     /// Asks one server after the other until one answers.
     async fn ask<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         repeat: Repeat,
-        call: impl Fn(MetaClient<Channel>) -> F,
+        call: impl Fn(Api) -> F,
     ) -> Result<T, MetaError> {
         let end = Instant::now() + self.deadline;
         let mut refused = 0;
         let mut told = MetaError::Unreachable { why: "none was asked".into() };
         loop {
-            let current = self.current.load(Ordering::Relaxed);
-            let Some(server) = self.servers.get(current % self.servers.len()) else {
+            let (current, servers) = (self.current.load(Ordering::Relaxed), self.servers.all());
+            let Some(server) = servers.get(current % servers.len().max(1)) else {
                 return Err(MetaError::Refused("name at least one meta server".into()));
             };
-            let asked = tokio::time::timeout_at(end, call(server.api.clone())).await;
+            let asked = tokio::time::timeout_at(end, call(self.api(server))).await;
             let error = match asked {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(refusal)) => server.error(&refusal),
@@ -236,6 +285,9 @@ impl Client {
             if !may_repeat {
                 return Err(error);
             }
+            if matches!(error, MetaError::NotLeader { .. }) {
+                let _learns_the_members = tokio::time::timeout_at(end, self.status(server)).await;
+            }
             // What one server has said tells more than that another one cannot be reached.
             let is_unreachable = |error: &MetaError| matches!(error, MetaError::Unreachable { .. });
             if !is_unreachable(&error) || is_unreachable(&told) {
@@ -246,7 +298,7 @@ impl Client {
             let _ =
                 self.current.compare_exchange(current, next, Ordering::Relaxed, Ordering::Relaxed);
             refused += 1;
-            if refused % self.servers.len() == 0 {
+            if refused % servers.len() == 0 {
                 tokio::time::sleep(PAUSE).await;
             }
             if Instant::now() >= end {

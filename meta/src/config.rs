@@ -8,14 +8,17 @@
 //! ```
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
 use clap::Parser;
+use neokv_encoding::level;
 use neokv_encoding::meta::proto;
-use neokv_raftstore::transport::grpc::TlsFiles;
+use neokv_raftstore::transport::grpc::{ClusterSecret, TlsFiles};
 
+use crate::client::is_loopback;
 use crate::cluster::Settings;
 use crate::service::Wishes;
 
@@ -39,13 +42,18 @@ pub struct Config {
     pub members: Vec<Member>,
 
     /// Where to listen for the other members; by default the port of this server's own member
-    /// address, on every interface
+    /// address, on every interface, or on that address alone if it is a loopback one
     #[arg(long, env = "NEOMETA_LISTEN", value_name = "HOST:PORT")]
     pub listen: Option<String>,
 
     /// Where to listen for stores and tools
     #[arg(long, env = "NEOMETA_BIND", value_name = "HOST:PORT", default_value = "127.0.0.1:8010")]
     pub bind: String,
+
+    /// Where stores and tools reach this server, as the other meta servers tell them; by default
+    /// --bind, with the host of this server's member address if --bind is every interface
+    #[arg(long, env = "NEOMETA_ADVERTISE", value_name = "HOST:PORT")]
+    pub advertise: Option<String>,
 
     /// Data directory
     #[arg(long, env = "NEOMETA_DIR", value_name = "PATH", default_value = "./neometa-data")]
@@ -81,6 +89,31 @@ pub struct Config {
     /// the cluster is made
     #[arg(long, env = "NEOMETA_LABELS", value_name = "NAMES", value_delimiter = ',')]
     pub labels: Vec<String>,
+
+    /// Format level of a new cluster; 2 lets stores of the previous release join. For a running
+    /// cluster see `neoctl meta level`
+    #[arg(long, env = "NEOMETA_FORMAT_LEVEL", value_name = "N", default_value_t = level::MAX)]
+    pub format_level: u32,
+
+    /// Largest difference between this machine's clock and the other members', in milliseconds.
+    /// Beyond it this server does not lead. 0 accepts any clock
+    #[arg(long, env = "NEOMETA_MAX_CLOCK_OFFSET", value_name = "MS", default_value_t = 5000)]
+    pub max_clock_offset: u64,
+
+    /// Start even if the data directory is an old copy. For one start, when no better member is
+    /// left: changes of the records can be lost
+    #[arg(long)]
+    pub trust_directory: bool,
+
+    /// Password for the ports between stores, meta servers and tools; the same on all of them.
+    /// Prefer the environment: flags show in ps
+    #[arg(long, env = "NEOMETA_CLUSTER_SECRET", value_name = "TEXT", hide_env_values = true)]
+    pub cluster_secret: Option<String>,
+
+    /// Present the cluster secret but do not require it: for the first of the two rolling restarts
+    /// that set or change it
+    #[arg(long, env = "NEOMETA_CLUSTER_SECRET_OPTIONAL")]
+    pub cluster_secret_optional: bool,
 
     /// Seconds without a word after which a store gets nothing new
     #[arg(long, env = "NEOMETA_DISCONNECTED_AFTER", value_name = "SECONDS", default_value_t = 20)]
@@ -157,6 +190,12 @@ impl Config {
         if !members.contains_key(&self.id) {
             return Err(format!("there is no --member {}=HOST:PORT for --id {0}", self.id));
         }
+        if !level::is_supported(self.format_level) {
+            return Err(format!("--format-level must be {} to {}", level::BASE, level::MAX));
+        }
+        if let Some(address) = &self.advertise {
+            format!("1={address}").parse::<Member>().map_err(|_| "--advertise needs HOST:PORT")?;
+        }
         if self.disconnected_after == 0 || self.down_after <= self.disconnected_after {
             return Err("--down-after must be greater than --disconnected-after, and both than 0"
                 .to_owned());
@@ -173,7 +212,26 @@ impl Config {
     /// Where to listen for the other members.
     pub fn listen(&self) -> String {
         let port = self.address().rsplit_once(':').map_or("8011", |(_, port)| port);
-        self.listen.clone().unwrap_or_else(|| format!("0.0.0.0:{port}"))
+        self.listen.clone().unwrap_or_else(|| match self.address() {
+            own if is_loopback(own) => own.to_owned(),
+            own if own.starts_with('[') => format!("[::]:{port}"),
+            _ => format!("0.0.0.0:{port}"),
+        })
+    }
+
+    /// Where stores and tools reach this server, once it listens for them at `bound`.
+    pub fn advertised(&self, bound: SocketAddr) -> String {
+        let host = self.address().rsplit_once(':').map_or("", |(host, _)| host);
+        self.advertise.clone().unwrap_or_else(|| match bound.ip().is_unspecified() {
+            true => format!("{host}:{}", bound.port()),
+            false => bound.to_string(),
+        })
+    }
+
+    /// The cluster secret, if there is one.
+    pub fn secret(&self) -> Option<ClusterSecret> {
+        let secret = ClusterSecret::new(self.cluster_secret.as_deref()?)?;
+        Some(secret.required(!self.cluster_secret_optional))
     }
 
     /// The certificates, if there are any.
@@ -194,6 +252,8 @@ impl Config {
                 replicas: self.replicas,
                 initial_regions: self.initial_regions,
                 labels: self.labels.clone(),
+                level: level::to_field(self.format_level),
+                target_level: level::to_field(self.format_level),
             },
             settings: Settings {
                 disconnected_after: Duration::from_secs(self.disconnected_after),
@@ -313,5 +373,15 @@ mod tests {
         let named = |name: &str| parse(&format!("--id 1 --member 1=a:1 --name {name}")).unwrap();
         assert_ne!(named("a").group(), named("b").group());
         assert_eq!(named("a").group(), 0xaf63_dc4c_8601_ec8c);
+    }
+
+    #[test]
+    fn a_loopback_member_listens_on_loopback_alone() {
+        let listen =
+            |member| Config::parse_from(["neometa", "--id=1", "--member", member]).listen();
+        assert_eq!(listen("1=127.0.0.1:8011"), "127.0.0.1:8011");
+        assert_eq!(listen("1=localhost:8011"), "localhost:8011");
+        assert_eq!(listen("1=[::1]:8011"), "[::1]:8011");
+        assert_eq!(listen("1=10.0.0.1:8011"), "0.0.0.0:8011");
     }
 }

@@ -79,6 +79,8 @@
 //! | [`ids`] | ids that are given out once |
 //! | [`tso`] | timestamps that never go back |
 //! | [`decide`] | which changes are allowed |
+//! | `marks` | which process may run as a store |
+//! | `lag` | replicas that do not catch up |
 //! | [`reports`] | what stores have said lately |
 //! | [`agenda`] | what the leader does next |
 //! | [`service`] | the leader at work |
@@ -108,7 +110,9 @@ pub mod cluster;
 pub mod config;
 pub mod decide;
 pub mod ids;
+mod lag;
 pub mod machine;
+mod marks;
 pub mod node;
 pub mod operator;
 pub mod placement;

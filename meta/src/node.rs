@@ -31,21 +31,22 @@ use neokv_encoding::epoch::Epoch;
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::{Engine, EngineError, Options};
+use neokv_engine::{Engine, EngineError, Options, identity};
+use neokv_raftstore::fence::{Fence, FenceError};
 use neokv_raftstore::inspection::WithInspection;
+use neokv_raftstore::monitor::Monitor;
 use neokv_raftstore::transport::grpc::{
     Addresses, GrpcError, GrpcServer, GrpcSettings, GrpcTransport,
 };
-use neokv_raftstore::{FatalHook, Store, StoreError};
+use neokv_raftstore::{ActiveLevel, Clock, FatalHook, Store, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
-use tonic::transport::Server;
-use tonic::transport::server::TcpIncoming;
 
 use crate::api::ReplaceServer;
 use crate::api::change_request::Change;
 use crate::client::Client;
 use crate::config::Config;
+use crate::decide::levels;
 use crate::machine::MetaMachine;
 use crate::registry::{MetaError, Registry};
 use crate::service::MetaService;
@@ -55,6 +56,12 @@ const REGION: u64 = 1;
 
 /// Longest TLS handshake of a client.
 const HANDSHAKE: Duration = Duration::from_secs(5);
+
+/// Connections of stores and tools at the same time.
+const CONNECTIONS: usize = 16_384;
+
+/// How often the records are checked for a higher format level.
+const LEVEL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a new server asks for its place.
 const ASKING: Duration = Duration::from_secs(20);
@@ -84,6 +91,9 @@ pub enum NodeError {
     /// It was to take the place of a member, and the others do not let it.
     #[error("the other meta servers do not take this one in: {0}")]
     Refused(#[from] MetaError),
+    /// The directory is an old copy, or its lineage cannot be written.
+    #[error("{0}; start a new server in its place with --replace")]
+    Fence(#[from] FenceError),
     /// The store of the records does not open.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -107,6 +117,8 @@ pub struct Node {
     registry: Registry,
     transport: GrpcTransport,
     members: GrpcServer,
+    api: Option<GrpcServer>,
+    fence: Arc<Fence>,
     stop: watch::Sender<bool>,
     tasks: Vec<JoinHandle<()>>,
 }
@@ -121,14 +133,24 @@ impl Node {
     pub async fn open(config: Config, fatal: FatalHook) -> Result<Node, NodeError> {
         let has_place = ask_for_place(&config).await?;
         let engine = open_engine(&config)?;
-        let settings =
-            GrpcSettings { tls: config.tls(), ..GrpcSettings::new(config.group(), config.id) };
+        let (level, clock) = (ActiveLevel::default(), Clock::default());
+        let fence = Fence::open(&engine, level.clone(), config.trust_directory)?;
+        // Waiting for every other member would let one that is down block the restart of another.
+        fence.trust();
+        let settings = GrpcSettings { fence: Some(Arc::clone(&fence)), ..grpc_settings(&config) };
         let machine = Arc::new(MetaMachine::default());
         let addresses = MemberAddresses::new(&config, &machine);
         let transport = GrpcTransport::new(settings.clone(), Arc::new(addresses))?;
         let store_config = neokv_raftstore::Config {
             fatal,
             apply_threads: 1,
+            level,
+            fence: Some(Arc::clone(&fence)),
+            monitor: Some(Monitor::new(
+                clock.clone(),
+                Duration::from_millis(config.max_clock_offset),
+            )),
+            clock,
             ..neokv_raftstore::Config::new(config.id, config.dir.join("snapshots"))
         };
         let carrier = Arc::new(transport.clone());
@@ -148,8 +170,8 @@ impl Node {
             Ok((region, members)) => {
                 let registry = Registry::new(region, machine);
                 let (stop, _) = watch::channel(false);
-                let tasks = Vec::new();
-                Ok(Node { config, store, registry, transport, members, stop, tasks })
+                let (api, tasks) = (None, Vec::new());
+                Ok(Node { config, store, registry, transport, members, api, fence, stop, tasks })
             }
             Err(error) => {
                 transport.stop().await;
@@ -165,55 +187,51 @@ impl Node {
     ///
     /// [`NodeError::Listen`], [`NodeError::Grpc`].
     pub async fn serve(&mut self) -> Result<SocketAddr, NodeError> {
-        let bind = &self.config.bind;
-        let failed = |why: &dyn std::fmt::Display| NodeError::Listen {
-            address: bind.clone(),
-            why: why.to_string(),
-        };
-        let mut found = tokio::net::lookup_host(bind).await.map_err(|error| failed(&error))?;
-        let address = found.next().ok_or_else(|| failed(&"the host has no address"))?;
-        let incoming = TcpIncoming::bind(address).map_err(|error| failed(&error))?;
-        let incoming = incoming.with_nodelay(Some(true));
-        let address = incoming.local_addr().map_err(|error| failed(&error))?;
-        let mut server = Server::builder();
-        if let Some(files) = self.config.tls() {
-            let tls = files.server(HANDSHAKE)?;
-            server = server
-                .tls_config(tls)
-                .map_err(|error| GrpcError::Certificates(error.to_string()))?;
-        }
         let service = MetaService::new(self.registry.clone(), self.config.wishes());
         let inspection = self.store.inspection(None);
         inspection.clone().serve_locally();
+        let settings = GrpcSettings {
+            connect_timeout: HANDSHAKE,
+            connections: CONNECTIONS,
+            ..grpc_settings(&self.config)
+        };
         let api = WithInspection(service.server(), Some(inspection));
-        let mut stop = self.stop.subscribe();
-        self.tasks.push(tokio::spawn(async move {
-            let end = async move {
-                // An error means that the node is gone.
-                let _ = stop.wait_for(|stop| *stop).await;
-            };
-            if let Err(error) = server.serve_with_incoming_shutdown(api, incoming, end).await {
-                tracing::error!(%error, "the API has failed");
+        let api = match GrpcServer::start_service(&self.config.bind, settings, api).await {
+            Err(GrpcError::Listen { address, cause }) => {
+                return Err(NodeError::Listen { address, why: cause.to_string() });
             }
-        }));
+            started => started?,
+        };
+        let address = self.api.insert(api).address();
+        if let Some(monitor) = &self.store.config().monitor {
+            monitor.advertise(self.config.advertised(address));
+        }
+        self.tasks.push(tokio::spawn(follow_level(self.store.clone(), self.stop.subscribe())));
         self.tasks.push(tokio::spawn(service.run(self.stop.subscribe())));
         Ok(address)
     }
 
-    /// Waits until the Region of the records has stopped, and returns why.
+    /// Waits until the Region of the records has stopped or the directory is found stale, and returns
+    /// why.
     pub async fn failed(&self) -> String {
-        match self.store.region(REGION) {
-            Some(region) => region.wait_stopped().await.to_string(),
-            None => "the records have left this server".into(),
+        let Some(region) = self.store.region(REGION) else {
+            return "the records have left this server".into();
+        };
+        tokio::select! {
+            why = region.wait_stopped() => why.to_string(),
+            why = self.fence.found_stale() => NodeError::Fence(FenceError::Stale(why)).to_string(),
         }
     }
 
     /// Stops in order. What was acknowledged is safe either way.
     pub async fn stop(self) {
-        let Node { store, transport, members, stop, tasks, .. } = self;
+        let Node { store, transport, members, api, stop, tasks, .. } = self;
         stop.send_replace(true);
+        if let Some(api) = api {
+            api.stop().await;
+        }
         for mut task in tasks {
-            // A client that keeps its connection open must not keep the server from ending.
+            // A tick that waits for a quorum must not keep the server from ending.
             if tokio::time::timeout(Duration::from_secs(1), &mut task).await.is_err() {
                 task.abort();
             }
@@ -251,11 +269,33 @@ impl Addresses for MemberAddresses {
 async fn ask_for_place(config: &Config) -> Result<bool, MetaError> {
     let is_new = std::fs::read_dir(&config.dir).map_or(true, |mut files| files.next().is_none());
     let Some(old) = config.replace.filter(|_| is_new) else { return Ok(false) };
-    let client = Client::new(&config.meta, config.tls().as_ref(), ASKING)?;
+    let client =
+        Client::new(&config.meta, config.tls().as_ref(), ASKING)?.with_secret(config.secret());
     let known = config.members.iter().map(|member| member.id).collect();
     let (new, address) = (config.id, config.address().to_owned());
     client.change(Change::ReplaceServer(ReplaceServer { old, new, address, known })).await?;
     Ok(true)
+}
+
+fn grpc_settings(config: &Config) -> GrpcSettings {
+    let (tls, secret) = (config.tls(), config.secret());
+    GrpcSettings { tls, secret, ..GrpcSettings::new(config.group(), config.id) }
+}
+
+/// Raises the directory to the format level that the records ask for, on every member.
+async fn follow_level(store: Store<MetaMachine>, mut stop: watch::Receiver<bool>) {
+    while tokio::time::timeout(LEVEL_INTERVAL, stop.wait_for(|stop| *stop)).await.is_err() {
+        let (records, engine) = (store.machine().records(), store.engine().clone());
+        let target = levels::target(&records);
+        if identity::format_level(&engine) < target {
+            let raising = move || identity::raise_format_level(&engine, target);
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(raising).await {
+                tracing::error!(%error, target, "failed to raise the directory's format level");
+                tokio::time::sleep(LEVEL_INTERVAL * 10).await;
+            }
+        }
+        store.config().level.activate(levels::active(&records));
+    }
 }
 
 fn open_engine(config: &Config) -> Result<Engine, NodeError> {
@@ -270,7 +310,7 @@ fn open_engine(config: &Config) -> Result<Engine, NodeError> {
         ..Options::default()
     };
     let engine = Engine::open(&config.dir, &options).map_err(at)?;
-    neokv_engine::identity::establish(&engine, config.group(), config.id).map_err(at)?;
+    identity::establish(&engine, config.group(), config.id).map_err(at)?;
     Ok(engine)
 }
 

@@ -59,6 +59,10 @@ pub enum MetaError {
     /// The change does not fit what the cluster is. Nothing happened. Change the request.
     #[error("{0}")]
     Refused(String),
+    /// This process must not run as this store: its directory is stale, the store is running
+    /// already, or it was declared lost.
+    #[error("{0}")]
+    Fenced(String),
     /// This meta server has stopped.
     #[error("this meta server has stopped: {why}")]
     Stopped {

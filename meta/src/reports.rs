@@ -16,8 +16,12 @@ use std::time::Duration;
 
 use neokv_encoding::meta::proto;
 use neokv_encoding::raft::PeerRole;
+use neokv_encoding::region::Descriptor;
 
+use crate::api;
 use crate::cluster::{Cluster, Region, Settings, Store, Wish};
+use crate::lag::{Lag, Pending};
+use crate::marks::Marks;
 use crate::records::Records;
 
 /// What a store says of itself.
@@ -47,23 +51,98 @@ pub struct RegionReport {
 }
 
 /// All reports since this server leads.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Reports {
     since: Duration,
     stores: BTreeMap<u64, (Duration, StoreReport)>,
     regions: BTreeMap<u64, RegionReport>,
     version: u64,
+    /// Absent for stores of a release before format level 3.
+    health: BTreeMap<u64, api::Health>,
+    /// Stores whose last start was refused, and why.
+    stale: BTreeMap<u64, String>,
+    /// By Region.
+    clocks_ahead_ms: BTreeMap<u64, u64>,
+    pub(crate) marks: Marks,
+    pub(crate) lag: Lag,
 }
+
+impl Eq for Reports {}
 
 impl Reports {
     /// None yet; the lead begins now.
     pub fn since(now: Duration) -> Reports {
-        Reports { since: now, stores: BTreeMap::new(), regions: BTreeMap::new(), version: 0 }
+        Reports {
+            since: now,
+            stores: BTreeMap::new(),
+            regions: BTreeMap::new(),
+            version: 0,
+            health: BTreeMap::new(),
+            stale: BTreeMap::new(),
+            clocks_ahead_ms: BTreeMap::new(),
+            marks: Marks::default(),
+            lag: Lag::default(),
+        }
     }
 
     /// A store was heard of.
     pub fn store(&mut self, id: u64, report: StoreReport, now: Duration) {
         self.stores.insert(id, (now, report));
+        self.stale.remove(&id);
+    }
+
+    /// A store has reported its condition, or its release does not.
+    pub fn set_health(&mut self, id: u64, health: Option<api::Health>) {
+        let Some(mut health) = health else { return drop(self.health.remove(&id)) };
+        let witnessed = std::mem::take(&mut health.witnessed).into_iter();
+        let others = witnessed.filter_map(|seen| Some((seen.store, seen.mark?)));
+        for (store, mark) in others.chain(health.mark.take().map(|mark| (id, mark))) {
+            self.marks.report(store, id, mark);
+        }
+        health.active_peers.sort_unstable();
+        self.health.insert(id, health);
+    }
+
+    /// The last condition that a store has reported, without the marks.
+    pub fn health(&self, id: u64) -> Option<&api::Health> {
+        self.health.get(&id)
+    }
+
+    /// A store's start was refused. It counts as down until it reports again.
+    pub fn set_stale(&mut self, id: u64, why: String) {
+        self.stale.insert(id, why);
+    }
+
+    /// Why a store's last start was refused, if it was.
+    pub fn stale(&self, id: u64) -> Option<&str> {
+        self.stale.get(&id).map(String::as_str)
+    }
+
+    /// The leader of a Region has reported how its replicas and its clock are.
+    pub fn progress(
+        &mut self,
+        region: &Descriptor,
+        led: &api::LedRegion,
+        settings: &Settings,
+        now: Duration,
+    ) {
+        if self.regions.get(&region.id).is_some_and(|known| known.term > led.term) {
+            return;
+        }
+        self.clocks_ahead_ms.insert(region.id, led.clock_ahead_ms);
+        // A store that is silent is dealt with as a whole.
+        let heard = |store| self.stores.get(&store).map(|(heard, _)| now.saturating_sub(*heard));
+        let reports = |store| heard(store).is_some_and(|ago| ago < settings.disconnected_after);
+        let peers = region.peers.iter();
+        let pending = peers.filter(|peer| led.pending.contains(&peer.id) && reports(peer.store));
+        let pending = pending
+            .map(|peer| Pending { peer, is_unreachable: led.unreachable.contains(&peer.id) });
+        self.lag.report((region.id, led.bytes), pending, settings, now);
+    }
+
+    /// How far the clock of a Region is ahead of its leader's.
+    pub fn clock_ahead_ms(&self, region: u64) -> u64 {
+        self.clocks_ahead_ms.get(&region).copied().unwrap_or(0)
     }
 
     /// A leader has reported its Region. One of an earlier term than is known counts for nothing:
@@ -113,7 +192,8 @@ impl Reports {
     /// The cluster as of now: what is recorded, what was reported, and what is wanted.
     pub fn cluster(&self, records: &Records, settings: Settings) -> Cluster {
         let present = records.stores().filter(|(_, store)| !store.left);
-        let stores = present.map(|(id, store)| (id, self.store_of(id, store, records)));
+        let stores = present.map(|(id, store)| (id, self.store_of(id, store, records, &settings)));
+        let stores = stores.collect();
         let regions = records.regions().map(|descriptor| {
             let report = self.regions.get(&descriptor.id).cloned().unwrap_or_default();
             // The peer may have gone since it reported.
@@ -122,11 +202,13 @@ impl Reports {
             let RegionReport { bytes, pending, .. } = report;
             (descriptor.id, Region { descriptor, leader, bytes, pending })
         });
+        let stopped = self.stores.values().flat_map(|(_, report)| &report.failed).copied();
         Cluster {
-            stores: stores.collect(),
+            stores,
             regions: regions.collect(),
             busy: records.operators().map(|(region, _)| region).collect(),
-            failed: self.stores.values().flat_map(|(_, report)| &report.failed).copied().collect(),
+            failed: stopped.chain(self.lag.failed()).collect(),
+            avoided: self.lag.avoided(),
             settings,
         }
     }
@@ -143,16 +225,25 @@ impl Reports {
         })
     }
 
-    fn store_of(&self, id: u64, recorded: &proto::Store, records: &Records) -> Store {
+    fn store_of(
+        &self,
+        id: u64,
+        recorded: &proto::Store,
+        records: &Records,
+        settings: &Settings,
+    ) -> Store {
+        // Nothing is gained by waiting for a stale directory.
+        let head_start = self.stale(id).map_or(Duration::ZERO, |_| settings.down_after);
         let report = self.stores.get(&id).map(|(_, report)| report.clone()).unwrap_or_default();
         let labels = recorded.labels.iter();
         Store {
             labels: labels.map(|label| (label.name.clone(), label.value.clone())).collect(),
             capacity: report.capacity,
             used: report.used,
-            heartbeat: self.heard(id),
+            heartbeat: self.heard(id).saturating_sub(head_start),
             wish: if recorded.drain { Wish::Drain } else { Wish::Serve },
             evict_leaders: recorded.evict_leaders
+                || self.health(id).is_some_and(|health| !health.ineligible.is_empty())
                 || (report.is_full && self.can_spare(id, records)),
         }
     }

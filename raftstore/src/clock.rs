@@ -141,6 +141,14 @@ impl Clock {
         ms <= bound
     }
 
+    /// Adopts the wall time at once, backwards too. Only for a clock that nothing relies on.
+    pub(crate) fn reset_to_wall(&self) {
+        let (wall, monotonic) = (self.0.source.wall_ms(), self.0.source.monotonic());
+        let mut state = self.0.state.lock();
+        (state.shown_ms, state.at, state.rest) = (wall, monotonic, Duration::ZERO);
+        state.report(wall);
+    }
+
     /// Time since some fixed moment, which only grows.
     pub(crate) fn monotonic(&self) -> Duration {
         self.0.source.monotonic()

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::clock::Clock;
+use crate::fence::Fence;
+use crate::level::ActiveLevel;
+use crate::monitor::Monitor;
 
 /// When an appended entry counts as durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -64,6 +67,16 @@ pub struct Config {
     pub fatal: FatalHook,
     /// What entries are stamped with, and what readers decide expiry by.
     pub clock: Clock,
+    /// The format level that entries may use.
+    pub level: ActiveLevel,
+    /// Keeps a stale directory from voting. The transport must have the same one. `None`: every
+    /// directory is trusted.
+    pub fence: Option<Arc<Fence>>,
+    /// Probes the other stores, and keeps this one from leading with a wrong clock or a stalled
+    /// disk. It must have the same `clock`. `None`: nothing is probed.
+    pub monitor: Option<Arc<Monitor>>,
+    /// How long a small write or sync of the log may take before the disk counts as stalled.
+    pub stall_timeout: Duration,
 
     /// Where the work runs.
     pub execution: Execution,
@@ -94,9 +107,11 @@ pub struct Config {
     /// Largest command.
     pub command_bytes: usize,
     /// How long a write may take. One that still waits is refused; one in the log is answered with
-    /// *outcome unknown*.
-    /// So is a split or a change of peers.
+    /// *outcome unknown*. A large write gets a second more for every 8 MiB.
     pub propose_timeout: Duration,
+    /// The same for a split, a change of peers, and writes that wait for a committed entry to be
+    /// applied. Less than `propose_timeout` counts as that.
+    pub operation_timeout: Duration,
     /// How long a new learner may take to catch up, before the wait for it ends.
     pub catch_up_timeout: Duration,
     /// Entries are applied in one engine write until they, or their effects, have so many bytes.
@@ -111,6 +126,13 @@ pub struct Config {
     pub log_bytes: u64,
     /// Applied entries to keep per Region.
     pub log_entries: u64,
+    /// How long logs are kept beyond these bounds for a store that is unreachable. They are kept
+    /// without a time limit for a replica that catches up. Zero turns both off.
+    pub log_retention: Duration,
+    /// Bytes that all logs may reach in this way; never more than a quarter of the free disk space.
+    pub log_retention_bytes: u64,
+    /// How often the engine looks for the space of deleted data; `None`: never.
+    pub reclaim_interval: Option<Duration>,
 
     /// How long a follower may have to wait for what no client waits for: the news that entries are
     /// committed, and entries for which others make the majority. Zero: everything is sent at once.
@@ -173,6 +195,10 @@ impl Config {
             sync: SyncMode::Always,
             fatal: Arc::new(abort),
             clock: Clock::default(),
+            level: ActiveLevel::default(),
+            fence: None,
+            monitor: None,
+            stall_timeout: Duration::from_secs(3),
             execution: Execution::Threads,
             stands_alone: false,
             raft_threads: 1,
@@ -185,12 +211,16 @@ impl Config {
             queue_commands: 1 << 20,
             command_bytes: 1 << 30,
             propose_timeout: Duration::from_secs(30),
+            operation_timeout: Duration::ZERO,
             catch_up_timeout: Duration::from_secs(600),
             apply_bytes: 1 << 20,
             tail_bytes: 8 << 20,
             tails_bytes: 64 << 20,
             log_bytes: 64 << 20,
             log_entries: 100_000,
+            log_retention: Duration::ZERO,
+            log_retention_bytes: u64::MAX,
+            reclaim_interval: None,
             follower_pause: Duration::from_millis(25),
             round_timeout: Duration::from_millis(10),
             heartbeat: Duration::from_millis(500),
@@ -216,6 +246,11 @@ impl Config {
     pub(crate) fn quiet(&self) -> Duration {
         let least = if self.lease_reads { self.election_max } else { Duration::ZERO };
         self.quiet_period.unwrap_or(self.election_max).max(least)
+    }
+
+    /// The effective timeout of operations.
+    pub(crate) fn operation_limit(&self) -> Duration {
+        self.operation_timeout.max(self.propose_timeout)
     }
 
     /// How long to wait for the answer to a message of so many bytes.

@@ -55,6 +55,10 @@
 //! | `mailbox`, `blocking`, `panics`, `random`, `metrics` | plumbing |
 //! | `clock` | the one clock of a store |
 //! | `region_clock` | the time of one Region |
+//! | [`state_file`] | small files that are replaced atomically |
+//! | `level` | the active format level |
+//! | [`fence`] | keeps stale and cloned directories out |
+//! | [`monitor`] | what other stores report, and whether this one may lead |
 //! | `config`, `error` | settings, errors |
 //! | `machine` | the seam to the state machine |
 //! | `types` | openraft's types, and the bridge to stored ones |
@@ -97,12 +101,15 @@ mod config;
 mod deprecated;
 pub(crate) mod digest;
 mod error;
+pub mod fence;
 pub(crate) mod group;
 pub mod inspection;
+mod level;
 pub(crate) mod log;
 mod machine;
 mod mailbox;
 pub mod metrics;
+pub mod monitor;
 mod open;
 mod operation;
 mod ownership;
@@ -119,6 +126,7 @@ mod replay;
 pub(crate) mod shape;
 pub(crate) mod snapshot;
 mod space;
+pub mod state_file;
 mod store;
 pub mod transport;
 pub(crate) mod types;
@@ -127,9 +135,10 @@ pub use clock::Clock;
 pub use config::{Config, Execution, FatalError, FatalHook, SyncMode};
 pub use deprecated::*;
 pub use error::{Action, ProposeError, ReadError, StoreError};
+pub use level::ActiveLevel;
 pub use machine::{ApplyContext, ApplyError, Leadership, Outcome, Stamp, StateMachine};
 pub use operation::split::SplitPlan;
-pub use propose::{Done, Progress};
+pub use propose::{Caller, Done, Progress};
 pub use random::SplitMix64;
 pub use read::ReadPoint;
 pub use region::{Region, Role, Status};

@@ -97,6 +97,13 @@ pub trait StateMachine: Send + Sync + 'static {
     /// The payload of the entry that carries these commands, in order. Called on the leader only.
     fn encode(&self, stamp: Stamp, commands: &[Self::Command]) -> Bytes;
 
+    /// As [`encode`](Self::encode), with the active format level. This is what the proposer calls.
+    /// A machine whose entries mean more at a higher level records it, and applies by it.
+    fn encode_at(&self, level: u32, stamp: Stamp, commands: &[Self::Command]) -> Bytes {
+        let _ = level;
+        self.encode(stamp, commands)
+    }
+
     /// The commands of an entry, in order: the inverse of [`encode`](Self::encode). Called on the
     /// leader, for commands that go back to their callers.
     ///

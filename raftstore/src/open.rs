@@ -31,10 +31,10 @@ use crate::blocking::blocking;
 use crate::config::Config;
 use crate::error::StoreError;
 use crate::machine::StateMachine;
-use crate::operation::{Dispatch, consistency, takeover};
+use crate::operation::{Dispatch, consistency, step_down, takeover};
 use crate::records::{self, Recorded};
 use crate::snapshot::{self, Broken};
-use crate::store::{Inner, Store, janitor};
+use crate::store::{Inner, Store, disk_work, janitor};
 use crate::transport::Transport;
 
 /// Regions that are started at the same time.
@@ -63,6 +63,16 @@ impl<M: StateMachine> Store<M> {
         }
         store.0.handle.spawn(janitor::run(Arc::downgrade(&store.0)));
         store.0.handle.spawn(takeover::run(Arc::downgrade(&store.0)));
+        let config = store.config();
+        if let Some(monitor) = &config.monitor {
+            store.0.handle.spawn(step_down::run(Arc::downgrade(&store.0), Arc::clone(monitor)));
+        }
+        if config.fence.is_some() || !config.log_retention.is_zero() {
+            store.0.handle.spawn(disk_work::run(Arc::downgrade(&store.0)));
+        }
+        if let Some(interval) = config.reclaim_interval {
+            store.0.handle.spawn(disk_work::reclaim(Arc::downgrade(&store.0), interval));
+        }
         // Replicas are compared where there are others.
         if let Some(interval) = store.config().consistency_interval
             && !store.config().stands_alone

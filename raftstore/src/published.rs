@@ -6,7 +6,7 @@
 //! ```text
 //!   serving  =  this replica leads in term T
 //!            ∧  it has applied an entry of term T
-//!            ∧  it has not stopped
+//!            ∧  it has not stopped, and is not suspended
 //! ```
 //!
 //! The second half is what makes a new leader safe: an applied entry of its own term proves that it
@@ -29,6 +29,7 @@ use tokio::sync::Notify;
 
 use crate::inspection::{EventKind, Recorder};
 use crate::machine::Leadership;
+use crate::monitor::Ineligible;
 
 /// Told when the replica begins or ends to serve.
 type Watch = Box<dyn Fn(Leadership) + Send + Sync>;
@@ -40,6 +41,8 @@ pub(crate) struct Published {
     clock: AtomicU64,
     serving: AtomicBool,
     sole: AtomicBool,
+    /// Whether `Inputs::suspended` is set, for those who must not take the lock.
+    is_suspended: AtomicBool,
     /// Index of the newest membership entry in the log: an older one that is applied later is
     /// ignored.
     membership: AtomicU64,
@@ -62,6 +65,7 @@ struct Inputs {
     stopped: Option<Arc<str>>,
     /// It has stopped because of a panic.
     panicked: bool,
+    suspended: Option<Ineligible>,
 }
 
 /// A change of the Region itself under way. It is over when this is dropped.
@@ -100,6 +104,7 @@ impl Published {
             clock: AtomicU64::new(start.clock),
             serving: AtomicBool::new(false),
             sole: AtomicBool::new(start.sole),
+            is_suspended: AtomicBool::new(false),
             membership: AtomicU64::new(0),
             changes: AtomicUsize::new(0),
             inputs: Mutex::new(Inputs { applied_term: start.term, ..Inputs::default() }),
@@ -153,6 +158,19 @@ impl Published {
     /// Another vote is about to be written: we no longer lead.
     pub(crate) fn follow(&self) {
         self.update(|inputs| inputs.leader_term = 0);
+    }
+
+    /// Keeps the replica from serving as leader for a reason, or lets it again.
+    pub(crate) fn suspend(&self, why: Option<Ineligible>) {
+        if self.suspended() != why {
+            self.update(|inputs| inputs.suspended = why);
+        }
+    }
+
+    /// Why the replica must not lead, if so.
+    pub(crate) fn suspended(&self) -> Option<Ineligible> {
+        let is_suspended = self.is_suspended.load(Ordering::Acquire);
+        is_suspended.then(|| self.inputs.lock().suspended).flatten()
     }
 
     /// A membership entry was appended: from now on other voters count. Being alone again waits for
@@ -226,9 +244,10 @@ impl Published {
         self.leads() && !self.sole()
     }
 
-    /// Waits until the Region serves here or has stopped.
+    /// Waits until the Region serves here, has stopped, or is suspended.
     pub(crate) async fn wait_serving(&self) {
-        self.wait(|| self.serving() || self.stopped().is_some()).await;
+        self.wait(|| self.serving() || self.stopped().is_some() || self.suspended().is_some())
+            .await;
     }
 
     /// Waits until the Region has stopped, and tells why.
@@ -254,7 +273,9 @@ impl Published {
         let mut inputs = self.inputs.lock();
         change(&mut inputs);
         let term = inputs.leader_term;
-        let serving = inputs.stopped.is_none() && term != 0 && term == inputs.applied_term;
+        self.is_suspended.store(inputs.suspended.is_some(), Ordering::Release);
+        let is_fit = inputs.stopped.is_none() && inputs.suspended.is_none();
+        let serving = is_fit && term != 0 && term == inputs.applied_term;
         if self.serving.swap(serving, Ordering::AcqRel) != serving {
             // Under the lock, so that the watch sees changes in their order.
             (self.watch)(if serving { Leadership::Gained { term } } else { Leadership::Lost });

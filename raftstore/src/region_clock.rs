@@ -16,6 +16,8 @@
 //! not go back behind it, and the store does not follow it. One that leaves no room for further
 //! stamps is refused where it comes in, in an entry or a snapshot.
 //!
+//! The one exception is a rewind ([`hlc::rewind`]): a stamp of a new era replaces the Region's time.
+//!
 //! Proposer, readers and cleaner of the Region ask this clock, so that what has expired for one has
 //! expired for all.
 
@@ -34,8 +36,8 @@ pub(crate) struct RegionClock(Arc<Inner>);
 
 struct Inner {
     store: Clock,
-    /// The latest stamp of the Region's entries, milliseconds since 1970.
-    stamped_ms: AtomicU64,
+    /// The latest stamp of the Region's entries.
+    stamp: AtomicU64,
     /// Whether `ahead` is something: readers look here first.
     is_ahead: AtomicBool,
     ahead: Mutex<Option<Ahead>>,
@@ -60,7 +62,7 @@ impl RegionClock {
     pub(crate) fn new(store: Clock, applied: u64) -> RegionClock {
         let clock = RegionClock(Arc::new(Inner {
             store,
-            stamped_ms: AtomicU64::new(0),
+            stamp: AtomicU64::new(0),
             is_ahead: AtomicBool::new(false),
             ahead: Mutex::new(None),
         }));
@@ -73,7 +75,8 @@ impl RegionClock {
     pub(crate) fn now_ms(&self) -> u64 {
         let Inner { store, is_ahead, ahead, .. } = &*self.0;
         if !is_ahead.load(Ordering::Acquire) {
-            return store.now_ms();
+            // The store's clock may have been reset to before a stamp.
+            return store.now_ms().max(self.stamped_ms());
         }
         // The store's clock is asked under the lock: whoever finds that it has caught up has not
         // said more before.
@@ -90,9 +93,11 @@ impl RegionClock {
     /// Entries with stamps up to this one (a hybrid logical clock) are about to be written. Called
     /// before they are: who sees their rows must not decide expiry by an earlier time.
     pub(crate) fn observe(&self, stamp: u64) {
-        let Inner { store, stamped_ms, is_ahead, ahead } = &*self.0;
+        let Inner { store, stamp: latest, is_ahead, ahead } = &*self.0;
         let stamp_ms = hlc::ms(stamp);
-        stamped_ms.fetch_max(stamp_ms, Ordering::AcqRel);
+        if hlc::era(latest.fetch_max(stamp, Ordering::AcqRel)) < hlc::era(stamp) {
+            *ahead.lock() = None;
+        }
         if store.observe(stamp_ms) {
             return;
         }
@@ -113,7 +118,7 @@ impl RegionClock {
 
     /// The latest stamp of entries whose rows may be seen, milliseconds since 1970.
     pub(crate) fn stamped_ms(&self) -> u64 {
-        self.0.stamped_ms.load(Ordering::Acquire)
+        hlc::ms(self.0.stamp.load(Ordering::Acquire))
     }
 }
 

@@ -15,8 +15,9 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use crate::config::{self, ConfigError, Program, Request, Settings};
+use crate::config::{self, ConfigError, OptionValue, Program, Request, Settings};
 use crate::node::{Node, NodeError};
+use crate::process::open_files::OpenFiles;
 use crate::process::{self, EXIT_CANNOT_OPEN, EXIT_OK, EXIT_STOPPED, EXIT_USAGE, StopSignals};
 use crate::server::Ports;
 
@@ -48,12 +49,13 @@ where
     }
 }
 
-fn run_with<F>(settings: Settings, serve: impl FnOnce(Settings) -> F) -> ExitCode
+fn run_with<F>(mut settings: Settings, serve: impl FnOnce(Settings) -> F) -> ExitCode
 where
     F: Future<Output = Result<(), NodeError>>,
 {
     process::init_logging(&settings.config);
     process::usage::return_memory_soon();
+    fit_clients(&mut settings, OpenFiles::raise());
     for note in &settings.notes {
         tracing::warn!("{note}");
     }
@@ -65,6 +67,21 @@ where
             ExitCode::from(if error.is_stop() { EXIT_STOPPED } else { EXIT_CANNOT_OPEN })
         }
     }
+}
+
+/// Lowers `maxclients` to what the limit of open files leaves for clients.
+fn fit_clients(settings: &mut Settings, OpenFiles { limit, clients, .. }: OpenFiles) {
+    let asked = settings.config.maxclients;
+    if asked <= clients {
+        return;
+    }
+    settings.config.maxclients = clients;
+    let listed = settings.list.iter_mut().filter(|setting| setting.option.name == "maxclients");
+    listed.for_each(|setting| setting.value = OptionValue::Number(clients as u64));
+    settings.notes.push(format!(
+        "maxclients is lowered from {asked} to {clients}: the process may open {limit} files, and \
+         storage needs some; raise the hard limit (ulimit -Hn, LimitNOFILE)"
+    ));
 }
 
 /// Runs the node's own work: it accepts connections, and does what it does now and then. Clients'
@@ -87,7 +104,11 @@ fn on_runtime(
         .enable_all()
         .build()
         .map_err(|source| NodeError::Runtime { what: "the runtime of the node", source })?;
-    let outcome = runtime.block_on(serve);
+    let outcome = runtime.block_on(async {
+        let handled = process::handle_signals();
+        handled.map_err(|source| NodeError::Runtime { what: "signal handlers", source })?;
+        serve.await
+    });
     // Tasks of the node may still hold the engine; see `process::end_at_once` for why that matters.
     runtime.shutdown_timeout(END);
     outcome
@@ -102,8 +123,6 @@ pub async fn serve_until_stopped(
     node: &mut Node,
     failure: impl AsyncFnOnce(&Node) -> NodeError,
 ) -> Result<(), NodeError> {
-    // Signals keep their default until the store is open: recovery may take long, and a process
-    // that is killed meanwhile loses nothing.
     let mut signals = StopSignals::install()
         .map_err(|source| NodeError::Runtime { what: "signal handlers", source })?;
     node.serve().await?;
@@ -118,7 +137,7 @@ pub async fn serve_until_stopped(
             Ok(())
         }
         failure = failure(node) => {
-            tracing::error!(%failure, "stopping: the server cannot go on without this region");
+            tracing::error!(%failure, "stopping: the server cannot go on");
             Err(failure)
         }
     };

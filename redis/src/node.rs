@@ -22,6 +22,8 @@ pub mod deployment;
 mod deprecated;
 pub mod directory;
 mod error;
+mod last_run;
+mod resources;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +32,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::Engine;
 use neokv_raftstore::inspection::Inspection;
@@ -41,8 +44,8 @@ pub use self::deployment::Deployment;
 use self::deployment::missing_regions;
 pub use self::deprecated::*;
 pub use self::directory::Directory;
-use self::directory::row_bytes;
 pub use self::error::NodeError;
+use self::resources::Resources;
 use crate::config::{Config, Settings, Source, Sync};
 use crate::disk::{DiskGuard, Watcher};
 use crate::identity::NodeIdentity;
@@ -61,6 +64,11 @@ const SAMPLE: Duration = Duration::from_secs(1);
 /// How long a stop waits for requests under way before it cuts them off.
 const GRACE: Duration = Duration::from_secs(10);
 
+/// How long a change of a Region, or a command that is being applied, may take.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often the space of deleted data is looked for.
+const RECLAIM: Duration = Duration::from_secs(10);
+
 /// A node that is open, and serves after [`Node::serve`].
 pub struct Node {
     context: Arc<Context>,
@@ -70,6 +78,8 @@ pub struct Node {
     stop: watch::Sender<bool>,
     cleaner: Option<JoinHandle<()>>,
     sampler: Option<JoinHandle<()>>,
+    /// Records the time of a standalone server's run.
+    recorder: Option<JoinHandle<()>>,
 }
 
 impl Node {
@@ -102,21 +112,27 @@ impl Node {
             proxy,
         } = deployment;
         let config = &settings.config;
-        // The Raft store starts the groups of the Regions that are there.
-        let (engine, identity) = directory.establish(cluster_id, store_id).await?;
-        let mut store_config =
-            neokv_raftstore::Config { stands_alone, ..store_config(config, store_id) };
-        if stands_alone {
-            store_config.tail_bytes = ALONE_TAIL_BYTES;
+        let resources = Resources::of(config);
+        tracing::info!(?resources, "sizes in bytes, and threads");
+        let store_config = store_config(config, &resources, &directory, store_id, stands_alone);
+        let (engine, mut identity) = directory.establish(cluster_id, store_id).await?;
+        if stands_alone && !config.trust_clock {
+            last_run::check(&engine, &store_config.clock)?;
         }
-        let machine = Arc::new(RedisMachine::new(bounds(config, &store_config)));
+        // The Raft store starts the groups of the Regions that are there.
+        let machine = Arc::new(RedisMachine::new(bounds(config, &resources)));
         let ways = Arc::clone(&transport);
         let store = Store::open(engine.clone(), machine, store_config, ways).await?;
         // Regions that are missing are made; a failure must not leave groups running.
-        if let Err(error) = start_regions(&store, &first_ranges).await {
+        let mut started = start_regions(&store, &first_ranges).await;
+        if stands_alone && started.is_ok() {
+            started = start_alone(&store, config).await;
+        }
+        if let Err(error) = started {
             store.shutdown().await;
             return Err(error);
         }
+        identity.format_version = neokv_engine::identity::format_level(&engine);
         let store = Arc::new(store);
         let identity = NodeIdentity::new(&identity, config_file(&settings));
         let context = Context::new(ContextSource {
@@ -130,14 +146,9 @@ impl Node {
             identity,
         });
         let (stop, _) = watch::channel(false);
-        Ok(Node {
-            context: Arc::new(context),
-            server: None,
-            disk_watcher: None,
-            stop,
-            cleaner: None,
-            sampler: None,
-        })
+        let (server, disk_watcher, cleaner, sampler, recorder) = Default::default();
+        let context = Arc::new(context);
+        Ok(Node { context, server, disk_watcher, stop, cleaner, sampler, recorder })
     }
 
     /// Starts to serve and returns the port: the one for TLS, if there is no other.
@@ -157,6 +168,10 @@ impl Node {
             // The first scrape must not come before the first sample.
             publish(Arc::clone(context)).await;
             self.sampler = Some(tokio::spawn(sample(Arc::clone(context))));
+        }
+        if context.store.config().stands_alone {
+            let clock = context.store.config().clock.clone();
+            self.recorder = Some(tokio::spawn(last_run::keep_recording(config.dir.clone(), clock)));
         }
         self.cleaner = Some(self.start_cleaner());
         let threads = Threads::start(config.threads)
@@ -217,6 +232,14 @@ impl Node {
         }
     }
 
+    /// Waits until the directory of a store of a cluster is found stale, and returns why.
+    pub async fn found_stale(&self) -> String {
+        match &self.context.store.config().fence {
+            Some(fence) => fence.found_stale().await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// Stops: no new connections, requests under way finish, then everything closes.
     pub async fn stop(mut self) {
         if let Some(server) = self.server.take() {
@@ -237,6 +260,10 @@ impl Node {
             let _stopped = cleaner.await;
         }
         drop(self.disk_watcher.take());
+        if let Some(recorder) = self.recorder.take() {
+            recorder.abort();
+            last_run::record(self.context.engine.dir(), &self.context.store.config().clock).await;
+        }
         self.context.store.shutdown().await;
         flush(self.context.engine.clone()).await;
         tracing::info!("stopped");
@@ -273,6 +300,28 @@ async fn start_regions(
             })?;
         }
     }
+    Ok(())
+}
+
+/// What a standalone server decides by itself, once it has replayed its log: the format level, and
+/// whether its Regions' clocks go back.
+async fn start_alone(store: &Store<RedisMachine>, config: &Config) -> Result<(), NodeError> {
+    let asked = u32::try_from(config.format_level).ok().filter(|level| *level > 0);
+    let level = asked.unwrap_or(level::MAX);
+    neokv_engine::identity::raise_format_level(store.engine(), level)
+        .map_err(|source| NodeError::Directory { dir: config.dir.clone(), source })?;
+    store.config().level.activate(level);
+    for region in store.regions() {
+        let ahead = region.clock_ahead();
+        if config.trust_clock {
+            region.rewind_clock().await?;
+        } else if ahead > Duration::from_secs(60) {
+            let what =
+                "the Region's clock is ahead, so keys expire early; --trust-clock rewinds it";
+            tracing::warn!(region = region.id(), ?ahead, "{what}");
+        }
+    }
+    last_run::record(&config.dir, &store.config().clock).await;
     Ok(())
 }
 
@@ -317,18 +366,12 @@ fn config_file(settings: &Settings) -> String {
 }
 
 /// What one log entry may do, by the memory that is left beside caches, memtables and queues.
-fn bounds(config: &Config, store: &neokv_raftstore::Config) -> Bounds {
+fn bounds(config: &Config, resources: &Resources) -> Bounds {
     let wide = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
-    let reserved = [
-        config.block_cache,
-        row_bytes(config),
-        config.write_buffer,
-        store.queue_bytes,
-        store.tails_bytes,
-    ];
-    let reserved = reserved.into_iter().map(wide).sum();
-    let at_once = NonZeroU64::new(wide(config.apply_threads)).unwrap_or(NonZeroU64::MIN);
-    let bounds = Bounds::for_memory(memory_limit(), reserved, at_once);
+    // Without a budget of its own, one large command may use the half that the default leaves.
+    let limit = if config.memory == 0 { memory_limit() } else { wide(resources.memory) };
+    let at_once = NonZeroU64::new(wide(resources.apply_threads)).unwrap_or(NonZeroU64::MIN);
+    let bounds = Bounds::for_memory(limit, wide(resources.reserved()), at_once);
     if bounds != Bounds::default() {
         let command_bytes = bounds.command_bytes;
         tracing::info!(command_bytes, "memory is small: commands that write more are refused");
@@ -336,7 +379,17 @@ fn bounds(config: &Config, store: &neokv_raftstore::Config) -> Bounds {
     bounds
 }
 
-fn store_config(config: &Config, store_id: u64) -> neokv_raftstore::Config {
+fn store_config(
+    config: &Config,
+    resources: &Resources,
+    directory: &Directory,
+    store_id: u64,
+    stands_alone: bool,
+) -> neokv_raftstore::Config {
+    let defaults = neokv_raftstore::Config::new(store_id, config.dir.join("snapshots"));
+    let (fence, monitor) = directory.run.get().cloned().unzip();
+    // A second thread would only pass a lone voter's work back and forth.
+    let is_one_enough = stands_alone && config.raft_threads == 0;
     let sync = match config.sync {
         Sync::Always => SyncMode::Always,
         Sync::EverySec => SyncMode::EverySecond,
@@ -345,8 +398,20 @@ fn store_config(config: &Config, store_id: u64) -> neokv_raftstore::Config {
     neokv_raftstore::Config {
         sync,
         fatal: Arc::new(process::die),
-        raft_threads: config.raft_threads,
-        apply_threads: config.apply_threads,
+        clock: directory.clock.clone(),
+        level: directory.level.clone(),
+        fence,
+        monitor,
+        stands_alone,
+        raft_threads: if is_one_enough { 1 } else { resources.raft_threads },
+        apply_threads: resources.apply_threads,
+        queue_bytes: resources.queue,
+        tails_bytes: resources.log_tails,
+        tail_bytes: if stands_alone { ALONE_TAIL_BYTES } else { defaults.tail_bytes },
+        propose_timeout: config.write_timeout,
+        operation_timeout: OPERATION_TIMEOUT,
+        log_retention: if stands_alone { Duration::ZERO } else { config.raft_log_retention },
+        reclaim_interval: Some(RECLAIM),
         entry_bytes: config.proposer_bytes,
         entry_commands: config.proposer_commands,
         window: config.proposer_window,
@@ -354,8 +419,8 @@ fn store_config(config: &Config, store_id: u64) -> neokv_raftstore::Config {
         follower_pause: config.follower_pause,
         snapshot_bytes_per_second: std::num::NonZeroU64::new(config.snapshot_io_limit),
         consistency_interval: Some(config.consistency_interval).filter(|time| !time.is_zero()),
-        log_bytes: config.raft_log_bytes,
+        log_bytes: resources.raft_log,
         log_entries: config.raft_log_entries,
-        ..neokv_raftstore::Config::new(store_id, config.dir.join("snapshots"))
+        ..defaults
     }
 }

@@ -4,16 +4,21 @@
 //! * The first SIGTERM or SIGINT asks for a clean stop; the second ends the process at once, for
 //!   the operator who cannot wait. Nothing acknowledged is lost either way: an OK never depends on
 //!   a clean stop.
+//! * Before the server serves, either signal ends it at once. SIGHUP has certificates read again.
 //! * After a failed write or fsync of the log the state on disk is unknown, so [`die`] says so and
 //!   aborts. The next start recovers from what is really there.
-//! * [`usage`] reports what the process takes from the machine, [`memory_limit`] what it may take.
+//! * [`usage`] reports what the process takes from the machine, [`memory_limit`] what it may take,
+//!   and [`open_files`] shares out its file descriptors.
 
 pub mod memory_limit;
+pub mod open_files;
 pub mod usage;
 
 use std::io::IsTerminal;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use neokv_raftstore::FatalError;
+use neokv_raftstore::transport::grpc::TlsFiles;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
@@ -44,6 +49,35 @@ pub fn init_logging(config: &Config) {
     };
 }
 
+/// Whether something waits for [`StopSignals`] to stop in order.
+static STOPS_IN_ORDER: AtomicBool = AtomicBool::new(false);
+
+/// Handles signals from the start of a process. Without a handler SIGHUP would kill it, and as
+/// process 1 of a container it would ignore SIGTERM while it waits for the meta servers. Needs a
+/// tokio runtime.
+///
+/// # Errors
+/// What the operating system says when a handler cannot be installed.
+pub fn handle_signals() -> std::io::Result<()> {
+    let (mut stop, mut hangup) = (StopSignals::listen()?, signal(SignalKind::hangup())?);
+    tokio::spawn(async move {
+        loop {
+            tokio::select! {
+                signal = stop.next() => if !STOPS_IN_ORDER.load(Ordering::Acquire) {
+                    // Nothing is lost: the next start repeats what this one has not finished.
+                    tracing::info!(signal, "exiting before serving");
+                    signal_hook::low_level::exit(EXIT_OK.into());
+                },
+                _ = hangup.recv() => {
+                    TlsFiles::reload_all();
+                    tracing::info!("SIGHUP: new connections will use the certificates as they are now");
+                }
+            }
+        }
+    });
+    Ok(())
+}
+
 /// SIGTERM and SIGINT.
 pub struct StopSignals {
     terminate: Signal,
@@ -56,6 +90,10 @@ impl StopSignals {
     /// # Errors
     /// What the operating system says when a handler cannot be installed.
     pub fn install() -> std::io::Result<StopSignals> {
+        StopSignals::listen().inspect(|_| STOPS_IN_ORDER.store(true, Ordering::Release))
+    }
+
+    fn listen() -> std::io::Result<StopSignals> {
         Ok(StopSignals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -77,11 +115,9 @@ impl StopSignals {
 /// them, and such a process ends with SIGABRT every now and then.
 pub fn end_at_once() {
     eprintln!("a second signal: ending at once; nothing acknowledged is lost");
-    if rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL)
-        .is_err()
-    {
-        std::process::abort();
-    }
+    let _is_ignored_by_process_1 =
+        rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
+    signal_hook::low_level::exit(EXIT_STOPPED.into());
 }
 
 /// Ends the process after a failure that leaves the state on disk unknown.

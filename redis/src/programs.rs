@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use crate::cluster::Membership;
-use crate::config::{Program, Settings};
+use crate::config::{DamagedLog, Program, Settings};
 use crate::launch;
 use crate::node::{Deployment, Directory, Node, NodeError};
 
@@ -42,9 +42,13 @@ async fn serve_standalone(settings: Settings) -> Result<(), NodeError> {
     outcome
 }
 
-/// Serves until a signal asks for a clean stop. A Region that has failed is no reason to end: the
-/// others have replicas of it.
+/// Serves until a signal asks for a clean stop, or the directory is found stale. A Region that has
+/// failed is no reason to end: the others have replicas of it.
 async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeError> {
+    // A store that has lost synced writes is stale by definition, so that needs both options.
+    if !settings.config.trust_directory {
+        settings.config.damaged_log = DamagedLog::Refuse;
+    }
     let directory = Directory::open(&settings.config).await?;
     let membership = Membership::join(&mut settings.config, &directory).await?;
     let mut node = Node::open_in(directory, settings, membership.deployment()).await?;
@@ -55,13 +59,19 @@ async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeError> {
             return Err(error);
         }
     };
-    link.ready().await;
-    let outcome = launch::serve_until_stopped(&mut node, async |_| std::future::pending().await);
-    let outcome = outcome.await;
+    let outcome = tokio::select! {
+        () = link.ready() => Ok(()),
+        why = node.found_stale() => Err(NodeError::Stale { why }),
+    };
+    let stale = async |node: &Node| NodeError::FoundStale { why: node.found_stale().await };
+    let outcome = match outcome {
+        Ok(()) => launch::serve_until_stopped(&mut node, stale).await,
+        refused => refused,
+    };
     // While clients are still served: they are told who leads now.
-    let left = node.context().store.hand_over_leaderships(HAND_OVER).await;
-    if left > 0 {
-        tracing::warn!(regions = left, "no other store took over their leadership; one will");
+    let regions = node.context().store.hand_over_leaderships(HAND_OVER).await;
+    if regions > 0 {
+        tracing::warn!(regions, "leader transfer incomplete; these Regions will hold elections");
     }
     let connections = link.stop().await;
     node.stop().await;

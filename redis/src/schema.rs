@@ -18,7 +18,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwap;
 use neokv_encoding::meta::proto;
@@ -76,6 +76,7 @@ pub struct Schema {
     known: ArcSwap<Known>,
     /// That of `known`, once everybody sees it.
     version: AtomicU64,
+    refuses_unknown_secrets: AtomicBool,
 }
 
 /// The schema of one instant.
@@ -116,7 +117,15 @@ impl Schema {
     /// Namespace 0 alone, behind this password if there is one.
     #[must_use]
     pub fn new(password: Option<Password>) -> Schema {
-        Schema { password, known: ArcSwap::default(), version: AtomicU64::new(0) }
+        let (known, version, refuses_unknown_secrets) = Default::default();
+        Schema { password, known, version, refuses_unknown_secrets }
+    }
+
+    /// From now on a secret that matches nothing is refused, even while none is known. In a cluster
+    /// it may be a token that this node has not learned yet, and its client must not end up writing
+    /// to the open namespace.
+    pub fn refuse_unknown_secrets(&self) {
+        self.refuses_unknown_secrets.store(true, Ordering::Release);
     }
 
     /// Replaces the namespaces by these, which are all that there are. A quota that has not changed
@@ -162,7 +171,7 @@ impl Schema {
 
     /// What a client may do that gives a user and a password, or a token; `None` if they are wrong.
     /// A token says all, so its user may have any name. The password is that of the user `default`,
-    /// who may give any where there is neither a password nor a token.
+    /// who may give any to a standalone server without a password.
     #[must_use]
     pub fn admit(&self, user: &[u8], secret: &[u8]) -> Option<Grant> {
         let known = self.known.load();
@@ -173,7 +182,10 @@ impl Schema {
         }
         let proof = match &self.password {
             Some(password) => password.matches(secret).then_some(Proof::Password),
-            None => (!known.has_tokens()).then_some(Proof::None),
+            None => {
+                let is_strict = self.refuses_unknown_secrets.load(Ordering::Acquire);
+                (!known.has_tokens() && (secret.is_empty() || !is_strict)).then_some(Proof::None)
+            }
         };
         let proof = proof.filter(|_| user == b"default");
         proof.map(|proof| known.grant(OPEN_NAMESPACE, proof))
@@ -344,5 +356,14 @@ mod tests {
         assert!(quota(&schema).unwrap().begin(now, 0).is_ok());
         schema.learn([namespace(3, "blue", 0)]);
         assert!(quota(&schema).is_none());
+    }
+
+    #[test]
+    fn a_token_that_a_store_has_not_learned_does_not_open_namespace_0() {
+        let schema = Schema::new(None);
+        assert!(schema.admit(b"default", b"any").is_some(), "standalone, as in Redis");
+        schema.refuse_unknown_secrets();
+        assert!(schema.admit(b"default", b"a tenant's token").is_none());
+        assert!(schema.admit(b"default", b"").is_some() && schema.open().is_some());
     }
 }

@@ -437,8 +437,14 @@ fn payload(args: &mut Args<'_>) -> Result<Payload, Box<dyn Error>> {
                 kind: Some(Kind::Client(proto::ClientCommand { args: args.to_vec() })),
             });
             let commands = commands.collect();
-            let request =
-                proto::RedisWriteRequest { hlc, seed, commands, enough_bytes, command_bytes };
+            let request = proto::RedisWriteRequest {
+                hlc,
+                seed,
+                commands,
+                enough_bytes,
+                command_bytes,
+                ..Default::default()
+            };
             let command = request.encode_to_vec().into();
             return Ok(Payload::Command { epoch: EPOCH, command });
         }

@@ -9,8 +9,13 @@ use prost::Message;
 
 /// One of each kind, its name, and the bytes of its value.
 fn records() -> Vec<(Name, Kind, &'static str)> {
-    let cluster =
-        proto::Cluster { id: 0xc1, replicas: 3, initial_regions: 64, labels: vec!["zone".into()] };
+    let cluster = proto::Cluster {
+        id: 0xc1,
+        replicas: 3,
+        initial_regions: 64,
+        labels: vec!["zone".into()],
+        ..Default::default()
+    };
     let store = proto::Store {
         client_address: "h:1".into(),
         store_address: "h:2".into(),
@@ -20,6 +25,7 @@ fn records() -> Vec<(Name, Kind, &'static str)> {
         left: true,
         directory: vec![5, 6].into(),
         is_labelled: false,
+        ..Default::default()
     };
     let remove = proto::Remove { peer: 73, store: 3 };
     let steps = [

@@ -126,6 +126,7 @@ fn request() -> impl Strategy<Value = proto::RedisWriteRequest> {
             commands,
             enough_bytes,
             command_bytes,
+            ..Default::default()
         },
     )
 }

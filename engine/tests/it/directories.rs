@@ -112,3 +112,24 @@ fn closing_keeps_everything_and_leaves_one_state() {
     }
     assert!(!files(dir.path(), "sst").is_empty(), "opening flushes what the log held");
 }
+
+#[test]
+fn a_raised_format_level_is_in_the_marker_and_the_identity() {
+    use std::os::unix::fs::MetadataExt;
+    let dir = tempfile::tempdir().unwrap();
+    let (engine, marker) = (open(dir.path()), dir.path().join("NEOKV"));
+    identity::establish(&engine, 7, 3).unwrap();
+    let inode = marker.metadata().unwrap().ino();
+    assert!(identity::raise_format_level(&engine, neokv_encoding::level::MAX + 1).is_err());
+    identity::raise_format_level(&engine, 3).unwrap();
+    identity::raise_format_level(&engine, 2).unwrap();
+    let synced = identity::synced_sequence(&engine).get();
+    drop(engine);
+
+    let engine = open(dir.path());
+    assert!(std::fs::read_to_string(&marker).unwrap().starts_with("neokv store, format 3\n"));
+    assert_eq!(marker.metadata().unwrap().ino(), inode);
+    assert_eq!(identity::format_level(&engine), 3);
+    assert_eq!(identity::read(&engine).unwrap().unwrap().format_version, 3);
+    assert!(synced > 0 && identity::synced_sequence(&engine).get() >= synced);
+}

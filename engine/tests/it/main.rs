@@ -26,6 +26,8 @@ mod orphans;
 #[cfg(test)]
 mod power_loss;
 #[cfg(test)]
+mod reclaim;
+#[cfg(test)]
 mod rows;
 #[cfg(test)]
 mod small_disk;

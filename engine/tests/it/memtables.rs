@@ -25,6 +25,12 @@ fn little_memory_for_memtables_holds_more_than_a_few_rows() {
         assert_eq!(files(dir.path(), "sst").len(), 0, "{mebibytes} MiB");
         // And it is a bound: ten times as much goes into files.
         (200..mebibytes * 10_000).for_each(write);
+        // Writers do not wait for flushes, and only a write starts one. So memory that piled up
+        // while flushes lagged goes with the next writes, one column family at a time.
+        for row in 0..2 * Family::ALL.len() {
+            engine.wait_for_background_work().unwrap();
+            write(u32::try_from(row).unwrap());
+        }
         engine.wait_for_background_work().unwrap();
         assert!(engine.stats().memtable_bytes < u64::from(mebibytes) << 21, "{mebibytes} MiB");
         assert!(files(dir.path(), "sst").len() > 1, "{mebibytes} MiB");
@@ -64,4 +70,26 @@ fn a_log_that_was_purged_leaves_memory_and_is_hardly_written() {
     assert!((1..64 << 10).contains(&written), "{written}");
     assert!(engine.get(Family::RaftLog, &key::raft_log(1, ENTRIES - 11)).unwrap().is_none());
     assert!(engine.get(Family::RaftLog, &key::raft_log(1, ENTRIES - 10)).unwrap().is_some());
+}
+
+#[test]
+fn indexes_and_filters_do_not_outgrow_the_block_cache() {
+    const CACHE: usize = 1 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let engine = Engine::open(dir.path(), &Options { block_cache_bytes: CACHE, ..options() });
+    let engine = engine.unwrap();
+    // Long keys that differ only at their end make the index large.
+    let key = |row: u32| [&[b'k'; 1000][..], &row.to_be_bytes()].concat();
+    for first in (0..20_000).step_by(100) {
+        let mut batch = engine.log_batch();
+        (first..first + 100).for_each(|row| batch.put(Family::Metadata, key(row), [7; 1000]));
+        engine.write_log(batch, Durability::Buffered).unwrap();
+    }
+    engine.compact(Family::Metadata, &neokv_engine::KeyRange::all()).unwrap();
+    for row in (0..20_000).step_by(7) {
+        assert!(engine.get_behind(Family::Metadata, &key(row)).unwrap().is_some());
+    }
+    let stats = engine.stats();
+    let held = stats.block_cache_bytes + stats.table_reader_bytes;
+    assert!(held < 2 * CACHE as u64, "{held} bytes");
 }

@@ -5,7 +5,9 @@ use neokv_encoding::family::Family;
 use neokv_encoding::metadata::{Collection, DataType, encode_string};
 use neokv_engine::{Direction, Durability, Engine, KeyRange, Read};
 
-use crate::support::{del, flush_and_compact, get, keys, open, put, put_hash, set_clock, user};
+use crate::support::{
+    crash, del, files, flush_and_compact, get, keys, open, put, put_hash, set_clock, user,
+};
 
 fn rows(read: &dyn Read) -> usize {
     keys(read, Family::Subkey, KeyRange::all(), Direction::Forward).len()
@@ -261,4 +263,26 @@ fn closing_waits_for_compactions_that_hold_views() {
         drop(engine);
         assert_eq!(get(&open(dir.path()), Family::Default, b"last"), Some(vec![]));
     }
+}
+
+#[test]
+fn a_power_loss_does_not_bring_back_a_collection_without_its_rows() {
+    let (dir, after) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let engine = open(dir.path());
+    put_hash(&engine, &user("banned"), 10, &["a", "b"]);
+    set_clock(&engine, 20);
+    engine.flush().unwrap();
+    let syncs = engine.stats().wal_syncs;
+    del(&engine, &user("banned"));
+    engine.compact(Family::Subkey, &KeyRange::all()).unwrap();
+    assert_eq!(dropped(&engine), 2);
+
+    // The delete is the only write in the log: a power loss takes it, unless it was synced.
+    crash(&engine, after.path());
+    if engine.stats().wal_syncs == syncs {
+        files(after.path(), "log").iter().for_each(|log| std::fs::write(log, b"").unwrap());
+    }
+    let recovered = open(after.path());
+    assert_eq!(rows(&recovered), 0);
+    assert_eq!(get(&recovered, Family::Metadata, &user("banned").metadata()), None);
 }

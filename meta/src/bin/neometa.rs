@@ -5,6 +5,7 @@
 //!        │                  │                            │
 //!     exit 2             exit 3         SIGTERM, SIGINT: stop, exit 0
 //!                                       the records stop: stop, exit 1
+//!                                       SIGHUP: certificates are read again
 //! ```
 //!
 //! The line `NEOMETA_READY port=N` is the only thing printed to stdout; everything else goes to
@@ -18,7 +19,8 @@ use std::time::Duration;
 use clap::Parser;
 use neokv_meta::config::Config;
 use neokv_meta::node::Node;
-use tokio::signal::unix::{SignalKind, signal};
+use neokv_raftstore::transport::grpc::TlsFiles;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// One allocator for the whole process, RocksDB included.
 #[global_allocator]
@@ -67,20 +69,24 @@ async fn run(config: Config) -> u8 {
         // What is on the disk is unknown: nothing may be written after it.
         std::process::abort();
     };
-    let mut node = match Node::open(config, Arc::new(fatal)).await {
-        Ok(node) => node,
-        Err(error) => {
-            eprintln!("{error}");
-            return CANNOT_OPEN;
-        }
-    };
-    let signals = signal(SignalKind::terminate())
-        .and_then(|terminate| Ok((terminate, signal(SignalKind::interrupt())?)));
-    let (mut terminate, mut interrupt) = match signals {
+    let mut signals = match Signals::install() {
         Ok(signals) => signals,
         Err(error) => {
             eprintln!("cannot handle signals: {error}");
-            node.stop().await;
+            return CANNOT_OPEN;
+        }
+    };
+    // In a task of its own, because opening blocks on the disk.
+    let opened = tokio::select! {
+        opened = tokio::spawn(Node::open(config, Arc::new(fatal))) => opened,
+        // Nothing is lost: an interrupted start is repeated.
+        () = signals.stop() => signal_hook::low_level::exit(0),
+    };
+    let opened = opened.map_err(|panic| panic.to_string());
+    let mut node = match opened.and_then(|opened| opened.map_err(|error| error.to_string())) {
+        Ok(node) => node,
+        Err(error) => {
+            eprintln!("{error}");
             return CANNOT_OPEN;
         }
     };
@@ -93,8 +99,7 @@ async fn run(config: Config) -> u8 {
         }
     }
     let code = tokio::select! {
-        _ = terminate.recv() => 0,
-        _ = interrupt.recv() => 0,
+        () = signals.stop() => 0,
         why = node.failed() => {
             eprintln!("the records have stopped: {why}");
             STOPPED
@@ -103,6 +108,35 @@ async fn run(config: Config) -> u8 {
     tracing::info!("stopping");
     node.stop().await;
     code
+}
+
+/// The signals that the process handles.
+struct Signals {
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Signal,
+}
+
+impl Signals {
+    fn install() -> std::io::Result<Signals> {
+        Ok(Signals {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: signal(SignalKind::hangup())?,
+        })
+    }
+
+    /// Waits for a signal that asks for a stop. Reloads the certificates at each SIGHUP meanwhile.
+    async fn stop(&mut self) {
+        loop {
+            tokio::select! {
+                _ = self.terminate.recv() => return,
+                _ = self.interrupt.recv() => return,
+                _ = self.hangup.recv() => TlsFiles::reload_all(),
+            }
+            tracing::info!("SIGHUP: new connections will use the certificates as they are now");
+        }
+    }
 }
 
 /// Tells whoever started this process that it answers.

@@ -7,6 +7,8 @@
 //! | [`regions`] | a Region's leader reports its shape |
 //! | [`operators`] | steps for a Region begin and end |
 //! | [`namespaces`] | a namespace comes, changes, goes |
+//! | [`levels`] | the format level is raised |
+//! | [`recovery`] | stores are declared lost, Regions recreated, the records rebuilt |
 //! | [`servers`] | a new meta server takes the place of a member |
 //!
 //! Each is a function of a [`Draft`](crate::records::Draft): it looks at the records, and writes
@@ -14,8 +16,10 @@
 //! [`Registry::edit`](crate::registry::Registry::edit).
 
 pub mod cluster;
+pub mod levels;
 pub mod namespaces;
 pub mod operators;
+pub mod recovery;
 pub mod regions;
 pub mod servers;
 pub mod stores;

@@ -11,11 +11,15 @@
 
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
+use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::SlotRange;
 
 use super::Refusal;
-use crate::records::Draft;
+use crate::records::{Draft, Records};
+
+/// Most changes of a Region between two reports. `neoctl recover` makes the longest jumps.
+const MAX_EPOCH_STEP: u64 = 20_000;
 
 /// Records what a leader has reported. True if it is news.
 ///
@@ -41,6 +45,64 @@ pub fn report(draft: &mut Draft<'_>, region: &Descriptor) -> Result<bool, Refusa
     }
     put(draft, region);
     Ok(true)
+}
+
+/// Checks a reported descriptor before it is recorded. Stores destroy the replicas that a recorded
+/// descriptor does not list, so one wrong report could destroy a Region.
+///
+/// `is_active` says whether a peer's own store reports that a leader counts on it.
+///
+/// # Errors
+///
+/// No leader of the recorded Region can have this descriptor.
+pub fn check(
+    records: &Records,
+    region: &Descriptor,
+    is_active: impl Fn(&Peer) -> bool,
+) -> Result<(), Refusal> {
+    let wrong = |why: String| Err(format!("region {}: {why}", region.id));
+    let peers = &region.peers;
+    for (at, peer) in peers.iter().enumerate() {
+        if records.store(peer.store).is_none() {
+            return wrong(format!("store {} is not known", peer.store));
+        }
+        if peers.iter().take(at).any(|other| other.id == peer.id || other.store == peer.store) {
+            return wrong(format!("peer {} or its store is listed twice", peer.id));
+        }
+    }
+    if region.slots.is_empty() || peers.iter().all(|peer| peer.role != PeerRole::Voter) {
+        return wrong("it has no slots, or no voter".into());
+    }
+    let Some(known) = records.region(region.id) else {
+        // Only a split makes a Region that the meta servers have not made, and it raises the version.
+        let shares_slots = |other: &Descriptor| {
+            other.slots.start < region.slots.end && region.slots.start < other.slots.end
+        };
+        let is_older = |other: &Descriptor| other.epoch.version < region.epoch.version;
+        let owner = records.regions().find(|other| shares_slots(other) && !is_older(other));
+        return owner.map_or(Ok(()), |owner| wrong(format!("region {} has its slots", owner.id)));
+    };
+    let (new, old) = (region.epoch, known.epoch);
+    let step =
+        new.conf_ver.saturating_sub(old.conf_ver).max(new.version.saturating_sub(old.version));
+    if step > MAX_EPOCH_STEP || (new.version == old.version && region.slots != known.slots) {
+        return wrong(format!("it cannot go from epoch {old} to {new} like this"));
+    }
+    let steps = || records.operator(region.id).into_iter().flat_map(|operator| &operator.steps);
+    let is_being_removed = |peer: &Peer| {
+        steps()
+            .any(|it| matches!(it.kind, Some(proto::step::Kind::Remove(it)) if it.peer == peer.id))
+    };
+    let is_listed =
+        |peer: &&Peer| peers.iter().any(|it| (it.id, it.store) == (peer.id, peer.store));
+    let mut dropped = known.peers.iter().filter(|peer| !is_listed(peer));
+    match dropped.find(|peer| is_active(peer) && !is_being_removed(peer)) {
+        // A report from before a peer was added changes nothing.
+        Some(peer) if new.conf_ver > old.conf_ver => {
+            wrong(format!("it drops peer {}, which is in use and was not to be removed", peer.id))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Records a Region.

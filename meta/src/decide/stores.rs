@@ -4,6 +4,7 @@ use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 
 use super::Refusal;
+use super::recovery::is_lost;
 use crate::records::{Draft, Records};
 
 /// What people may wish of a store.
@@ -60,7 +61,8 @@ pub fn announce(
     }
     let (drain, evict_leaders) =
         known.map_or((false, false), |known| (known.drain, known.evict_leaders));
-    let mut new = proto::Store { drain, evict_leaders, left: false, ..store };
+    let mark = store.mark.or(known.and_then(|known| known.mark));
+    let mut new = proto::Store { drain, evict_leaders, left: false, mark, ..store };
     if let Some(known) = known.filter(|known| known.is_labelled) {
         (new.labels, new.is_labelled) = (known.labels.clone(), true);
     }
@@ -78,6 +80,9 @@ pub fn announce(
 /// It is not known, or has left; or the others could not hold all replicas without it.
 pub fn wish(draft: &mut Draft<'_>, id: u64, wish: Wish) -> Result<(), Refusal> {
     let records = draft.records();
+    if wish == Wish::Drain && records.store(id).is_some_and(is_lost) {
+        return Ok(());
+    }
     let known = present(draft, id)?;
     if wish == Wish::Drain {
         let is_rest = |(other, at): &(u64, &proto::Store)| *other != id && !at.left && !at.drain;
@@ -117,6 +122,9 @@ pub fn label(draft: &mut Draft<'_>, id: u64, labels: &[proto::Label]) -> Result<
 ///
 /// It is not known, has left, was not drained, or a Region has a replica on it.
 pub fn leave(draft: &mut Draft<'_>, id: u64) -> Result<(), Refusal> {
+    if draft.records().store(id).is_some_and(is_lost) {
+        return Ok(());
+    }
     let known = present(draft, id)?;
     if !known.drain {
         return Err(format!("drain store {id} first"));

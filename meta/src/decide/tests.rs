@@ -45,7 +45,7 @@ fn decide<T>(
 }
 
 fn wished(replicas: u32, initial_regions: u32) -> proto::Cluster {
-    proto::Cluster { id: 7, replicas, initial_regions, labels: Vec::new() }
+    proto::Cluster { id: 7, replicas, initial_regions, labels: Vec::new(), ..Default::default() }
 }
 
 fn store(host: &str) -> proto::Store {

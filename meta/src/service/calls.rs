@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
+use neokv_encoding::level;
 use neokv_encoding::meta::proto;
+use neokv_encoding::raft::Peer;
 use neokv_encoding::region::Descriptor;
 use tonic::{Request, Response, Status};
 
@@ -13,8 +15,8 @@ use crate::api::store_wish::Wish;
 use crate::api::{self, meta_server::Meta};
 use crate::cluster::Cluster;
 use crate::decide::stores::Wish as Wished;
-use crate::decide::{cluster, namespaces, operators, regions, servers, stores};
-use crate::records::{Draft, Records};
+use crate::decide::{cluster, levels, namespaces, operators, regions, servers, stores};
+use crate::records::Records;
 use crate::registry::MetaError;
 use crate::reports::{RegionReport, StoreReport};
 use crate::rules::asked;
@@ -55,9 +57,11 @@ impl Meta for Arc<MetaService> {
     ) -> Result<Response<api::DescribeReply>, Status> {
         let records = self.confirmed().await.map_err(status)?;
         let settings = self.settings(&records);
+        let supported_level = self.supported_level(&records);
+        let level_obstacles = self.level_obstacles(&records, level::MAX);
         let described =
             describe::describe(&self.registry, &records, &self.lead.lock(), settings, self.now());
-        Ok(Response::new(described))
+        Ok(Response::new(api::DescribeReply { supported_level, level_obstacles, ..described }))
     }
 
     async fn rules(
@@ -82,7 +86,8 @@ impl Meta for Arc<MetaService> {
         &self,
         _: Request<api::StatusRequest>,
     ) -> Result<Response<api::StatusReply>, Status> {
-        Ok(Response::new(describe::status(&self.registry)))
+        let servers = Some(self.servers());
+        Ok(Response::new(api::StatusReply { servers, ..describe::status(&self.registry) }))
     }
 }
 
@@ -90,52 +95,11 @@ fn answer<T>(result: Result<T, MetaError>) -> Result<Response<T>, Status> {
     result.map(Response::new).map_err(status)
 }
 
-fn refuse(why: impl Into<String>) -> MetaError {
+pub(super) fn refuse(why: impl Into<String>) -> MetaError {
     MetaError::Refused(why.into())
 }
 
 impl MetaService {
-    /// A store announces itself.
-    async fn join_store(&self, request: api::JoinRequest) -> Result<api::JoinReply, MetaError> {
-        check_join(&request)?;
-        let records = self.confirmed().await?;
-        let cluster = records
-            .cluster()
-            .ok_or_else(|| MetaError::Retry { why: "the cluster is being made".into() })?
-            .id;
-        if request.cluster != 0 && request.cluster != cluster {
-            let other = request.cluster;
-            return Err(refuse(format!(
-                "the store belongs to cluster {other:016x}, this is cluster {cluster:016x}"
-            )));
-        }
-        if (request.cluster == 0) != (request.store == 0) {
-            return Err(refuse("a store has both an id and a cluster, or neither"));
-        }
-        let id = match request.store {
-            0 => match stores::of_directory(&records, &request.directory) {
-                Some(known) => known,
-                None => self.ids.take(1).await?.start,
-            },
-            id => id,
-        };
-        let store = proto::Store {
-            client_address: request.client_address,
-            store_address: request.store_address,
-            labels: request.labels,
-            directory: request.directory,
-            ..Default::default()
-        };
-        let up =
-            routes::up(&records, &self.lead.lock().reports, self.settings(&records), self.now());
-        let announce = |draft: &mut Draft<'_>| stores::announce(draft, id, store.clone(), &up);
-        let announced = self.registry.edit(announce);
-        if announced.await?.0 {
-            tracing::info!(store = id, address = store.client_address, "a store has joined");
-        }
-        Ok(api::JoinReply { cluster, store: id })
-    }
-
     /// A store reports, and hears what it shall do.
     async fn hear(&self, request: api::HeartbeatRequest) -> Result<api::HeartbeatReply, MetaError> {
         let records = self.confirmed().await?;
@@ -146,6 +110,11 @@ impl MetaService {
         if records.store(id).is_none_or(|store| store.left) {
             return Err(refuse(format!("store {id} is not one of the cluster's; it must join")));
         }
+        let mark = request.health.as_ref().and_then(|health| health.mark);
+        let current = self.lead.lock().reports.marks.current(id, &records);
+        if mark.zip(current).is_some_and(|(mark, current)| !mark.is_same_run(&current)) {
+            return Err(refuse(format!("another process has joined as store {id}; it must join")));
+        }
         let led = led_regions(&request)?;
         self.note_shapes(&records, led.iter().map(|(descriptor, _)| descriptor)).await?;
         let records = self.confirmed().await?;
@@ -154,8 +123,10 @@ impl MetaService {
         let api::HeartbeatRequest { capacity, used, is_full, .. } = request;
         let failed = request.failed_peers.iter().copied().collect();
         lead.reports.store(id, StoreReport { capacity, used, is_full, failed }, now);
-        for (descriptor, report) in led {
+        lead.reports.set_health(id, request.health);
+        for ((descriptor, report), led) in led.into_iter().zip(&request.regions) {
             lead.reports.region(descriptor.id, report);
+            lead.reports.progress(&descriptor, led, &settings, now);
         }
         let up = routes::up(&records, &lead.reports, settings, now);
         let version = routes::version(&records, &lead.reports, lead.term, &up);
@@ -164,6 +135,7 @@ impl MetaService {
                 .then(|| routes::routes(&records, &lead.reports, version, &up)),
             errands: lead.errands.get(&id).cloned().unwrap_or_default(),
             namespaces: schema::news(&records, &request.namespaces_version),
+            notice: Some(self.notice(&records)),
         })
     }
 
@@ -178,11 +150,25 @@ impl MetaService {
         if news.is_empty() {
             return Ok(());
         }
+        let (now, silence) = (self.now(), self.settings(records).disconnected_after);
+        let is_active = |peer: &Peer| {
+            let reports = &self.lead.lock().reports;
+            let is_present = records.store(peer.store).is_some_and(|store| !store.left)
+                && now.saturating_sub(reports.heard(peer.store)) < silence;
+            // A store that has not reported yet gets the benefit of the doubt. One of an earlier
+            // release never says.
+            is_present
+                && match reports.health(peer.store) {
+                    Some(health) => health.active_peers.binary_search(&peer.id).is_ok(),
+                    None => !reports.has_heard(peer.store),
+                }
+        };
         let noted = self.registry.edit(|draft| {
             for region in &news {
                 // One that cannot be must not keep the others from being heard.
-                if let Err(why) = regions::report(draft, region) {
-                    tracing::warn!(why, "a report is not believed");
+                let checked = regions::check(draft.records(), region, is_active);
+                if let Err(why) = checked.and_then(|()| regions::report(draft, region)) {
+                    tracing::warn!(why, "ignoring an invalid Region report");
                 }
             }
             Ok(())
@@ -191,7 +177,7 @@ impl MetaService {
     }
 
     /// The cluster as the rules see it.
-    fn cluster(&self, records: &Records) -> Cluster {
+    pub(super) fn cluster(&self, records: &Records) -> Cluster {
         self.lead.lock().reports.cluster(records, self.settings(records))
     }
 
@@ -202,13 +188,27 @@ impl MetaService {
     ) -> Result<api::ChangeReply, MetaError> {
         let change = request.change.ok_or_else(|| refuse("the request names no change"))?;
         match &change {
+            Change::DeclareLost(asked) => self.declare_lost(asked).await?,
+            Change::Rebuild(asked) => self.rebuild(asked).await?,
+            other => self.edit(other).await?,
+        }
+        Ok(api::ChangeReply {})
+    }
+
+    /// Makes a change that is one decision about the records.
+    async fn edit(&self, change: &Change) -> Result<(), MetaError> {
+        match change {
             Change::ReplaceServer(asked) => check_address(&asked.address)?,
             Change::Labels(asked) => check_labels(&asked.labels)?,
-            // It goes by the reports, which must be of this term.
-            Change::Region(_) => drop(self.confirmed().await?),
+            // They go by the reports, which must be of this term.
+            Change::Region(_) | Change::RaiseLevel(_) => drop(self.confirmed().await?),
             _ => {}
         }
-        let changed = self.registry.edit(|draft| match &change {
+        let changed = self.registry.edit(|draft| match change {
+            Change::RaiseLevel(to) => {
+                levels::raise(draft, *to, &self.level_obstacles(draft.records(), *to))
+            }
+            Change::DeclareLost(_) | Change::Rebuild(_) => Ok(()),
             Change::Wish(wish) => {
                 let asked = Wish::try_from(wish.wish).map_err(|_| "there is no such wish")?;
                 let wished = match asked {
@@ -244,7 +244,7 @@ impl MetaService {
                 servers::replace(draft, peers, asked.new, server, &asked.known)
             }
         });
-        changed.await.map(|_| api::ChangeReply {})
+        changed.await.map(drop)
     }
 }
 
@@ -267,7 +267,7 @@ fn check_label_names(names: &[String]) -> Result<(), String> {
 }
 
 /// Whether a store may announce itself like this.
-fn check_join(request: &api::JoinRequest) -> Result<(), MetaError> {
+pub(super) fn check_join(request: &api::JoinRequest) -> Result<(), MetaError> {
     check_address(&request.client_address)?;
     check_address(&request.store_address)?;
     if request.directory.len() > LONGEST_TEXT {

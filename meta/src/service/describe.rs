@@ -15,8 +15,9 @@ use crate::reports::Reports;
 /// The reports of the stores are in the leader's memory only. So this names no leader and no size,
 /// and a store's state is empty.
 pub fn describe_records(records: &Records) -> api::DescribeReply {
-    let cluster = Reports::since(Duration::ZERO).cluster(records, Settings::default());
-    let mut described = known(records, &cluster, &BTreeMap::new(), Duration::ZERO);
+    let reports = Reports::since(Duration::ZERO);
+    let cluster = reports.cluster(records, Settings::default());
+    let mut described = known(records, &reports, &cluster, &BTreeMap::new(), Duration::ZERO);
     described.stores.iter_mut().for_each(|store| store.state.clear());
     described
 }
@@ -29,17 +30,19 @@ pub(super) fn describe(
     settings: Settings,
     now: Duration,
 ) -> api::DescribeReply {
+    let cluster = lead.reports.cluster(records, settings);
     api::DescribeReply {
         leader: registry.server(),
         term: lead.term,
         members: registry.members(),
-        ..known(records, &lead.reports.cluster(records, settings), &lead.waiting, now)
+        ..known(records, &lead.reports, &cluster, &lead.waiting, now)
     }
 }
 
 /// All but who answers. `waiting` tells why the change of a Region waits.
 fn known(
     records: &Records,
+    reports: &Reports,
     cluster: &Cluster,
     waiting: &BTreeMap<u64, String>,
     now: Duration,
@@ -56,8 +59,8 @@ fn known(
     });
     api::DescribeReply {
         cluster: records.cluster().cloned(),
-        stores: stores(records, cluster, now),
-        regions: regions(cluster, waiting),
+        stores: stores(records, reports, cluster, now),
+        regions: regions(reports, cluster, waiting),
         operators: operators.collect(),
         namespaces: namespaces.collect(),
         ..api::DescribeReply::default()
@@ -85,6 +88,7 @@ pub(super) fn rules(cluster: &Cluster, now: Duration) -> api::RulesReply {
 /// The answer to Status.
 pub(super) fn status(registry: &Registry) -> api::StatusReply {
     let status = registry.status();
+    let ineligible = registry.region().config().monitor.as_ref().and_then(|it| it.ineligible());
     api::StatusReply {
         id: registry.server(),
         role: status.role.name().to_owned(),
@@ -93,16 +97,24 @@ pub(super) fn status(registry: &Registry) -> api::StatusReply {
         last: status.last_index.unwrap_or(0),
         applied: status.applied.map_or(0, |applied| applied.index),
         members: registry.members(),
+        servers: None,
+        ineligible: ineligible.map(|why| why.why().to_owned()).unwrap_or_default(),
     }
 }
 
 /// Every store, those that have left too.
-fn stores(records: &Records, cluster: &Cluster, now: Duration) -> Vec<api::DescribedStore> {
+fn stores(
+    records: &Records,
+    reports: &Reports,
+    cluster: &Cluster,
+    now: Duration,
+) -> Vec<api::DescribedStore> {
     let counted = Counted::new(cluster);
     let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
     let stores = records.stores().map(|(id, store)| {
         let known = cluster.stores.get(&id);
-        let silent = known.map_or(Default::default(), |at| now.saturating_sub(at.heartbeat));
+        let silent = known.map_or(Default::default(), |_| now.saturating_sub(reports.heard(id)));
+        let health = reports.health(id).cloned();
         api::DescribedStore {
             id,
             store: Some(store.clone()),
@@ -112,18 +124,26 @@ fn stores(records: &Records, cluster: &Cluster, now: Duration) -> Vec<api::Descr
             used: known.map_or(0, |at| at.used),
             replicas: wide(counted.regions_on(id)),
             leaders: wide(counted.leaders_on(id)),
+            health: health.map(|health| api::Health { active_peers: Vec::new(), ..health }),
+            stale: reports.stale(id).unwrap_or_default().to_owned(),
         }
     });
     stores.collect()
 }
 
-fn regions(cluster: &Cluster, waiting: &BTreeMap<u64, String>) -> Vec<api::DescribedRegion> {
+fn regions(
+    reports: &Reports,
+    cluster: &Cluster,
+    waiting: &BTreeMap<u64, String>,
+) -> Vec<api::DescribedRegion> {
     let regions = cluster.regions.values().map(|region| api::DescribedRegion {
         descriptor: region.descriptor.encode().into(),
         leader: region.leader.unwrap_or(0),
         bytes: region.bytes,
         pending: region.pending.iter().copied().collect(),
         waiting: waiting.get(&region.id()).cloned().unwrap_or_default(),
+        clock_ahead_ms: reports.clock_ahead_ms(region.id()),
+        stuck: reports.lag.stuck(region.id()),
     });
     regions.collect()
 }

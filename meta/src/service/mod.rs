@@ -17,6 +17,9 @@
 //! | --- | --- |
 //! | `calls` | the calls of the API |
 //! | `describe` | everything that is known, for people |
+//! | `join` | which process may run as a store |
+//! | `levels` | format levels, and the stores' marks |
+//! | `recovery` | lost stores and lost records |
 //! | `members` | the leader changes the members of its own group |
 //! | `routes` | who has what |
 //! | `schema` | the namespaces, for stores |
@@ -24,7 +27,10 @@
 
 mod calls;
 mod describe;
+mod join;
+mod levels;
 mod members;
+mod recovery;
 mod routes;
 mod schema;
 pub(crate) mod status;
@@ -43,7 +49,7 @@ use crate::agenda::{Agenda, Errand};
 use crate::api;
 use crate::api::meta_server::MetaServer;
 use crate::cluster::Settings;
-use crate::decide::{cluster, operators};
+use crate::decide::{self, cluster, operators};
 use crate::ids::Ids;
 use crate::operator::Step;
 use crate::records::Records;
@@ -88,6 +94,10 @@ struct Lead {
     new_peers: BTreeMap<(u64, u64), u64>,
     /// Why Regions wait.
     waiting: BTreeMap<u64, String>,
+    /// Processes that wait to join as a store that may be running: their incarnations, and when
+    /// they first asked.
+    contenders: BTreeMap<u64, (u64, Duration)>,
+    marks_recorded: Duration,
 }
 
 impl Lead {
@@ -98,6 +108,8 @@ impl Lead {
             errands: BTreeMap::new(),
             new_peers: BTreeMap::new(),
             waiting: BTreeMap::new(),
+            contenders: BTreeMap::new(),
+            marks_recorded: now,
         }
     }
 }
@@ -129,7 +141,7 @@ impl MetaService {
             match self.tick().await {
                 // It leads no more, or will know soon.
                 Ok(()) | Err(MetaError::NotLeader { .. } | MetaError::Retry { .. }) => {}
-                Err(error) => tracing::warn!(%error, "the cluster was not looked after"),
+                Err(error) => tracing::warn!(%error, "scheduler tick failed"),
             }
         }
     }
@@ -137,6 +149,27 @@ impl MetaService {
     /// The instant by which everything here is decided.
     fn now(&self) -> Duration {
         Duration::from_millis(self.registry.now_ms())
+    }
+
+    /// Where the meta servers answer, as far as this one has heard from them.
+    fn servers(&self) -> api::MetaServers {
+        let monitor = self.registry.region().config().monitor.as_deref();
+        let address = |id| match id == self.registry.server() {
+            true => Some(monitor?.address()).filter(|address| !address.is_empty()),
+            false => monitor?.address_of(id),
+        };
+        let members = self.registry.members().into_iter();
+        api::MetaServers { addresses: members.filter_map(|id| Some((id, address(id)?))).collect() }
+    }
+
+    /// What every answer to a store carries.
+    fn notice(&self, records: &Records) -> api::Notice {
+        api::Notice {
+            target_level: decide::levels::target(records),
+            // The machine's clock, which the other members have checked, and not the Region's.
+            now_ms: self.registry.region().config().clock.now_ms(),
+            servers: Some(self.servers()),
+        }
     }
 
     /// The records, confirmed by a majority. What is in memory is of this term afterwards.
@@ -177,6 +210,8 @@ impl MetaService {
             tracing::info!(cluster = %format!("{:016x}", wish.id), "the cluster is made");
             return Ok(());
         };
+        self.activate_level(&records).await?;
+        self.record_marks(&records).await?;
         if records.regions().next().is_none() {
             return self.begin(&records, made).await;
         }

@@ -6,7 +6,8 @@
 //! | `Retry`, `Stopped` | `UNAVAILABLE` |
 //! | `Unreachable` | none: no server has answered |
 //! | `Unknown` | `UNKNOWN` |
-//! | `Refused` | `INVALID_ARGUMENT` |
+//! | `Refused` | `INVALID_ARGUMENT`; `UNAUTHENTICATED` for a wrong cluster secret |
+//! | `Fenced` | `ABORTED` |
 
 use std::error::Error;
 
@@ -23,6 +24,7 @@ pub(crate) fn status(error: MetaError) -> Status {
         MetaError::Unreachable { why } => Status::unavailable(why),
         MetaError::Unknown { why } => Status::unknown(why),
         MetaError::Refused(why) => Status::invalid_argument(why),
+        MetaError::Fenced(why) => Status::aborted(why),
     }
 }
 
@@ -39,7 +41,8 @@ pub(crate) fn error(status: &Status) -> MetaError {
     }
     match status.code() {
         Code::FailedPrecondition => MetaError::NotLeader { leader: None },
-        Code::InvalidArgument => MetaError::Refused(why),
+        Code::InvalidArgument | Code::Unauthenticated => MetaError::Refused(why),
+        Code::Aborted => MetaError::Fenced(why),
         Code::Unavailable | Code::ResourceExhausted => MetaError::Retry { why },
         _ => MetaError::Unknown { why },
     }

@@ -16,7 +16,13 @@ use neokv_meta::tso::Tso;
 use crate::servers::{REGION, Servers};
 
 fn wished() -> proto::Cluster {
-    proto::Cluster { id: 7, replicas: 3, initial_regions: 4, labels: Vec::new() }
+    proto::Cluster {
+        id: 7,
+        replicas: 3,
+        initial_regions: 4,
+        labels: Vec::new(),
+        ..Default::default()
+    }
 }
 
 fn store(port: u16) -> proto::Store {

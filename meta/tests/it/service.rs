@@ -189,7 +189,7 @@ async fn people_drain_a_store_and_it_leaves() {
 async fn a_store_hears_of_namespaces_when_they_are_news() {
     let meta = Meta::begin(Settings::default()).await;
     let client = meta.client();
-    let api::JoinReply { cluster, store } = client.join(join("a")).await.unwrap();
+    let api::JoinReply { cluster, store, .. } = client.join(join("a")).await.unwrap();
     let mut known = String::new();
     let mut hear = async || {
         let namespaces_version = known.clone();

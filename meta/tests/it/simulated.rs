@@ -33,7 +33,7 @@ pub fn join(host: &str) -> api::JoinRequest {
 
 /// A store that joins, and reports until it is told to end.
 pub async fn store(client: Client, simulated: Shared, host: &str) -> (u64, JoinHandle<()>) {
-    let api::JoinReply { cluster, store } = client.join(join(host)).await.unwrap();
+    let api::JoinReply { cluster, store, .. } = client.join(join(host)).await.unwrap();
     let task = tokio::spawn(async move {
         let mut routes_version = String::new();
         while !simulated.lock().unwrap().stop {
@@ -73,6 +73,7 @@ fn led_by(simulated: &Shared, store: u64) -> Vec<api::LedRegion> {
         leader: *leader,
         bytes: 1 << 20,
         pending: Vec::new(),
+        ..Default::default()
     })
     .collect()
 }

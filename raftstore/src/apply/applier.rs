@@ -183,15 +183,14 @@ impl<M: StateMachine> Applier<M> {
         // Held until the write: the entry may look whether a replica is here, and create it.
         let creating = self.parts.creation.lock();
         let (mut batch, mut descriptor) = (engine.batch(), shape.descriptor());
-        let outcome = operations.apply(
-            &mut OperationContext {
-                batch: &mut batch,
-                descriptor: &mut descriptor,
-                clock: applied.clock,
-                store: self.parts.store,
-            },
-            change,
-        )?;
+        let mut cx = OperationContext {
+            batch: &mut batch,
+            descriptor: &mut descriptor,
+            clock: applied.clock,
+            store: self.parts.store,
+        };
+        let outcome = operations.apply(&mut cx, change)?;
+        applied.clock = cx.clock;
         if let Change::Membership(membership) = change {
             applied.membership = membership.clone();
         }

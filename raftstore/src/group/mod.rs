@@ -76,6 +76,8 @@ pub(crate) fn settings(
         enable_elect: elect,
         enable_pre_vote: Some(true),
         enable_leader_restore: Some(false),
+        // A directory that an operator has accepted although it is stale must catch up.
+        allow_log_reversion: Some(config.fence.is_some()),
         ..openraft::Config::default()
     };
     let failed =

@@ -37,6 +37,7 @@ use parking_lot::Mutex;
 
 use super::pace::Pace;
 use crate::inspection::{EventKind, Outcome, Recorder, Request, Sent};
+use crate::published::Published;
 use crate::snapshot::{self, SendError, SendLimits, SnapshotData};
 use crate::transport::link::{Link, Sender};
 use crate::transport::{MessageKind, TransportError, wire};
@@ -54,7 +55,7 @@ pub(crate) struct PeerConnections {
     pub(crate) sender: Sender,
     pub(crate) sending: Arc<SendLimits>,
     pub(crate) pace: Arc<Pace>,
-    pub(crate) events: Arc<Recorder>,
+    pub(crate) published: Arc<Published>,
     /// Told when another member does not know this peer.
     pub(crate) unlisted: Unlisted,
 }
@@ -72,7 +73,8 @@ impl RaftNetworkFactory<TypeConfig> for PeerConnections {
             appends: MessageKind::Append,
             peer: target,
             pace: Arc::clone(&self.pace),
-            events: Arc::clone(&self.events),
+            events: Arc::clone(&self.published.events),
+            published: Arc::clone(&self.published),
             sending: Arc::clone(&self.sending),
             unlisted: Arc::clone(&self.unlisted),
         }
@@ -132,6 +134,7 @@ pub(crate) struct PeerConnection {
     peer: u64,
     pace: Arc<Pace>,
     events: Arc<Recorder>,
+    published: Arc<Published>,
     sending: Arc<SendLimits>,
     unlisted: Unlisted,
 }
@@ -144,11 +147,18 @@ impl PeerConnection {
         self.events.exchanges.begin(self.peer, request, vote.leader_id.term, span)
     }
 
+    /// A suspended replica sends nothing, so that the others elect one of themselves.
+    fn check_not_suspended(&self) -> Result<(), RPCError<TypeConfig>> {
+        let suspended = self.published.suspended();
+        suspended.map_or(Ok(()), |why| Err(rpc_error(self.link.not_sent(why.why()))))
+    }
+
     /// Sends entries, or a heartbeat.
     async fn append(
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.check_not_suspended()?;
         let kind =
             if self.appends == MessageKind::Append { Request::Append } else { Request::Heartbeat };
         let sent = self.begin(kind, &request.vote, [request.prev_log_id, last_of(request)]);
@@ -169,6 +179,8 @@ impl PeerConnection {
         kind: MessageKind,
         request: &VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        self.check_not_suspended()?;
+        self.link.check_candidacy().await.map_err(rpc_error)?;
         let asked = if kind == MessageKind::Vote { Request::Vote } else { Request::PreVote };
         let sent = self.begin(asked, &request.vote, [None, request.last_log_id]);
         let answer = self.link.ask(kind, wire::vote_out(request)).await;

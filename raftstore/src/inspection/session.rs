@@ -126,6 +126,7 @@ impl<'a> Session<'a> {
             clients: self.traffic().map(|traffic| traffic.clients()),
             disk: self.store.engine().space().ok().map(disk),
             replicas: self.store.replicas(),
+            max_level: neokv_encoding::level::MAX,
         }
     }
 }

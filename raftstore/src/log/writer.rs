@@ -28,6 +28,7 @@
 //! voters: they count this replica's copy of an entry as one of the majority's, and it must still
 //! be there after a power loss. The relaxed modes are for lone voters.
 
+mod in_progress;
 mod stand_in;
 
 use std::collections::VecDeque;
@@ -45,6 +46,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use self::in_progress::InProgress;
 use self::stand_in::StandIn;
 use super::group::{AppendTicket, GroupLog};
 use crate::config::{FatalError, FatalHook, SyncMode};
@@ -98,6 +100,7 @@ pub(crate) struct LogWriter(Arc<Shared>);
 struct Shared {
     mode: RunMode,
     stopping: Arc<AtomicBool>,
+    in_progress: Arc<InProgress>,
 }
 
 /// How operations get written.
@@ -136,6 +139,7 @@ impl LogWriter {
         let stopping = Arc::new(AtomicBool::new(false));
         let fatal = Arc::clone(&parts.fatal);
         let batcher = Batcher::new(disk, parts, Arc::clone(&stopping));
+        let in_progress = Arc::clone(&batcher.in_progress);
         let batcher = Arc::new(Mutex::new(batcher));
         let of_thread = Arc::clone(&batcher);
         let thread = thread::Builder::new()
@@ -148,14 +152,21 @@ impl LogWriter {
             })
             .map_err(|source| StoreError::Io { what: "starting the log writer".into(), source })?;
         let mode = RunMode::Thread { queue, batcher, thread: Mutex::new(Some(thread)) };
-        Ok(LogWriter(Arc::new(Shared { mode, stopping })))
+        Ok(LogWriter(Arc::new(Shared { mode, stopping, in_progress })))
     }
 
     /// A writer without a thread: every operation is written when it is submitted.
     pub(crate) fn inline(parts: WriterParts) -> LogWriter {
         let stopping = Arc::new(AtomicBool::new(false));
         let batcher = Batcher::new(Box::new(parts.engine.clone()), parts, Arc::clone(&stopping));
-        LogWriter(Arc::new(Shared { mode: RunMode::Inline(Mutex::new(batcher)), stopping }))
+        let in_progress = Arc::clone(&batcher.in_progress);
+        let mode = RunMode::Inline(Mutex::new(batcher));
+        LogWriter(Arc::new(Shared { mode, stopping, in_progress }))
+    }
+
+    /// How long the writer has been waiting for the disk, beyond what its batch may take.
+    pub(crate) fn overdue(&self) -> Duration {
+        self.0.in_progress.overdue()
     }
 
     /// Queues a write. See the module for when the writer wakes.
@@ -284,6 +295,7 @@ struct Batcher {
     disk: Box<dyn Disk>,
     parts: WriterParts,
     stopping: Arc<AtomicBool>,
+    in_progress: Arc<InProgress>,
     /// Since when something is written but not synced.
     unsynced: Option<Instant>,
     /// Why nothing more is written.
@@ -311,7 +323,7 @@ impl MayBeFull for WriteError {
 
 impl Batcher {
     fn new(disk: Box<dyn Disk>, parts: WriterParts, stopping: Arc<AtomicBool>) -> Batcher {
-        Batcher { disk, parts, stopping, unsynced: None, failed: None }
+        Batcher { disk, parts, stopping, in_progress: Arc::default(), unsynced: None, failed: None }
     }
 
     /// How long to wait for work: until a sync is due.
@@ -336,7 +348,9 @@ impl Batcher {
         let (space, engine) = (Arc::clone(&self.parts.space), self.parts.engine.clone());
         let stopping = Arc::clone(&self.stopping);
         let give_up = || stopping.load(Ordering::Acquire).then_some(WriteError::Stopping);
-        match space.retry(&engine, "the log", give_up, || self.write_once(ops)) {
+        let (in_progress, bytes) = (Arc::clone(&self.in_progress), ops.iter().map(weight).sum());
+        let attempt = || in_progress.time(bytes, || self.write_once(ops));
+        match space.retry(&engine, "the log", give_up, attempt) {
             Ok(()) => Ok(()),
             Err(WriteError::Write(error)) => Err(self.fail("writing the log", &error)),
             Err(WriteError::Sync(error)) => Err(self.fail("syncing the log", &error)),

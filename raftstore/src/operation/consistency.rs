@@ -76,8 +76,8 @@ impl<M: StateMachine> Region<M> {
         Ok(found)
     }
 
-    /// Asks a peer until it has its digest, or there is a reason why it has none. One that has not
-    /// answered for as long as an election takes is down.
+    /// Asks a peer until it has its digest, or there is a reason why it has none. One that fails
+    /// its probes, or has not answered for as long as an election takes, is down.
     async fn digest_of(&self, peer: &Peer, index: u64) -> ReplicaDigest {
         let (began, mut answered) = (Instant::now(), Instant::now());
         let mut pause = SHORTEST_PAUSE;
@@ -86,7 +86,9 @@ impl<M: StateMachine> Region<M> {
             if answer.is_ok() {
                 answered = Instant::now();
             }
-            let is_down = answered.elapsed() > self.config.election_max;
+            let monitor = self.config.monitor.as_ref().filter(|_| answer.is_err());
+            let is_down = answered.elapsed() > self.config.election_max
+                || monitor.is_some_and(|monitor| monitor.is_unreachable(peer.store));
             let found = match answer {
                 Ok(DigestAnswer::Found(digest)) => return ReplicaDigest::Digest(digest),
                 Ok(DigestAnswer::Missing(why)) => return ReplicaDigest::Missing { why },

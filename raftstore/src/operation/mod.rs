@@ -15,6 +15,8 @@
 //! | [`split`] | one Region becomes two | admin command |
 //! | [`transfer`] | another voter leads | none |
 //! | [`takeover`] | another voter leads, because the leader's process is gone | none |
+//! | [`step_down`] | another voter leads, because this store must not | none |
+//! | [`rewind`] | the clock goes back to the right time | admin command |
 //! | [`consistency`] | all replicas are compared | admin command |
 //! | [`lifecycle`] | a replica is created, removed, remembered | none: this store's own records |
 //! | [`restart`] | a replica whose group has panicked starts again | none |
@@ -31,13 +33,15 @@
 //! | reads and writes of keys | yes | no | nothing |
 //! | membership | no | yes | conf_ver |
 //! | split | yes | yes | version |
-//! | comparison of the replicas | no | no | nothing |
+//! | comparison of the replicas, rewind | no | no | nothing |
 
 pub(crate) mod consistency;
 pub(crate) mod lifecycle;
 pub(crate) mod membership;
 mod restart;
+mod rewind;
 pub(crate) mod split;
+pub(crate) mod step_down;
 pub(crate) mod takeover;
 mod transfer;
 
@@ -68,7 +72,9 @@ struct Rule {
 fn rule(command: &AdminCommand) -> Option<Rule> {
     match command.kind.as_ref()? {
         Kind::Split(_) => Some(Rule { version: true, conf_ver: true }),
-        Kind::CheckConsistency(_) => Some(Rule { version: false, conf_ver: false }),
+        Kind::CheckConsistency(_) | Kind::RewindClock(_) => {
+            Some(Rule { version: false, conf_ver: false })
+        }
         _ => None,
     }
 }
@@ -112,6 +118,7 @@ impl<M: StateMachine> Operations for Dispatch<M> {
         match &command.kind {
             Some(Kind::Split(split)) => split::apply(cx, split),
             Some(Kind::CheckConsistency(_)) => Ok(Ok(())),
+            Some(Kind::RewindClock(rewind)) => Ok(rewind::apply(cx, rewind)),
             _ => Err(unknown()),
         }
     }

@@ -76,7 +76,7 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
 }
 
 /// The stores that have peers of the Regions here.
-fn neighbours<M: StateMachine>(inner: &Inner<M>) -> BTreeSet<u64> {
+pub(super) fn neighbours<M: StateMachine>(inner: &Inner<M>) -> BTreeSet<u64> {
     let mut stores = BTreeSet::new();
     for region in inner.directory.all_living() {
         stores.extend(region.descriptor().peers.iter().map(|peer| peer.store));

@@ -174,6 +174,13 @@ impl<C, R> AllInFlight<C, R> {
         self.each(|entry| entry.expire(now));
     }
 
+    /// Whether one of them is committed, and only has to be applied.
+    pub(super) fn is_applying(&self) -> bool {
+        let found = std::cell::Cell::new(false);
+        self.each(|entry| found.set(found.get() || entry.settled.load(Ordering::Acquire)));
+        found.get()
+    }
+
     /// Forgets those that have ended, and gives back the memory of those that were. Called where
     /// none begins often.
     pub(super) fn release_memory(&self) {

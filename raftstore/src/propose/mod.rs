@@ -59,11 +59,36 @@ mod round;
 mod window;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use neokv_encoding::region::Descriptor;
 pub(crate) use proposer::{Proposer, ProposerParts, SubmissionResult};
 pub(crate) use quota::QueueQuota;
 pub(crate) use round::Rounds;
+
+/// The client on whose behalf writes are proposed. Clones share it.
+///
+/// A client that times out closes its connection and sends the write again. If the first copy still
+/// waits in the queue, it must not take effect as well.
+#[derive(Debug, Clone, Default)]
+pub struct Caller(Arc<AtomicBool>);
+
+impl Caller {
+    /// How long a write may wait and still be proposed for a client that has left. A client may
+    /// also close its sending side right after its last command, and expect that to run.
+    pub const GRACE: Duration = Duration::from_secs(1);
+
+    /// The client has closed its connection, or the sending side of it.
+    pub fn leave(&self) {
+        self.0.store(true, Ordering::Release);
+    }
+
+    /// Whether it has.
+    pub fn has_left(&self) -> bool {
+        self.0.load(Ordering::Acquire)
+    }
+}
 
 /// What has become of one command.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -16,10 +16,11 @@ use super::queue::{AnswerSender, CommandTraits, Draft, Queue, Returned, Submissi
 use super::quota::QueueQuota;
 use super::round::{Round, Rounds};
 use super::window::Window;
-use super::{Done, Progress};
+use super::{Caller, Done, Progress};
 use crate::config::Config;
 use crate::error::ProposeError;
 use crate::group::Raft;
+use crate::level::ActiveLevel;
 use crate::machine::{ApplyError, Outcome, StateMachine};
 use crate::metrics;
 use crate::published::Published;
@@ -30,6 +31,9 @@ use crate::types::{Completion, Data, Responder, TypeConfig, WriteResult};
 /// Pause before an entry is offered again to a leader that has just been elected and has not heard
 /// from its majority.
 const LEASE_RETRY: Duration = Duration::from_millis(10);
+
+/// A submission gets a millisecond more for this many bytes.
+const BYTES_PER_MILLISECOND: usize = 8 << 10;
 
 type InFlightOf<M> = InFlight<<M as StateMachine>::Command, <M as StateMachine>::Reply>;
 type SubmissionOf<M> = Submission<<M as StateMachine>::Command, <M as StateMachine>::Reply>;
@@ -65,6 +69,9 @@ pub(crate) struct Proposer<M: StateMachine> {
     parts: ProposerParts<M>,
     limits: EntryLimits,
     timeout: Duration,
+    /// How much longer writes may take while a committed entry is being applied.
+    apply_grace: Duration,
+    level: ActiveLevel,
     /// How often an entry is offered again while the leader has no lease.
     lease_retries: u32,
     queue: Mutex<Queue<M::Command, M::Reply>>,
@@ -100,6 +107,8 @@ impl<M: StateMachine> Proposer<M> {
             parts,
             limits: EntryLimits::from(config),
             timeout: config.propose_timeout,
+            apply_grace: config.operation_limit() - config.propose_timeout,
+            level: config.level.clone(),
             lease_retries: u32::try_from(retries).unwrap_or(u32::MAX).max(1),
             queue: Mutex::new(Queue::default()),
             in_flight: AllInFlight::default(),
@@ -114,14 +123,17 @@ impl<M: StateMachine> Proposer<M> {
         &self,
         epoch: Epoch,
         commands: Vec<M::Command>,
+        caller: Option<&Caller>,
     ) -> Result<oneshot::Receiver<SubmissionResult<M>>, ProposeError> {
         let ProposerParts { region, machine, quota, .. } = &self.parts;
         let (region, version) = (*region, epoch.version);
         // From here on the caller has an answer to wait for, whatever happens to its commands.
-        let (answer, wait) = AnswerSender::new();
-        let deadline = Instant::now() + self.timeout;
-        let returned = Returned { commands, version, answer, deadline };
+        let ((mut answer, wait), now) = (AnswerSender::new(), Instant::now());
+        answer.caller = caller.map(|caller| (caller.clone(), now));
+        let returned = Returned { commands, version, answer, deadline: now + self.timeout };
         let mut submission = Submission::new(returned, &**machine);
+        submission.deadline +=
+            Duration::from_millis((submission.weight / BYTES_PER_MILLISECOND) as u64);
         // The fence: a caller that saw another shape gets its commands back at once.
         if !self.accepts(version) {
             self.misrouted(vec![submission]);
@@ -178,9 +190,11 @@ impl<M: StateMachine> Proposer<M> {
             // An entry that is large is worth a frame and a sync of its own.
             let round = if self.window.is_large(bytes) { None } else { rounds.next().await };
             let Some((epoch, draft)) = self.cut() else { continue };
-            let (now_ms, applied) = (self.parts.clock.now_ms(), self.parts.published.clock());
+            // In this order: a stamp of a new era must not get the time from before the rewind.
+            let applied = self.parts.published.clock();
+            let now_ms = self.parts.clock.now_ms();
             let stamp = stamps.next(draft.commands.len(), now_ms, applied);
-            let command = self.parts.machine.encode(stamp, &draft.commands);
+            let command = self.parts.machine.encode_at(self.level.get(), stamp, &draft.commands);
             metrics::proposed(draft.commands.len(), self.parts.quota.used());
             let Some(entry) = self.begin(epoch.version, draft) else { continue };
             let offer = Offer { epoch, command, retries: self.lease_retries, round };
@@ -218,12 +232,14 @@ impl<M: StateMachine> Proposer<M> {
         let draft = cut.draft.inspect(|draft| self.window.proposed(draft.bytes));
         // Outside the lock: callers that are told may submit again.
         drop(queue);
-        self.misrouted(cut.stale);
+        let (abandoned, stale) = cut.stale.into_iter().partition(|one| one.answer.is_abandoned());
+        self.refuse_waiting(abandoned, "the client closed its connection while the write waited");
+        self.misrouted(stale);
         Some((epoch, draft?))
     }
 
-    /// An entry that is about to be handed to Raft; `None` if the disk is full by now, and nothing
-    /// happens.
+    /// An entry that is about to be handed to Raft; `None` if the disk is full or the replica is
+    /// suspended by now, and nothing happens.
     fn begin(self: &Arc<Self>, version: u64, draft: DraftOf<M>) -> Option<Arc<InFlightOf<M>>> {
         let events: Arc<dyn EntryEvents<M::Command, M::Reply>> = Arc::clone(self) as _;
         let entry = InFlight::new(version, draft.waiters, events);
@@ -232,6 +248,10 @@ impl<M: StateMachine> Proposer<M> {
         // was neither since it was cut: it is the one here that can be refused.
         if self.queue.lock().is_stalled() {
             entry.fail(&ProposeError::NoSpace);
+            return None;
+        }
+        if let Some(why) = self.parts.published.suspended() {
+            entry.fail(&ProposeError::NotReady { region: self.parts.region, why: why.why() });
             return None;
         }
         Some(entry)
@@ -291,30 +311,6 @@ impl<M: StateMachine> Proposer<M> {
                 ProposeError::NotLeader { region, leader }
             }
         }
-    }
-
-    /// The disk is full (`true`) or writable again. While it is full, those who wait are refused
-    /// and those whose entry is in flight are told that its outcome is unknown: it takes effect
-    /// when space returns.
-    pub(crate) fn stall(&self, full: bool) {
-        // First, so that no entry begins unseen between the two.
-        let waiting = self.queue.lock().stall(full);
-        refuse::<M>(waiting, &ProposeError::NoSpace);
-        if full {
-            let why = "the disk is full; the write may take effect when space returns";
-            self.in_flight.abandon(why);
-        }
-    }
-
-    /// Answers those whose deadline has passed. Called once in a while.
-    pub(crate) fn expire(&self) {
-        let now = Instant::now();
-        if self.window.in_flight() > 0 {
-            self.in_flight.expire(now);
-        }
-        let expired = self.queue.lock().expired(now);
-        let why = "the log does not keep up with the writes";
-        refuse::<M>(expired, &ProposeError::NotReady { region: self.parts.region, why });
     }
 
     /// Called once in a while: a Region that was not written to since the last call gives back the
@@ -479,6 +475,7 @@ fn undecodable(error: &ApplyError) -> ProposeError {
     ProposeError::Unknown { why: Arc::from(error.to_string()) }
 }
 
+mod give_up;
 mod hold;
 mod stamps;
 

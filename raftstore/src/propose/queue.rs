@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::Progress;
 use super::proposer::EntryLimits;
 use super::quota::Share;
+use super::{Caller, Progress};
 use crate::error::ProposeError;
 
 /// What a caller is told in the end.
@@ -15,24 +15,34 @@ pub(super) type SubmissionResult<C, R> = Result<Progress<C, R>, ProposeError>;
 
 /// Where the outcomes of a submission go: once.
 #[derive(Debug)]
-pub(super) struct AnswerSender<C, R>(Option<oneshot::Sender<SubmissionResult<C, R>>>);
+pub(super) struct AnswerSender<C, R> {
+    sender: Option<oneshot::Sender<SubmissionResult<C, R>>>,
+    /// The client, and when it submitted.
+    pub(super) caller: Option<(Caller, Instant)>,
+}
 
 impl<C, R> AnswerSender<C, R> {
     /// An answer, and where its caller waits for it.
     pub(super) fn new() -> (AnswerSender<C, R>, oneshot::Receiver<SubmissionResult<C, R>>) {
         let (sender, receiver) = oneshot::channel();
-        (AnswerSender(Some(sender)), receiver)
+        (AnswerSender { sender: Some(sender), caller: None }, receiver)
     }
 
     /// Tells the caller, unless that was done before or it does not wait. Whether the caller was
     /// told.
     pub(super) fn send(&mut self, result: SubmissionResult<C, R>) -> bool {
-        self.0.take().is_some_and(|sender| sender.send(result).is_ok())
+        self.sender.take().is_some_and(|sender| sender.send(result).is_ok())
     }
 
     /// Whether the caller was told something.
     pub(super) fn is_sent(&self) -> bool {
-        self.0.is_none()
+        self.sender.is_none()
+    }
+
+    /// Whether the client has left, and its write has waited too long to be proposed for it.
+    pub(super) fn is_abandoned(&self) -> bool {
+        let caller = self.caller.as_ref();
+        caller.is_some_and(|(caller, since)| caller.has_left() && since.elapsed() >= Caller::GRACE)
     }
 }
 
@@ -104,7 +114,7 @@ pub(super) struct Draft<C, R> {
 pub(super) struct Cut<C, R> {
     /// The next entry, if anything waits for one.
     pub(super) draft: Option<Draft<C, R>>,
-    /// Submissions that were made for another version of the Region.
+    /// Submissions that were made for another version of the Region, or were abandoned.
     pub(super) stale: Vec<Submission<C, R>>,
 }
 
@@ -222,7 +232,8 @@ impl<C, R> Queue<C, R> {
 
     /// Takes out what has waited too long.
     pub(super) fn expired(&mut self, now: Instant) -> Vec<Submission<C, R>> {
-        // Deadlines grow from the head to the end, those that were put back aside: they are older.
+        // Deadlines grow from the head to the end, but for large submissions, which get longer.
+        // Those behind one wait with it.
         let mut expired = Vec::new();
         while self.waiting.front().is_some_and(|front| front.deadline <= now) {
             expired.extend(self.pop());
@@ -240,7 +251,7 @@ impl<C, R> Queue<C, R> {
         let mut draft = Draft { commands: Vec::new(), bytes: 0, waiters: Vec::new() };
         let mut stale = Vec::new();
         while let Some(next) = self.waiting.front() {
-            if next.version != version {
+            if next.version != version || next.answer.is_abandoned() {
                 stale.extend(self.pop());
                 continue;
             }

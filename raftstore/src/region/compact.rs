@@ -85,6 +85,9 @@ impl<M: StateMachine> Region<M> {
         bytes: u64,
         entries: u64,
     ) -> Result<bool, StoreError> {
+        if index <= self.log.ends().0.map_or(0, |purged| purged.index) {
+            return Ok(false);
+        }
         let Some(_ongoing) = self.compacting.begin() else { return Ok(false) };
         let most = self.applied_behind().await?.min(index);
         let Some(upto) = self.log.cut(bytes, entries, most) else { return Ok(false) };
@@ -124,6 +127,19 @@ impl<M: StateMachine> Region<M> {
         filled.peers.retain(|peer| live.get(peer).is_some_and(|matched| *matched < last));
         filled.peers.extend(live.iter().filter(|(_, held)| **held < purged).map(|(peer, _)| *peer));
         Followers { hold: live.into_values().min(), are_filled: !filled.peers.is_empty() }
+    }
+
+    /// The last entry that may be purged without costing a briefly absent store a snapshot; `None`
+    /// if there is no such store. A follower keeps all it has, because it may lead by the time the
+    /// other store returns.
+    pub(crate) fn hold_for_absent(&self) -> Option<u64> {
+        let monitor = self.config.monitor.as_ref()?;
+        let descriptor = self.descriptor();
+        let is_absent = |store| monitor.is_briefly_absent(store, self.config.log_retention);
+        let mut absent = descriptor.peers.iter().filter(|peer| is_absent(peer.store)).peekable();
+        absent.peek()?;
+        let matched = self.status().matched;
+        absent.map(|peer| matched.get(&peer.id).copied().flatten().unwrap_or(0)).min()
     }
 
     /// The followers that answered within `recent`, and the last entry that each has.

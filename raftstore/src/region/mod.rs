@@ -5,9 +5,11 @@
 mod compact;
 mod reads;
 mod status;
+mod suspend;
 
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use neokv_encoding::region::{Descriptor, Epoch, ReplicaState};
 use neokv_engine::Engine;
@@ -27,7 +29,8 @@ use crate::group::{Pace, Raft};
 use crate::log::GroupLog;
 use crate::machine::StateMachine;
 use crate::metrics;
-use crate::propose::{Done, Progress, Proposer, SubmissionResult};
+use crate::monitor::Ineligible;
+use crate::propose::{Caller, Done, Progress, Proposer, SubmissionResult};
 use crate::published::Published;
 use crate::read::ReadRounds;
 use crate::region_clock::RegionClock;
@@ -68,6 +71,10 @@ pub struct Region<M: StateMachine> {
     pub(crate) ticks: bool,
     /// How long followers keep their promise to a leader, if reads rely on it.
     pub(crate) lease: Option<Duration>,
+    /// When a leader last sent a heartbeat.
+    pub(crate) heartbeat_at: Mutex<Option<Instant>>,
+    /// Snapshots that Raft has been given and has not answered.
+    pub(crate) installs: AtomicUsize,
 }
 
 /// How long operations on a Region wait before they give up.
@@ -136,7 +143,23 @@ impl<M: StateMachine> Region<M> {
         commands: Vec<M::Command>,
     ) -> impl Future<Output = Result<Progress<M::Command, M::Reply>, ProposeError>> + use<'_, M>
     {
-        let submitted = (!commands.is_empty()).then(|| self.submit(epoch, commands));
+        self.propose_for(None, epoch, commands)
+    }
+
+    /// Like [`propose_some`](Self::propose_some), on behalf of a client. Commands that still wait
+    /// [`Caller::GRACE`] after this call are refused if the client has left.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`propose_some`](Self::propose_some).
+    pub fn propose_for<'r>(
+        &'r self,
+        caller: Option<&Caller>,
+        epoch: Epoch,
+        commands: Vec<M::Command>,
+    ) -> impl Future<Output = Result<Progress<M::Command, M::Reply>, ProposeError>> + use<'r, M>
+    {
+        let submitted = (!commands.is_empty()).then(|| self.submit(epoch, commands, caller));
         async move {
             let Some(submitted) = submitted else {
                 return Ok(Progress { done: Vec::new(), rest: Vec::new() });
@@ -153,10 +176,11 @@ impl<M: StateMachine> Region<M> {
         &self,
         epoch: Epoch,
         commands: Vec<M::Command>,
+        caller: Option<&Caller>,
     ) -> Result<oneshot::Receiver<SubmissionResult<M>>, ProposeError> {
         // One that has left this store serves nothing, but gives the commands back.
         let submitted = if self.published.serving() || self.shape.is_removed() {
-            self.proposer.submit(epoch, commands)
+            self.proposer.submit(epoch, commands, caller)
         } else {
             Err(self.refusal(self.not_serving()))
         };
@@ -189,12 +213,12 @@ impl<M: StateMachine> Region<M> {
         self.published.serving()
     }
 
-    /// Waits until this replica serves as leader, or has stopped.
+    /// Waits until this replica serves as leader, has stopped, or must not lead.
     ///
     /// # Errors
     ///
     /// [`ReadError::Stopped`] with the cause, [`ReadError::StaleEpoch`] if the replica has left
-    /// this store.
+    /// this store, [`ReadError::NotReady`] with the reason why it must not lead.
     pub async fn wait_serving(&self) -> Result<(), ReadError> {
         self.published.wait_serving().await;
         if self.is_serving() { Ok(()) } else { Err(self.not_serving().into()) }
@@ -212,9 +236,24 @@ impl<M: StateMachine> Region<M> {
     }
 
     /// Whether the replica learns of new leaders and shapes. One that has stopped does not, nor
-    /// does a follower on a full disk: it cannot write their votes and entries down.
+    /// does a follower on a full or stalled disk: it cannot write their votes and entries down.
     pub fn is_informed(&self) -> bool {
-        self.is_serving() || (self.stopped().is_none() && !self.applier.parts().space.is_raised())
+        let can_write = || {
+            !self.applier.parts().space.is_raised()
+                && self.published.suspended() != Some(Ineligible::StalledDisk)
+        };
+        self.is_serving() || (self.stopped().is_none() && can_write())
+    }
+
+    /// Whether a leader counts on this replica: it leads, or has just had a heartbeat.
+    pub fn is_in_contact(&self) -> bool {
+        let heard = *self.heartbeat_at.lock();
+        self.published.leads() || heard.is_some_and(|at| at.elapsed() < self.config.election_max)
+    }
+
+    /// The settings of its store.
+    pub fn config(&self) -> &Config {
+        &self.config
     }
 
     /// Waits until the Region has stopped after a failure, or with its store; returns the cause.
@@ -305,6 +344,11 @@ impl<M: StateMachine> Region<M> {
         }
         if let Some(why) = self.published.stopped() {
             return NotServing::Stopped { region, why };
+        }
+        if let Some(why) = self.published.suspended()
+            && (self.published.leads() || self.published.sole())
+        {
+            return NotServing::NotReady { region, why: why.why() };
         }
         if self.published.leads() {
             let why = "the leader has not applied an entry of its own term yet";

@@ -28,13 +28,14 @@
 
 use std::any::Any;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use neokv_encoding::region::ReplicaState;
-use neokv_engine::Engine;
-use openraft::raft::VoteRequest;
+use neokv_engine::{Engine, identity};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use openraft::storage::Snapshot;
 use tokio::task::coop::unconstrained;
 
@@ -52,15 +53,24 @@ use crate::snapshot::{Arrived, Received, Receiver, SnapshotData};
 use crate::space::SpaceAlarm;
 use crate::transport::comparison::Consistency;
 use crate::transport::wire::{VoteAnswer, Writer};
-use crate::transport::{Endpoint, Message, MessageKind, TransportError, wire};
+use crate::transport::{Endpoint, Message, MessageKind, TransportError, probe, wire};
 use crate::types::{SnapshotMeta, TypeConfig, log_id_in, membership_in};
 
 /// How long a message waits for its replica to start.
 const EARLY: Duration = Duration::from_millis(500);
 
+/// How long a heartbeat waits for Raft's own answer.
+const HEARTBEAT_PATIENCE: Duration = Duration::from_millis(20);
+
 impl<M: StateMachine> Endpoint for Inner<M> {
     fn receive(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let store = self.config.store_id;
+        if message.kind == MessageKind::Probe {
+            let (now_ms, level) =
+                (self.config.clock.now_ms(), identity::format_level(&self.engine));
+            let answer = probe::answer_out(now_ms, level, self.config.monitor.as_deref());
+            return Box::pin(std::future::ready(Ok(answer)));
+        }
         let handler = Handler {
             store,
             receiver: Arc::clone(&self.receiver),
@@ -97,6 +107,18 @@ impl<M: StateMachine> Endpoint for Inner<M> {
             region?.check_consistency().await.map_err(|error| refused(store, &error))
         });
         Box::pin(async move { compared.await.unwrap_or_else(|error| Err(refused(store, &error))) })
+    }
+
+    fn rewind_clock(&self, region: u64) -> BoxFuture<'static, Result<u64, TransportError>> {
+        let (store, found) = (self.config.store_id, self.directory.get(region));
+        let rewound = self.handle.spawn(async move {
+            found.ok_or(StoreError::UnknownRegion { region })?.rewind_clock().await
+        });
+        Box::pin(async move {
+            let rewound = rewound.await.map_err(|error| refused(store, &error))?;
+            let by = rewound.map_err(|error| refused(store, &error))?;
+            Ok(u64::try_from(by.as_millis()).unwrap_or(u64::MAX))
+        })
     }
 
     fn connected(&self, from: u64) -> Box<dyn Any + Send + Sync> {
@@ -145,19 +167,16 @@ impl Handler {
         match message.kind {
             // From the leader.
             MessageKind::Append | MessageKind::Heartbeat => {
-                let request = wire::append_in(message.body)?;
-                // While the log writer waits for space its queue is not emptied: what would only
-                // wait there stays with the leader, which comes again.
-                if !request.entries.is_empty() && self.space.is_raised() {
-                    return Err(self.refused(&"its disk is full"));
-                }
-                let answer = raft.append_entries(request).await;
-                Ok(wire::append_answer_out(&answer.map_err(|error| self.refused(&error))?))
+                self.append(region, raft, message).await
             }
             // From a leader that wants this replica to take over.
             MessageKind::TransferLeader => {
                 let request = wire::transfer_in(message.body)?;
                 if *request.to_node_id() == region.peer {
+                    // It would raise the term, and then not campaign.
+                    if region.published.suspended().is_some() || !region.sender.may_vote() {
+                        return Err(self.refused(&"it must not lead"));
+                    }
                     region.published.events.record(EventKind::AskedToLead, 0, Some(message.from));
                 }
                 let answer = raft.handle_transfer_leader(request).await;
@@ -194,8 +213,64 @@ impl Handler {
                 Ok(digest::answer_out(&answer))
             }
             // Whoever understands it stands before this endpoint.
-            MessageKind::Command => Err(self.refused(&"it takes no commands from other stores")),
+            MessageKind::Command | MessageKind::Probe => {
+                Err(self.refused(&"it takes no commands from other stores"))
+            }
         }
+    }
+
+    async fn append<M: StateMachine>(
+        &self,
+        region: &Region<M>,
+        raft: &Raft,
+        message: Message,
+    ) -> Result<Bytes, TransportError> {
+        let request = wire::append_in(message.body)?;
+        if !request.entries.is_empty() {
+            // While the log writer waits for space its queue is not emptied: what would only wait
+            // there stays with the leader, which comes again.
+            if self.space.is_raised() {
+                return Err(self.refused(&"its disk is full"));
+            }
+            // openraft could apply these entries before the snapshot that precedes them.
+            if region.installs.load(Ordering::Acquire) > 0 {
+                return Err(self.refused(&"it is installing a snapshot"));
+            }
+        }
+        let answer = if message.kind == MessageKind::Heartbeat && request.entries.is_empty() {
+            *region.heartbeat_at.lock() = Some(Instant::now());
+            Box::pin(self.heartbeat(region, raft, request)).await?
+        } else {
+            raft.append_entries(request).await.map_err(|error| self.refused(&error))?
+        };
+        Ok(wire::append_answer_out(&answer))
+    }
+
+    /// openraft answers a heartbeat only after all earlier appends are synced, so a slow disk here
+    /// would fail the leader's reads. All that the leader takes from the answer is that this
+    /// replica still follows it, and that needs no disk once the vote is durable.
+    async fn heartbeat<M: StateMachine>(
+        &self,
+        region: &Region<M>,
+        raft: &Raft,
+        request: AppendEntriesRequest<TypeConfig>,
+    ) -> Result<AppendEntriesResponse<TypeConfig>, TransportError> {
+        let (vote, own) = (request.vote, raft.clone());
+        let mut answer = Box::pin(async move { own.append_entries(request).await });
+        let follows = async {
+            tokio::time::sleep(HEARTBEAT_PATIENCE).await;
+            // Raft handles this after the heartbeat, which has renewed the lease by then.
+            let is_current = raft.with_raft_state(move |state| *state.vote_ref() == vote).await;
+            is_current == Ok(true) && region.log.vote() == Some(vote)
+        };
+        tokio::select! {
+            biased;
+            answer = &mut answer => return answer.map_err(|error| self.refused(&error)),
+            true = follows => {}
+        }
+        // Raft logs an error if nobody takes its answer.
+        tokio::spawn(answer);
+        Ok(AppendEntriesResponse::Success)
     }
 
     async fn vote<M: StateMachine>(
@@ -208,6 +283,9 @@ impl Handler {
         if self.quiet && !request.leadership_transfer {
             let why = "it has just restarted and keeps an older promise";
             return Err(self.refused(&why));
+        }
+        if !region.sender.may_vote() {
+            return Err(self.refused(&"its directory is not confirmed to be current"));
         }
         let is_removed = region.has_removed(message.from, message.epoch);
         // A pre-vote changes nothing here.
@@ -245,7 +323,10 @@ impl Handler {
         };
         let received = SnapshotData::Received(DroppedInBackground::new(Box::new(received)));
         let snapshot = Snapshot { meta, snapshot: received };
+        // This runs in a task of its own, which no caller can cancel.
+        region.installs.fetch_add(1, Ordering::AcqRel);
         let answer = raft.install_full_snapshot(vote, snapshot).await;
+        region.installs.fetch_sub(1, Ordering::AcqRel);
         let answer = answer.map_err(|error| self.refused(&error))?;
         Ok(Writer::new().vote(&answer.vote).finish())
     }

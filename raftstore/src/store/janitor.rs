@@ -8,11 +8,13 @@
 //! A log that grows beyond its bound is purged to much less than the bound, and the memtable in
 //! which RocksDB has the logs is flushed behind it: what was purged is not written to a file.
 //!
-//! What a live follower lacks stays for a while. A purge costs it a snapshot; a purge while it gets
-//! one costs it the next, and a busy Region would never have its replica back. So for those the log
-//! may grow most.
+//! A purge of what a follower lacks costs it a snapshot; a purge while it gets one costs it the
+//! next, and a busy Region would never have its replica back. So with `Config::log_retention` the
+//! logs keep what live followers and briefly absent stores lack, as far as the disk has room. Beyond
+//! that they still grow to a small multiple of their bound for live followers.
 
 use std::io;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -33,15 +35,23 @@ const WHILE_BEHIND: u64 = 2;
 /// The same while a follower gets a snapshot, and until it has caught up after that.
 const WHILE_FILLED: u64 = 16;
 
-/// How often.
-const INTERVAL: Duration = Duration::from_secs(1);
+/// How often the deadlines of writes are checked.
+const TICK: Duration = Duration::from_millis(250);
+/// Ticks between two rounds of all other work.
+const TICKS_PER_ROUND: u64 = 4;
 
 /// Looks after the store until it ends.
 pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
-    loop {
-        tokio::time::sleep(INTERVAL).await;
+    for tick in 1u64.. {
+        tokio::time::sleep(TICK).await;
         let Some(store) = store.upgrade() else { return };
-        store.look_after();
+        if tick % TICKS_PER_ROUND == 0 {
+            store.look_after();
+        } else {
+            // The next round meets the same panic, and reports it.
+            let expire = || store.directory.all().iter().for_each(|it| it.proposer.expire());
+            let _panicked = panics::catch(expire);
+        }
     }
 }
 
@@ -92,16 +102,26 @@ impl<M: StateMachine> Inner<M> {
     /// too many bytes.
     fn compact_logs(&self, regions: &[Arc<Region<M>>]) {
         let sizes: Vec<(u64, u64)> = regions.iter().map(|region| region.log.size()).collect();
-        metrics::log_bytes(sizes.iter().map(|(bytes, _)| bytes).sum());
+        let total: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
+        metrics::log_bytes(total);
+        let may_retain = self.may_retain(total);
         let are_replicated = regions.iter().any(|region| region.descriptor().peers.len() > 1);
         let limits = LogLimits::new(&self.config, are_replicated);
         for (number, purge) in purges(&sizes, &limits) {
             let Some(region) = regions.get(number) else { continue };
             let followers = region.followers(self.config.election_max);
             let most = if followers.are_filled { WHILE_FILLED } else { WHILE_BEHIND };
-            let upto = followers.hold.filter(|_| purge.times <= most).unwrap_or(u64::MAX);
+            let live = followers.hold.filter(|_| may_retain || purge.times <= most);
+            let absent = may_retain.then(|| region.hold_for_absent()).flatten();
+            let upto = live.into_iter().chain(absent).min().unwrap_or(u64::MAX);
             self.compact(Arc::clone(region), upto, purge.keep_bytes, purge.keep_entries);
         }
+    }
+
+    /// Whether logs of `total` bytes may grow further for replicas that lack them.
+    fn may_retain(&self, total: u64) -> bool {
+        let room = self.free_bytes.load(Ordering::Relaxed).saturating_add(total) / 4;
+        !self.config.log_retention.is_zero() && total < room.min(self.config.log_retention_bytes)
     }
 
     /// Purges one log, in a task of its own.

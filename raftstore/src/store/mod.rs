@@ -5,6 +5,7 @@
 //! that.
 
 pub(crate) mod directory;
+pub(crate) mod disk_work;
 mod endpoint;
 mod inspected;
 pub(crate) mod janitor;
@@ -13,6 +14,7 @@ mod slots;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -94,6 +96,8 @@ pub(crate) struct Inner<M: StateMachine> {
     quiet: RwLock<BTreeMap<u64, Instant>>,
     pub(crate) restarts: Restarts,
     sessions: Sessions,
+    /// Free space on the disk, as last measured.
+    free_bytes: AtomicU64,
 }
 
 impl<M: StateMachine> Store<M> {
@@ -174,11 +178,16 @@ impl<M: StateMachine> Store<M> {
         // A Region that was about to start finds the directory closed, and ends by itself.
         drop(self.0.lifecycle.lock().await);
         self.0.sessions.close(&self.0.engine).await;
+        if self.0.config.reclaim_interval.is_some() {
+            self.0.engine.cancel_compactions();
+        }
         let (pool, writer) = (self.0.pool.clone(), self.0.writer.clone());
+        let fence = self.0.config.fence.clone();
         let runtime = self.0.runtime.lock().take();
         let threads = tokio::task::spawn_blocking(move || {
             pool.stop();
             writer.stop();
+            fence.as_deref().into_iter().for_each(disk_work::save_marks);
             // Waited for: its tasks hold the engine, and a process must not exit while another
             // thread closes it.
             if let Some(runtime) = runtime {
@@ -254,6 +263,7 @@ impl<M: StateMachine> Inner<M> {
             quiet: RwLock::default(),
             callers: Arc::default(),
             sessions: Sessions::new(),
+            free_bytes: AtomicU64::new(u64::MAX),
             restarts: Restarts::new(config.restart_pause),
             config: Arc::new(config),
             engine,

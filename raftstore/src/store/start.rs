@@ -72,6 +72,7 @@ impl<M: StateMachine> Inner<M> {
         };
         let (reads, asked) = ReadRounds::new(id);
         let region = self.region(recorded.replica.peer, parts, reads);
+        region.update_suspension();
         // Listed before its group starts: entries that the start applies find it.
         if !self.directory.insert(&region) {
             return Err(self.ending(id));
@@ -222,7 +223,7 @@ impl<M: StateMachine> Inner<M> {
             filled: Default::default(),
             gone: Mutex::new(None),
             timeouts: OperationTimeouts {
-                operation: config.propose_timeout,
+                operation: config.operation_limit(),
                 catch_up: config.catch_up_timeout,
             },
             digests: Digests::default(),
@@ -231,6 +232,8 @@ impl<M: StateMachine> Inner<M> {
             config: Arc::clone(config),
             ticks: config.execution == Execution::Threads,
             lease: config.lease_reads.then_some(config.election_max),
+            heartbeat_at: Mutex::new(None),
+            installs: Default::default(),
         })
     }
 
@@ -252,7 +255,7 @@ impl<M: StateMachine> Inner<M> {
             sender: region.sender.clone(),
             sending: Arc::clone(&self.sending),
             pace: Arc::clone(&region.pace),
-            events: Arc::clone(&region.published.events),
+            published: Arc::clone(&region.published),
             unlisted: self.unlisted(id, peer),
         };
         let may_be_quiet = recovered && !config.quiet().is_zero();

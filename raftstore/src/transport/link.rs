@@ -5,10 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::raft::PeerRole;
 use neokv_encoding::region::Descriptor;
 
+use super::probe::probe;
 use super::{Message, MessageKind, Transport, TransportError};
 use crate::config::Config;
+use crate::monitor::Ineligible;
 use crate::shape::Shape;
 
 /// One replica as the sender of messages.
@@ -26,6 +29,14 @@ impl Sender {
     pub(crate) fn link(&self, to: u64, store: u64) -> Link {
         Link { sender: self.clone(), to, store }
     }
+
+    /// Whether this replica may vote and campaign: see [`crate::fence`].
+    pub(crate) fn may_vote(&self) -> bool {
+        let descriptor = self.shape.descriptor();
+        let voters = descriptor.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+        let others = voters.filter(|peer| peer.id != self.peer).map(|peer| peer.store);
+        self.config.fence.as_ref().is_none_or(|fence| fence.may_vote(others))
+    }
 }
 
 /// See the module.
@@ -42,6 +53,34 @@ impl Link {
     /// The settings of the store.
     pub(crate) fn config(&self) -> &Config {
         &self.sender.config
+    }
+
+    /// Checks that this replica may ask the other one for its vote.
+    ///
+    /// The two clocks are compared first, unless they just were. So whoever wins an election has
+    /// compared its clock with a quorum.
+    pub(crate) async fn check_candidacy(&self) -> Result<(), TransportError> {
+        let refused = |why: &str| self.not_sent(why);
+        if let Some(monitor) = &self.config().monitor {
+            if monitor.status(self.store).is_none() {
+                probe(&*self.sender.transport, monitor, self.store).await;
+            }
+            if monitor.status(self.store).is_none() {
+                return Err(refused("it does not answer probes"));
+            }
+            if let Some(why @ Ineligible::WrongClock) = monitor.ineligible() {
+                return Err(refused(why.why()));
+            }
+        }
+        match self.sender.may_vote() {
+            true => Ok(()),
+            false => Err(refused("this store's directory is not confirmed to be current")),
+        }
+    }
+
+    /// The error for a message that this store holds back.
+    pub(crate) fn not_sent(&self, why: &str) -> TransportError {
+        TransportError::Unreachable { store: self.store, why: why.to_owned(), sent: false }
     }
 
     /// Asks, and waits for the answer as long as a message of this size may take.

@@ -29,6 +29,7 @@ pub(crate) mod comparison;
 pub mod grpc;
 pub(crate) mod link;
 pub mod local;
+pub(crate) mod probe;
 pub mod stepped;
 pub(crate) mod wire;
 
@@ -70,6 +71,8 @@ pub enum MessageKind {
     /// Commands of the application above, for a Region that the other store leads. The body is the
     /// application's, and so is the endpoint that understands it: Raft's refuses it.
     Command,
+    /// Asks a store for its clock and its health. It concerns no Region.
+    Probe,
 }
 
 impl MessageKind {
@@ -87,6 +90,7 @@ impl MessageKind {
             MessageKind::SnapshotEnd => "snapshot-end",
             MessageKind::Digest => "digest",
             MessageKind::Command => "command",
+            MessageKind::Probe => "probe",
         }
     }
 }
@@ -200,6 +204,13 @@ pub trait Endpoint: Send + Sync + 'static {
 
     /// Compares the replicas of a Region that this store leads: a tool has asked.
     fn compare(&self, region: u64) -> BoxFuture<'static, Result<Consistency, TransportError>>;
+
+    /// Rewinds the clock of a Region that this store leads: a tool has asked. Answers by how many
+    /// milliseconds.
+    fn rewind_clock(&self, region: u64) -> BoxFuture<'static, Result<u64, TransportError>> {
+        let why = format!("the clock of region {region} cannot be rewound here");
+        Box::pin(std::future::ready(Err(TransportError::Refused { store: 0, why })))
+    }
 
     /// Another store has opened a connection to this one. The result is dropped when it ends.
     fn connected(&self, from: u64) -> Box<dyn Any + Send + Sync>;

@@ -208,6 +208,7 @@ pub(crate) fn describe(kind: MessageKind, body: &Bytes) -> Option<String> {
         MessageKind::TransferLeader
         | MessageKind::ReadIndex
         | MessageKind::Digest
+        | MessageKind::Probe
         | MessageKind::SnapshotOffer
         | MessageKind::SnapshotEnd => None,
         // In the application's format.

@@ -16,17 +16,18 @@ use std::time::Duration;
 
 use neokv_engine::Health;
 use neokv_meta::api;
-use neokv_meta::client::Client;
 use neokv_meta::registry::MetaError;
+use neokv_raftstore::Store;
 use neokv_raftstore::transport::grpc::{GrpcServer, GrpcTransport};
-use neokv_raftstore::{Region, StateMachine, Store};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::errands::Errands;
+use super::meta_servers::{FAREWELL, MetaServers};
 use super::namespaces::NamespaceTable;
 use super::replicas;
+use super::report::report;
 use super::routes::RouteTable;
 use crate::disk::DiskGuard;
 use crate::machine::RedisMachine;
@@ -38,14 +39,16 @@ const HEARTBEAT: Duration = Duration::from_secs(1);
 /// How often it is looked whether other Regions are led here than the meta servers know.
 const LOOK: Duration = Duration::from_millis(50);
 
-/// Entries that a follower may lack and still count as one that has caught up.
-const LAG: u64 = 1000;
+/// How long clients wait for fresh namespaces at a start, when the meta servers have just answered.
+const FIRST_HEARTBEAT: Duration = Duration::from_secs(2);
 
 /// A store's connections to its cluster: to the meta servers, and to the other stores.
 pub struct Link {
     transport: GrpcTransport,
     server: GrpcServer,
     namespaces: NamespaceTable,
+    /// Whether the meta servers had accepted the store before it opened.
+    has_joined: bool,
     stop: watch::Sender<bool>,
     talk: JoinHandle<()>,
 }
@@ -54,8 +57,8 @@ impl Link {
     /// Begins to talk.
     pub(super) fn start(
         node: &Node,
-        client: Arc<Client>,
-        announcement: api::JoinRequest,
+        meta: MetaServers,
+        (announcement, has_joined): (api::JoinRequest, bool),
         routes: RouteTable,
         (transport, server): (GrpcTransport, GrpcServer),
     ) -> Link {
@@ -65,19 +68,27 @@ impl Link {
         let namespaces = NamespaceTable::open(Arc::clone(context), &context.settings.config.dir);
         let (stop, stopped) = watch::channel(false);
         let talk = Talk {
-            client,
-            announcement,
+            meta,
+            announcement: api::JoinRequest { is_listening: true, ..announcement },
             routes,
             namespaces: namespaces.clone(),
             store,
             errands,
+            following: Arc::default(),
             disk: Arc::clone(&context.disk),
         };
-        Link { transport, server, namespaces, stop, talk: tokio::spawn(talk.run(stopped)) }
+        talk.adopt_routes();
+        let talk = tokio::spawn(talk.run(has_joined, stopped));
+        Link { transport, server, namespaces, has_joined, stop, talk }
     }
 
     /// Waits until clients may come: the store knows who they can be.
     pub async fn ready(&self) {
+        if self.has_joined {
+            // The cached ones may still hold a token that was revoked meanwhile.
+            let _cached_will_do =
+                tokio::time::timeout(FIRST_HEARTBEAT, self.namespaces.fresh()).await;
+        }
         self.namespaces.known().await;
     }
 
@@ -107,30 +118,39 @@ impl LinkEnd {
 }
 
 struct Talk {
-    client: Arc<Client>,
+    meta: MetaServers,
     announcement: api::JoinRequest,
     routes: RouteTable,
     namespaces: NamespaceTable,
     store: Arc<Store<RedisMachine>>,
     errands: Errands,
+    /// Held while replicas are created and removed.
+    following: Arc<tokio::sync::Mutex<()>>,
     disk: Arc<DiskGuard>,
 }
 
 impl Talk {
-    async fn run(self, mut stop: watch::Receiver<bool>) {
+    async fn run(self, has_joined: bool, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => {}
-            () = self.talk() => {}
+            () = self.talk(has_joined) => {}
+        }
+        match self.meta.fence.stale() {
+            Some(why) => self.meta.report_stale(self.announcement.clone(), why).await,
+            // The last marks: a copy from before them is found stale without any other witness.
+            None => {
+                let last = async { self.meta.heartbeat(self.request().await).await };
+                let _unheard = tokio::time::timeout(FAREWELL, last).await;
+            }
         }
     }
 
-    async fn talk(&self) {
-        let mut has_joined = false;
+    async fn talk(&self, mut has_joined: bool) {
         let mut last = None;
         loop {
             let led = self.led();
             let said = match has_joined {
-                false => self.client.join(self.announcement.clone()).await.map(drop),
+                false => self.meta.join(self.announcement.clone()).await.map(drop),
                 true => self.heartbeat().await,
             };
             match said {
@@ -142,7 +162,7 @@ impl Talk {
                 Err(error) => {
                     // Said once, however often it is tried.
                     if last.as_ref() != Some(&error) {
-                        tracing::warn!(%error, "no word from the meta servers");
+                        tracing::warn!(%error, "failed to report to the meta servers");
                     }
                     // They have forgotten this store, or it has left: only a join tells which.
                     has_joined &= !matches!(error, MetaError::Refused(_));
@@ -170,9 +190,8 @@ impl Talk {
         regions.filter(|region| region.is_serving()).map(|region| region.id()).collect()
     }
 
-    /// Reports, and follows what is answered.
-    async fn heartbeat(&self) -> Result<(), MetaError> {
-        let request = api::HeartbeatRequest {
+    async fn request(&self) -> api::HeartbeatRequest {
+        api::HeartbeatRequest {
             cluster: self.announcement.cluster,
             store: self.announcement.store,
             routes_version: self.routes.load().version.clone(),
@@ -180,8 +199,19 @@ impl Talk {
             is_full: self.disk.refusing()
                 || matches!(self.store.engine().health(), Health::Full { .. }),
             ..report(Arc::clone(&self.store)).await
-        };
-        let reply = self.client.heartbeat(request).await?;
+        }
+    }
+
+    /// Probes every store of the routes, and uses their format level.
+    fn adopt_routes(&self) {
+        self.meta.monitor.watch(self.routes.load().stores.keys().copied());
+        let of_directory = neokv_engine::identity::format_level(self.store.engine());
+        self.store.config().level.activate(self.routes.level().min(of_directory));
+    }
+
+    /// Reports, and follows what is answered.
+    async fn heartbeat(&self) -> Result<(), MetaError> {
+        let reply = self.meta.heartbeat(self.request().await).await?;
         if let Some(message) = reply.routes
             && let Err(error) = self.routes.replace(&message).await
         {
@@ -191,43 +221,17 @@ impl Talk {
             self.namespaces.replace(&message).await;
         }
         // Each time, because what did not succeed is tried again.
-        replicas::follow(&self.store, &self.routes.load()).await;
+        self.adopt_routes();
+        // It writes to the disk, and heartbeats must go on while that is stalled.
+        if let Ok(one_at_a_time) = Arc::clone(&self.following).try_lock_owned() {
+            let (store, routes) = (Arc::clone(&self.store), self.routes.load());
+            let following = tokio::spawn(async move {
+                replicas::follow(&store, &routes).await;
+                drop(one_at_a_time);
+            });
+            let _goes_on = tokio::time::timeout(HEARTBEAT, following).await;
+        }
         self.errands.begin(&reply.errands);
         Ok(())
-    }
-}
-
-/// What a store says of its disk and of its replicas. Reads the disk.
-async fn report(store: Arc<Store<RedisMachine>>) -> api::HeartbeatRequest {
-    let reading = tokio::task::spawn_blocking(move || {
-        let space = store.engine().space().ok();
-        let (capacity, free) = space.map_or((0, 0), |space| (space.total, space.free));
-        let led = store.regions().into_iter().filter(|region| region.is_serving());
-        api::HeartbeatRequest {
-            failed_peers: store.failed_peers(),
-            capacity,
-            used: capacity.saturating_sub(free),
-            regions: led.map(|region| led_region(&store, &region)).collect(),
-            ..api::HeartbeatRequest::default()
-        }
-    });
-    reading.await.unwrap_or_default()
-}
-
-fn led_region(store: &Store<RedisMachine>, region: &Region<RedisMachine>) -> api::LedRegion {
-    let status = region.status();
-    let last = status.last_index.unwrap_or(0);
-    let lags = |matched: &Option<u64>| matched.is_none_or(|index| index.saturating_add(LAG) < last);
-    let pending = status
-        .matched
-        .iter()
-        .filter(|(peer, matched)| lags(matched) || status.silent.contains(peer));
-    let ranges = store.machine().ranges(&status.descriptor);
-    api::LedRegion {
-        descriptor: status.descriptor.encode().into(),
-        term: status.term,
-        leader: region.peer(),
-        bytes: store.engine().file_bytes(&ranges).unwrap_or(0),
-        pending: pending.map(|(peer, _)| *peer).collect(),
     }
 }

@@ -2,30 +2,34 @@
 //!
 //! ```text
 //!   new directory     Join, again and again until the meta servers answer ─▶ cluster id, store id
-//!   known directory   goes on with its ids at once; Join tells its addresses when they answer
+//!   known directory   Join, for a moment; if they do not answer it goes on, and joins when they do
 //! ```
 //!
-//! A store that has an identity does not wait for the meta servers: they may be down, and its
-//! Regions are needed. Where the others are it knows from its last run ([`RouteTable::open`]).
+//! A stale directory or a clone is refused here, before any Region opens. But a store that has an
+//! identity does not wait long for the meta servers: they may be down, and its Regions are needed.
+//! Where the others are it knows from its last run ([`RouteTable::open`]).
 
 use std::net::{IpAddr, SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
 use neokv_encoding::identity::Identity;
+use neokv_encoding::level;
 use neokv_encoding::meta::proto::Label;
 use neokv_meta::api;
 use neokv_meta::client::Client;
 use neokv_meta::registry::MetaError;
 use neokv_raftstore::transport::grpc::{
-    GrpcError, GrpcServer, GrpcSettings, GrpcTransport, TlsFiles,
+    ClusterSecret, GrpcError, GrpcServer, GrpcSettings, GrpcTransport, TlsFiles,
 };
 
 use super::link::Link;
+use super::meta_servers::{MetaServers, report_stale};
 use super::routes::RouteTable;
 use super::topology::ClusterTopology;
 use crate::config::Config;
 use crate::node::{Deployment, Directory, Node, NodeError};
+use crate::process::open_files::OpenFiles;
 use crate::server::remote::NodeEndpoint;
 
 /// How long one question to the meta servers may take, all attempts together.
@@ -34,10 +38,14 @@ const ANSWER: Duration = Duration::from_secs(2);
 /// Pause between two attempts to join.
 const PAUSE: Duration = Duration::from_millis(500);
 
+/// How long a known store waits for the meta servers to decide whether it is running already.
+const VERDICT: Duration = Duration::from_secs(5);
+
 /// A store that belongs to a cluster.
 pub struct Membership {
     identity: Identity,
-    client: Arc<Client>,
+    meta: MetaServers,
+    has_joined: bool,
     announcement: api::JoinRequest,
     routes: RouteTable,
     settings: GrpcSettings,
@@ -56,20 +64,34 @@ impl Membership {
     pub async fn join(config: &mut Config, directory: &Directory) -> Result<Membership, NodeError> {
         choose_ports(config)?;
         let tls = tls(config)?;
+        let secret = ClusterSecret::new(&config.cluster_secret);
+        let secret = secret.map(|secret| secret.required(!config.cluster_secret_optional));
         let client = Client::new(&config.meta, tls.as_ref(), ANSWER).map_err(refused)?;
+        let client = client.with_secret(secret.clone());
         let mut announcement = announcement(config, directory)?;
-        let identity = match directory.identity() {
-            Some(known) => *known,
-            None => identity(ask_until_answered(&client, &announcement).await?),
+        let (fence, monitor) = match directory.start_run().await {
+            Err(NodeError::Stale { why }) => {
+                report_stale(&client, announcement, why.clone()).await;
+                return Err(NodeError::Stale { why });
+            }
+            started => started?,
+        };
+        let meta = MetaServers::new(client, directory.engine().clone(), fence, monitor);
+        let (identity, has_joined) = match directory.identity() {
+            Some(known) => (*known, join_briefly(&meta, &announcement).await?),
+            None => (identity(ask_until_answered(&meta, &announcement).await?), true),
         };
         (announcement.cluster, announcement.store) = (identity.cluster_id, identity.store_id);
-        let settings =
-            GrpcSettings { tls, ..GrpcSettings::new(identity.cluster_id, identity.store_id) };
+        let defaults = GrpcSettings::new(identity.cluster_id, identity.store_id);
+        let connections = defaults.connections.min(OpenFiles::now().internal_connections);
+        let fence = Some(Arc::clone(&meta.fence));
+        let settings = GrpcSettings { tls, secret, fence, connections, ..defaults };
         let routes = RouteTable::open(&config.dir);
         let transport = GrpcTransport::new(settings.clone(), Arc::new(routes.clone()))?;
         Ok(Membership {
             identity,
-            client: Arc::new(client),
+            meta,
+            has_joined,
             announcement,
             routes,
             settings,
@@ -101,7 +123,9 @@ impl Membership {
     /// # Errors
     /// The address for other stores cannot be listened on.
     pub async fn begin(self, node: &Node) -> Result<Link, NodeError> {
-        let Membership { client, announcement, routes, settings, transport, listen, .. } = self;
+        let Membership {
+            meta, has_joined, announcement, routes, settings, transport, listen, ..
+        } = self;
         let endpoint = Arc::new(NodeEndpoint::new(Arc::clone(node.context())));
         let (runtime, inspection) = (node.context().store.runtime(), node.inspection());
         let server = runtime.spawn(async move {
@@ -110,7 +134,7 @@ impl Membership {
         });
         let server =
             server.await.map_err(|error| NodeError::Cluster { why: error.to_string() })??;
-        Ok(Link::start(node, client, announcement, routes, (transport, server)))
+        Ok(Link::start(node, meta, (announcement, has_joined), routes, (transport, server)))
     }
 }
 
@@ -118,16 +142,39 @@ fn refused(error: MetaError) -> NodeError {
     NodeError::Cluster { why: error.to_string() }
 }
 
+/// Records that the directory is stale, so that no later start depends on a witness.
+fn stale(meta: &MetaServers, why: String) -> NodeError {
+    if let Err(error) = meta.fence.save() {
+        tracing::error!(%error, "failed to record that the directory is stale");
+    }
+    NodeError::Stale { why }
+}
+
+/// Asks the meta servers whether a known store may run. False if they do not say in time.
+async fn join_briefly(meta: &MetaServers, request: &api::JoinRequest) -> Result<bool, NodeError> {
+    let end = tokio::time::Instant::now() + VERDICT;
+    loop {
+        match meta.join(request.clone()).await {
+            Ok(_) => return Ok(true),
+            Err(MetaError::Fenced(why)) => return Err(stale(meta, why)),
+            Err(MetaError::Retry { .. }) if tokio::time::Instant::now() < end => {}
+            // The heartbeats report it, and try again.
+            Err(_) => return Ok(false),
+        }
+    }
+}
+
 /// Asks to join until the meta servers answer.
 async fn ask_until_answered(
-    client: &Client,
+    meta: &MetaServers,
     announcement: &api::JoinRequest,
 ) -> Result<api::JoinReply, NodeError> {
     let mut last = None;
     loop {
-        let error = match client.join(announcement.clone()).await {
+        let error = match meta.join(announcement.clone()).await {
             Ok(reply) => return Ok(reply),
             Err(error @ MetaError::Refused(_)) => return Err(refused(error)),
+            Err(MetaError::Fenced(why)) => return Err(stale(meta, why)),
             Err(error) => error,
         };
         // Said once, however often it is tried.
@@ -140,7 +187,7 @@ async fn ask_until_answered(
 }
 
 fn identity(reply: api::JoinReply) -> Identity {
-    let api::JoinReply { cluster, store } = reply;
+    let api::JoinReply { cluster, store, .. } = reply;
     let format_version = neokv_encoding::FORMAT_VERSION;
     Identity { format_version, cluster_id: cluster, store_id: store }
 }
@@ -155,12 +202,15 @@ fn announcement(config: &Config, directory: &Directory) -> Result<api::JoinReque
         address(&config.store_advertise, config.store_bind, config.store_port, "store-advertise")?;
     let labels = config.labels.iter().cloned();
     Ok(api::JoinRequest {
-        store: 0,
-        cluster: 0,
+        store: directory.identity().map_or(0, |known| known.store_id),
+        cluster: directory.identity().map_or(0, |known| known.cluster_id),
         client_address: client,
         store_address: store,
         labels: labels.map(|(name, value)| Label { name, value }).collect(),
         directory: directory.tag().into(),
+        max_level: level::MAX,
+        lineage: None,
+        is_listening: false,
     })
 }
 

@@ -20,6 +20,8 @@
 //! | [`kept`] | the last word in files, for the next start |
 //! | [`routes`] | who has what, as of the last word |
 //! | [`topology`] | the same, with what this store knows better |
+//! | `meta_servers` | calls to the meta servers, and what each answer brings |
+//! | `report` | what a heartbeat says |
 //! | [`membership`] | joining; what the store is then |
 //! | [`namespaces`] | who may come in |
 //! | [`replicas`] | replicas that the routes give to this store, or take from it |
@@ -30,8 +32,10 @@ pub mod errands;
 pub mod kept;
 pub mod link;
 pub mod membership;
+mod meta_servers;
 pub mod namespaces;
 pub mod replicas;
+mod report;
 pub mod routes;
 pub mod topology;
 

@@ -14,8 +14,8 @@ use super::kept::KeptFile;
 use crate::schema::Namespace;
 use crate::server::Context;
 
-/// Name of the file.
-const FILE: &str = "namespaces";
+/// Name of the file in the data directory.
+pub const FILE: &str = "namespaces";
 
 /// What this store has learned of them. Clones share it.
 #[derive(Clone)]
@@ -31,6 +31,7 @@ impl NamespaceTable {
     #[must_use]
     pub fn open(context: Arc<Context>, dir: &Path) -> NamespaceTable {
         let version = Arc::new(watch::Sender::new(None));
+        context.schema.refuse_unknown_secrets();
         let table = NamespaceTable { context, version, file: KeptFile::new(dir, FILE) };
         if let Some(kept) = table.file.load::<api::Namespaces>() {
             // They may be old: the first heartbeat brings the newest, whatever their version.
@@ -63,6 +64,13 @@ impl NamespaceTable {
         });
         self.context.schema.learn(known);
         self.version.send_replace(Some(message.version.clone()));
+    }
+
+    /// Waits until the meta servers have sent them to this process.
+    pub(super) async fn fresh(&self) {
+        let is_fresh = |version: &Option<String>| version.as_ref().is_some_and(|it| !it.is_empty());
+        let mut version = self.version.subscribe();
+        let _fresh = version.wait_for(is_fresh).await;
     }
 
     /// Waits until there are any.

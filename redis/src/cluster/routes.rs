@@ -7,17 +7,19 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use arc_swap::ArcSwap;
 use neokv_encoding::DecodeError;
+use neokv_encoding::level;
 use neokv_encoding::region::Descriptor;
 use neokv_meta::api;
 use neokv_raftstore::transport::grpc::Addresses;
 
 use super::kept::KeptFile;
 
-/// Name of the file.
-const FILE: &str = "routes";
+/// Name of the file in the data directory.
+pub const FILE: &str = "routes";
 
 /// Every Region and every store of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -82,6 +84,7 @@ impl Routes {
 #[derive(Clone, Debug)]
 pub struct RouteTable {
     routes: Arc<ArcSwap<Routes>>,
+    level: Arc<AtomicU32>,
     file: KeptFile,
 }
 
@@ -90,10 +93,19 @@ impl RouteTable {
     #[must_use]
     pub fn open(dir: &Path) -> RouteTable {
         let file = KeptFile::new(dir, FILE);
-        let kept = file.load::<api::Routes>().and_then(|message| Routes::read(&message).ok());
+        let kept = file.load::<api::Routes>();
+        let level = Arc::new(AtomicU32::new(kept.as_ref().map_or(0, |kept| kept.level)));
+        let kept = kept.and_then(|message| Routes::read(&message).ok());
         // They may be old: the first heartbeat brings the newest, whatever their version.
         let routes = kept.map(|routes| Routes { version: String::new(), ..routes });
-        RouteTable { routes: Arc::new(ArcSwap::from_pointee(routes.unwrap_or_default())), file }
+        let routes = Arc::new(ArcSwap::from_pointee(routes.unwrap_or_default()));
+        RouteTable { routes, level, file }
+    }
+
+    /// The format level that was active when the newest routes were made.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        level::of_field(self.level.load(Ordering::Acquire))
     }
 
     /// The newest routes.
@@ -108,6 +120,7 @@ impl RouteTable {
     /// They cannot be read, and the old ones stay.
     pub async fn replace(&self, message: &api::Routes) -> Result<(), DecodeError> {
         self.routes.store(Arc::new(Routes::read(message)?));
+        self.level.store(message.level, Ordering::Release);
         self.file.keep(message).await;
         Ok(())
     }
@@ -146,7 +159,12 @@ mod tests {
             store_address: "s:2".into(),
             is_up: true,
         };
-        api::Routes { version: "v".into(), regions: vec![route], stores: vec![store] }
+        api::Routes {
+            version: "v".into(),
+            regions: vec![route],
+            stores: vec![store],
+            ..Default::default()
+        }
     }
 
     #[test]

@@ -70,7 +70,7 @@ impl ClusterTopology {
         let here = here.filter(|here| !here.descriptor().slots.is_empty());
         let leader = match &here {
             Some(here) => self.leader_of(here),
-            None => routes.regions.get(&region.id).and_then(|route| route.leader),
+            None => self.routed_leader(region, routes),
         };
         let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
         let stores = voters.map(|peer| peer.store);
@@ -83,6 +83,20 @@ impl ClusterTopology {
             is_led_here: leader == Some(self.store.id()),
             is_here: here.is_some(),
         }
+    }
+
+    /// The store that leads a Region without a replica here. Routes stand still while the meta
+    /// servers are down. So in place of a leader that is unreachable this names a voter that is not:
+    /// it leads by now, or knows who does.
+    fn routed_leader(&self, region: &Descriptor, routes: &Routes) -> Option<u64> {
+        let leader = routes.regions.get(&region.id)?.leader?;
+        let monitor = self.store.config().monitor.as_ref();
+        let Some(monitor) = monitor.filter(|monitor| monitor.is_unreachable(leader)) else {
+            return Some(leader);
+        };
+        let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+        let mut stores = voters.map(|peer| peer.store);
+        stores.find(|store| monitor.status(*store).is_some()).or(Some(leader))
     }
 
     /// The store that leads a Region, as its replica here knows it.

@@ -168,6 +168,10 @@ fn hello(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     Ok(Reply::Map(fields.into_iter().map(|(field, value)| (Reply::bulk(field), value)).collect()))
 }
 
+/// The user name with which a tool asks which process it has reached, before it sends a password.
+/// AUTH refuses it and names the process id.
+pub const IDENTIFY_USER: &str = "neoctl:identify";
+
 fn auth(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     match args {
         [_, password] => {
@@ -188,6 +192,9 @@ fn auth(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 /// Checks user and password, or a token: it decides the namespace of the client's keys. A client
 /// that is refused stays what it was.
 fn authenticate(cx: &mut SessionCx<'_>, user: &[u8], secret: &[u8]) -> Result<(), CommandError> {
+    if user == IDENTIFY_USER.as_bytes() {
+        return Err(CommandError::custom(format!("WRONGPASS process_id:{}", std::process::id())));
+    }
     let grant = cx.host.schema().admit(user, secret).ok_or_else(|| {
         CommandError::custom("WRONGPASS invalid username-password pair or user is disabled.")
     })?;

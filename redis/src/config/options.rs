@@ -285,6 +285,20 @@ options! {
     proxy: bool = "proxy", Cluster, Flag, "no", "proxy",
         "Serve every key, also where another store leads, by asking that store: for clients that \
          know nothing of clusters. Others are sent to the right store, which is faster.";
+    whole_keyspace: bool = "whole-keyspace", Cluster, Flag, "no", "whole-keyspace",
+        "Let DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHALL and INFO cover the whole cluster, as --proxy \
+         does. By default they cover the slots that this store leads, as in Redis Cluster.";
+    max_clock_offset: Duration = "max-clock-offset", Cluster,
+        Time { unit: Milliseconds, min: 0, max: 86_400_000 }, "5000ms", "max-clock-offset",
+        "Largest difference between this machine's clock and the cluster's. Beyond it the store \
+         leads no Region. 0 accepts any clock.";
+    trust_directory: bool = "trust-directory", Cluster, Flag, "no", "trust-directory",
+        "Start even if the data directory is stale: an old copy, or one with a corrupt log. For one \
+         start, when no better replica is left: acknowledged writes can be lost.";
+    raft_log_retention: Duration = "raft-log-retention", Cluster,
+        Time { unit: Seconds, min: 0, max: 604_800 }, "900", "raft-log-retention",
+        "How long the log is kept beyond --raft-log-bytes for an unreachable store, so that it \
+         needs no snapshot when it returns. Uses up to a quarter of the free disk. 0 keeps none.";
     follower_pause: Duration = "follower-pause", Cluster,
         Time { unit: Milliseconds, min: 0, max: 250 }, "25ms", "follower-pause",
         "A follower that a majority does not need gets entries so often, all at once, which costs \
@@ -297,6 +311,13 @@ options! {
     consistency_interval: Duration = "consistency-interval", Cluster,
         Time { unit: Seconds, min: 0, max: 31_536_000 }, "3600", "consistency-interval",
         "How often the replicas of each Region that this store leads are compared; 0 never does.";
+    cluster_secret: String = "cluster-secret", Cluster, Secret, "", "cluster-secret",
+        "Password for the ports between stores, meta servers and tools; the same on all of them. \
+         Prefer the file or the environment: flags show in ps.";
+    cluster_secret_optional: bool = "cluster-secret-optional", Cluster, Flag, "no",
+        "cluster-secret-optional",
+        "Present the cluster secret but do not require it: for the first of the two rolling \
+         restarts that set or change it.";
     tls_ca: Option<PathBuf> = "tls-ca", Cluster, File, "", "tls-ca",
         "Certificate of the authority, as PEM. With it, every connection between stores and meta \
          servers needs a certificate at both ends.";
@@ -307,6 +328,13 @@ options! {
     tls_name: String = "tls-name", Cluster, Text, "", "tls-name",
         "Name in the certificates of the others; by default the host in their addresses.";
 
+    memory: u64 = "memory", Limits, Bytes { min: 0, max: 65_536 * GIB }, "0", "memory",
+        "Memory budget for caches, write buffers and queues; options that are 0 take their share of \
+         it. Client buffers come on top. 0 is half of the memory that the process may use.";
+    write_timeout: Duration = "write-timeout", Limits,
+        Time { unit: Milliseconds, min: 100, max: 3_600_000 }, "4000ms", "write-timeout",
+        "How long a write may wait for a quorum before it fails with TRYAGAIN or an unknown \
+         outcome, plus a second for every 8 MiB. Keep it below the timeout of your clients.";
     proto_max_bulk_len: usize = "proto-max-bulk-len", Limits,
         Bytes { min: MIB, max: 1000 * MIB }, "512mb", "proto-max-bulk-len",
         "Largest single argument.";
@@ -324,27 +352,34 @@ options! {
     damaged_log: DamagedLog = "damaged-log", Storage, Word(DAMAGED_LOG), "refuse", "damaged-log",
         "What a start does when a part of the write-ahead log is damaged that was synced before, \
          whatever --sync says. What was not synced yet is dropped with a warning.";
+    trust_clock: bool = "trust-clock", Storage, Flag, "no", "trust-clock",
+        "Start even if the clock has jumped since the last run, and rewind Regions that a wrong \
+         clock has carried ahead. For one start, after checking the date.";
+    format_level: usize = "format-level", Storage, Count { min: 0, max: 255 }, "0", "format-level",
+        "Highest format level to raise the directory to; 2 keeps it readable by the previous \
+         release. 0 is the highest that this release supports.";
     disk_reserve: u64 = "disk-reserve", Storage,
         Bytes { min: 0, max: 1024 * GIB }, "256mb", "disk-reserve",
         "Refuse writes that need space while the disk has less free than this; reads and deletes \
          go on. 0 never refuses.";
     block_cache: usize = "block-cache", Storage,
-        Bytes { min: MIB, max: 1024 * GIB }, "12mb", "block-cache",
-        "Memory for blocks read from disk.";
+        Bytes { min: 0, max: 1024 * GIB }, "0", "block-cache",
+        "Memory for data, index and filter blocks read from disk. 0 is 25% of --memory.";
     row_table: usize = "row-table", Storage,
         Bytes { min: 0, max: 1024 * GIB }, "0", "row-table",
         "Memory for rows at most: those that wait for being written behind, and those that are \
          used often. It begins with 88 MiB, and grows only when a row has to be read from a file \
-         again. 0 is a quarter of the memory that the process may use.";
+         again. 0 is 35% of --memory.";
     write_behind: usize = "write-behind", Storage,
-        Bytes { min: MIB, max: 64 * GIB }, "64mb", "write-behind",
+        Bytes { min: 0, max: 64 * GIB }, "0", "write-behind",
         "Applied rows that may wait in memory; with so many, writers wait. After a crash the log \
          is applied again from where they begin, so this bounds the time to restart. The larger, \
-         the fewer bytes are written to disk.";
+         the fewer bytes are written to disk. 0 is 10% of --memory, up to 64 MiB.";
     write_buffer: usize = "write-buffer", Storage,
-        Bytes { min: MIB, max: 64 * GIB }, "64mb", "write-buffer",
+        Bytes { min: 0, max: 64 * GIB }, "0", "write-buffer",
         "Memory for writes that are not yet flushed to a file, all column families together. Above \
-         it the largest part is flushed; writers do not wait for it.";
+         it the largest part is flushed; writers do not wait for it. 0 is 8% of --memory, up to \
+         128 MiB.";
     wal_limit: u64 = "wal-limit", Storage,
         Bytes { min: 4 * MIB, max: 64 * GIB }, "128mb", "wal-limit",
         "Write-ahead log that a restart may have to replay; beyond it the oldest part is flushed.";
@@ -358,11 +393,11 @@ options! {
         "Regions into which the first start cuts the keyspace; later starts keep what is there. \
          With more than one, all keys of a command must be in one Region, or CROSSSLOT.";
     raft_log_bytes: u64 = "raft-log-bytes", Raft,
-        Bytes { min: MIB, max: 1024 * GIB }, "16mb", "raft-log-bytes",
+        Bytes { min: 0, max: 1024 * GIB }, "0", "raft-log-bytes",
         "Log that all Regions together keep, in bytes. Above it, applied entries of the largest \
          logs are purged, oldest first: down to half, or to a sixteenth where no Region has \
-         followers. Those that a live follower lacks stay; above twice as much they go too, and \
-         the follower gets a snapshot.";
+         followers. Entries that a follower lacks stay while the disk has room. 0 is a quarter of \
+         --write-buffer.";
     raft_log_entries: u64 = "raft-log-entries", Raft,
         Count { min: 100, max: 100_000_000 }, "100000", "raft-log-entries",
         "Log that each Region keeps, in entries. It is purged in the same way, whichever of the \
@@ -384,15 +419,16 @@ options! {
 
     threads: usize = "threads", Runtime, Count { min: 0, max: 1024 }, "0", "io-threads",
         "Threads that serve clients; 0 takes one per core.";
-    raft_threads: usize = "raft-threads", Runtime, Count { min: 1, max: 256 }, "1", "raft-threads",
+    raft_threads: usize = "raft-threads", Runtime, Count { min: 0, max: 256 }, "0", "raft-threads",
         "Threads that drive Raft. They are apart from the clients' threads, so that heartbeats \
-         never wait behind a reply.";
+         never wait behind a reply. 0 takes one per 4 cores in a cluster, up to 8, and else 1.";
     apply_threads: usize = "apply-threads", Runtime,
-        Count { min: 1, max: 256 }, "2", "apply-threads",
-        "Threads that apply committed entries; each Region uses one of them.";
+        Count { min: 0, max: 256 }, "0", "apply-threads",
+        "Threads that apply committed entries; each Region uses one of them. 0 takes one per 2 \
+         cores, from 2 to 16.";
     background_jobs: u16 = "background-jobs", Runtime,
-        Count { min: 1, max: 64 }, "2", "background-jobs",
-        "Threads for flushes and compactions.";
+        Count { min: 0, max: 64 }, "0", "background-jobs",
+        "Threads for flushes and compactions. 0 takes one per 2 cores, from 2 to 16.";
     expire_interval: Duration = "expire-interval", Runtime,
         Time { unit: Milliseconds, min: 10, max: 3_600_000 }, "500ms", "expire-interval",
         "How often the cleaner looks for expired keys. Reads never see one, whatever this is.";

@@ -70,8 +70,10 @@ Examples:
             // It has no majority to ask before it reads.
             Program::Neokv => option.group != OptionGroup::Cluster && option.name != "lease-reads",
             // Another replica counts on what was acknowledged, so the log is always synced. The
-            // meta servers say which Regions there are.
-            Program::Neostore => !matches!(option.name, "sync" | "initial-regions"),
+            // meta servers say which Regions there are, the time, and the format level.
+            Program::Neostore => {
+                !matches!(option.name, "sync" | "initial-regions" | "trust-clock" | "format-level")
+            }
         }
     }
 

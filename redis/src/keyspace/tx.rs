@@ -56,6 +56,7 @@ pub struct TxSource<'a> {
 pub struct Tx<'a> {
     source: TxSource<'a>,
     random: SplitMix64,
+    level: u32,
     /// Whether anything has been written, and therefore a savepoint set.
     dirty: bool,
     /// Whether a string has been stored in chunks.
@@ -72,7 +73,20 @@ impl<'a> Tx<'a> {
         let random = SplitMix64::new(source.seed);
         // The bound may be any number: it comes from the log entry.
         let full_at = source.batch.metered().saturating_add(source.max_bytes);
-        Tx { source, random, dirty: false, has_chunks: false, full_at, scratch: Vec::new() }
+        let level = neokv_encoding::level::BASE;
+        Tx { source, random, level, dirty: false, has_chunks: false, full_at, scratch: Vec::new() }
+    }
+
+    /// The same transaction, in an entry of this format level.
+    #[must_use]
+    pub fn at_level(self, level: u32) -> Tx<'a> {
+        Tx { level, ..self }
+    }
+
+    /// The format level of the entry. Below the level that adds an option or changes a result, a
+    /// handler must behave as the earlier release does: a replica may run that one.
+    pub fn level(&self) -> u32 {
+        self.level
     }
 
     /// The keyspace as this command has left it so far.

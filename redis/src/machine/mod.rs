@@ -26,6 +26,9 @@
 //!   [`reply_bytes`]), so all replicas stop at the same command. That makes the count a part of
 //!   what an entry means: if a new release of a handler counted differently, replicas of the two
 //!   releases would diverge.
+//! * **The format level** is the entry's, never this release's ([`neokv_encoding::level`]). A handler
+//!   that gains an option, or changes what it writes, asks [`Tx::level`]. An entry of a level that
+//!   this release does not know stops the Region: it would be applied differently elsewhere.
 //! * **Misrouted commands** have no effect: those with a key whose slot the Region does not own as
 //!   of this entry, and those for the whole Region if its range has changed since they were
 //!   proposed. The server routes them again.
@@ -38,12 +41,12 @@ mod request;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_encoding::hlc;
 use neokv_encoding::key::{self, UserKey, slot_bounds};
 use neokv_encoding::proto::write_command::Kind;
 use neokv_encoding::proto::{ClientCommand, PurgeExpired, RedisWriteRequest, WriteCommand};
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::{SlotRange, slot_of};
+use neokv_encoding::{hlc, level};
 use neokv_engine::{EngineError, KeyRange};
 use neokv_raftstore::{ApplyContext, ApplyError, Outcome, SplitMix64, Stamp, StateMachine};
 use neokv_resp::Reply;
@@ -89,7 +92,11 @@ impl StateMachine for RedisMachine {
     }
 
     fn encode(&self, stamp: Stamp, commands: &[LogCommand]) -> Bytes {
-        request::encode(&Head { stamp, bounds: self.bounds }, commands)
+        self.encode_at(level::BASE, stamp, commands)
+    }
+
+    fn encode_at(&self, level: u32, stamp: Stamp, commands: &[LogCommand]) -> Bytes {
+        request::encode(&Head { stamp, bounds: self.bounds, level }, commands)
     }
 
     fn decode(&self, payload: &Bytes) -> Result<Vec<LogCommand>, ApplyError> {
@@ -113,7 +120,8 @@ impl StateMachine for RedisMachine {
         })?;
         // The bounds are those of the leader, whatever memory this replica has.
         let bounds = Bounds::of_entry(request.enough_bytes, request.command_bytes);
-        let entry = EntryContext { base, seed: request.seed, command_bytes: bounds.command_bytes };
+        let (seed, level) = (request.seed, level::of_field(request.level));
+        let entry = EntryContext { base, seed, level, command_bytes: bounds.command_bytes };
         let mut outcomes = Vec::with_capacity(total);
         let (mut position, mut spent) = (0u64, 0u64);
         cx.batch.start_meter();
@@ -172,6 +180,7 @@ struct EntryContext {
     /// The hybrid logical clock at which the entry is applied.
     base: u64,
     seed: u64,
+    level: u32,
     /// Bytes that one command may write.
     command_bytes: u64,
 }
@@ -190,6 +199,7 @@ impl EntryContext {
             slots: cx.descriptor.slots,
             max_bytes: self.command_bytes,
         })
+        .at_level(self.level)
     }
 
     /// Runs a client's command. `alone`: it is the only one of its entry.
@@ -203,6 +213,7 @@ impl EntryContext {
     ) -> Result<CommandEffect, ApplyError> {
         let args = &client.args;
         let (command, handler) = write_command(args)?;
+        command.check_level(self.level).map_err(|why| ApplyError::Undecodable(why.to_string()))?;
         if command.is_alone() && !alone {
             return Err(ApplyError::Undecodable(format!(
                 "{} is not alone in its entry",
@@ -294,8 +305,16 @@ fn fetch_records(cx: &ApplyContext<'_>, commands: &[WriteCommand]) {
 }
 
 fn decode(payload: &Bytes) -> Result<RedisWriteRequest, ApplyError> {
-    RedisWriteRequest::decode(payload.clone())
-        .map_err(|why| ApplyError::Undecodable(why.to_string()))
+    let request = RedisWriteRequest::decode(payload.clone());
+    let request = request.map_err(|why| ApplyError::Undecodable(why.to_string()))?;
+    match level::of_field(request.level) {
+        found if level::is_supported(found) => Ok(request),
+        found => Err(ApplyError::Undecodable(format!(
+            "the entry has format level {found}, this release supports {} to {}",
+            level::BASE,
+            level::MAX
+        ))),
+    }
 }
 
 /// A command out of an entry, as it was when it went in.

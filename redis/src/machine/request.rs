@@ -49,6 +49,7 @@ const REQUEST_SEED: u32 = 2;
 const REQUEST_COMMANDS: u32 = 3;
 const REQUEST_ENOUGH_BYTES: u32 = 4;
 const REQUEST_COMMAND_BYTES: u32 = 5;
+const REQUEST_LEVEL: u32 = 6;
 const COMMAND_NAMESPACE: u32 = 1;
 const COMMAND_CLIENT: u32 = 2;
 const COMMAND_PURGE: u32 = 3;
@@ -144,11 +145,12 @@ impl ExpiredKey {
 pub(super) struct Head {
     pub(super) stamp: Stamp,
     pub(super) bounds: Bounds,
+    pub(super) level: u32,
 }
 
 /// The bytes of a `RedisWriteRequest`.
 pub(super) fn encode(head: &Head, commands: &[LogCommand]) -> Bytes {
-    let Head { stamp, bounds } = head;
+    let Head { stamp, bounds, level } = head;
     let lengths: Vec<Lengths> = commands.iter().map(Lengths::of).collect();
     let total: usize = lengths.iter().map(|of| field_len(REQUEST_COMMANDS, of.command)).sum();
     let mut out = BytesMut::with_capacity(total + HEAD_BYTES);
@@ -162,6 +164,7 @@ pub(super) fn encode(head: &Head, commands: &[LogCommand]) -> Bytes {
     }
     put_number(REQUEST_ENOUGH_BYTES, bounds.entry_bytes, &mut out);
     put_number(REQUEST_COMMAND_BYTES, bounds.command_bytes, &mut out);
+    put_number(REQUEST_LEVEL, neokv_encoding::level::to_field(*level).into(), &mut out);
     out.freeze()
 }
 
@@ -257,10 +260,12 @@ mod tests {
         let full = Head {
             stamp: Stamp { hlc: 77, seed: u64::MAX },
             bounds: Bounds { entry_bytes: 3, command_bytes: u64::MAX },
+            level: 3,
         };
         let empty = Head {
             stamp: Stamp { hlc: 0, seed: 0 },
             bounds: Bounds { entry_bytes: 0, command_bytes: 0 },
+            level: 2,
         };
         for head in [full, empty] {
             let message = RedisWriteRequest {
@@ -269,6 +274,7 @@ mod tests {
                 commands: messages.to_vec(),
                 enough_bytes: head.bounds.entry_bytes,
                 command_bytes: head.bounds.command_bytes,
+                level: neokv_encoding::level::to_field(head.level),
             };
             assert_eq!(encode(&head, &commands), message.encode_to_vec());
         }

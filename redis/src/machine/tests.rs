@@ -1,6 +1,7 @@
 //! What must hold for every log entry, whatever commands are in it.
 
 mod fetch;
+mod levels;
 mod split;
 
 use std::collections::BTreeMap;
@@ -322,7 +323,14 @@ fn bounded(hlc: u64, enough_bytes: u64, command_bytes: u64, lines: &[String]) ->
         .iter()
         .map(|line| proto::WriteCommand { namespace: OPEN_NAMESPACE, kind: kind(line) })
         .collect();
-    let request = RedisWriteRequest { hlc, seed: hlc, commands, enough_bytes, command_bytes };
+    let request = RedisWriteRequest {
+        hlc,
+        seed: hlc,
+        commands,
+        enough_bytes,
+        command_bytes,
+        ..Default::default()
+    };
     Bytes::from(request.encode_to_vec())
 }
 

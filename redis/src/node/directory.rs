@@ -11,20 +11,29 @@
 //! servers, so it opens its directory first, and joins with what it finds there.
 
 use std::num::NonZeroU64;
+use std::sync::{Arc, OnceLock};
 
 use neokv_encoding::identity::Identity;
-use neokv_engine::{Engine, Options};
+use neokv_engine::{Engine, EngineError, Options};
+use neokv_raftstore::fence::{Fence, FenceError};
+use neokv_raftstore::monitor::Monitor;
+use neokv_raftstore::{ActiveLevel, Clock};
 
 use super::NodeError;
+use super::resources::Resources;
 use crate::config::{Config, DamagedLog};
 use crate::identity;
-use crate::process::memory_limit::memory_limit;
+use crate::process::open_files::OpenFiles;
 
 /// A data directory that this process has claimed.
 pub struct Directory {
     config: Config,
     engine: Engine,
     known: Option<Identity>,
+    pub(super) level: ActiveLevel,
+    pub(super) clock: Clock,
+    /// Of a store of a cluster.
+    pub(super) run: OnceLock<(Arc<Fence>, Arc<Monitor>)>,
 }
 
 impl Directory {
@@ -40,7 +49,8 @@ impl Directory {
             let engine = Engine::open(&config.dir, &engine_options(&config)).map_err(at)?;
             let known = neokv_engine::identity::read(&engine).map_err(at)?;
             tracing::info!(dir = %config.dir.display(), new = known.is_none(), "directory opened");
-            Ok(Directory { config, engine, known })
+            let (level, clock, run) = Default::default();
+            Ok(Directory { config, engine, known, level, clock, run })
         });
         opening.await.map_err(|error| NodeError::Crashed(error.to_string()))?
     }
@@ -57,6 +67,32 @@ impl Directory {
         neokv_engine::identity::directory_tag(&self.engine).map(Vec::from).unwrap_or_default()
     }
 
+    pub(crate) fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// Records a start as a store of a cluster. Returns what keeps the store from voting with a stale
+    /// directory, and from leading with a wrong clock or a stalled disk.
+    pub(crate) async fn start_run(&self) -> Result<(Arc<Fence>, Arc<Monitor>), NodeError> {
+        let (engine, level) = (self.engine.clone(), self.level.clone());
+        let is_trusted = self.config.trust_directory;
+        let opened = tokio::task::spawn_blocking(move || Fence::open(&engine, level, is_trusted));
+        let fence = match opened.await.map_err(|error| NodeError::Crashed(error.to_string()))? {
+            Ok(fence) => fence,
+            Err(FenceError::Io(source)) => {
+                let (dir, detail) = (self.config.dir.clone(), format!("lineage: {source}"));
+                let source = match source.kind() {
+                    std::io::ErrorKind::StorageFull => EngineError::NoSpace { detail },
+                    _ => EngineError::Io { detail },
+                };
+                return Err(NodeError::Directory { dir, source });
+            }
+            Err(stale) => return Err(NodeError::Stale { why: stale.to_string() }),
+        };
+        let monitor = Monitor::new(self.clock.clone(), self.config.max_clock_offset);
+        Ok(self.run.get_or_init(|| (fence, monitor)).clone())
+    }
+
     /// Makes it the directory of this store, or checks that it is. Without a cluster's id it keeps
     /// its own, or draws one.
     pub(super) async fn establish(
@@ -64,37 +100,34 @@ impl Directory {
         cluster_id: Option<u64>,
         store_id: u64,
     ) -> Result<(Engine, Identity), NodeError> {
-        let Directory { config, engine, known } = self;
+        let Directory { config, engine, known, .. } = self;
         let cluster_id = cluster_id
             .or(known.map(|identity| identity.cluster_id))
             .unwrap_or_else(identity::random);
         let writing = tokio::task::spawn_blocking(move || {
             neokv_engine::identity::establish(&engine, cluster_id, store_id)
                 .map_err(|source| NodeError::Directory { dir: config.dir, source })?;
-            let format_version = neokv_encoding::FORMAT_VERSION;
+            let format_version = neokv_engine::identity::format_level(&engine);
             Ok((engine, Identity { format_version, cluster_id, store_id }))
         });
         writing.await.map_err(|error| NodeError::Crashed(error.to_string()))?
     }
 }
 
-/// The most memory that rows take.
-pub(super) fn row_bytes(config: &Config) -> usize {
-    match config.row_table {
-        0 => usize::try_from(memory_limit() / 4).unwrap_or(usize::MAX),
-        bytes => bytes,
-    }
-}
+/// With this many open files allowed RocksDB keeps all of them open, which spares a cache look-up.
+const MANY_FILES: u32 = 1 << 16;
 
 fn engine_options(config: &Config) -> Options {
+    let resources = Resources::of(config);
     Options {
-        block_cache_bytes: config.block_cache,
-        memtable_bytes: config.write_buffer,
-        dirty_bytes: config.write_behind,
-        row_bytes: row_bytes(config),
+        block_cache_bytes: resources.block_cache,
+        memtable_bytes: resources.write_buffer,
+        dirty_bytes: resources.write_behind,
+        row_bytes: resources.row_table,
+        max_open_files: u32::try_from(OpenFiles::now().storage).ok().filter(|it| *it < MANY_FILES),
         max_wal_bytes: config.wal_limit,
         background_bytes_per_second: NonZeroU64::new(config.background_io_limit),
-        background_jobs: config.background_jobs,
+        background_jobs: resources.background_jobs,
         low_space_bytes: config.disk_reserve,
         damaged_log: match config.damaged_log {
             DamagedLog::Refuse => neokv_engine::DamagedLog::Refuse,

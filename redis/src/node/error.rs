@@ -20,6 +20,17 @@ use crate::server::tls::TlsError;
 /// store writes its first records. Neither can wait, so a start on a full disk fails.
 const FREE_SPACE: &str = "free some space on that disk, then start again; nothing is lost";
 
+/// The advice for a store of a cluster with corrupt data: a backup would be stale.
+const CORRUPT_REPLICAS: &str = "move the directory away and start with an empty one, which joins \
+    as a new store; only if no other replica is left, --damaged-log accept --trust-directory serves \
+    what was written before a corrupt log record";
+
+const STALE: &str = "start with the store's newest directory, or with an empty one, which joins as \
+    a new store; only if no better replica is left, --trust-directory accepts lost writes";
+
+const CLOCK_JUMP: &str = "correct the date of this machine; if it is right, start once with \
+    --trust-clock, which also rewinds Regions that a wrong clock has carried ahead";
+
 /// Why a node cannot start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -74,6 +85,24 @@ pub enum NodeError {
         /// What they say.
         why: String,
     },
+    /// The directory is an old copy or a clone, and must not take part in the cluster.
+    #[error("{why}")]
+    Stale {
+        /// What is known against it.
+        why: String,
+    },
+    /// The same was found while the store served.
+    #[error("{why}")]
+    FoundStale {
+        /// What is known against it.
+        why: String,
+    },
+    /// The clock has jumped since the last run.
+    #[error("{why}")]
+    ClockJump {
+        /// How.
+        why: String,
+    },
     /// Nobody can be told to connect to every address of this machine.
     #[error("others cannot be told to connect to {bind}")]
     Address {
@@ -114,25 +143,35 @@ impl NodeError {
             }
             NodeError::Metrics(error) => (format!("address {}", error.address), error.why.clone()),
             NodeError::Tls(error) => ("TLS for clients".to_owned(), error.to_string()),
+            NodeError::Stale { why } | NodeError::FoundStale { why } => {
+                ("the data directory".to_owned(), why.clone())
+            }
             other => ("this machine".to_owned(), other.to_string()),
         };
         format!(
             "error: {} {}\n  where: {place}\n  why: {why}\n  try: {}",
             program.name(),
             if self.is_stop() { "had to stop" } else { "cannot start" },
-            self.advice()
+            self.advice(program)
         )
     }
 
     /// Whether the node had served before.
     #[must_use]
     pub fn is_stop(&self) -> bool {
-        matches!(self, NodeError::RegionStopped { .. })
+        matches!(self, NodeError::RegionStopped { .. } | NodeError::FoundStale { .. })
     }
 
     /// What to try.
-    fn advice(&self) -> &'static str {
+    fn advice(&self, program: Program) -> &'static str {
         match self {
+            NodeError::Directory { source: EngineError::Corruption { .. }, .. }
+                if program == Program::Neostore =>
+            {
+                CORRUPT_REPLICAS
+            }
+            NodeError::Stale { .. } | NodeError::FoundStale { .. } => STALE,
+            NodeError::ClockJump { .. } => CLOCK_JUMP,
             NodeError::Directory { source, .. } => match source {
                 EngineError::Locked { .. } => {
                     "stop the process that uses it, or start with another --dir"

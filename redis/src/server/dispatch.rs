@@ -100,6 +100,17 @@ pub fn resolve(session: &mut Session, args: &Args) -> Result<Call, Refusal> {
     Ok(Call { command, position })
 }
 
+/// As [`resolve`], in a cluster whose active format level is `level`.
+pub(super) fn resolve_at(level: u32, session: &mut Session, args: &Args) -> Result<Call, Refusal> {
+    let call = resolve(session, args)?;
+    let refuse = |error: CommandError| Refusal::Error {
+        position: Some(call.position),
+        text: error.to_string(),
+    };
+    call.command.check_level(level).map_err(refuse)?;
+    Ok(call)
+}
+
 /// The refusal of a command that is not in the table.
 fn unlisted(session: &mut Session, args: &Args) -> Refusal {
     let Some(command) = args.first().and_then(|name| TransactionCommand::of(name)) else {

@@ -89,9 +89,13 @@ impl Server {
         }
         let (stop, stopped) = watch::channel(false);
         let threads = Arc::new(threads);
-        let accept = |(listener, tls)| {
+        let accept = |(listener, tls): (_, Option<TlsAcceptor>)| {
+            let tls = tls.map(tls::Reloading::new);
             let (context, threads) = (Arc::clone(&context), Arc::clone(&threads));
-            let admit = move |stream, peer| admit(&context, &threads, stream, peer, &tls);
+            let admit = move |stream, peer| {
+                let tls = tls.as_ref().map(|tls| tls.current(&context.settings.config));
+                admit(&context, &threads, stream, peer, &tls);
+            };
             tokio::spawn(accept(listener, stopped.clone(), admit))
         };
         let acceptors = listeners.into_iter().map(accept).collect();

@@ -79,7 +79,8 @@ impl Connection {
         if grant.is_some_and(|grant| !self.context.schema.is_current(grant)) {
             self.renew_grant().await?;
         }
-        let resolved = dispatch::resolve(&mut self.session, &self.args);
+        let level = self.context.store.config().level.get();
+        let resolved = dispatch::resolve_at(level, &mut self.session, &self.args);
         let is_asking = resolved.as_ref().is_ok_and(|call| call.command.name == "asking");
         match resolved {
             Ok(call) => {

@@ -5,13 +5,15 @@
 //! --redis-tls-ca                       whose certificates clients must show; none without it
 //! ```
 //!
-//! The files are read once, when the server starts. A client that speaks no TLS is told so in the
+//! The files are read when the server starts, and again after SIGHUP. A client that speaks no TLS is told so in the
 //! protocol that it speaks.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use neokv_raftstore::transport::grpc::TlsFiles;
+use parking_lot::Mutex;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
@@ -72,6 +74,27 @@ pub fn acceptor(config: &Config) -> Result<TlsAcceptor, TlsError> {
     let server = builder.with_single_cert(certificates(certificate)?, key);
     let server = server.map_err(|error| TlsError::Certificates(error.to_string()))?;
     Ok(TlsAcceptor::from(Arc::new(server)))
+}
+
+/// An acceptor that is rebuilt after [`TlsFiles::reload_all`].
+pub(super) struct Reloading(Mutex<(u64, TlsAcceptor)>);
+
+impl Reloading {
+    pub(super) fn new(acceptor: TlsAcceptor) -> Reloading {
+        Reloading(Mutex::new((TlsFiles::reloads(), acceptor)))
+    }
+
+    /// The acceptor for a new connection. If the new files are unusable, the old one stays.
+    pub(super) fn current(&self, config: &Config) -> TlsAcceptor {
+        let (mut loaded, reloads) = (self.0.lock(), TlsFiles::reloads());
+        if std::mem::replace(&mut loaded.0, reloads) != reloads {
+            match acceptor(config) {
+                Ok(new) => loaded.1 = new,
+                Err(error) => tracing::error!(%error, "failed to reload certificates"),
+            }
+        }
+        loaded.1.clone()
+    }
 }
 
 /// What asks clients for a certificate of one of the authorities in a file.

@@ -71,7 +71,16 @@ impl Members {
             status.replicas.into_iter().next().unwrap_or_default();
         let peers = source.region(None)?.descriptor().into_iter().flat_map(|region| &region.peers);
         let members = peers.map(|peer| peer.store).collect();
-        let own = StatusReply { id: status.store, role, term, leader: 0, last, applied, members };
+        let own = StatusReply {
+            id: status.store,
+            role,
+            term,
+            leader: 0,
+            last,
+            applied,
+            members,
+            ..Default::default()
+        };
         Ok(Members::new(vec![(&source.place, Ok(own))]))
     }
 
@@ -148,6 +157,7 @@ mod tests {
             last: 40,
             applied: 40,
             members: vec![1, 2, 3],
+            ..Default::default()
         };
         let why = "Connection refused".to_owned();
         let members = Members::new(vec![

@@ -340,8 +340,17 @@ mod tests {
         let store = Some(store);
         let (id, replicas, leaders) = (4, 3, 1);
         let (capacity, used, state) = (1 << 40, 1 << 30, state.to_owned());
-        let described =
-            DescribedStore { id, store, state, silent_ms, capacity, used, replicas, leaders };
+        let described = DescribedStore {
+            id,
+            store,
+            state,
+            silent_ms,
+            capacity,
+            used,
+            replicas,
+            leaders,
+            ..Default::default()
+        };
         StoreView::from(&described)
     }
 

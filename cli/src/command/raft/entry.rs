@@ -302,6 +302,7 @@ fn admin_line(command: &AdminCommand) -> String {
         Some(Kind::RollbackMerge(merge)) => format!("roll back merge {}", merge.merge),
         Some(Kind::ForgetTombstones(_)) => "forget tombstones".into(),
         Some(Kind::CheckConsistency(_)) => "compare the replicas".into(),
+        Some(Kind::RewindClock(_)) => "rewind the clock".into(),
         None => "a command that this release does not know".into(),
     }
 }

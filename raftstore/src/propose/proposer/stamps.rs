@@ -18,7 +18,7 @@ impl Stamps {
 
     /// The stamp of an entry with so many commands. Each command owns one value of the clock.
     pub(super) fn next(&mut self, commands: usize, now_ms: u64, applied: u64) -> Stamp {
-        let hlc = self.next.max(applied).max(hlc::from_ms(now_ms));
+        let hlc = self.next.max(applied).max(hlc::in_era_of(applied, now_ms));
         self.next = hlc + commands as u64;
         Stamp { hlc, seed: self.seeds.next_u64() }
     }

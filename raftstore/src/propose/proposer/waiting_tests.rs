@@ -81,7 +81,7 @@ fn epoch() -> Epoch {
 async fn what_comes_while_the_disk_becomes_full_is_refused() {
     let proposer = proposer();
     proposer.parts.machine.fills_up.set(Arc::downgrade(&proposer)).unwrap();
-    let refused = proposer.submit(epoch(), vec![1]).map(drop);
+    let refused = proposer.submit(epoch(), vec![1], None).map(drop);
     assert_eq!(refused, Err(ProposeError::NoSpace));
     assert_eq!(proposer.parts.quota.used(), 0);
 }
@@ -89,14 +89,14 @@ async fn what_comes_while_the_disk_becomes_full_is_refused() {
 #[tokio::test]
 async fn an_entry_that_is_cut_while_the_disk_becomes_full_is_not_begun() {
     let proposer = proposer();
-    let wait = proposer.submit(epoch(), vec![1]).unwrap();
+    let wait = proposer.submit(epoch(), vec![1], None).unwrap();
     let (_, draft) = proposer.cut().unwrap();
     proposer.stall(true);
     assert!(proposer.begin(1, draft).is_none());
     assert_eq!(wait.await.unwrap(), Err(ProposeError::NoSpace));
     assert_eq!(proposer.in_flight(), 0, "the window is free");
     proposer.stall(false);
-    let wait = proposer.submit(epoch(), vec![1]).unwrap();
+    let wait = proposer.submit(epoch(), vec![1], None).unwrap();
     let (_, draft) = proposer.cut().unwrap();
     let entry = proposer.begin(1, draft).unwrap();
     proposer.stall(true);
@@ -108,7 +108,7 @@ async fn an_entry_that_is_cut_while_the_disk_becomes_full_is_not_begun() {
 async fn what_is_held_for_a_later_entry_keeps_its_share_of_the_quota() {
     let proposer = proposer();
     let used = || proposer.parts.quota.used();
-    let mut wait = proposer.submit(epoch(), vec![60, 30, 40, 50]).unwrap();
+    let mut wait = proposer.submit(epoch(), vec![60, 30, 40, 50], None).unwrap();
     assert_eq!(used(), 180);
     let (_, draft) = proposer.cut().unwrap();
     assert_eq!((draft.commands.len(), used()), (2, 90), "the others wait in the entry");
@@ -129,7 +129,7 @@ async fn what_is_held_for_a_later_entry_keeps_its_share_of_the_quota() {
 #[tokio::test]
 async fn a_region_that_is_idle_between_two_looks_gives_its_memory_back() {
     let proposer = proposer();
-    let waits: Vec<_> = (0..50).map(|_| proposer.submit(epoch(), vec![1]).unwrap()).collect();
+    let waits: Vec<_> = (0..50).map(|_| proposer.submit(epoch(), vec![1], None).unwrap()).collect();
     proposer.release_memory();
     proposer.release_memory();
     let (queue, _) = proposer.capacity();
@@ -137,7 +137,7 @@ async fn a_region_that_is_idle_between_two_looks_gives_its_memory_back() {
     proposer.stall(true);
     drop(waits);
     proposer.stall(false);
-    let _wait = proposer.submit(epoch(), vec![1]).unwrap();
+    let _wait = proposer.submit(epoch(), vec![1], None).unwrap();
     let (_, draft) = proposer.cut().unwrap();
     let entry = proposer.begin(1, draft).unwrap();
     let touched = proposer.capacity();
@@ -154,12 +154,12 @@ async fn a_region_that_is_idle_between_two_looks_gives_its_memory_back() {
 #[tokio::test]
 async fn what_waits_in_a_region_that_leaves_its_store_goes_back_to_be_routed_again() {
     let proposer = proposer();
-    let waiting = proposer.submit(epoch(), vec![1]).unwrap();
-    let late = proposer.submit(epoch(), vec![2]).unwrap();
+    let waiting = proposer.submit(epoch(), vec![1], None).unwrap();
+    let late = proposer.submit(epoch(), vec![2], None).unwrap();
     let (_, draft) = proposer.cut().unwrap();
     assert_eq!(draft.commands, [1, 2]);
     let entry = proposer.begin(1, draft).unwrap();
-    let queued = proposer.submit(epoch(), vec![3]).unwrap();
+    let queued = proposer.submit(epoch(), vec![3], None).unwrap();
     proposer.parts.shape.remove();
     let back = |command| Done::Misrouted { command, descriptor: shape() };
     proposer.close();
@@ -168,7 +168,7 @@ async fn what_waits_in_a_region_that_leaves_its_store_goes_back_to_be_routed_aga
     assert_eq!(waiting.await.unwrap().unwrap().done, [Done::Reply(())]);
     assert_eq!(late.await.unwrap().unwrap().done, [back(2)]);
     assert_eq!(queued.await.unwrap().unwrap().done, [back(3)]);
-    let after = proposer.submit(epoch(), vec![4]).unwrap();
+    let after = proposer.submit(epoch(), vec![4], None).unwrap();
     assert_eq!(after.await.unwrap().unwrap().done, [back(4)]);
 }
 
@@ -180,4 +180,17 @@ fn a_hold_that_is_refused_does_not_end_the_first_one() {
     assert!(!proposer.window.is_open(1));
     drop(first);
     assert!(proposer.window.is_open(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_that_waited_for_a_client_that_has_left_is_not_proposed() {
+    let (proposer, gone, patient) = (proposer(), Caller::default(), Caller::default());
+    let abandoned = proposer.submit(epoch(), vec![1], Some(&gone)).unwrap();
+    let _waited_for = proposer.submit(epoch(), vec![2], Some(&patient)).unwrap();
+    tokio::time::advance(Caller::GRACE).await;
+    // A client that closes its sending side right after its command still gets it done.
+    let _half_closed = proposer.submit(epoch(), vec![3], Some(&gone)).unwrap();
+    gone.leave();
+    assert_eq!(proposer.cut().unwrap().1.commands, [2, 3]);
+    assert!(matches!(abandoned.await.unwrap(), Err(ProposeError::NotReady { .. })));
 }

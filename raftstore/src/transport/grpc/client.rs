@@ -27,9 +27,11 @@ use super::lane::Lane;
 use super::proto::stores_client::StoresClient;
 use super::proto::{Request, Response, request, response};
 use super::queue::Queue;
-use super::settings::GrpcSettings;
+use super::secret::Credentials;
+use super::settings::{GrpcSettings, TlsFiles};
 use super::socket::{Socket, Sockets};
 use super::tls::{self, GrpcError};
+use crate::fence::Witnessed;
 use crate::metrics;
 use crate::random::SplitMix64;
 use crate::transport::{Connected, Message, Transport, TransportError};
@@ -48,7 +50,8 @@ struct Inner {
 struct Common {
     settings: Arc<GrpcSettings>,
     addresses: Arc<dyn Addresses>,
-    tls: Option<ClientTlsConfig>,
+    /// With the [`TlsFiles::reloads`] at which the files were read.
+    tls: Mutex<(u64, Option<ClientTlsConfig>)>,
     sockets: Sockets,
 }
 
@@ -77,11 +80,12 @@ impl GrpcTransport {
         settings: GrpcSettings,
         addresses: Arc<dyn Addresses>,
     ) -> Result<GrpcTransport, GrpcError> {
-        let tls = tls::client(&settings)?;
+        let tls = Mutex::new((TlsFiles::reloads(), tls::client(&settings)?));
         let (settings, sockets) = (Arc::new(settings), Sockets::new());
         let common = Common { settings, addresses, tls, sockets };
         // Certificates that cannot be used are found here, and not at the first connection.
-        common.endpoint("localhost:1").map_err(|error| GrpcError::Certificates(text_of(&error)))?;
+        let tried = common.endpoint("localhost:1", common.tls());
+        tried.map_err(|error| GrpcError::Certificates(text_of(&error)))?;
         let (runtime, lanes) = (Handle::current(), Mutex::new(Lanes::default()));
         Ok(GrpcTransport(Arc::new(Inner { common: Arc::new(common), runtime, lanes })))
     }
@@ -159,10 +163,26 @@ impl std::fmt::Debug for GrpcTransport {
 }
 
 impl Common {
+    /// The certificates. After a reload they are read again; if they are unusable the old ones stay.
+    fn tls(&self) -> Option<ClientTlsConfig> {
+        let (mut loaded, reloads) = (self.tls.lock(), TlsFiles::reloads());
+        if std::mem::replace(&mut loaded.0, reloads) != reloads
+            && let Ok(new) = tls::client(&self.settings)
+            && self.endpoint("localhost:1", new.clone()).is_ok()
+        {
+            loaded.1 = new;
+        }
+        loaded.1.clone()
+    }
+
     /// How to reach an address.
-    fn endpoint(&self, address: &str) -> Result<Endpoint, tonic::transport::Error> {
+    fn endpoint(
+        &self,
+        address: &str,
+        tls: Option<ClientTlsConfig>,
+    ) -> Result<Endpoint, tonic::transport::Error> {
         let settings = &self.settings;
-        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let scheme = if tls.is_some() { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
             .connect_timeout(settings.connect_timeout)
             .initial_stream_window_size(settings.window_bytes)
@@ -170,8 +190,8 @@ impl Common {
             .http2_keep_alive_interval(settings.keepalive_interval)
             .keep_alive_timeout(settings.keepalive_timeout)
             .keep_alive_while_idle(true);
-        match &self.tls {
-            Some(tls) => endpoint.tls_config(tls.clone()),
+        match tls {
+            Some(tls) => endpoint.tls_config(tls),
             None => Ok(endpoint),
         }
     }
@@ -231,7 +251,7 @@ impl Connection {
     }
 
     /// Connects and exchanges the first words. From then on calls are sent.
-    async fn open(&self, connection: u64) -> Result<Streaming<Response>, NotOpen> {
+    async fn open(&self, connection: u64) -> Result<Incoming, NotOpen> {
         let Common { settings, addresses, .. } = &*self.common;
         let address = addresses
             .address(self.store)
@@ -259,7 +279,7 @@ impl Connection {
         };
         let sockets = self.common.sockets.clone();
         let connector = Connector { address: address.to_owned(), sockets };
-        let endpoint = self.common.endpoint(address).map_err(failed)?;
+        let endpoint = self.common.endpoint(address, self.common.tls()).map_err(failed)?;
         endpoint.connect_with_connector(connector).await.map_err(failed)
     }
 
@@ -269,7 +289,7 @@ impl Connection {
         &self,
         channel: Channel,
         connection: u64,
-    ) -> Result<(Streaming<Response>, u64), TransportError> {
+    ) -> Result<(Incoming, u64), TransportError> {
         let settings = &self.common.settings;
         let hello = request::Content::Hello(frame::hello(settings, self.store));
         let frames = stream::unfold(self.queue.clone(), move |queue| async move {
@@ -277,23 +297,34 @@ impl Connection {
             Some((request::Content::Calls(Calls::new(calls)), queue))
         });
         let contents = stream::once(async { hello }).chain(frames);
-        let requests = contents.map(|content| Request { content: Some(content) });
-        let mut client =
-            StoresClient::new(channel).max_decoding_message_size(settings.largest_frame());
+        let own = Arc::clone(settings);
+        let requests = contents
+            .map(move |content| Request { content: Some(content), sequence: own.sequence() });
+        let credentials = Credentials::new(settings.secret.as_ref());
+        let mut client = StoresClient::with_interceptor(channel, credentials)
+            .max_decoding_message_size(settings.largest_frame());
         let answers = client.lane(requests).await.map_err(|status| self.ended(&status))?;
         let mut answers = answers.into_inner();
         let first = answers.message().await.map_err(|status| self.ended(&status))?;
-        match first.and_then(|response| response.content) {
-            Some(response::Content::Welcome(welcome)) => Ok((answers, welcome.message_bytes)),
-            _ => Err(self.queue.unreachable("it did not say welcome")),
-        }
+        let Some(response::Content::Welcome(welcome)) = first.and_then(|first| first.content)
+        else {
+            return Err(self.queue.unreachable("it did not say welcome"));
+        };
+        settings.fence.iter().for_each(|fence| fence.vouched_by(self.store));
+        // A stale store learns of it when it connects in the other direction.
+        let admitted = settings.admit(self.store, &welcome.lineage);
+        let witnessed = admitted.map_err(|why| self.queue.unreachable(why.to_string()))?;
+        Ok((Incoming { answers, witnessed }, welcome.message_bytes))
     }
 
     /// Hands answers out until the connection ends; returns why.
-    async fn receive(&self, mut answers: Streaming<Response>) -> TransportError {
+    async fn receive(&self, Incoming { mut answers, witnessed }: Incoming) -> TransportError {
         loop {
             let content = match answers.message().await {
-                Ok(Some(response)) => response.content,
+                Ok(Some(response)) => {
+                    witnessed.iter().for_each(|run| run.advance(response.sequence));
+                    response.content
+                }
                 Ok(None) => return self.queue.unreachable("it has ended the connection"),
                 Err(status) => return self.ended(&status),
             };
@@ -312,12 +343,24 @@ impl Connection {
         let store = self.store;
         match status.code() {
             // The first words did not fit.
-            Code::FailedPrecondition => {
+            Code::FailedPrecondition | Code::Unauthenticated => {
                 TransportError::Refused { store, why: status.message().to_owned() }
+            }
+            // The other store has found this one's directory stale.
+            Code::Aborted => {
+                let why = format!("store {store} reports that {}", status.message());
+                self.common.settings.fence.iter().for_each(|fence| fence.mark_stale(&why));
+                TransportError::Refused { store, why }
             }
             _ => self.queue.unreachable(text_of(status)),
         }
     }
+}
+
+/// The answers of an open connection, and the run of the store that sends them.
+struct Incoming {
+    answers: Streaming<Response>,
+    witnessed: Option<Arc<Witnessed>>,
 }
 
 /// Why there is no connection.

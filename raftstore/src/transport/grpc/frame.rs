@@ -40,6 +40,7 @@ pub(super) fn call(number: u64, message: Message) -> Call {
         MessageKind::SnapshotEnd => Kind::SnapshotEnd,
         MessageKind::Digest => Kind::Digest,
         MessageKind::Command => Kind::Command,
+        MessageKind::Probe => Kind::Probe,
     };
     Call {
         number,
@@ -67,6 +68,7 @@ pub(super) fn message(call: Call) -> Result<Message, TransportError> {
         Ok(Kind::SnapshotEnd) => MessageKind::SnapshotEnd,
         Ok(Kind::Digest) => MessageKind::Digest,
         Ok(Kind::Command) => MessageKind::Command,
+        Ok(Kind::Probe) => MessageKind::Probe,
         Ok(Kind::Unknown) | Err(_) => {
             return Err(TransportError::Garbled(format!("kind {} is not known", call.kind)));
         }
@@ -123,13 +125,14 @@ pub(super) fn answer_weight(answer: &Answer) -> usize {
 /// What a client says first.
 pub(super) fn hello(settings: &GrpcSettings, store: u64) -> Hello {
     let GrpcSettings { cluster, store: own, .. } = settings;
-    Hello { version: VERSION, cluster: *cluster, from_store: *own, to_store: store }
+    let lineage = settings.introduction();
+    Hello { version: VERSION, cluster: *cluster, from_store: *own, to_store: store, lineage }
 }
 
 /// Whether a server takes a client that says this; if not, why.
 pub(super) fn check(settings: &GrpcSettings, hello: &Hello) -> Result<(), String> {
     let GrpcSettings { cluster, store, .. } = settings;
-    let Hello { version, cluster: theirs, from_store, to_store } = hello;
+    let Hello { version, cluster: theirs, from_store, to_store, .. } = hello;
     if *version != VERSION {
         return Err(format!(
             "store {store} speaks version {VERSION} between stores and store {from_store} speaks \
@@ -212,21 +215,21 @@ mod tests {
         assert_eq!(check(&server, &good), Ok(()));
         for (hello, why) in [
             (
-                Hello { version: 9, cluster: 5, ..good },
+                Hello { version: 9, cluster: 5, ..good.clone() },
                 "store 2 speaks version 1 between stores and store 1 speaks version 9; run the \
                  same release on both",
             ),
             (
-                Hello { cluster: 0xB2, ..good },
+                Hello { cluster: 0xB2, ..good.clone() },
                 "this is a store of cluster a1 and store 1 is one of cluster b2; check the \
                  addresses of its stores",
             ),
             (
-                Hello { to_store: 3, ..good },
+                Hello { to_store: 3, ..good.clone() },
                 "this is store 2 and not store 3; check the address of store 3",
             ),
             (
-                Hello { from_store: 2, ..good },
+                Hello { from_store: 2, ..good.clone() },
                 "this is store 2 and so is the caller; give each store an id of its own",
             ),
         ] {

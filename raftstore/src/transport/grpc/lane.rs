@@ -34,6 +34,7 @@ impl Lane {
             | MessageKind::PreVote
             | MessageKind::TransferLeader
             | MessageKind::ReadIndex
+            | MessageKind::Probe
             | MessageKind::Digest => Lane::Control,
             MessageKind::SnapshotOffer | MessageKind::SnapshotChunk | MessageKind::SnapshotEnd => {
                 Lane::Snapshot

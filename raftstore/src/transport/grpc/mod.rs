@@ -28,7 +28,9 @@
 //! The client says which version it speaks, its cluster, its store and which store it means to
 //! reach. The server refuses what does not fit, with a sentence that callers get as
 //! [`TransportError::Refused`](super::TransportError::Refused). So the sending store is known once
-//! for all messages of a stream.
+//! for all messages of a stream. Both ends also show their lineage ([`crate::fence`]). A caller
+//! without the [`ClusterSecret`], or whose first message has more than 8 KiB, is refused before any
+//! of this is read.
 //!
 //! # When a store is not there
 //!
@@ -52,9 +54,11 @@ mod address;
 mod backoff;
 mod client;
 mod frame;
+mod guard;
 mod items;
 mod lane;
 mod queue;
+mod secret;
 mod server;
 mod session;
 mod settings;
@@ -67,10 +71,11 @@ mod tests;
 
 pub use address::{AddressTable, Addresses};
 pub use client::GrpcTransport;
-pub use server::GrpcServer;
+pub use secret::{ClusterSecret, Credentials, warn_if_exposed};
+pub use server::{GrpcServer, HttpService};
 pub use settings::{GrpcSettings, TlsFiles};
 pub use tls::GrpcError;
-pub use tools::compare_replicas;
+pub use tools::{StoreTools, compare_replicas};
 
 /// The messages, the client and the server of `proto/transport.proto`.
 mod proto {

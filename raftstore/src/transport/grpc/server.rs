@@ -1,25 +1,34 @@
 //! The receiving end: listens, checks who calls, and keeps one session for every stream.
 
+use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, Stream};
+use futures_util::stream::{self, Stream, StreamExt};
 use tokio::net::TcpListener;
-use tokio::sync::watch;
-use tokio::task::JoinHandle;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
+use tonic::body::Body;
+use tonic::codegen::{Service, http};
 use tonic::transport::Server;
 use tonic::{Status, Streaming};
 
 use super::frame;
+use super::guard::Guarded;
 use super::proto::stores_server::{Stores, StoresServer};
-use super::proto::{CompareReply, CompareRequest, Hello, Request, Response, request};
+use super::proto::{
+    CompareReply, CompareRequest, Hello, Request, Response, RewindClockReply, RewindClockRequest,
+    request,
+};
+use super::secret::warn_if_exposed;
 use super::session::Session;
-use super::settings::GrpcSettings;
+use super::settings::{GrpcSettings, TlsFiles};
 use super::socket::{Socket, Sockets};
 use super::tls::{self, GrpcError};
 use super::tools;
+use crate::fence::Rejection;
 use crate::inspection::{Inspection, WithInspection};
 use crate::metrics;
 use crate::transport::Endpoint;
@@ -61,34 +70,50 @@ impl GrpcServer {
         endpoint: Arc<dyn Endpoint>,
         inspection: Option<Inspection>,
     ) -> Result<GrpcServer, GrpcError> {
-        let mut server = server(&settings);
-        if let Some(tls) = tls::server(&settings)? {
-            let unusable = |error: tonic::transport::Error| {
-                GrpcError::Certificates(
-                    std::error::Error::source(&error)
-                        .map_or_else(|| error.to_string(), ToString::to_string),
-                )
-            };
-            server = server.tls_config(tls).map_err(unusable)?;
-        }
+        let (stop, stopped) = watch::channel(false);
+        let settings = Arc::new(settings);
+        let handler = Handler { settings: Arc::clone(&settings), endpoint, stop: stopped };
+        let service =
+            StoresServer::new(handler).max_decoding_message_size(settings.largest_frame());
+        let http2 = Http2 { settings, max_streams: Some(1) };
+        GrpcServer::listen(address, http2, WithInspection(service, inspection), stop).await
+    }
+
+    /// Serves another gRPC service in the same way: with the certificates, the secret and the
+    /// connection limit of `settings`.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`GrpcServer::start`].
+    pub async fn start_service<S>(
+        address: &str,
+        settings: GrpcSettings,
+        service: S,
+    ) -> Result<GrpcServer, GrpcError>
+    where
+        S: HttpService<Future: Send>,
+    {
+        let http2 = Http2 { settings: Arc::new(settings), max_streams: None };
+        GrpcServer::listen(address, http2, service, watch::Sender::new(false)).await
+    }
+
+    async fn listen<S: HttpService<Future: Send>>(
+        address: &str,
+        http2: Http2,
+        service: S,
+        stop: watch::Sender<bool>,
+    ) -> Result<GrpcServer, GrpcError> {
+        let settings = Arc::clone(&http2.settings);
+        let first = (TlsFiles::reloads(), http2.server()?);
         let failed = |cause| GrpcError::Listen { address: address.to_owned(), cause };
         let listener = TcpListener::bind(address).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        let (stop, stopped) = watch::channel(false);
-        let (sockets, stop_timeout) = (Sockets::new(), settings.stop_timeout);
+        warn_if_exposed(address, settings.tls.is_some(), settings.secret.as_ref());
+        let sockets = Sockets::new();
         let incoming = incoming(listener, sockets.clone(), settings.connections);
-        let largest = settings.largest_frame();
-        let handler = Handler { settings: Arc::new(settings), endpoint, stop: stopped.clone() };
-        let service = StoresServer::new(handler).max_decoding_message_size(largest);
-        let service = WithInspection(service, inspection);
-        let serving = tokio::spawn(async move {
-            let until = ended(stopped);
-            let served = server.serve_with_incoming_shutdown(service, incoming, until).await;
-            if let Err(error) = served {
-                tracing::error!(%error, "the transport's server has failed");
-            }
-        });
-        Ok(GrpcServer { address, stop_timeout, stop, sockets, serving })
+        let service = Guarded { service, secret: settings.secret.clone() };
+        let serving = tokio::spawn(serve(http2, first, service, incoming, stop.subscribe()));
+        Ok(GrpcServer { address, stop_timeout: settings.stop_timeout, stop, sockets, serving })
     }
 
     /// Where it listens.
@@ -111,14 +136,89 @@ impl GrpcServer {
     }
 }
 
-/// The HTTP/2 part of the settings.
-fn server(settings: &GrpcSettings) -> Server {
-    Server::builder()
-        .initial_stream_window_size(settings.window_bytes)
-        .initial_connection_window_size(settings.window_bytes)
-        .max_concurrent_streams(1)
-        .http2_keepalive_interval(Some(settings.keepalive_interval))
-        .http2_keepalive_timeout(Some(settings.keepalive_timeout))
+/// What tonic can serve.
+pub trait HttpService:
+    Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>
+    + Clone
+    + Send
+    + Sync
+    + 'static
+{
+}
+
+impl<S> HttpService for S where
+    S: Service<http::Request<Body>, Response = http::Response<Body>, Error = Infallible>
+        + Clone
+        + Send
+        + Sync
+        + 'static
+{
+}
+
+/// How connections are served.
+struct Http2 {
+    settings: Arc<GrpcSettings>,
+    /// Calls on one connection at the same time.
+    max_streams: Option<u32>,
+}
+
+impl Http2 {
+    /// A server with the certificates that the files hold now.
+    fn server(&self) -> Result<Server, GrpcError> {
+        let settings = &self.settings;
+        let mut server = Server::builder()
+            .initial_stream_window_size(settings.window_bytes)
+            .initial_connection_window_size(settings.window_bytes)
+            .max_concurrent_streams(self.max_streams);
+        // Only between stores: a tool may be busy or suspended, and answer no ping.
+        if self.max_streams.is_some() {
+            server = server
+                .http2_keepalive_interval(Some(settings.keepalive_interval))
+                .http2_keepalive_timeout(Some(settings.keepalive_timeout));
+        }
+        let Some(tls) = tls::server(settings)? else { return Ok(server) };
+        server.tls_config(tls).map_err(|error| {
+            let cause = std::error::Error::source(&error);
+            GrpcError::Certificates(cause.map_or_else(|| error.to_string(), ToString::to_string))
+        })
+    }
+}
+
+/// Serves connections until `stop`. tonic cannot change the certificates of a server, so after a
+/// reload new connections go to a new server, and the old one keeps those that it has.
+async fn serve<S: HttpService<Future: Send>>(
+    http2: Http2,
+    (mut reloads, first): (u64, Server),
+    service: Guarded<S>,
+    incoming: impl Stream<Item = Socket>,
+    stop: watch::Receiver<bool>,
+) {
+    let mut servers = JoinSet::new();
+    let mut start = |server: Server| {
+        let (sender, mut receiver) = mpsc::unbounded_channel();
+        let sockets = stream::poll_fn(move |cx| receiver.poll_recv(cx)).chain(stream::pending());
+        let (sockets, until) = (sockets.map(Ok::<Socket, Infallible>), ended(stop.clone()));
+        servers.spawn(server.serve_with_incoming_shutdown(service.clone(), sockets, until));
+        sender
+    };
+    let mut current = start(first);
+    let mut incoming = Box::pin(incoming.take_until(ended(stop.clone())));
+    while let Some(socket) = incoming.next().await {
+        let asked = TlsFiles::reloads();
+        if http2.settings.tls.is_some() && std::mem::replace(&mut reloads, asked) != asked {
+            match http2.server() {
+                Ok(server) => current = start(server),
+                Err(error) => tracing::error!(%error, "failed to reload certificates"),
+            }
+        }
+        let _server_has_ended = current.send(socket);
+    }
+    drop(incoming);
+    while let Some(served) = servers.join_next().await {
+        if let Ok(Err(error)) = served {
+            tracing::error!(%error, "the gRPC server has failed");
+        }
+    }
 }
 
 async fn ended(mut stop: watch::Receiver<bool>) {
@@ -127,11 +227,7 @@ async fn ended(mut stop: watch::Receiver<bool>) {
 }
 
 /// The connections that come in. Those above the limit are closed at once.
-fn incoming(
-    listener: TcpListener,
-    sockets: Sockets,
-    limit: usize,
-) -> impl Stream<Item = std::io::Result<Socket>> {
+fn incoming(listener: TcpListener, sockets: Sockets, limit: usize) -> impl Stream<Item = Socket> {
     /// Without it, a process that may not open more files would try again and again.
     const PAUSE: Duration = Duration::from_millis(50);
     stream::unfold((listener, sockets), move |(listener, sockets)| async move {
@@ -144,7 +240,7 @@ fn incoming(
                 Ok(None)
             });
             match accepted {
-                Ok(Some(socket)) => return Some((Ok(socket), (listener, sockets))),
+                Ok(Some(socket)) => return Some((socket, (listener, sockets))),
                 Ok(None) => {}
                 Err(error) => {
                     tracing::warn!(%error, "a connection between stores was not accepted");
@@ -179,13 +275,19 @@ impl Stores for Handler {
                 return Err(Status::unavailable(format!("store {} stops", self.settings.store)));
             }
         };
-        frame::check(&self.settings, &hello).map_err(|why| {
+        let from = hello.from_store;
+        let checked = frame::check(&self.settings, &hello).map_err(Rejection::Refused);
+        let admitted = checked.and_then(|()| self.settings.admit(from, &hello.lineage));
+        let witnessed = admitted.map_err(|why| {
             metrics::transport_refused();
-            tracing::warn!(from = hello.from_store, %why, "another store is refused");
-            Status::failed_precondition(why)
+            tracing::warn!(from, %why, "another store is refused");
+            match why {
+                Rejection::Stale(why) => Status::aborted(why),
+                Rejection::Refused(why) => Status::failed_precondition(why),
+            }
         })?;
         let (settings, endpoint) = (Arc::clone(&self.settings), Arc::clone(&self.endpoint));
-        let session = Session::new(settings, endpoint, self.stop.clone(), hello.from_store, calls);
+        let session = Session::new(settings, endpoint, self.stop.clone(), (from, witnessed), calls);
         Ok(tonic::Response::new(Box::pin(session.responses())))
     }
 
@@ -194,15 +296,32 @@ impl Stores for Handler {
         request: tonic::Request<CompareRequest>,
     ) -> Result<tonic::Response<CompareReply>, Status> {
         let CompareRequest { cluster, region } = request.into_inner();
-        if cluster != self.settings.cluster {
-            let own = self.settings.cluster;
-            let why = format!("this store belongs to cluster {own:x}, not {cluster:x}");
-            return Err(Status::failed_precondition(why));
-        }
+        self.check_cluster(cluster)?;
         match self.endpoint.compare(region).await {
             Ok(found) => Ok(tonic::Response::new(tools::reply(found))),
             Err(error) => Err(Status::failed_precondition(error.to_string())),
         }
+    }
+
+    async fn rewind_clock(
+        &self,
+        request: tonic::Request<RewindClockRequest>,
+    ) -> Result<tonic::Response<RewindClockReply>, Status> {
+        let RewindClockRequest { cluster, region } = request.into_inner();
+        self.check_cluster(cluster)?;
+        match self.endpoint.rewind_clock(region).await {
+            Ok(rewound_ms) => Ok(tonic::Response::new(RewindClockReply { rewound_ms })),
+            Err(error) => Err(Status::failed_precondition(error.to_string())),
+        }
+    }
+}
+
+impl Handler {
+    /// Refuses a tool that means another cluster.
+    fn check_cluster(&self, cluster: u64) -> Result<(), Status> {
+        let own = self.settings.cluster;
+        let why = || format!("this store belongs to cluster {own:x}, not {cluster:x}");
+        if cluster == own { Ok(()) } else { Err(Status::failed_precondition(why())) }
     }
 }
 

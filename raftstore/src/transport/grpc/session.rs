@@ -15,6 +15,7 @@ use tonic::{Status, Streaming};
 use super::frame::{self, Answers};
 use super::proto::{Answer, Call, Request, Response, Welcome, request, response};
 use super::settings::GrpcSettings;
+use crate::fence::Witnessed;
 use crate::metrics;
 use crate::transport::{Endpoint, TransportError};
 
@@ -24,6 +25,8 @@ pub(super) struct Session {
     endpoint: Arc<dyn Endpoint>,
     /// Tells the endpoint by its end that this is over.
     _connected: Box<dyn Any + Send + Sync>,
+    /// The run of the store that calls.
+    witnessed: Option<Arc<Witnessed>>,
     stop: watch::Receiver<bool>,
     calls: Streaming<Request>,
     in_progress: FuturesUnordered<BoxFuture<'static, Done>>,
@@ -51,13 +54,14 @@ impl Session {
         settings: Arc<GrpcSettings>,
         endpoint: Arc<dyn Endpoint>,
         stop: watch::Receiver<bool>,
-        from: u64,
+        (from, witnessed): (u64, Option<Arc<Witnessed>>),
         calls: Streaming<Request>,
     ) -> Session {
         Session {
             settings,
             _connected: endpoint.connected(from),
             endpoint,
+            witnessed,
             stop,
             calls,
             in_progress: FuturesUnordered::new(),
@@ -83,14 +87,15 @@ impl Session {
             State::Greeting => {
                 self.state = State::Open;
                 let message_bytes = self.settings.message_bytes.try_into().unwrap_or(u64::MAX);
-                response::Content::Welcome(Welcome { message_bytes })
+                let lineage = self.settings.introduction();
+                response::Content::Welcome(Welcome { message_bytes, lineage })
             }
             State::Open => match self.answers().await? {
                 Ok(answers) => response::Content::Answers(Answers::new(answers)),
                 Err(status) => return Some(Err(status)),
             },
         };
-        Some(Ok(Response { content: Some(content) }))
+        Some(Ok(Response { content: Some(content), sequence: self.settings.sequence() }))
     }
 
     /// The next answers; `None` if the client has ended the stream.
@@ -150,6 +155,7 @@ impl Session {
         let request = request.inspect_err(|status| {
             tracing::warn!(%status, "a stream of another store has ended");
         })?;
+        self.witnessed.iter().for_each(|run| run.advance(request.sequence));
         let Some(request::Content::Calls(frame)) = request.content else {
             return Err(Status::invalid_argument("calls were expected"));
         };

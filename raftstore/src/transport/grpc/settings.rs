@@ -1,7 +1,13 @@
 //! Settings of the transport.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::secret::ClusterSecret;
+use crate::fence::{Fence, Rejection, Witnessed};
 
 /// Where the certificates are, as PEM. With them both ends of every connection prove that they
 /// belong to the cluster: by a certificate that the authority has signed.
@@ -28,6 +34,10 @@ pub struct GrpcSettings {
     pub store: u64,
     /// Certificates; `None` means plain TCP, for networks that nobody else is in.
     pub tls: Option<TlsFiles>,
+    /// The secret that this end presents, and requires of callers.
+    pub secret: Option<ClusterSecret>,
+    /// Checks the directories of other stores in the handshake: that of the store's `Config`.
+    pub fence: Option<Arc<Fence>>,
 
     /// Longest wait for a connection, and for the first words on it.
     pub connect_timeout: Duration,
@@ -78,6 +88,8 @@ impl GrpcSettings {
             cluster,
             store,
             tls: None,
+            secret: None,
+            fence: None,
             connect_timeout: Duration::from_secs(2),
             backoff_min: Duration::from_millis(50),
             backoff_max: Duration::from_secs(2),
@@ -97,6 +109,25 @@ impl GrpcSettings {
             calls_in_progress: 4096,
             bytes_in_progress: 64 << 20,
         }
+    }
+
+    /// This store's lineage, for the handshake.
+    pub(super) fn introduction(&self) -> Bytes {
+        self.fence.as_ref().map(|fence| fence.introduction()).unwrap_or_default()
+    }
+
+    /// Checks the lineage of another store.
+    pub(super) fn admit(
+        &self,
+        store: u64,
+        lineage: &[u8],
+    ) -> Result<Option<Arc<Witnessed>>, Rejection> {
+        self.fence.as_ref().map_or(Ok(None), |fence| fence.admit(store, lineage))
+    }
+
+    /// The sequence number for a frame that leaves now.
+    pub(super) fn sequence(&self) -> u64 {
+        self.fence.as_ref().map_or(0, |fence| fence.sequence())
     }
 
     /// Largest frame on the wire: one that was almost full before the largest message came.

@@ -1,6 +1,7 @@
 //! Certificates: both ends prove who they are.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tonic::transport::{Certificate, ClientTlsConfig, Identity, ServerTlsConfig};
@@ -33,6 +34,9 @@ pub enum GrpcError {
     },
 }
 
+/// How often a reload was asked for. It is global, like the signal that asks.
+static RELOADS: AtomicU64 = AtomicU64::new(0);
+
 /// What the files hold.
 struct Loaded {
     authority: Certificate,
@@ -50,6 +54,17 @@ fn read(path: &Path) -> Result<Vec<u8>, GrpcError> {
 }
 
 impl TlsFiles {
+    /// Has every server and client of this process read its certificates again, before its next
+    /// connection. Connections that are open stay.
+    pub fn reload_all() {
+        RELOADS.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// A number that changes with every [`TlsFiles::reload_all`].
+    pub fn reloads() -> u64 {
+        RELOADS.load(Ordering::Acquire)
+    }
+
     /// What a client checks and shows. The handshake may take as long as `timeout`.
     ///
     /// # Errors

@@ -10,11 +10,13 @@
 use std::time::Duration;
 
 use neokv_encoding::raft::{Peer, PeerRole};
-use tonic::transport::Endpoint;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::{Channel, Endpoint};
 
 use super::proto::replica::Found;
 use super::proto::stores_client::StoresClient;
-use super::proto::{CompareReply, CompareRequest, Replica};
+use super::proto::{CompareReply, CompareRequest, Replica, RewindClockRequest};
+use super::secret::{ClusterSecret, Credentials};
 use super::settings::TlsFiles;
 use crate::transport::comparison::{Consistency, ReplicaDigest};
 
@@ -35,21 +37,68 @@ pub async fn compare_replicas(
     cluster: u64,
     region: u64,
 ) -> Result<Consistency, String> {
-    let scheme = if tls.is_some() { "https" } else { "http" };
-    let unusable = |error: &dyn std::fmt::Display| format!("{address} cannot be asked: {error}");
-    let mut target = Endpoint::from_shared(format!("{scheme}://{address}"))
-        .map_err(|error| unusable(&error))?
-        .connect_timeout(CONNECT);
-    if let Some(files) = tls {
-        let tls = files.client(CONNECT).map_err(|error| unusable(&error))?;
-        target = target.tls_config(tls).map_err(|error| unusable(&error))?;
+    StoreTools { address, tls, secret: None, cluster }.compare_replicas(region).await
+}
+
+/// One store, as a tool reaches it.
+#[derive(Clone, Copy, Debug)]
+pub struct StoreTools<'a> {
+    /// Where other stores reach it, as host:port.
+    pub address: &'a str,
+    /// The tool's certificates.
+    pub tls: Option<&'a TlsFiles>,
+    /// The cluster secret.
+    pub secret: Option<&'a ClusterSecret>,
+    /// The cluster that the tool means.
+    pub cluster: u64,
+}
+
+impl StoreTools<'_> {
+    /// As [`compare_replicas`].
+    ///
+    /// # Errors
+    ///
+    /// Those of [`compare_replicas`].
+    pub async fn compare_replicas(&self, region: u64) -> Result<Consistency, String> {
+        let request = CompareRequest { cluster: self.cluster, region };
+        let reply = self.connect().await?.compare(request).await;
+        let reply = reply.map_err(|status| status.message().to_owned())?.into_inner();
+        let replicas = reply.replicas.into_iter().map(replica_in).collect();
+        Ok(Consistency { region, index: reply.index, replicas })
     }
-    let channel = target.connect().await.map_err(|error| unusable(&error))?;
-    let request = CompareRequest { cluster, region };
-    let reply = StoresClient::new(channel).compare(request).await;
-    let reply = reply.map_err(|status| status.message().to_owned())?.into_inner();
-    let replicas = reply.replicas.into_iter().map(replica_in).collect();
-    Ok(Consistency { region, index: reply.index, replicas })
+
+    /// Rewinds the clock of a Region that the store leads, and returns by how much.
+    ///
+    /// # Errors
+    ///
+    /// A sentence: the store cannot be reached, or refuses.
+    pub async fn rewind_clock(&self, region: u64) -> Result<Duration, String> {
+        let request = RewindClockRequest { cluster: self.cluster, region };
+        let reply = self.connect().await?.rewind_clock(request).await;
+        let reply = reply.map_err(|status| status.message().to_owned())?;
+        Ok(Duration::from_millis(reply.into_inner().rewound_ms))
+    }
+
+    async fn connect(
+        &self,
+    ) -> Result<StoresClient<InterceptedService<Channel, Credentials>>, String> {
+        let StoreTools { address, tls, secret, .. } = *self;
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let unusable =
+            |error: &dyn std::fmt::Display| format!("{address} cannot be asked: {error}");
+        // The answer may take minutes, so only pings can tell that the store has frozen.
+        let mut target = Endpoint::from_shared(format!("{scheme}://{address}"))
+            .map_err(|error| unusable(&error))?
+            .connect_timeout(CONNECT)
+            .http2_keep_alive_interval(CONNECT)
+            .keep_alive_timeout(2 * CONNECT);
+        if let Some(files) = tls {
+            let tls = files.client(CONNECT).map_err(|error| unusable(&error))?;
+            target = target.tls_config(tls).map_err(|error| unusable(&error))?;
+        }
+        let channel = target.connect().await.map_err(|error| unusable(&error))?;
+        Ok(StoresClient::with_interceptor(channel, Credentials::new(secret)))
+    }
 }
 
 /// As it travels.

@@ -280,6 +280,9 @@ pub struct Command {
     pub scope: Option<Scope>,
     /// Of a write: what it answers with.
     pub answers: Answers,
+    /// The format level from which it may be used ([`neokv_encoding::level`]). A command that
+    /// another store may have to run has the level of the release that adds it.
+    pub level: u32,
     /// The grammar of its words.
     pub arguments: &'static [Argument],
     /// What later versions of Redis changed.
@@ -311,6 +314,7 @@ impl Command {
             keys: &[],
             scope: None,
             answers: Answers::Status,
+            level: neokv_encoding::level::BASE,
             arguments: &[],
             history: &[],
             deprecated: None,
@@ -319,6 +323,21 @@ impl Command {
             subcommands: &[],
             help: &[],
         }
+    }
+
+    /// Checks that the command may be used at a format level.
+    ///
+    /// # Errors
+    /// The reply that refuses it.
+    pub fn check_level(&self, active: u32) -> Result<(), CommandError> {
+        if self.level <= active {
+            return Ok(());
+        }
+        Err(CommandError::custom(format!(
+            "ERR '{}' needs format level {}, and the active level is {active}; finish the upgrade \
+             with neoctl meta level",
+            self.name, self.level
+        )))
     }
 
     /// Whether the command has the property `flag`.

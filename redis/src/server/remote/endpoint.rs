@@ -75,6 +75,10 @@ impl Endpoint for NodeEndpoint {
         self.store.compare(region)
     }
 
+    fn rewind_clock(&self, region: u64) -> BoxFuture<'static, Result<u64, TransportError>> {
+        self.store.rewind_clock(region)
+    }
+
     fn connected(&self, from: u64) -> Box<dyn Any + Send + Sync> {
         self.store.connected(from)
     }
@@ -87,6 +91,10 @@ async fn answer(context: Arc<Context>, body: Bytes) -> Result<Bytes, TransportEr
         Request::decode(body).map_err(|error| refused(error.to_string()))?;
     let arrived = commands.into_iter().map(|args| arrive(head.kind, args));
     let arrived = arrived.collect::<Result<Vec<Arrived>, String>>().map_err(refused)?;
+    // The sender may have heard of a new level before this store, whose entry would have the old one.
+    let level = context.store.config().level.get();
+    let usable = arrived.iter().try_for_each(|arrived| arrived.command.check_level(level));
+    usable.map_err(|error| refused(error.to_string()))?;
     let answer = match head.kind {
         Kind::Read => read(&context, head, arrived).await,
         Kind::Write => write(&context, head, arrived).await,

@@ -34,7 +34,7 @@ async fn say(
     contents: Vec<Option<request::Content>>,
 ) -> (Vec<Response>, Option<Status>) {
     let mut client = StoresClient::connect(format!("http://{address}")).await.unwrap();
-    let requests = contents.into_iter().map(|content| Request { content });
+    let requests = contents.into_iter().map(|content| Request { content, ..Default::default() });
     // The stream stays open behind them.
     let requests = stream::iter(requests).chain(stream::pending());
     let mut responses = match client.lane(requests).await {
@@ -55,7 +55,9 @@ async fn say(
 async fn first_answer(address: SocketAddr, call: Call) -> Answer {
     let mut client = StoresClient::connect(format!("http://{address}")).await.unwrap();
     let contents = [request::Content::Hello(hello()), calls(vec![call])];
-    let requests = stream::iter(contents.map(|content| Request { content: Some(content) }));
+    let requests = stream::iter(
+        contents.map(|content| Request { content: Some(content), ..Default::default() }),
+    );
     let responses = client.lane(requests.chain(stream::pending())).await.unwrap();
     let mut responses = responses.into_inner();
     let welcome = responses.message().await.unwrap().unwrap();

@@ -1,0 +1,38 @@
+//! Format levels: what a cluster may write, whichever releases its processes run.
+//!
+//! A release that changes what apply does, or what is stored, adds a level. A process supports
+//! every level up to its [`MAX`], and uses the one that is active in its cluster. An operator raises
+//! that one after every process has been upgraded. Until then nothing new is written, so a process
+//! can go back to its earlier release.
+//!
+//! | level | adds |
+//! | --- | --- |
+//! | 2 | the first format with a cluster |
+//! | 3 | the level in log entries, clock rewinds, store marks in the meta records |
+
+/// The level of a new directory, and of every message that names none.
+pub const BASE: u32 = 2;
+
+/// The highest level that this release supports.
+pub const MAX: u32 = 3;
+
+/// From this level on, the clock of a Region can be rewound ([`crate::hlc`]).
+pub const CLOCK_REWIND: u32 = 3;
+
+/// From this level on, every store has a lineage, and the meta servers record its mark.
+pub const LINEAGE: u32 = 3;
+
+/// Whether this release reads and writes a level.
+pub fn is_supported(level: u32) -> bool {
+    (BASE..=MAX).contains(&level)
+}
+
+/// The level in a protobuf field, where absent means [`BASE`].
+pub fn of_field(field: u32) -> u32 {
+    if field == 0 { BASE } else { field }
+}
+
+/// The protobuf field for a level. [`BASE`] is left out, so its bytes are those of level 2.
+pub fn to_field(level: u32) -> u32 {
+    if level == BASE { 0 } else { level }
+}

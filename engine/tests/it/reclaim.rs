@@ -1,0 +1,66 @@
+//! The space of deleted data returns without further writes.
+
+use neokv_encoding::family::Family;
+use neokv_encoding::metadata::{Collection, DataType};
+use neokv_engine::reclaim::ReclaimState;
+use neokv_engine::{Durability, Engine, KeyRange};
+
+use crate::log_bytes::Random;
+use crate::support::{del, open, put, set_clock, user};
+
+const ROWS: u32 = 2000;
+
+/// Stores 4 MB that do not compress, in the last level.
+fn load(engine: &Engine, family: Family, key: impl Fn(u32) -> Vec<u8>) {
+    let mut random = Random(7);
+    for row in 0..ROWS {
+        let value: Vec<u8> = (0..2000).map(|_| u8::try_from(random.below(256)).unwrap()).collect();
+        put(engine, family, &key(row), &value);
+    }
+    engine.compact(family, &KeyRange::all()).unwrap();
+}
+
+fn key(row: u32) -> Vec<u8> {
+    row.to_be_bytes().to_vec()
+}
+
+/// Bytes in files after one pass.
+fn reclaim(engine: &Engine) -> u64 {
+    engine.reclaim(&mut ReclaimState::default()).unwrap();
+    engine.sst_files().unwrap().iter().map(|file| file.bytes).sum()
+}
+
+#[test]
+fn a_deleted_range_is_reclaimed_also_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    load(&engine, Family::Metadata, key);
+    let range = KeyRange::new(key(0), key(ROWS));
+    engine.delete_range(Family::Metadata, &range, Durability::Synced).unwrap();
+    drop(engine);
+    assert!(reclaim(&open(dir.path())) < 100_000);
+}
+
+#[test]
+fn keys_deleted_one_by_one_are_reclaimed() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    load(&engine, Family::Metadata, key);
+    let mut batch = engine.log_batch();
+    (0..ROWS).for_each(|row| batch.delete(Family::Metadata, key(row)));
+    engine.write_log(batch, Durability::Buffered).unwrap();
+    assert!(reclaim(&engine) < 100_000);
+}
+
+#[test]
+fn a_collection_is_reclaimed_once_it_is_deleted() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    let hash = Collection { size: ROWS.into(), ..Collection::new(DataType::Hash, 10) };
+    put(&engine, Family::Metadata, &user("large").metadata(), &hash.encode());
+    set_clock(&engine, 20);
+    load(&engine, Family::Subkey, |row| user("large").subkey(10, &key(row)));
+    assert_eq!(engine.reclaim(&mut ReclaimState::default()).unwrap(), 0);
+    del(&engine, &user("large"));
+    assert!(reclaim(&engine) < 100_000);
+}

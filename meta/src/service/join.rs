@@ -1,0 +1,161 @@
+//! A store joins, at each of its starts: who it is, and whether this process may run as it.
+
+use std::time::Duration;
+
+use neokv_encoding::level;
+use neokv_encoding::meta::proto::{self, Lineage};
+use neokv_raftstore::fence::stale_reason;
+use tokio::net::TcpStream;
+
+use super::calls::{check_join, refuse};
+use super::{MetaService, routes};
+use crate::api;
+use crate::decide::{levels, recovery, stores};
+use crate::records::{Draft, Records};
+use crate::registry::MetaError;
+
+/// A process that has sent no heartbeat for this long counts as gone.
+const GONE_AFTER: Duration = Duration::from_secs(3);
+
+/// A heartbeat that arrives this long after a second process has asked was not just in flight.
+const IN_FLIGHT: Duration = Duration::from_millis(500);
+
+/// Longest wait for a connection to the port of a store.
+const CONNECT: Duration = Duration::from_millis(250);
+
+impl MetaService {
+    /// A store announces itself.
+    pub(super) async fn join_store(
+        &self,
+        request: api::JoinRequest,
+    ) -> Result<api::JoinReply, MetaError> {
+        check_join(&request)?;
+        let records = self.confirmed().await?;
+        let cluster = check_cluster(&request, &records)?;
+        let id = match request.store {
+            0 => match stores::of_directory(&records, &request.directory) {
+                Some(known) => known,
+                None => self.ids.take(1).await?.start,
+            },
+            id => id,
+        };
+        if records.store(id).is_some_and(recovery::is_lost) {
+            return Err(MetaError::Fenced(format!("store {id} is stale: it was declared lost")));
+        }
+        if let Some(lineage) = &request.lineage {
+            self.check_lineage(id, lineage, &request, &records).await?;
+        }
+        let first = |lineage: &Lineage| Some(lineage.mark(lineage.runs.last()?.first_sequence));
+        let mark = request.lineage.as_ref().and_then(first);
+        let store = proto::Store {
+            client_address: request.client_address,
+            store_address: request.store_address,
+            labels: request.labels,
+            directory: request.directory,
+            mark: mark.filter(|_| levels::active(&records) >= level::LINEAGE),
+            ..Default::default()
+        };
+        let up =
+            routes::up(&records, &self.lead.lock().reports, self.settings(&records), self.now());
+        let announce = |draft: &mut Draft<'_>| {
+            // Here, because the level may be raised at this moment.
+            check_level(request.max_level, draft.records())?;
+            stores::announce(draft, id, store.clone(), &up)
+        };
+        if self.registry.edit(announce).await?.0 {
+            tracing::info!(store = id, address = store.client_address, "a store has joined");
+        }
+        let mut lead = self.lead.lock();
+        lead.contenders.remove(&id);
+        mark.into_iter().for_each(|mark| lead.reports.marks.report(id, id, mark));
+        Ok(api::JoinReply { cluster, store: id, notice: Some(self.notice(&records)) })
+    }
+
+    /// Refuses a stale directory, and a second process for a store that is running.
+    async fn check_lineage(
+        &self,
+        id: u64,
+        lineage: &Lineage,
+        request: &api::JoinRequest,
+        records: &Records,
+    ) -> Result<(), MetaError> {
+        let running = self.other_process(id, lineage, request, records).await;
+        let (mut lead, now) = (self.lead.lock(), self.now());
+        let missing = lead.reports.marks.missing(id, lineage, records);
+        let found_before = Some(lineage.stale.clone()).filter(|why| !why.is_empty());
+        if let Some(why) = found_before.or(missing.map(|mark| stale_reason(id, &mark))) {
+            tracing::error!(store = id, address = request.store_address, why, "refusing a store");
+            if running.is_none() {
+                lead.reports.set_stale(id, why.clone());
+            }
+            return Err(MetaError::Fenced(why));
+        }
+        let Some(address) = running else { return Ok(()) };
+        // Only a heartbeat after this process first asked proves that the other one lives.
+        let incarnation = lineage.mark(0).incarnation;
+        let contender = lead.contenders.entry(id).or_insert((incarnation, now));
+        if contender.0 != incarnation {
+            *contender = (incarnation, now);
+        }
+        if contender.1 + IN_FLIGHT < lead.reports.heard(id) {
+            let why = format!("store {id} is already running at {address}; this is a clone of it");
+            return Err(MetaError::Fenced(why));
+        }
+        Err(MetaError::Retry { why: format!("store {id} may still be running at {address}") })
+    }
+
+    /// The address at which another process may be running as this store.
+    async fn other_process(
+        &self,
+        id: u64,
+        lineage: &Lineage,
+        request: &api::JoinRequest,
+        records: &Records,
+    ) -> Option<String> {
+        let address = records.store(id)?.store_address.clone();
+        let (current, heard) = {
+            let reports = &self.lead.lock().reports;
+            (reports.marks.current(id, records), reports.heard(id))
+        };
+        let is_itself = current.is_some_and(|current| current.is_same_run(&lineage.mark(0)))
+            || (request.is_listening && request.store_address == address);
+        if is_itself || self.now().saturating_sub(heard) >= GONE_AFTER {
+            return None;
+        }
+        // After a quick restart nobody listens there, and the store need not wait.
+        let connected = tokio::time::timeout(CONNECT, TcpStream::connect(&address)).await;
+        let is_closed =
+            |error: std::io::Error| error.kind() == std::io::ErrorKind::ConnectionRefused;
+        (!connected.is_ok_and(|connected| connected.is_err_and(is_closed))).then_some(address)
+    }
+}
+
+/// The cluster's id, if the store belongs to it or to none.
+fn check_cluster(request: &api::JoinRequest, records: &Records) -> Result<u64, MetaError> {
+    let cluster = records.cluster().map(|cluster| cluster.id);
+    let cluster =
+        cluster.ok_or_else(|| MetaError::Retry { why: "the cluster is being made".into() })?;
+    if request.cluster != 0 && request.cluster != cluster {
+        let other = request.cluster;
+        return Err(refuse(format!(
+            "the store belongs to cluster {other:016x}, this is cluster {cluster:016x}"
+        )));
+    }
+    if (request.cluster == 0) != (request.store == 0) {
+        return Err(refuse("a store has both an id and a cluster, or neither"));
+    }
+    // Before an id is taken for it.
+    check_level(request.max_level, records).map_err(refuse)?;
+    Ok(cluster)
+}
+
+fn check_level(max_level: u32, records: &Records) -> Result<(), String> {
+    let (supported, needed) = (level::of_field(max_level), levels::target(records));
+    if supported < needed {
+        return Err(format!(
+            "the cluster has format level {needed}, and this store's release supports up to \
+             {supported}; upgrade it"
+        ));
+    }
+    Ok(())
+}

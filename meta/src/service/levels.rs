@@ -1,0 +1,86 @@
+//! The leader's part in format levels, and in the marks that they let it record.
+
+use std::time::Duration;
+
+use neokv_encoding::level;
+use neokv_encoding::meta::Name;
+use neokv_encoding::meta::proto::{self, record::Kind};
+
+use super::MetaService;
+use crate::decide::levels;
+use crate::records::Records;
+use crate::registry::MetaError;
+
+/// A store must have reported this recently to be known to run its reported release.
+const RECENT: Duration = Duration::from_secs(5);
+
+/// How often the stores' marks are recorded while they change.
+const RECORD_MARKS: Duration = Duration::from_secs(2);
+
+impl MetaService {
+    /// The highest level that each server supports, or [`level::BASE`] if that is not known, with a
+    /// sentence about it.
+    fn supported_levels(&self, records: &Records) -> Vec<(u32, String)> {
+        let judge = |name: String, supported: Option<u32>| match supported {
+            Some(level) => (level, format!("{name} supports up to level {level}")),
+            None => (level::BASE, format!("{name} does not answer; start or remove it")),
+        };
+        let monitor = self.registry.region().config().monitor.as_deref();
+        let others = self.registry.members().into_iter().filter(|id| *id != self.registry.server());
+        let servers = others.map(|id| {
+            let status = monitor.and_then(|monitor| monitor.status(id));
+            judge(format!("meta server {id}"), status.map(|status| status.max_level))
+        });
+        let (now, lead) = (self.now(), self.lead.lock());
+        let stores = records.stores().filter(|(_, store)| !store.left).map(|(id, _)| {
+            let reports = &lead.reports;
+            let is_here = reports.has_heard(id) && now.saturating_sub(reports.heard(id)) < RECENT;
+            let supported = reports.health(id).map_or(level::BASE, |health| health.max_level);
+            judge(format!("store {id}"), is_here.then_some(supported))
+        });
+        servers.chain(stores).collect()
+    }
+
+    /// The highest level that all servers are known to support.
+    pub(super) fn supported_level(&self, records: &Records) -> u32 {
+        let levels = self.supported_levels(records).into_iter().map(|(level, _)| level);
+        levels.fold(level::MAX, u32::min).max(levels::target(records))
+    }
+
+    /// The servers that are not known to support a level, a sentence each.
+    pub(super) fn level_obstacles(&self, records: &Records, to: u32) -> Vec<String> {
+        let levels = self.supported_levels(records).into_iter();
+        let is_obstacle = |level: u32| level.max(levels::target(records)) < to;
+        levels.filter(|(level, _)| is_obstacle(*level)).map(|(_, why)| why).collect()
+    }
+
+    /// Activates the target level once every store has confirmed it.
+    pub(super) async fn activate_level(&self, records: &Records) -> Result<(), MetaError> {
+        if levels::active(records) == levels::target(records) {
+            return Ok(());
+        }
+        let level_of = |id| self.lead.lock().reports.health(id).map_or(0, |health| health.level);
+        self.registry.edit(|draft| Ok(levels::activate(draft, level_of))).await.map(drop)
+    }
+
+    /// Records the stores' newest marks, so that the next leader knows them.
+    pub(super) async fn record_marks(&self, records: &Records) -> Result<(), MetaError> {
+        let now = self.now();
+        let is_due = now >= self.lead.lock().marks_recorded + RECORD_MARKS;
+        if !is_due || levels::active(records) < level::LINEAGE {
+            return Ok(());
+        }
+        self.lead.lock().marks_recorded = now;
+        let recorded = self.registry.edit(|draft| {
+            let (records, lead) = (draft.records(), self.lead.lock());
+            for (id, store) in records.stores().filter(|(_, store)| !store.left) {
+                let mark = lead.reports.marks.current(id, records);
+                if mark != store.mark {
+                    draft.put(Name::Store(id), Kind::Store(proto::Store { mark, ..store.clone() }));
+                }
+            }
+            Ok(())
+        });
+        recorded.await.map(drop)
+    }
+}

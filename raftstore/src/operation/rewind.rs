@@ -1,0 +1,69 @@
+//! The clock of a Region goes back to the right time, after a wrong clock has carried it ahead.
+//!
+//! ```text
+//!   propose   the leader, whose own clock is right by now: the first stamp of the next era
+//!   apply     the Region's clock becomes that stamp
+//! ```
+//!
+//! Keys that were purged meanwhile stay gone. Keys that had expired and were not purged yet come
+//! back, and an expiry that was computed from the wrong time stays as it was stored.
+
+use std::time::Duration;
+
+use neokv_encoding::proto::admin_command::Kind;
+use neokv_encoding::proto::{AdminCommand, RewindClock};
+use neokv_encoding::{hlc, level};
+
+use crate::apply::{AdminOutcome, AdminRefusal, OperationContext};
+use crate::error::StoreError;
+use crate::machine::StateMachine;
+use crate::region::Region;
+
+/// A clock that is ahead by less catches up by itself, in twice that time. Eras are few.
+const MIN_REWIND: Duration = Duration::from_secs(60);
+
+impl<M: StateMachine> Region<M> {
+    /// How far the Region's time is ahead of this store's clock.
+    pub fn clock_ahead(&self) -> Duration {
+        Duration::from_millis(self.clock.ahead_ms())
+    }
+
+    /// Takes the Region's time back to this store's, and returns by how much: zero if it was less
+    /// than a minute ahead.
+    ///
+    /// # Errors
+    ///
+    /// [`StoreError::NotLeader`] if another replica leads. [`StoreError::Refused`] below format level
+    /// 3, and after [`hlc::MAX_ERA`] rewinds.
+    pub async fn rewind_clock(&self) -> Result<Duration, StoreError> {
+        let refused = |why: String| StoreError::Refused { region: self.id, why };
+        let ahead = self.clock_ahead();
+        if !self.is_serving() {
+            return Err(self.not_serving().into());
+        }
+        if ahead < MIN_REWIND {
+            return Ok(Duration::ZERO);
+        }
+        if self.config.level.get() < level::CLOCK_REWIND {
+            return Err(refused(format!("a rewind needs format level {}", level::CLOCK_REWIND)));
+        }
+        let hlc = hlc::rewind(self.published.clock(), self.config.clock.now_ms());
+        let hlc = hlc.ok_or_else(|| {
+            refused(format!("its clock has been rewound {} times, the limit", hlc::MAX_ERA))
+        })?;
+        let command = AdminCommand { kind: Some(Kind::RewindClock(RewindClock { hlc })) };
+        self.propose_admin(self.descriptor().epoch, command).await?;
+        tracing::warn!(region = self.id, by = ?ahead, "rewound the Region's clock");
+        Ok(ahead)
+    }
+}
+
+/// Starts the next era. A rewind that another one has overtaken has no effect.
+pub(super) fn apply(cx: &mut OperationContext<'_, '_>, rewind: &RewindClock) -> AdminOutcome {
+    let era = hlc::era(rewind.hlc);
+    if era != hlc::era(cx.clock) + 1 || era > hlc::MAX_ERA {
+        return Err(AdminRefusal::Unfit("its clock has been rewound meanwhile".into()));
+    }
+    cx.clock = rewind.hlc;
+    Ok(())
+}

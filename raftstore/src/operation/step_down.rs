@@ -1,0 +1,85 @@
+//! A store that must not lead gives up its Regions ([`crate::monitor`] says when).
+//!
+//! Its replicas are *suspended*: they serve nothing as leaders, and send neither heartbeats nor vote
+//! requests. That alone gets each Region a new leader after an election timeout. To spare that wait,
+//! a suspended leader also asks its best follower to campaign. It does so past its own Raft group,
+//! which may be waiting for the disk, and it changes nothing there: if nobody takes over and the
+//! store recovers, it goes on leading.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
+
+use super::takeover::neighbours;
+use crate::machine::StateMachine;
+use crate::monitor::{Ineligible, Monitor};
+use crate::region::Region;
+use crate::store::Inner;
+use crate::transport::probe::probe;
+use crate::transport::{MessageKind, wire};
+
+/// How often eligibility is checked.
+const TICK: Duration = Duration::from_millis(250);
+
+/// Ticks between two probes of a store.
+const TICKS_PER_PROBE: u64 = 4;
+
+/// Probes the other stores and suspends this one's replicas, until the store ends.
+pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, monitor: Arc<Monitor>) {
+    for tick in 0u64.. {
+        let Some(inner) = store.upgrade() else { return };
+        if tick % TICKS_PER_PROBE == 0 {
+            probe_all(&inner, &monitor);
+        }
+        if inner.writer.overdue() > inner.config.stall_timeout {
+            monitor.disk_stalled();
+        }
+        for region in inner.directory.all_living() {
+            let was_suspended = region.published.suspended().is_some();
+            region.update_suspension();
+            if let Some(why) = region.published.suspended().filter(|_| !was_suspended) {
+                region.proposer.give_up(why);
+                let monitor = Arc::clone(&monitor);
+                inner.handle.spawn(async move { region.ask_to_take_over(&monitor, why).await });
+            }
+        }
+        drop(inner);
+        tokio::time::sleep(TICK).await;
+    }
+}
+
+fn probe_all<M: StateMachine>(inner: &Inner<M>, monitor: &Arc<Monitor>) {
+    let mut stores = monitor.watched();
+    stores.extend(neighbours(inner));
+    stores.remove(&inner.config.store_id);
+    for store in stores {
+        let (transport, monitor) = (Arc::clone(&inner.transport), Arc::clone(monitor));
+        inner.handle.spawn(async move { probe(&*transport, &monitor, store).await });
+    }
+}
+
+impl<M: StateMachine> Region<M> {
+    /// If this replica leads, asks the healthy voter with the longest log to campaign now.
+    async fn ask_to_take_over(&self, monitor: &Monitor, why: Ineligible) {
+        // Reads by lease rely on nobody being elected early, should this replica recover.
+        let raft = self.raft.get().filter(|_| self.published.leads() && self.lease.is_none());
+        let Some(metrics) = raft.map(|raft| raft.metrics().borrow_watched().clone()) else {
+            return;
+        };
+        let members = &metrics.membership_config;
+        let matched = |peer: u64| *metrics.replication.as_ref()?.get(&peer)?;
+        let voters = members.voter_ids().filter_map(|id| Some((id, members.get_node(&id)?.store)));
+        let healthy = voters.filter(|(peer, store)| {
+            *peer != self.peer && monitor.status(*store).is_some_and(|status| status.is_eligible)
+        });
+        let Some((to, store)) = healthy.max_by_key(|(peer, _)| matched(*peer)) else { return };
+        self.published.events.hands_over(metrics.current_term, to, why.why());
+        let request = wire::transfer_out(&TransferLeaderRequest::new(metrics.vote, to, None));
+        let link = self.sender.link(to, store);
+        if let Err(error) = link.ask(MessageKind::TransferLeader, request).await {
+            tracing::info!(region = self.id, %error, "leader transfer failed; an election follows");
+        }
+    }
+}

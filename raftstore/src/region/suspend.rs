@@ -1,0 +1,27 @@
+//! When a replica must not lead.
+
+use neokv_encoding::raft::PeerRole;
+
+use super::Region;
+use crate::machine::StateMachine;
+use crate::monitor::{Ineligible, Monitor};
+
+impl<M: StateMachine> Region<M> {
+    /// Suspends the replica if its store is ineligible, or lets it lead again.
+    pub(crate) fn update_suspension(&self) {
+        let Some(monitor) = &self.config.monitor else { return };
+        // A wrong clock destroys data. A slow disk is better than no leader at all.
+        let why = monitor.ineligible();
+        let why = why.filter(|why| *why == Ineligible::WrongClock || self.can_be_spared(monitor));
+        self.published.suspend(why);
+    }
+
+    /// Whether the other voters that are healthy make a quorum.
+    fn can_be_spared(&self, monitor: &Monitor) -> bool {
+        let descriptor = self.descriptor();
+        let voters = || descriptor.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+        let is_healthy = |store| monitor.status(store).is_some_and(|status| status.is_eligible);
+        let others = voters().filter(|peer| peer.id != self.peer && is_healthy(peer.store));
+        others.count() > voters().count() / 2
+    }
+}

@@ -1,0 +1,59 @@
+//! Periodic work that blocks on the disk. Each kind has a task of its own and runs one step at a
+//! time, so a stalled disk piles up no threads.
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use neokv_engine::reclaim::ReclaimState;
+
+use super::Inner;
+use crate::blocking::blocking;
+use crate::fence::Fence;
+use crate::machine::StateMachine;
+
+/// How often the marks of other stores are saved, and the free space is measured.
+const INTERVAL: Duration = Duration::from_secs(3);
+
+/// The pause after a reclaim pass is at least this many times the pass.
+const PAUSE_PER_WORK: u32 = 4;
+
+/// Saves marks and measures the disk until the store ends.
+pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
+    while let Some(inner) = store.upgrade() {
+        let (engine, fence) = (inner.engine.clone(), inner.config.fence.clone());
+        drop(inner);
+        let measured = blocking(move || {
+            fence.as_deref().into_iter().for_each(save_marks);
+            engine.free_space()
+        });
+        if let (Ok(Ok(free)), Some(inner)) = (measured.await, store.upgrade()) {
+            inner.free_bytes.store(free, Ordering::Relaxed);
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Saves what the fence has witnessed. The next call tries again after a failure.
+pub(super) fn save_marks(fence: &Fence) {
+    if let Err(error) = fence.save() {
+        tracing::warn!(%error, "failed to save the marks of other stores");
+    }
+}
+
+/// Gives back the space of deleted data until the store ends.
+pub(crate) async fn reclaim<M: StateMachine>(store: Weak<Inner<M>>, interval: Duration) {
+    let state = Arc::new(parking_lot::Mutex::new(ReclaimState::default()));
+    let mut pause = interval;
+    loop {
+        tokio::time::sleep(pause).await;
+        let Some(engine) = store.upgrade().map(|inner| inner.engine.clone()) else { return };
+        let (state, began) = (Arc::clone(&state), Instant::now());
+        match blocking(move || engine.reclaim(&mut state.lock())).await {
+            Ok(Ok(0)) | Err(_) => {}
+            Ok(Ok(ranges)) => tracing::debug!(ranges, "compacted deleted data"),
+            Ok(Err(error)) => tracing::warn!(%error, "failed to reclaim disk space"),
+        }
+        pause = interval.max(began.elapsed() * PAUSE_PER_WORK);
+    }
+}

@@ -1,0 +1,96 @@
+//! The cluster secret: a password for the ports between servers, where TLS is too much to set up.
+//!
+//! Every call carries a hash of the secret in its `authorization` header. That keeps out whoever
+//! can merely reach a port. It does not help against someone who can read the traffic: TLS does.
+
+use std::fmt;
+use std::net::SocketAddr;
+
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+use tonic::codegen::http::{HeaderMap, header};
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::{Request, Status};
+
+/// The secret that all servers and tools of a cluster share.
+#[derive(Clone, PartialEq, Eq)]
+pub struct ClusterSecret {
+    authorization: String,
+    is_required: bool,
+}
+
+impl ClusterSecret {
+    /// The secret with this text; `None` if that is blank. White space around it does not count,
+    /// because a secret that comes from a file usually ends in a line feed.
+    pub fn new(text: &str) -> Option<ClusterSecret> {
+        let text = Some(text.trim()).filter(|text| !text.is_empty())?;
+        let hash = Sha256::new().chain_update("neokv cluster secret\0").chain_update(text);
+        let digits: String = hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect();
+        Some(ClusterSecret { authorization: format!("Bearer {digits}"), is_required: true })
+    }
+
+    /// Whether a server refuses callers without it. A running cluster gets a secret in two rolling
+    /// restarts: first every server presents it, then every server requires it.
+    #[must_use]
+    pub fn required(self, is_required: bool) -> ClusterSecret {
+        ClusterSecret { is_required, ..self }
+    }
+
+    /// The value of the `authorization` header.
+    pub fn authorization(&self) -> &str {
+        &self.authorization
+    }
+
+    /// Checks the headers of a call.
+    pub(super) fn check(&self, headers: &HeaderMap) -> Result<(), Status> {
+        let is_right = |given: &[u8]| given.ct_eq(self.authorization.as_bytes()).into();
+        match headers.get(header::AUTHORIZATION) {
+            _ if !self.is_required => Ok(()),
+            Some(given) if is_right(given.as_bytes()) => Ok(()),
+            Some(_) => Err(Status::unauthenticated("the cluster secret is wrong")),
+            None => Err(Status::unauthenticated("this port requires --cluster-secret")),
+        }
+    }
+}
+
+impl fmt::Debug for ClusterSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ClusterSecret(…)")
+    }
+}
+
+/// Adds the cluster secret, if there is one, to every call of a gRPC client.
+#[derive(Clone, Debug, Default)]
+pub struct Credentials(Option<AsciiMetadataValue>);
+
+impl Credentials {
+    /// The credentials of a client with this secret.
+    pub fn new(secret: Option<&ClusterSecret>) -> Credentials {
+        let mut value: Option<AsciiMetadataValue> =
+            secret.and_then(|secret| secret.authorization.parse().ok());
+        value.iter_mut().for_each(|value| value.set_sensitive(true));
+        Credentials(value)
+    }
+}
+
+impl Interceptor for Credentials {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(value) = &self.0 {
+            request.metadata_mut().insert("authorization", value.clone());
+        }
+        Ok(request)
+    }
+}
+
+/// Warns if other machines can reach an internal port that has neither TLS nor a required secret.
+pub fn warn_if_exposed(address: SocketAddr, has_tls: bool, secret: Option<&ClusterSecret>) {
+    let is_protected = has_tls || secret.is_some_and(|secret| secret.is_required);
+    if !is_protected && !address.ip().to_canonical().is_loopback() {
+        tracing::warn!(
+            %address,
+            "this internal port is unprotected: anyone who reaches it can read and change all \
+             data, whatever --requirepass says; set --cluster-secret or --tls-ca"
+        );
+    }
+}

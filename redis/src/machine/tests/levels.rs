@@ -1,0 +1,40 @@
+//! Entries carry the leader's format level, and apply follows it.
+
+use neokv_encoding::level;
+use neokv_encoding::proto::RedisWriteRequest;
+use neokv_raftstore::{ApplyError, Stamp, StateMachine};
+use prost::Message;
+
+use crate::command::declare::CommandGroup;
+use crate::command::{Command, table};
+use crate::machine::{LogCommand, RedisMachine};
+use crate::testing::Bench;
+
+fn set_at(level: u32) -> bytes::Bytes {
+    let args = ["set", "k", "v"].map(bytes::Bytes::from).to_vec();
+    let command =
+        LogCommand::Client { namespace: 0, command: table::lookup(b"set").unwrap(), args };
+    RedisMachine::default().encode_at(level, Stamp { hlc: 1 << 16, seed: 1 }, &[command])
+}
+
+#[test]
+fn only_a_level_above_the_base_is_written() {
+    assert_eq!(set_at(3), [&set_at(level::BASE)[..], b"\x30\x03"].concat());
+    assert_eq!(RedisWriteRequest::decode(set_at(level::BASE)).unwrap().level, 0);
+}
+
+#[test]
+fn an_entry_of_an_unknown_level_is_not_applied() {
+    let mut bench = Bench::new();
+    assert!(bench.apply_entry(&set_at(level::MAX)).is_ok());
+    let refused = bench.apply_entry(&set_at(level::MAX + 1));
+    assert!(matches!(refused, Err(ApplyError::Undecodable(why)) if why.contains("format level")));
+}
+
+#[test]
+fn a_command_is_refused_below_its_level() {
+    let new = Command { name: "new", level: 3, ..Command::of(CommandGroup::String) };
+    assert!(new.check_level(3).is_ok());
+    assert!(new.check_level(2).unwrap_err().to_string().contains("needs format level 3"));
+    assert!(table::all().all(|command| level::is_supported(command.level)));
+}
