@@ -283,6 +283,9 @@ fn hint_for(error: &InspectError) -> String {
     };
     let hint = match (source, source.action()) {
         (EngineError::NoStore { .. }, _) => "the data directory of the server: neoctl --dir DIR …",
+        (EngineError::FormatVersion { found: 1, .. }, _) => {
+            "neokv --dir DIR, after a backup: the earlier release cannot open a migrated directory"
+        }
         (EngineError::FormatVersion { .. }, _) => "the neoctl of the release that wrote it",
         (_, Action::Retry) => "again: the server may be moving its files",
         (_, Action::Elsewhere) => {

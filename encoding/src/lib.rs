@@ -60,6 +60,7 @@
 //! | [`identity`] | whose data directory this is |
 //! | [`synced`] | how far the write-ahead log is known to be on the disk |
 //! | [`marker`] | the file that marks a directory as a store |
+//! | [`format1`] | what the migration from format 1 reads |
 //! | [`mod@explain`] | any bytes → a tree of spans, and its printer |
 //!
 //! # Rules
@@ -88,6 +89,7 @@ pub mod epoch;
 mod error;
 pub mod explain;
 pub mod family;
+pub mod format1;
 pub mod hlc;
 pub mod identity;
 pub mod key;

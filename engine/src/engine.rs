@@ -39,6 +39,7 @@ use crate::error::{EngineError, Result};
 use crate::families::{self, Shared};
 use crate::health::{Health, HealthState, Listener};
 use crate::marker::{self, DirLock};
+use crate::migrate;
 use crate::options::Options;
 use crate::orphans::{self, OrphanControl, OrphanGuard};
 use crate::range::{Direction, KeyRange};
@@ -123,12 +124,13 @@ impl Drop for Inner {
 
 impl Engine {
     /// Opens the store in `dir` for reading and writing, and makes one if the directory is empty or
-    /// absent.
+    /// absent. A store of format 1 is migrated first ([`crate::migrate`]).
     ///
     /// # Errors
     /// The directory is in use, holds something else, has another format, or its data are damaged.
     /// A log whose last writes were cut short by a crash is not damaged: a crash may leave it so.
     pub fn open(dir: &Path, options: &Options) -> Result<Engine> {
+        migrate::run(dir, options)?;
         let lock = marker::claim(dir)?;
         recovery::recover(dir, &lock.tag, options.damaged_log)?;
         Parts::new(options).open(dir, Mode::Owner, Some(lock), |parts| {

@@ -72,9 +72,9 @@ pub enum EngineError {
     },
     /// The directory was written in a format that this release does not know.
     #[error(
-        "{} has data of format {found}, this release reads up to format {supported}; run the \
-         release that wrote it",
-        .dir.display()
+        "{} has data of format {found}, this release reads up to format {supported}; {}",
+        .dir.display(),
+        format_advice(*.found)
     )]
     FormatVersion {
         /// The data directory.
@@ -225,6 +225,14 @@ fn says_no_space(detail: &str) -> bool {
     ]
     .iter()
     .any(|text| detail.contains(text))
+}
+
+/// What to do about a directory of another format.
+fn format_advice(found: u32) -> &'static str {
+    match found {
+        neokv_encoding::format1::VERSION => "start neokv on it once, which migrates it",
+        _ => "run the release that wrote it",
+    }
 }
 
 /// RocksDB names the file inside the sentence: `Corruption: block checksum mismatch: ... in

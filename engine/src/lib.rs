@@ -37,6 +37,7 @@
 //! | [`families`], `db` | RocksDB, opened and tuned |
 //! | `marker`, `copy` | which directory is a store, the lock on it, and a copy of it |
 //! | [`wal`], [`recovery`], `synced` | what of the log is on the disk, before and after a crash |
+//! | `migrate` | the migration of a directory from format 1 |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
 //! | `budget`, `stored`, `cursor`, `read` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
@@ -94,6 +95,7 @@ mod length;
 mod log_bytes;
 mod maintenance;
 mod marker;
+mod migrate;
 mod options;
 pub mod orphans;
 mod per_family;

@@ -92,7 +92,7 @@ pub(crate) fn claim(dir: &Path) -> Result<DirLock> {
     Ok(lock)
 }
 
-fn random_tag() -> std::io::Result<Tag> {
+pub(crate) fn random_tag() -> std::io::Result<Tag> {
     let mut tag = Tag::default();
     File::open(RANDOM)?.read_exact(&mut tag)?;
     Ok(tag)

@@ -41,6 +41,7 @@
 //! The format is in [`crate::wal`]. The check reads each log once, a block at a time; it costs a
 //! tenth of the replay.
 
+pub(crate) mod format1;
 mod history;
 mod manifest;
 mod scan;

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Unpacks a sample, and reads its `expected.json`.
-fn unpack(sample: &str) -> (TempDir, Value) {
+pub(crate) fn unpack(sample: &str) -> (TempDir, Value) {
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("samples/{sample}.tar.gz"));
     let dir = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
@@ -57,7 +57,7 @@ fn read_key(call: &mut impl FnMut(&[&str]) -> Reply, key: &str) -> Value {
 }
 
 /// Compares every key, and writes one more.
-fn check_keys(mut call: impl FnMut(&[&str]) -> Reply, expected: &Value) {
+pub(crate) fn check_keys(mut call: impl FnMut(&[&str]) -> Reply, expected: &Value) {
     let keys = expected["keys"].as_object().unwrap();
     assert!(keys.len() >= 300);
     for (key, stored) in keys {
@@ -68,7 +68,7 @@ fn check_keys(mut call: impl FnMut(&[&str]) -> Reply, expected: &Value) {
 }
 
 /// Runs `neoctl` on a stopped server's directory with its log applied, and returns the answer.
-fn inspect(dir: &Path, words: &[&str]) -> Value {
+pub(crate) fn inspect(dir: &Path, words: &[&str]) -> Value {
     let mut neoctl = Command::new(built_binary("neoctl").unwrap());
     neoctl.args(["--replay", "-o", "json", "--dir"]).arg(dir).args(words);
     let output = neoctl.output().unwrap();
@@ -77,7 +77,7 @@ fn inspect(dir: &Path, words: &[&str]) -> Value {
 }
 
 /// The directory is consistent, and has no key beside the expected ones.
-fn check_files(dir: &Path, expected: &Value) {
+pub(crate) fn check_files(dir: &Path, expected: &Value) {
     inspect(dir, &["verify"]);
     let count = expected["keys"].as_object().unwrap().len();
     assert_eq!(inspect(dir, &["store", "show"])["keys"], count);
