@@ -14,7 +14,7 @@ use clap::Args;
 use neokv_inspect::online::Session;
 use neokv_meta::api;
 use neokv_meta::api::change_request::Change;
-use neokv_meta::client::{Client, Consistency, TlsFiles};
+use neokv_meta::client::{Client, ClusterSecret, Consistency, TlsFiles};
 use neokv_meta::registry::MetaError;
 use neokv_meta::tso::Timestamp;
 use tokio::runtime::{Builder, Runtime};
@@ -89,12 +89,22 @@ pub struct Options {
         value_name = "NAME"
     )]
     pub tls_name: Option<String>,
-    /// How long a server may take to answer
+    /// The cluster's shared secret; prefer the variable, which `ps` does not show
     #[arg(
         long,
         global = true,
         help_heading = HEADING,
         display_order = ORDER + 5,
+        value_name = "TEXT",
+        value_parser = |text: &str| ClusterSecret::new(text).ok_or("it is blank")
+    )]
+    pub cluster_secret: Option<ClusterSecret>,
+    /// How long a server may take to answer
+    #[arg(
+        long,
+        global = true,
+        help_heading = HEADING,
+        display_order = ORDER + 6,
         value_name = "TIME",
         value_parser = duration,
         // An election among them is over by then.
@@ -124,6 +134,7 @@ impl Default for Options {
             tls_cert,
             tls_key,
             tls_name,
+            cluster_secret: None,
             timeout: Duration::from_secs(10),
         }
     }
@@ -136,7 +147,8 @@ impl Options {
         let tls = tls.map_err(|why| {
             CliError::usage("the certificates cannot be used", why, "other files")
         })?;
-        Ok(Session::remote(address, tls, self.timeout)?)
+        let authorization = self.cluster_secret.as_ref().map(ClusterSecret::authorization);
+        Ok(Session::authorized(address, tls, authorization, self.timeout)?)
     }
 
     /// The certificates, if there are any.
@@ -186,6 +198,7 @@ impl Cluster {
             why: error.to_string(),
             hint: "the addresses of --meta as HOST:PORT, and the files of the certificates".into(),
         })?;
+        let client = client.with_secret(options.cluster_secret.clone());
         Ok(Cluster { servers, client, runtime })
     }
 
@@ -232,6 +245,16 @@ impl Cluster {
         changed.map_err(|source| failed(&self.servers, source))
     }
 
+    /// Declares stores lost, as one step of a recovery.
+    ///
+    /// # Errors
+    ///
+    /// As [`change`](Self::change).
+    pub fn declare_lost(&self, lost: api::DeclareLost, _: &WriteToken) -> Result<(), CliError> {
+        let changed = self.call("Change", self.client.change(Change::DeclareLost(lost)));
+        changed.map_err(|source| failed(&self.servers, source))
+    }
+
     /// A timestamp that is greater than all that were given out before.
     ///
     /// # Errors
@@ -255,7 +278,30 @@ impl Cluster {
         self.call("Compare", self.client.compare(known, region))
     }
 
-    /// What each meta server says of itself, or why it says nothing.
+    /// Has the leader of a Region set its clock back, and returns by how much.
+    ///
+    /// # Errors
+    ///
+    /// Nobody could do that.
+    pub fn rewind_clock(
+        &self,
+        known: &api::DescribeReply,
+        region: u64,
+        _: &WriteToken,
+    ) -> Result<Duration, MetaError> {
+        self.call("RewindClock", self.client.rewind_clock(known, region))
+    }
+
+    /// As [`statuses`](Self::statuses), followed by the other members that those servers name.
+    #[must_use]
+    pub fn all_statuses(&self) -> Vec<(String, Result<api::StatusReply, MetaError>)> {
+        let given = self.statuses();
+        let others = self.call("Status", self.client.other_statuses(&given));
+        let given = given.into_iter().map(|(address, status)| (address.to_owned(), status));
+        given.chain(others).collect()
+    }
+
+    /// What each meta server that was given says of itself, or why it says nothing.
     #[must_use]
     pub fn statuses(&self) -> Vec<(&str, Result<api::StatusReply, MetaError>)> {
         self.call("Status", self.client.statuses())

@@ -73,6 +73,15 @@ impl Connection {
         credentials: &Credentials,
         timeout: Duration,
     ) -> Result<Connection, CliError> {
+        Connection::anonymous(address, credentials, timeout)?.log_in(credentials)
+    }
+
+    /// Connects, and sends nothing yet.
+    pub(crate) fn anonymous(
+        address: &str,
+        credentials: &Credentials,
+        timeout: Duration,
+    ) -> Result<Connection, CliError> {
         let socket = connect(address, timeout).map_err(|why| failed(address, why))?;
         let socket: Box<dyn Stream> = match &credentials.tls {
             Some(tls) => {
@@ -80,12 +89,16 @@ impl Connection {
             }
             None => Box::new(socket),
         };
-        let mut connection = Connection { address: address.into(), socket, input: BytesMut::new() };
+        Ok(Connection { address: address.into(), socket, input: BytesMut::new() })
+    }
+
+    /// Gives the password, if there is one.
+    pub(crate) fn log_in(mut self, credentials: &Credentials) -> Result<Connection, CliError> {
         let first = match &credentials.password {
-            Some(password) => connection.call(&[b"AUTH", password.as_encoded_bytes()])?,
-            None => connection.call(&["PING"])?,
+            Some(password) => self.call(&[b"AUTH", password.as_encoded_bytes()])?,
+            None => self.call(&["PING"])?,
         };
-        if let Value::Error(why) = first { Err(failed(address, why)) } else { Ok(connection) }
+        if let Value::Error(why) = first { Err(failed(&self.address, why)) } else { Ok(self) }
     }
 
     /// Sends a command, and waits for its reply.

@@ -30,6 +30,9 @@ const ERA_SHIFT: u32 = MS_BITS + COUNTER_BITS;
 /// The last era, and so the number of times that a clock can be rewound. Peers refuse later stamps.
 pub const MAX_ERA: u64 = 7;
 
+/// A clock that is ahead by less is not rewound: it catches up by itself, and eras are few.
+pub const MIN_REWIND_MS: u64 = 60_000;
+
 /// The greatest number of milliseconds that a stamp is made from: in the year 2246. The rest of the
 /// era has room for more commands than a Region ever sees.
 pub const MAX_MS: u64 = (1 << MS_BITS) - (1 << 36);

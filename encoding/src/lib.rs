@@ -95,7 +95,7 @@ pub mod identity;
 pub mod key;
 mod layout;
 pub mod level;
-mod lineage;
+pub mod lineage;
 pub mod marker;
 pub mod meta;
 pub mod metadata;

@@ -12,6 +12,9 @@
 
 use crate::meta::proto::{Lineage, Mark, Run};
 
+/// Name of the file in a data directory.
+pub const FILE_NAME: &str = "lineage";
+
 /// Starts that a lineage remembers. It has to fit into a handshake.
 const MAX_RUNS: usize = 128;
 

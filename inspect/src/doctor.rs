@@ -2,6 +2,7 @@
 //!
 //! It reads a few records of each Region, so it answers at once. [`crate::verify`] reads every row.
 
+use neokv_encoding::hlc;
 use neokv_encoding::region::ReplicaState;
 
 use crate::records::RegionRecords;
@@ -64,7 +65,7 @@ pub fn examine(source: &Source) -> Vec<Finding> {
         .extend(damage.sentences().into_iter().map(|what| Severity::Error.finding(what, RESTORE)));
     findings.extend(source.regions.iter().filter_map(unfinished));
     findings.extend(stopped(source));
-    findings.extend([slots, disk, log].iter().filter_map(|look| look(source)));
+    findings.extend([slots, clock, disk, log].iter().filter_map(|look| look(source)));
     findings
 }
 
@@ -112,6 +113,19 @@ fn slots(source: &Source) -> Option<Finding> {
     let next =
         "in a cluster another store has them; else neoctl verify tells whether they have keys";
     Some(Severity::Warning.finding(format!("no Region here has the slots {gap}"), next))
+}
+
+/// Regions whose time is ahead of the reader's.
+fn clock(source: &Source) -> Option<Finding> {
+    let ahead = |region: &RegionRecords| {
+        let ms = hlc::ms(region.applied()?.clock).saturating_sub(source.read_at_ms);
+        (ms >= hlc::MIN_REWIND_MS && !region.is_tombstone()).then_some((ms, region.id))
+    };
+    let (ms, id) = source.regions.iter().filter_map(ahead).max()?;
+    let what = format!("the clock of Region {id} is {} s ahead of this machine's", ms / 1000);
+    let next = "if this machine is right, keys expire early: in a cluster run neoctl region \
+                rewind-clock -w, else start the server with --trust-clock";
+    (!source.is_meta_server()).then(|| Severity::Warning.finding(what, next))
 }
 
 fn disk(source: &Source) -> Option<Finding> {

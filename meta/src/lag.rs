@@ -99,3 +99,42 @@ impl Lag {
         self.avoided.keys().copied().collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reports peer 7 on store 3 as pending at the start and at `later`.
+    fn after(role: PeerRole, is_unreachable: bool, later: Duration) -> Lag {
+        let (mut lag, peer) = (Lag::default(), Peer { id: 7, store: 3, role });
+        for now in [Duration::ZERO, later] {
+            let pending = Pending { peer: &peer, is_unreachable };
+            lag.report((4, 0), [pending].into_iter(), &Settings::default(), now);
+        }
+        lag
+    }
+
+    #[test]
+    fn a_replica_that_never_catches_up_is_replaced() {
+        let Settings { disconnected_after, down_after, .. } = Settings::default();
+        let fill = Step::AddLearner { store: 3 }.time(0);
+        for (role, is_unreachable, limit) in [
+            (PeerRole::Learner, true, disconnected_after),
+            (PeerRole::Voter, true, down_after),
+            (PeerRole::Voter, false, down_after + fill),
+        ] {
+            assert_eq!(after(role, is_unreachable, limit / 2).failed().count(), 0);
+            let lag = after(role, is_unreachable, limit);
+            assert_eq!((lag.failed().collect(), lag.stuck(4)), (vec![7], vec![7]));
+            assert_eq!(lag.avoided().contains(&(4, 3)), is_unreachable);
+        }
+    }
+
+    #[test]
+    fn a_replica_that_has_caught_up_is_forgotten() {
+        let settings = Settings::default();
+        let mut lag = after(PeerRole::Voter, false, settings.down_after * 9);
+        lag.report((4, 0), std::iter::empty(), &settings, settings.down_after * 10);
+        assert_eq!(lag, Lag::default());
+    }
+}

@@ -23,6 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use neokv_encoding::level;
+use neokv_encoding::lineage::FILE_NAME as FILE;
 use neokv_encoding::meta::proto::{Lineage, LineageFile, Mark, StoreMark};
 use neokv_engine::{Engine, SyncedSequence, identity};
 use parking_lot::Mutex;
@@ -33,9 +34,6 @@ use crate::clock::Clock;
 use crate::level::ActiveLevel;
 use crate::random::SplitMix64;
 use crate::state_file::StateFile;
-
-/// Name of the file in the data directory.
-const FILE: &str = "lineage";
 
 /// Why a store does not start on its directory.
 #[derive(Debug, thiserror::Error)]

@@ -83,7 +83,7 @@ Examples:
 /// Commands about the meta servers.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Meta {
-    /// Ask every meta server that --meta names how it is
+    /// Ask every meta server how it is
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --meta 10.0.0.1:8010 meta members")]
@@ -120,6 +120,29 @@ Examples:
         /// Labels of stores that keep replicas apart, the strongest first; none without NAMES
         #[arg(long, value_name = "NAMES", value_delimiter = ',', num_args = 0..=1)]
         labels: Option<Vec<String>>,
+    },
+    /// Show the format level, or raise it after an upgrade
+    ///
+    /// Every server must support the new level. Older releases cannot run afterwards.
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 meta level
+  neoctl --meta 10.0.0.1:8010 meta level 3 --dry-run")]
+    Level {
+        /// The level to raise it to
+        #[arg(value_name = "LEVEL")]
+        to: Option<u32>,
+    },
+    /// Give new meta servers the cluster of those that have lost their quorum
+    ///
+    /// --meta names the new ones, which must have no store yet. The old ones must never run again.
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 meta rebuild /var/lib/neokv --dry-run")]
+    Rebuild {
+        /// Data directory of a surviving meta server, or else of any store
+        #[arg(value_name = "DIR")]
+        source: PathBuf,
     },
     /// Give up the change of a Region; if it is still needed, another one will begin
     #[command(help_template = TEMPLATE, before_help = "\
@@ -240,6 +263,17 @@ Examples:
         #[arg(value_name = "ID", value_parser = number)]
         id: Option<u64>,
     },
+    /// Set back the clocks of Regions that a wrong clock has carried ahead; needs --meta
+    ///
+    /// Keys that have expired meanwhile stay gone, and deadlines that were set keep their dates.
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 region rewind-clock --dry-run")]
+    RewindClock {
+        /// Region id [default: all that are ahead]
+        #[arg(value_name = "ID", value_parser = number)]
+        id: Option<u64>,
+    },
     /// Changes.
     #[command(flatten)]
     Change(RegionChange),
@@ -305,6 +339,17 @@ Examples:
         /// Data directory of the store
         #[arg(value_name = "DIR")]
         stopped: PathBuf,
+        /// The stores whose disks are gone for good
+        #[arg(long, required = true, value_name = "ID,…", value_delimiter = ',')]
+        lost: Vec<u64>,
+    },
+    /// Replace the Regions that have no replica left by empty ones
+    ///
+    /// All their keys are gone afterwards, and their slots take writes again.
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 recover recreate --lost 1,2,3 --dry-run")]
+    Recreate {
         /// The stores whose disks are gone for good
         #[arg(long, required = true, value_name = "ID,…", value_delimiter = ',')]
         lost: Vec<u64>,

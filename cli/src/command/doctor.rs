@@ -2,8 +2,13 @@
 //!
 //! It always answers: a source that cannot be opened or reached is a finding like any other.
 
+use std::path::Path;
+
+use neokv_encoding::lineage;
+use neokv_encoding::meta::proto::LineageFile;
 use neokv_inspect::Source;
 use neokv_inspect::doctor::{self, Finding, Severity};
+use neokv_redis::cluster::kept::KeptFile;
 use serde::Serialize;
 
 use crate::error::CliError;
@@ -31,7 +36,16 @@ struct FindingView {
 /// Examines the directory of a store.
 #[must_use]
 pub fn of(source: &Source) -> Findings {
-    Findings::new(doctor::examine(source), "The keys were not read: neoctl verify does that.")
+    let findings = doctor::examine(source).into_iter().chain(stale(source)).collect();
+    Findings::new(findings, "The keys were not read: neoctl verify does that.")
+}
+
+/// A directory that the cluster has refused. Its server does not run, so its files are the source.
+fn stale(source: &Source) -> Option<Finding> {
+    let dir = source.session.is_none().then(|| Path::new(&source.place))?;
+    let why = KeptFile::new(dir, lineage::FILE_NAME).load::<LineageFile>()?.own?.stale;
+    let next = "use the store's current directory, or an empty one to join as a new store";
+    (!why.is_empty()).then(|| Severity::Error.finding(why, next))
 }
 
 /// Tells why there is nothing to examine.

@@ -219,6 +219,7 @@ fn run_region(
             )
         }
         Region::Consistency { id } => live::consistency(args, id, environment),
+        Region::RewindClock { id } => live::rewind_clock(args, id, environment),
         Region::Change(change) => live::change_region(args, change, environment),
     }
 }

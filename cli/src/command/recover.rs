@@ -1,4 +1,4 @@
-//! `recover plan` and `recover apply`: a Region serves again after its majority is lost for good.
+//! `recover`: a Region serves again after its majority is lost for good.
 //!
 //! Raft cannot do that, and for a reason: the replica that is left may lack acknowledged writes. So
 //! a person decides. The replica with the newest log gets entries behind it that no leader has
@@ -11,7 +11,10 @@
 //!
 //! At its next start it elects itself and commits all of its log. Other replicas that are left hear
 //! that they are no members, and the meta servers add new ones. Nothing is removed or rewritten.
-//! `etcd --force-new-cluster` works in the same way.
+//! `etcd --force-new-cluster` works in the same way. The meta servers refuse the lost stores from then
+//! on. A Region with no replica left can only be replaced by an empty one ([`recreate`]).
+
+mod recreate;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,7 +26,7 @@ use neokv_encoding::region::{Descriptor, ReplicaState};
 use neokv_engine::{Durability, LogBatch};
 use neokv_inspect::Source;
 use neokv_inspect::raft::{self, LogQuery};
-use neokv_meta::api::DescribeReply;
+use neokv_meta::api::{DeclareLost, DescribeReply};
 use serde::Serialize;
 
 use super::{allow, live, maintenance, or_dash, time};
@@ -77,14 +80,19 @@ pub(super) fn run(
     recover: &Recover,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let (Recover::Plan { lost } | Recover::Apply { lost, .. }) = recover;
-    let known = live::open(args)?.describe()?;
+    let (Recover::Plan { lost } | Recover::Apply { lost, .. } | Recover::Recreate { lost }) =
+        recover;
+    let cluster = live::open(args)?;
+    let known = cluster.describe()?;
     let survey = Surveyor::new(&args.target)?.survey(environment.now_ms)?;
     check_lost(&known, &survey, lost)?;
     let recovery = match recover {
         Recover::Plan { .. } => {
             let regions = choose(args, &survey, lost, BTreeMap::new())?;
             Recovery { steps: steps(&regions, lost), regions }
+        }
+        Recover::Recreate { .. } => {
+            return recreate::run(args, &cluster, &survey, lost, environment);
         }
         Recover::Apply { stopped, .. } => {
             let (store, source) = open_stopped(stopped, &known, environment.now_ms)?;
@@ -104,6 +112,12 @@ pub(super) fn run(
                 let Some(token) = allow(args, &plan, &survey.header(), environment)? else {
                     return Ok(Exit::Ok);
                 };
+                // First, so that no lost store can come back and lead beside this one. Meta servers
+                // without format levels do not know the request.
+                if known.supported_level != 0 {
+                    let lost = DeclareLost { stores: lost.clone(), recreate: Vec::new() };
+                    cluster.declare_lost(lost, &token)?;
+                }
                 apply(stopped, store, &regions, &token)?;
             }
             Recovery {
@@ -126,7 +140,10 @@ fn check_lost(known: &DescribeReply, survey: &Survey, lost: &[u64]) -> Result<()
         let store = store.ok_or_else(|| {
             missing("store", *id, survey.stores.keys().copied(), "neoctl store list")
         })?;
-        if store.silent_ms < SILENT_MS || matches!(survey.stores.get(id), Some(Some(_))) {
+        let has_left = store.store.as_ref().is_some_and(|store| store.left);
+        if (store.silent_ms < SILENT_MS && !has_left)
+            || matches!(survey.stores.get(id), Some(Some(_)))
+        {
             return Err(refused(
                 format!("store {id} is not lost: it was heard of just now"),
                 "neoctl doctor",
@@ -321,6 +338,7 @@ fn append(
 
 fn steps(regions: &[LostRegion], lost: &[u64]) -> Vec<String> {
     let stores: BTreeSet<Number> = regions.iter().filter_map(|region| region.store).collect();
+    let has_no_replica = regions.iter().any(|it| recreate::is_gone(&it.descriptor, lost));
     let lost = listed(lost.iter().copied());
     let first = format!(
         "Start the stores {lost} if you can: then nothing is lost. Else make sure that they never \
@@ -332,7 +350,11 @@ fn steps(regions: &[LostRegion], lost: &[u64]) -> Vec<String> {
         )
     });
     let last = "Start new stores, so that the meta servers can add replicas.".into();
-    [first].into_iter().chain(each).chain([last]).filter(|_| !regions.is_empty()).collect()
+    let recreate = has_no_replica.then(|| {
+        format!("Give up the Regions with no replica: neoctl recover recreate --lost {lost} -w.")
+    });
+    let steps = [first].into_iter().chain(each).chain([last]).chain(recreate);
+    steps.filter(|_| !regions.is_empty()).collect()
 }
 
 fn listed(ids: impl Iterator<Item = u64>) -> String {

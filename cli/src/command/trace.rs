@@ -24,6 +24,7 @@ use neokv_inspect::online::{Event, EventKind, Maintenance, Session};
 use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::timeline::Timeline;
 use neokv_inspect::{InspectError, Source, storage};
+use neokv_redis::command::connection::IDENTIFY_USER;
 use neokv_redis::command::table;
 use serde::Serialize;
 
@@ -255,16 +256,21 @@ fn connect(
 ) -> Result<Connection, CliError> {
     let status = session.status(u64::MAX)?.0;
     let address = credentials.address(&status.clients.unwrap_or_default())?;
-    let mut client = Connection::open(&address, credentials, timeout)?;
-    // An address such as 127.0.0.1 leads to another server from another machine. One that refuses
-    // INFO for want of a password refuses the command too.
-    let info = client.call(&["INFO", "server"])?;
-    if !info.is_error() && !redis::in_words(&info).contains(&format!("process_id:{}\\", status.pid))
-    {
-        let why = format!("from here its Redis address {address} leads to another server");
-        return Err(InspectError::Server { place: session.place.clone(), why }.into());
-    }
-    Ok(client)
+    let mut client = Connection::anonymous(&address, credentials, timeout)?;
+    // An address such as 127.0.0.1 leads to another server from another machine, and that one must
+    // not get the password. Releases without format levels name their process only in INFO.
+    let identify: &[&str] =
+        if status.max_level == 0 { &["INFO", "server"] } else { &["AUTH", IDENTIFY_USER, ""] };
+    let said = redis::in_words(&client.call(identify)?);
+    let pid = said.split("process_id:").nth(1).and_then(|rest| rest.split('\\').next());
+    let why = match pid {
+        Some(pid) if pid == status.pid.to_string() => return client.log_in(credentials),
+        None if status.max_level == 0 && said.contains("NOAUTH") => {
+            format!("its release cannot prove that {address} is its own; upgrade it")
+        }
+        _ => format!("from here its Redis address {address} leads to another server"),
+    };
+    Err(InspectError::Server { place: session.place.clone(), why }.into())
 }
 
 /// What was there before a write.

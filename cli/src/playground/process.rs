@@ -44,6 +44,11 @@ impl Process {
         self.folder.join("data")
     }
 
+    /// Its options beside `--dir`. A change counts from its next start.
+    pub fn options_mut(&mut self) -> &mut Vec<String> {
+        &mut self.options
+    }
+
     /// Starts it, and waits until it says that it serves.
     ///
     /// # Errors

@@ -32,7 +32,7 @@ impl Real {
         assert!(found.is_ok(), "no {message} in\n{}", self.run("raft messages").1);
     }
 
-    fn write(&self, line: &str) {
+    pub fn write(&self, line: &str) {
         until(line, || Ok((self.redis(line) == "OK").then_some(()))).unwrap();
     }
 
@@ -41,7 +41,7 @@ impl Real {
         format!("--dir {}", self.0.process(process).unwrap().data().display())
     }
 
-    fn kill(&mut self, store: u16) {
+    pub fn kill(&mut self, store: u16) {
         self.0.process(&format!("store-{store}")).unwrap().kill();
     }
 
@@ -177,6 +177,7 @@ fn a_region_goes_on_from_its_last_replica_although_that_missed_a_change_of_peers
     // The meta servers believe it, and add replicas again.
     real.0.add_store(5).unwrap();
     real.until("region consistency", "3 replicas");
+    real.until("doctor", "Nothing wrong");
     real.says("verify --store 1", 0, "All rows agree");
 }
 

@@ -33,3 +33,5 @@ mod sources;
 #[cfg(test)]
 #[path = "../../../inspect/tests/it/stores.rs"]
 mod stores;
+#[cfg(test)]
+mod ways_out;

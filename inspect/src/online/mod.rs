@@ -96,7 +96,7 @@ impl Session {
                 Ok(TokioIo::new(socket))
             }
         });
-        Session::open(dir.display().to_string(), timeout, async {
+        Session::open(dir.display().to_string(), None, timeout, async {
             Ok(Endpoint::from_static("http://localhost").connect_with_connector(connector).await?)
         })
     }
@@ -110,7 +110,20 @@ impl Session {
         tls: Option<ClientTlsConfig>,
         timeout: Duration,
     ) -> Result<Session, InspectError> {
-        Session::open(address.to_owned(), timeout, async {
+        Session::authorized(address, tls, None, timeout)
+    }
+
+    /// As [`remote`](Self::remote), with the `authorization` header that a cluster secret requires.
+    ///
+    /// # Errors
+    /// It cannot be reached, or refuses.
+    pub fn authorized(
+        address: &str,
+        tls: Option<ClientTlsConfig>,
+        authorization: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Session, InspectError> {
+        Session::open(address.to_owned(), authorization, timeout, async {
             let endpoint = match tls {
                 Some(tls) => {
                     Endpoint::from_shared(format!("https://{address}"))?.tls_config(tls)?
@@ -123,6 +136,7 @@ impl Session {
 
     fn open(
         place: String,
+        authorization: Option<&str>,
         timeout: Duration,
         channel: impl Future<Output = Result<Channel, Failed>>,
     ) -> Result<Session, InspectError> {
@@ -130,9 +144,12 @@ impl Session {
             let mut client =
                 InspectionClient::new(channel.await?).max_decoding_message_size(LARGEST);
             let (questions, mut asked) = mpsc::channel(1);
-            let answers = client
-                .session(futures_util::stream::poll_fn(move |cx| asked.poll_recv(cx)))
-                .await?;
+            let mut request =
+                tonic::Request::new(futures_util::stream::poll_fn(move |cx| asked.poll_recv(cx)));
+            if let Some(value) = authorization.and_then(|value| value.parse().ok()) {
+                request.metadata_mut().insert("authorization", value);
+            }
+            let answers = client.session(request).await?;
             Ok(Streams { questions, answers: answers.into_inner() })
         });
         let streams = streams.map_err(|error| error.of("a session", &place))?;

@@ -1,5 +1,7 @@
 //! Decisions as tables: records, a wish, and what becomes of it.
 
+mod safety;
+
 use neokv_encoding::epoch::Epoch;
 use neokv_encoding::meta::proto::{self, record::Kind};
 use neokv_encoding::meta::{Name, Stored};

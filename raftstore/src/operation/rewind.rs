@@ -19,9 +19,6 @@ use crate::error::StoreError;
 use crate::machine::StateMachine;
 use crate::region::Region;
 
-/// A clock that is ahead by less catches up by itself, in twice that time. Eras are few.
-const MIN_REWIND: Duration = Duration::from_secs(60);
-
 impl<M: StateMachine> Region<M> {
     /// How far the Region's time is ahead of this store's clock.
     pub fn clock_ahead(&self) -> Duration {
@@ -41,7 +38,7 @@ impl<M: StateMachine> Region<M> {
         if !self.is_serving() {
             return Err(self.not_serving().into());
         }
-        if ahead < MIN_REWIND {
+        if ahead < Duration::from_millis(hlc::MIN_REWIND_MS) {
             return Ok(Duration::ZERO);
         }
         if self.config.level.get() < level::CLOCK_REWIND {

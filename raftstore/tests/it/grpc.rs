@@ -312,3 +312,23 @@ async fn a_learner_catches_up_by_a_snapshot_and_becomes_a_voter() {
         member.close().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_message_before_the_handshake_is_refused_unread() {
+    use tonic::codegen::http::uri::PathAndQuery;
+
+    let addresses = AddressTable::new();
+    let member = Member::open(tempfile::tempdir().unwrap(), 1, &addresses).await;
+    let address = format!("http://{}", member.server.as_ref().unwrap().address());
+    let channel = tonic::transport::Endpoint::from_shared(address).unwrap().connect().await;
+    let mut client = tonic::client::Grpc::new(channel.unwrap());
+    client.ready().await.unwrap();
+    let (path, codec) = (
+        PathAndQuery::from_static("/neokv.transport.Stores/Lane"),
+        tonic_prost::ProstCodec::default(),
+    );
+    let request = tonic::Request::new(vec![0_u8; 9 << 10]);
+    let refusal = client.unary::<Vec<u8>, (), _>(request, path, codec).await.unwrap_err();
+    assert_eq!(refusal.message(), "the first message may have 8192 bytes");
+    member.close().await;
+}

@@ -29,7 +29,10 @@ pub struct Server {
 
 /// A command for `neokv` that inherits no configuration from whoever runs the tests.
 pub fn neokv(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_neokv"));
+    isolated(Command::new(env!("CARGO_BIN_EXE_neokv")), args)
+}
+
+fn isolated(mut command: Command, args: &[&str]) -> Command {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("NEOKV_")) {
         command.env_remove(name);
     }
@@ -41,7 +44,12 @@ impl Server {
     /// Starts a server on `dir`, and on a free port unless `args` name one, and waits until it
     /// serves.
     pub fn start(dir: &Path, args: &[&str]) -> Server {
-        let mut command = neokv(&["--dir", dir.to_str().expect("UTF-8")]);
+        Server::start_as(Command::new(env!("CARGO_BIN_EXE_neokv")), dir, args)
+    }
+
+    /// The same, by a command that executes `neokv` in its own process.
+    pub fn start_as(command: Command, dir: &Path, args: &[&str]) -> Server {
+        let mut command = isolated(command, &["--dir", dir.to_str().expect("UTF-8")]);
         if !args.contains(&"--port") {
             command.args(["--port", "0"]);
         }
@@ -59,6 +67,11 @@ impl Server {
         (server.port, server.tls_port) = ports(&ready)
             .unwrap_or_else(|| panic!("not ready; its log:\n{}", server.rest_of_log()));
         server
+    }
+
+    /// Its process id.
+    pub fn pid(&self) -> u32 {
+        self.child.id()
     }
 
     /// A new connection.

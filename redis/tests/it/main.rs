@@ -10,5 +10,6 @@ mod harness;
 #[cfg(test)]
 #[path = "../../../tests/tests/it/length.rs"]
 mod length;
+mod machine;
 mod server;
 mod tls;

@@ -170,6 +170,25 @@ fn a_tls_client_that_never_reads_is_closed() {
 }
 
 #[test]
+fn sighup_reloads_the_certificates_and_keeps_the_old_ones_if_the_new_are_unusable() {
+    let (old, new, dir) = (Files::new(), Files::new(), tempfile::tempdir().expect("a directory"));
+    let server = old.serve(dir.path(), false, &[]);
+    let trusts = |files: &Files| {
+        let mut stream = files.connect(&server, false);
+        stream.write_all(&command(&["PING"])).and_then(|()| stream.read_exact(&mut [0; 7])).is_ok()
+    };
+    std::fs::copy(new.path("cert.pem"), old.path("cert.pem")).expect("copy");
+    server.signal("HUP");
+    server.wait_for_log("SIGHUP");
+    assert!(trusts(&old) && !trusts(&new), "the key does not fit the certificate");
+    server.wait_for_log("failed to reload");
+    std::fs::copy(new.path("key.pem"), old.path("key.pem")).expect("copy");
+    server.signal("HUP");
+    server.wait_for_log("SIGHUP");
+    assert!(trusts(&new) && !trusts(&old));
+}
+
+#[test]
 fn a_client_without_tls_is_told_so() {
     let (files, dir) = (Files::new(), tempfile::tempdir().expect("a directory"));
     let server = files.serve(dir.path(), false, &[]);

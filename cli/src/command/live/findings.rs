@@ -1,10 +1,13 @@
 //! `doctor` of a live cluster: what follows from what the meta servers know.
 
+use neokv_encoding::hlc::MIN_REWIND_MS;
 use neokv_encoding::raft::PeerRole;
 use neokv_inspect::doctor::{Finding, Severity};
 use neokv_meta::api::{DescribeReply, DescribedStore, StatusReply};
+use neokv_meta::decide::recovery::is_lost;
 use neokv_meta::registry::MetaError;
 
+use super::level::Levels;
 use super::regions::{self, Region};
 use crate::output::amount::{Age, Size};
 
@@ -12,15 +15,24 @@ use crate::output::amount::{Age, Size};
 /// long before the meta servers act.
 const SILENT_MS: u64 = 5000;
 
-/// Meta servers that do not answer.
-pub(super) fn of_servers(asked: &[(&str, Result<StatusReply, MetaError>)]) -> Vec<Finding> {
-    let next = "start it; if its directory is lost, start a new one with neometa --replace";
-    let silent = asked.iter().filter(|(_, status)| status.is_err());
-    silent
-        .map(|(address, _)| {
-            Severity::Warning.finding(format!("the meta server at {address} does not answer"), next)
-        })
-        .collect()
+/// Meta servers that do not answer, or must not lead.
+pub(super) fn of_servers(asked: &[(String, Result<StatusReply, MetaError>)]) -> Vec<Finding> {
+    let of_server = |(address, status): &(String, Result<StatusReply, MetaError>)| match status {
+        Err(_) => Some(Severity::Warning.finding(
+            format!("the meta server at {address} does not answer"),
+            "start it; if its directory is lost, start a new one with neometa --replace",
+        )),
+        Ok(status) => ineligible(&format!("meta server {}", status.id), &status.ineligible),
+    };
+    asked.iter().filter_map(of_server).collect()
+}
+
+/// A server that has given up leading, with the cause in its own words.
+fn ineligible(name: &str, why: &str) -> Option<Finding> {
+    let why = why.replace("this store's", "its");
+    let next = "repair that machine's clock or disk; the server then leads again by itself";
+    let finding = Severity::Warning.finding(format!("{name} leads nothing: {why}"), next);
+    (!why.is_empty()).then_some(finding)
 }
 
 /// What is wrong with stores and Regions.
@@ -33,15 +45,18 @@ pub(super) fn of_cluster(known: &DescribeReply) -> Vec<Finding> {
         let next = format!("start stores: it begins when {wanted} have joined");
         findings.push(Severity::Error.finding("the cluster does not serve yet", next));
     }
-    findings.extend(known.stores.iter().filter_map(of_store));
+    findings.extend(known.stores.iter().flat_map(|it| [of_store(it), of_health(it)]).flatten());
+    findings.extend(of_level(&Levels::new(known)));
     // One dead store troubles many Regions alike: that is one finding.
     let mut alike: Vec<(Finding, Vec<String>)> = Vec::new();
     for region in &regions {
-        let Some(finding) = of_region(region, &known.stores, wanted) else { continue };
-        let id = region.descriptor.id.to_string();
-        match alike.iter_mut().find(|(other, _)| *other == finding) {
-            Some((_, ids)) => ids.push(id),
-            None => alike.push((finding, vec![id])),
+        let found = [of_region(region, &known.stores, wanted), of_clock(region)];
+        for finding in found.into_iter().flatten() {
+            let id = region.descriptor.id.to_string();
+            match alike.iter_mut().find(|(other, _)| *other == finding) {
+                Some((_, ids)) => ids.push(id),
+                None => alike.push((finding, vec![id])),
+            }
         }
     }
     findings.extend(alike.into_iter().map(|(finding, ids)| {
@@ -55,11 +70,21 @@ fn of_store(store: &DescribedStore) -> Option<Finding> {
     let DescribedStore { id, silent_ms, replicas, capacity, used, .. } = *store;
     let wishes = store.store.as_ref().filter(|wishes| !wishes.left)?;
     let free = capacity.saturating_sub(used);
+    let retire = format!("neoctl store drain {id} -w");
     Some(if wishes.drain && replicas == 0 {
         Severity::Note
             .finding(format!("store {id} is drained"), format!("neoctl store remove {id} -w"))
+    } else if !store.stale.is_empty() {
+        let next = format!(
+            "start it on its current directory; if that is gone, start it on an empty one, where \
+             it joins as a new store, and {retire}"
+        );
+        Severity::Error.finding(format!("store {id} was refused: {}", store.stale), next)
     } else if silent_ms >= SILENT_MS {
-        let next = format!("start it; if it is lost, add another and neoctl store drain {id} -w");
+        let next = match replicas {
+            0 => format!("it holds no replica; if it is gone for good, {retire}"),
+            _ => format!("start it; if it is lost, add another and {retire}"),
+        };
         Severity::Warning
             .finding(format!("store {id} has been silent for {}", Age(silent_ms)), next)
     } else if free < capacity / 10 {
@@ -73,20 +98,78 @@ fn of_store(store: &DescribedStore) -> Option<Finding> {
     })
 }
 
+/// What a running store reports about its own clock and disk.
+fn of_health(store: &DescribedStore) -> Option<Finding> {
+    let (id, health) = (store.id, store.health.as_ref().filter(|_| is_heard(store))?);
+    let found = ineligible(&format!("store {id}"), &health.ineligible);
+    if health.clock_offset_ms == 0 {
+        return found;
+    }
+    let side = if health.clock_offset_ms > 0 { "ahead of" } else { "behind" };
+    let by = Age(health.clock_offset_ms.unsigned_abs());
+    let offset = format!("{by} {side} the meta leader's");
+    Some(match found {
+        Some(found) => Finding { what: format!("{} ({offset})", found.what), ..found },
+        None => Severity::Warning.finding(
+            format!("the clock of store {id} is {offset}"),
+            "synchronise the clocks of all machines, the meta servers' too",
+        ),
+    })
+}
+
+/// An upgrade that is not finished.
+fn of_level(levels: &Levels) -> Option<Finding> {
+    let Levels { level, target_level, supported_level, obstacles } = levels;
+    let (what, next) = if target_level > level {
+        let what = format!("format level {target_level} waits for stores to confirm it");
+        (what, "start the silent stores, or remove them".to_owned())
+    } else if supported_level > level {
+        let what =
+            format!("the format level is {level}, and all servers support {supported_level}");
+        (what, format!("when no roll-back is needed: neoctl meta level {supported_level} -w"))
+    } else if !obstacles.is_empty() {
+        let what = format!("the format level stays at {level}: {}", obstacles.join("; "));
+        (what, "upgrade the remaining servers, one at a time".to_owned())
+    } else {
+        return None;
+    };
+    Some(Severity::Note.finding(what, next))
+}
+
+fn of_clock(region: &Region) -> Option<Finding> {
+    let what = format!("the clock is {} ahead, so keys expire early", Age(region.clock_ahead_ms));
+    let next = "correct the machines' clocks, then neoctl region rewind-clock -w";
+    (region.clock_ahead_ms >= MIN_REWIND_MS).then(|| Severity::Error.finding(what, next))
+}
+
+fn is_heard(store: &DescribedStore) -> bool {
+    store.silent_ms < SILENT_MS && store.store.as_ref().is_some_and(|it| !it.left)
+}
+
 /// The worst that is true of a Region.
 fn of_region(region: &Region, stores: &[DescribedStore], wanted: u32) -> Option<Finding> {
-    let is_heard = |id| stores.iter().any(|store| store.id == id && store.silent_ms < SILENT_MS);
+    let store = |id| stores.iter().find(|store| store.id == id);
+    let reports = |id| store(id).is_some_and(is_heard);
+    let is_gone = |id| store(id).and_then(|it| it.store.as_ref()).is_some_and(is_lost);
     let voters = region.descriptor.peers.iter().filter(|peer| peer.role != PeerRole::Learner);
-    let (all, heard) = (voters.clone().count(), voters.filter(|peer| is_heard(peer.store)).count());
+    let voters: Vec<u64> = voters.map(|peer| peer.store).collect();
+    let (all, heard) = (voters.len(), voters.iter().filter(|id| reports(**id)).count());
+    let lost: Vec<String> = voters.iter().filter(|id| is_gone(**id)).map(u64::to_string).collect();
     let see = "neoctl region list shows what moves, and what has to wait";
-    Some(if heard * 2 <= all {
+    Some(if lost.len() * 2 >= all {
+        let what = format!("{} of {all} voters are on lost stores", lost.len());
+        Severity::Error.finding(what, format!("neoctl recover plan --lost {}", lost.join(",")))
+    } else if heard * 2 <= all {
         let what = format!("{heard} of {all} voters report, which is no majority");
         Severity::Error.finding(what, "start the silent stores; do not empty their directories")
-    } else if !region.leader_store().is_some_and(is_heard) {
+    } else if !region.leader_store().is_some_and(reports) {
         let next = "ask again in some seconds; then check that the stores reach each other";
         Severity::Error.finding("no leader reports", next)
     } else if heard < wanted as usize {
         Severity::Warning.finding(format!("{heard} voters report, and {wanted} are wanted"), see)
+    } else if let Some(store) = region.stuck.iter().find(|id| reports(**id)) {
+        let what = format!("the replica on store {store} does not catch up, although it runs");
+        Severity::Warning.finding(what, "read its log, and check that the stores reach each other")
     } else if !region.pending.is_empty() {
         Severity::Note.finding("a replica lacks entries", see)
     } else if !region.news().is_empty() {
@@ -101,16 +184,16 @@ mod tests {
     use neokv_encoding::raft::Peer;
     use neokv_encoding::region::{Descriptor, Epoch, RegionState};
     use neokv_encoding::slot::SlotRange;
-    use neokv_meta::api::DescribedRegion;
+    use neokv_meta::api::{DescribedRegion, Health};
 
     use super::*;
 
-    /// The findings about two Regions on three stores, led by store 1.
-    fn found(silent: &[u64]) -> Vec<String> {
+    /// The findings about two Regions on three stores, led by store 1, after a change.
+    fn examine(change: impl FnOnce(&mut DescribeReply)) -> Vec<Finding> {
         let store = |id| DescribedStore {
             id,
             store: Some(Default::default()),
-            silent_ms: if silent.contains(&id) { 7000 } else { 0 },
+            replicas: 2,
             ..Default::default()
         };
         let region = |id| {
@@ -128,23 +211,72 @@ mod tests {
         let (stores, regions) = ([1, 2, 3].map(store).into(), [4, 8].map(region).into());
         let mut known = DescribeReply { stores, regions, ..Default::default() };
         known.cluster.get_or_insert_default().replicas = 3;
-        of_cluster(&known).iter().map(|it| format!("{}: {}", it.severity.name(), it.what)).collect()
+        change(&mut known);
+        of_cluster(&known)
+    }
+
+    fn found(change: impl FnOnce(&mut DescribeReply)) -> Vec<String> {
+        examine(change).iter().map(|it| format!("{}: {}", it.severity.name(), it.what)).collect()
+    }
+
+    fn silent(ids: &[usize]) -> Vec<String> {
+        found(|known| ids.iter().for_each(|id| known.stores[id - 1].silent_ms = 7000))
     }
 
     #[test]
     fn silent_stores_are_told_with_what_they_cost() {
-        assert_eq!(found(&[]), [""; 0]);
+        assert_eq!(silent(&[]), [""; 0]);
         assert_eq!(
-            found(&[3]),
+            silent(&[3]),
             [
                 "warning: store 3 has been silent for 7 s",
                 "warning: Regions 4, 8: 2 voters report, and 3 are wanted"
             ]
         );
-        assert_eq!(found(&[1])[1], "error: Regions 4, 8: no leader reports");
+        assert_eq!(silent(&[1])[1], "error: Regions 4, 8: no leader reports");
         assert_eq!(
-            found(&[2, 3])[2],
+            silent(&[2, 3])[2],
             "error: Regions 4, 8: 1 of 3 voters report, which is no majority"
+        );
+    }
+
+    #[test]
+    fn nobody_is_told_to_start_a_lost_store() {
+        let found = examine(|known| {
+            known.stores[1..].iter_mut().for_each(|it| it.store.as_mut().unwrap().left = true);
+        });
+        let [Finding { what, next, .. }] = &found[..] else { panic!("{found:?}") };
+        assert_eq!(what, "Regions 4, 8: 2 of 3 voters are on lost stores");
+        assert_eq!(next, "neoctl recover plan --lost 2,3");
+    }
+
+    #[test]
+    fn what_heartbeats_hide_is_named() {
+        let health = |health: Health| found(|known| known.stores[2].health = Some(health));
+        assert_eq!(
+            health(Health { clock_offset_ms: -7000, ..Default::default() }),
+            ["warning: the clock of store 3 is 7 s behind the meta leader's"]
+        );
+        assert_eq!(
+            health(Health {
+                ineligible: "this store's disk has stalled".into(),
+                ..Default::default()
+            }),
+            ["warning: store 3 leads nothing: its disk has stalled"]
+        );
+        assert_eq!(
+            found(|known| known.stores[2].stale = "it is stale".into()),
+            ["error: store 3 was refused: it is stale"]
+        );
+        assert_eq!(
+            found(|known| known.regions[0].stuck = vec![7]),
+            ["warning: Region 4: the replica on store 3 does not catch up, although it runs"]
+        );
+        let ahead = found(|known| known.regions[1].clock_ahead_ms = MIN_REWIND_MS);
+        assert!(ahead[0].starts_with("error: Region 8: the clock is "), "{ahead:?}");
+        assert_eq!(
+            found(|known| known.supported_level = 3),
+            ["note: the format level is 2, and all servers support 3"]
         );
     }
 }

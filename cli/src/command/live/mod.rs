@@ -14,6 +14,9 @@
 //! | `stores` | stores, and what is wished of them |
 //! | `servers` | the meta servers themselves |
 //! | `settings` | how replicas are placed |
+//! | `level` | the format level |
+//! | `rebuild` | new meta servers take over a cluster |
+//! | `rewind` | clocks of Regions go back |
 //! | `operators` | changes of Regions that are under way |
 //! | `namespaces` | parts of the keyspace that do not see each other |
 //! | `tso` | a timestamp |
@@ -22,10 +25,13 @@
 
 mod consistency;
 mod findings;
+mod level;
 mod namespaces;
 mod operators;
 mod plan;
+mod rebuild;
 mod regions;
+mod rewind;
 mod servers;
 mod settings;
 mod stores;
@@ -80,6 +86,26 @@ pub fn consistency(
     let (cluster, known, header) = describe(args, environment)?;
     let compared = consistency::Compared::ask(&cluster, &known, id, environment)?;
     print(&compared, Some(&header), &args.output, environment)
+}
+
+/// `region rewind-clock`.
+///
+/// # Errors
+/// There is no answer.
+pub fn rewind_clock(
+    args: &Args,
+    id: Option<u64>,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let (cluster, known, header) = describe(args, environment)?;
+    let (regions, mut rewound) = (rewind::choose(&known, id)?, rewind::Rewound::default());
+    if !regions.is_empty() {
+        let Some(token) = allow(args, &rewind::plan(&regions), &header, environment)? else {
+            return Ok(Exit::Ok);
+        };
+        rewound = rewind::Rewound::ask(&cluster, &known, &regions, &token);
+    }
+    print(&rewound, Some(&header), &args.output, environment)
 }
 
 /// Begins an operator.
@@ -153,7 +179,7 @@ pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Resu
         Meta::Members => {
             let cluster = open(args)?;
             let header = header(&cluster, None, environment);
-            let members = servers::Members::new(cluster.statuses());
+            let members = servers::Members::new(cluster.all_statuses());
             print(&members, Some(&header), &args.output, environment)
         }
         Meta::Operators => answer(args, environment, |known| Ok(operators::Operators::new(known))),
@@ -178,6 +204,16 @@ pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Resu
             }
             answer(args, environment, settings::Settings::find)
         }
+        &Meta::Level { to } => format_level(args, to, environment),
+        Meta::Rebuild { source } => {
+            let rebuilt = rebuild::Rebuilt::read(source, environment.now_ms)?;
+            let (cluster, _, header) = describe(args, environment)?;
+            let Some(token) = allow(args, &rebuilt.plan(), &header, environment)? else {
+                return Ok(Exit::Ok);
+            };
+            cluster.change(Change::Rebuild(rebuilt.request()), token)?;
+            answer(args, environment, |_| Ok(rebuilt))
+        }
         &Meta::Cancel { region } => {
             let (cluster, known, header) = describe(args, environment)?;
             let cancelled = operators::Cancelled::find(&known, region)?;
@@ -189,6 +225,23 @@ pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Resu
             print(&cancelled, Some(&header), &args.output, environment)
         }
     }
+}
+
+/// `meta level`.
+fn format_level(
+    args: &Args,
+    to: Option<u32>,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    if let Some(to) = to {
+        let (cluster, known, header) = describe(args, environment)?;
+        let Some(token) = allow(args, &level::plan(&known, to)?, &header, environment)? else {
+            return Ok(Exit::Ok);
+        };
+        cluster.change(Change::RaiseLevel(to), token)?;
+        level::wait_active(&cluster, args.target.cluster.timeout)?;
+    }
+    answer(args, environment, |known| Ok(level::Levels::new(known)))
 }
 
 /// Commands about namespaces.
@@ -258,7 +311,7 @@ pub fn slot_map(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, 
 pub fn doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
     let cluster = open(args)?;
     let known = cluster.describe();
-    let mut found = findings::of_servers(&cluster.statuses());
+    let mut found = findings::of_servers(&cluster.all_statuses());
     match &known {
         Ok(known) => found.extend(findings::of_cluster(known)),
         Err(error) => found.push(doctor::failure(error)),

@@ -28,6 +28,10 @@ pub(super) struct Region {
     bytes: u64,
     /// Peers that have not caught up.
     pub(super) pending: BTreeSet<u64>,
+    /// The stores of those that have not for too long.
+    pub(super) stuck: Vec<u64>,
+    /// How far its clock is ahead of its leader's.
+    pub(super) clock_ahead_ms: u64,
     /// Why it is being changed.
     changing: Option<String>,
     /// Why a change has to wait.
@@ -40,7 +44,10 @@ impl Region {
             .map_err(|why| format!("a Region cannot be read: {why}"))?;
         let operator = known.operators.iter().find(|operator| operator.region == descriptor.id);
         let reason = operator.and_then(|operator| operator.operator.as_ref());
+        let stuck = descriptor.peers.iter().filter(|peer| region.stuck.contains(&peer.id));
         Ok(Region {
+            stuck: stuck.map(|peer| peer.store).collect(),
+            clock_ahead_ms: region.clock_ahead_ms,
             leader: (region.leader != 0).then_some(region.leader),
             bytes: region.bytes,
             pending: region.pending.iter().copied().collect(),

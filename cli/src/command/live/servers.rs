@@ -81,18 +81,18 @@ impl Members {
             members,
             ..Default::default()
         };
-        Ok(Members::new(vec![(&source.place, Ok(own))]))
+        Ok(Members::new(vec![(source.place.clone(), Ok(own))]))
     }
 
-    pub(super) fn new(asked: Vec<(&str, Result<StatusReply, MetaError>)>) -> Members {
+    pub(super) fn new(asked: Vec<(String, Result<StatusReply, MetaError>)>) -> Members {
         let replies = || asked.iter().filter_map(|(_, answer)| answer.as_ref().ok());
         let mut not_asked: Vec<Number> =
             replies().flat_map(|status| &status.members).copied().map(Number).collect();
         not_asked.sort_unstable();
         not_asked.dedup();
         not_asked.retain(|id| replies().all(|status| status.id != id.0));
-        let server = |(address, answer): &(&str, Result<StatusReply, MetaError>)| MemberView {
-            address: (*address).to_owned(),
+        let server = |(address, answer): &(String, Result<StatusReply, MetaError>)| MemberView {
+            address: address.clone(),
             status: answer.as_ref().ok().map(StatusView::from),
             why: answer.as_ref().err().map(|error| match error {
                 MetaError::Unreachable { why } => format!("cannot be reached: {why}"),
@@ -161,8 +161,8 @@ mod tests {
         };
         let why = "Connection refused".to_owned();
         let members = Members::new(vec![
-            ("a:8010", Ok(leader)),
-            ("b:8010", Err(MetaError::Unreachable { why })),
+            ("a:8010".into(), Ok(leader)),
+            ("b:8010".into(), Err(MetaError::Unreachable { why })),
         ]);
         assert!(members.is_negative());
         let mut page = Page::new(usize::MAX, Paint::new(false));

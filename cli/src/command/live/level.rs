@@ -1,0 +1,82 @@
+//! `meta level`: the cluster's format level, and what keeps it from being raised.
+
+use std::time::{Duration, Instant};
+
+use neokv_encoding::level;
+use neokv_meta::api::DescribeReply;
+use serde::Serialize;
+
+use crate::cluster::Cluster;
+use crate::error::CliError;
+use crate::guard::Plan;
+use crate::output::Answer;
+use crate::output::table::Page;
+
+/// How often a raise is checked for completion.
+const POLL: Duration = Duration::from_millis(100);
+
+/// The format levels of a cluster.
+#[derive(Debug, Serialize)]
+pub(super) struct Levels {
+    /// The active level.
+    pub(super) level: u32,
+    /// The level that the directories are being raised to; else the active one.
+    pub(super) target_level: u32,
+    /// The highest level that every server is known to support.
+    pub(super) supported_level: u32,
+    /// The servers that hold it below the meta leader's, a sentence each.
+    pub(super) obstacles: Vec<String>,
+}
+
+impl Levels {
+    pub(super) fn new(known: &DescribeReply) -> Levels {
+        let cluster = known.cluster.clone().unwrap_or_default();
+        let level = level::of_field(cluster.level);
+        let target_level = level::of_field(cluster.target_level).max(level);
+        let supported_level = known.supported_level.max(target_level);
+        Levels { level, target_level, supported_level, obstacles: known.level_obstacles.clone() }
+    }
+}
+
+/// The plan for a raise. An older meta server would not understand the request.
+pub(super) fn plan(known: &DescribeReply, to: u32) -> Result<Plan, CliError> {
+    if known.supported_level == 0 {
+        return Err(CliError::NotAllowed {
+            what: "the format level cannot be raised",
+            why: "the meta leader runs a release without format levels".into(),
+            hint: "upgrade the meta servers, then the stores",
+        });
+    }
+    let effect = format!("raise the format level to {to}; older releases cannot run afterwards");
+    Ok(Plan::removal(effect, to.into()))
+}
+
+/// Waits until every store has confirmed the target level, but no longer than `timeout`.
+pub(super) fn wait_active(cluster: &Cluster, timeout: Duration) -> Result<(), CliError> {
+    let began = Instant::now();
+    loop {
+        let levels = Levels::new(&cluster.describe()?);
+        if levels.level == levels.target_level || began.elapsed() >= timeout {
+            return Ok(());
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+impl Answer for Levels {
+    const SCHEMA: &'static str = "cluster-meta-level";
+
+    fn page(&self, page: &mut Page) {
+        let Levels { level, target_level, supported_level, obstacles } = self;
+        page.text(&format!("The format level is {level}."));
+        if target_level > level {
+            page.text(&format!("Level {target_level} becomes active when every store has it."));
+        } else if supported_level > level {
+            page.text(&format!(
+                "Every server supports level {supported_level}: neoctl meta level \
+                 {supported_level} -w raises it, for good."
+            ));
+        }
+        obstacles.iter().for_each(|why| page.text(&format!("It cannot be raised yet: {why}.")));
+    }
+}

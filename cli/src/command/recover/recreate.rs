@@ -1,0 +1,94 @@
+//! `recover recreate`: empty Regions take the slots of those that have lost every replica.
+
+use neokv_encoding::region::Descriptor;
+use neokv_meta::api::DeclareLost;
+use serde::Serialize;
+
+use super::listed;
+use crate::args::Args;
+use crate::cluster::Cluster;
+use crate::code::Exit;
+use crate::command::allow;
+use crate::command::region::SlotsView;
+use crate::environment::Environment;
+use crate::error::CliError;
+use crate::guard::Plan;
+use crate::output::json::Number;
+use crate::output::listing::{self, Listed, cells};
+use crate::output::table::Page;
+use crate::output::{Answer, print};
+use crate::survey::Survey;
+
+/// The Regions that were given up.
+#[derive(Serialize)]
+struct Recreated {
+    regions: Vec<GoneRegion>,
+}
+
+#[derive(Serialize)]
+struct GoneRegion {
+    region: Number,
+    slots: SlotsView,
+    #[serde(skip)]
+    descriptor: Descriptor,
+}
+
+/// Whether all replicas of a Region are on lost stores.
+pub(super) fn is_gone(region: &Descriptor, lost: &[u64]) -> bool {
+    region.peers.iter().all(|peer| lost.contains(&peer.store))
+}
+
+pub(super) fn run(
+    args: &Args,
+    cluster: &Cluster,
+    survey: &Survey,
+    lost: &[u64],
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let all = survey.regions.values().map(|region| &region.descriptor);
+    let gone: Vec<&Descriptor> = all.filter(|region| is_gone(region, lost)).collect();
+    if !gone.is_empty() {
+        let recreate: Vec<u64> = gone.iter().map(|region| region.id).collect();
+        let ids = listed(recreate.iter().copied());
+        let effect = format!(
+            "give up all keys of Regions {ids}, and refuse the stores {} from now on",
+            listed(lost.iter().copied())
+        );
+        let plan = Plan { effect, confirmation: Some(ids) };
+        let Some(token) = allow(args, &plan, &survey.header(), environment)? else {
+            return Ok(Exit::Ok);
+        };
+        cluster.declare_lost(DeclareLost { stores: lost.to_vec(), recreate }, &token)?;
+    }
+    let view = |descriptor: &Descriptor| GoneRegion {
+        region: Number(descriptor.id),
+        slots: descriptor.slots.into(),
+        descriptor: descriptor.clone(),
+    };
+    let recreated = Recreated { regions: gone.into_iter().map(view).collect() };
+    print(&recreated, Some(&survey.header()), &args.output, environment)
+}
+
+impl Listed for GoneRegion {
+    const SCHEMA: &'static str = Recreated::SCHEMA;
+    const TITLES: &'static [&'static str] = &[">lost Region", "slots that are empty now"];
+    const NONE: &'static str = "Every Region has a replica left: see neoctl recover plan.";
+    const REMARK: &'static str = "";
+
+    fn cells(&self) -> Vec<String> {
+        cells(&[&self.region, &self.descriptor.slots])
+    }
+}
+
+impl Answer for Recreated {
+    const SCHEMA: &'static str = "recover-recreate";
+    const ROWS: Option<&'static str> = Some("regions");
+
+    fn page(&self, page: &mut Page) {
+        listing::table(&self.regions, page);
+    }
+
+    fn is_negative(&self) -> bool {
+        self.regions.is_empty()
+    }
+}
