@@ -40,8 +40,10 @@ pub struct Cluster {
     pub regions: BTreeMap<u64, Region>,
     /// Regions that an operator works on: no rule proposes anything for them.
     pub busy: BTreeSet<u64>,
-    /// Peers that have stopped for good or do not catch up, on stores that run.
+    /// Peers that have stopped for good, and learners that do not catch up, on stores that run.
     pub failed: BTreeSet<u64>,
+    /// Voters that do not catch up. They still vote, so their replacement comes first.
+    pub lagging: BTreeSet<u64>,
     /// Pairs of Region and store: the Region's leader has lately failed to reach the store.
     pub avoided: BTreeSet<(u64, u64)>,
     /// What is wanted.

@@ -36,6 +36,7 @@ struct Trouble {
     /// Whether it has been unreachable for longer than a restart takes.
     is_stuck: bool,
     has_failed: bool,
+    is_voter: bool,
 }
 
 /// All replicas that are behind.
@@ -77,15 +78,19 @@ impl Lag {
             let has_failed =
                 is_cut_off || now.saturating_sub(behind_since) >= settings.down_after + fill;
             let is_stuck = is_stuck || has_failed;
-            let trouble = Trouble { behind_since, unreachable_since, is_stuck, has_failed };
+            let is_voter = peer.role != PeerRole::Learner;
+            let trouble =
+                Trouble { behind_since, unreachable_since, is_stuck, has_failed, is_voter };
             self.troubles.entry(region).or_default().insert(peer.id, trouble);
         }
     }
 
-    /// The peers that should be replaced.
-    pub(crate) fn failed(&self) -> impl Iterator<Item = u64> {
+    /// The voters, or the learners, that should be replaced.
+    pub(crate) fn failed(&self, voters: bool) -> impl Iterator<Item = u64> {
         let troubles = self.troubles.values().flatten();
-        troubles.filter(|(_, trouble)| trouble.has_failed).map(|(peer, _)| *peer)
+        troubles
+            .filter(move |(_, it)| it.has_failed && it.is_voter == voters)
+            .map(|(peer, _)| *peer)
     }
 
     /// The peers of a Region that an operator should hear of.
@@ -123,9 +128,15 @@ mod tests {
             (PeerRole::Voter, true, down_after),
             (PeerRole::Voter, false, down_after + fill),
         ] {
-            assert_eq!(after(role, is_unreachable, limit / 2).failed().count(), 0);
+            assert_eq!(
+                after(role, is_unreachable, limit / 2).failed(role == PeerRole::Voter).count(),
+                0
+            );
             let lag = after(role, is_unreachable, limit);
-            assert_eq!((lag.failed().collect(), lag.stuck(4)), (vec![7], vec![7]));
+            assert_eq!(
+                (lag.failed(role == PeerRole::Voter).collect(), lag.stuck(4)),
+                (vec![7], vec![7])
+            );
             assert_eq!(lag.avoided().contains(&(4, 3)), is_unreachable);
         }
     }

@@ -207,7 +207,8 @@ impl Reports {
             stores,
             regions: regions.collect(),
             busy: records.operators().map(|(region, _)| region).collect(),
-            failed: stopped.chain(self.lag.failed()).collect(),
+            failed: stopped.chain(self.lag.failed(false)).collect(),
+            lagging: self.lag.failed(true).collect(),
             avoided: self.lag.avoided(),
             settings,
         }

@@ -13,8 +13,9 @@
 //! meta servers collect them.
 //!
 //! A store that a witness rejects is *stale*: it records that and stops. Where the meta servers can
-//! vouch, a restarted store also neither votes nor campaigns until they have, or until every other
-//! voter of the Region has: one of those has seen each of its promises.
+//! vouch, a restarted store also neither votes, campaigns nor answers a leader until they have, or
+//! until every other voter of the Region has: one of those has seen each of its promises. Until then
+//! its frames carry no sequence number, so a copy that one witness admits leaves no mark there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -69,6 +70,8 @@ pub struct Fence {
     /// The stores that have accepted this one's lineage.
     vouchers: Mutex<BTreeSet<u64>>,
     is_trusted: AtomicBool,
+    /// Whether this run has taken part in a Region.
+    has_voted: AtomicBool,
     file: StateFile,
     /// What the file holds; locked while it is written.
     saved: Mutex<LineageFile>,
@@ -78,12 +81,15 @@ pub struct Fence {
 #[derive(Debug)]
 pub(crate) struct Witnessed {
     run: Mark,
+    /// 0 until the run has promised anything.
     sequence: AtomicU64,
+    /// The mark that counts until then.
+    previous: Option<Mark>,
 }
 
 impl Witnessed {
-    fn new(run: Mark) -> Arc<Witnessed> {
-        Arc::new(Witnessed { sequence: AtomicU64::new(run.sequence), run })
+    fn new(run: Mark, previous: Option<Mark>) -> Arc<Witnessed> {
+        Arc::new(Witnessed { sequence: AtomicU64::new(run.sequence), run, previous })
     }
 
     /// A frame with this sequence number has arrived.
@@ -91,8 +97,11 @@ impl Witnessed {
         self.sequence.fetch_max(sequence, Ordering::AcqRel);
     }
 
-    fn mark(&self) -> Mark {
-        Mark { sequence: self.sequence.load(Ordering::Acquire), ..self.run }
+    fn mark(&self) -> Option<Mark> {
+        match self.sequence.load(Ordering::Acquire) {
+            0 => self.previous,
+            sequence => Some(Mark { sequence, ..self.run }),
+        }
     }
 }
 
@@ -132,7 +141,7 @@ impl Fence {
         saved.own = Some(own.clone());
         file.write(&saved)?;
         let marks = saved.witnessed.iter();
-        let witnessed = marks.filter_map(|one| Some((one.store, Witnessed::new(one.mark?))));
+        let witnessed = marks.filter_map(|one| Some((one.store, Witnessed::new(one.mark?, None))));
         Ok(Arc::new(Fence {
             own,
             sequence,
@@ -141,6 +150,7 @@ impl Fence {
             witnessed: Mutex::new(witnessed.collect()),
             vouchers: Mutex::default(),
             is_trusted: AtomicBool::new(accept_stale),
+            has_voted: AtomicBool::new(false),
             file,
             saved: Mutex::new(saved),
         }))
@@ -153,18 +163,20 @@ impl Fence {
 
     /// The state of this store's directory as of now.
     pub fn mark(&self) -> Mark {
-        self.own.mark(self.sequence())
+        self.own.mark(self.sequence.get())
     }
 
+    /// The sequence number for a frame.
     pub(crate) fn sequence(&self) -> u64 {
-        self.sequence.get()
+        if self.has_voted.load(Ordering::Acquire) { self.sequence.get() } else { 0 }
     }
 
     /// The newest marks that this store has seen of others.
     pub fn witnessed(&self) -> Vec<StoreMark> {
         let witnessed = self.witnessed.lock();
-        let marks = witnessed.iter().map(|(store, run)| (*store, Some(run.mark())));
-        marks.map(|(store, mark)| StoreMark { store, mark }).collect()
+        let marks =
+            witnessed.iter().map(|(store, run)| StoreMark { store: *store, mark: run.mark() });
+        marks.filter(|one| one.mark.is_some()).collect()
     }
 
     /// Lets this store vote without waiting for the other voters: the meta servers have accepted
@@ -180,9 +192,13 @@ impl Fence {
 
     /// Whether this store may vote in a Region whose other voters are on these stores.
     pub(crate) fn may_vote(&self, mut others: impl Iterator<Item = u64>) -> bool {
-        let vouchers = self.vouchers.lock();
-        self.stale.borrow().is_none()
-            && (self.is_trusted.load(Ordering::Acquire) || others.all(|it| vouchers.contains(&it)))
+        let is_confirmed = self.is_trusted.load(Ordering::Acquire)
+            || others.all(|store| self.vouchers.lock().contains(&store));
+        let may_vote = is_confirmed && self.stale.borrow().is_none();
+        if may_vote && !self.has_voted.load(Ordering::Acquire) {
+            self.has_voted.store(true, Ordering::Release);
+        }
+        may_vote
     }
 
     /// A witness has found this directory stale. The store never votes again.
@@ -241,18 +257,18 @@ impl Fence {
         let lineage = Lineage::decode(introduction).map_err(|_| refused("sent a bad lineage"))?;
         let run = lineage.mark(0);
         let mut witnessed = self.witnessed.lock();
+        let previous = witnessed.get(&store).and_then(|known| known.mark());
         match witnessed.get(&store) {
             Some(known) if known.run.is_same_run(&run) => return Ok(Some(Arc::clone(known))),
-            Some(known) if !lineage.contains(&known.mark()) => {
-                return Err(Rejection::Stale(stale_reason(store, &known.mark())));
+            _ if let Some(missing) = previous.filter(|mark| !lineage.contains(mark)) => {
+                return Err(Rejection::Stale(stale_reason(store, &missing)));
             }
             Some(known) if Arc::strong_count(known) > 1 => {
                 return Err(refused("is still connected from another process"));
             }
             _ => {}
         }
-        let sequence = lineage.runs.last().map_or(0, |run| run.first_sequence);
-        let new = Witnessed::new(Mark { sequence, ..run });
+        let new = Witnessed::new(run, previous);
         witnessed.insert(store, Arc::clone(&new));
         Ok(Some(new))
     }
@@ -285,6 +301,7 @@ mod tests {
     /// The store syncs a write and tells the witness.
     fn promise(engine: &Engine, fence: &Fence, witness: &Fence) {
         let connection = witness.admit(3, &fence.introduction()).unwrap().unwrap();
+        assert!(fence.may_vote(std::iter::empty()));
         let mut batch = engine.log_batch();
         batch.put(Family::RaftLog, b"entry", b"");
         engine.write_log(batch, Durability::Synced).unwrap();
@@ -321,6 +338,22 @@ mod tests {
         assert!(matches!(start(copy.path(), false).1, Err(FenceError::Stale(it)) if it == why));
         let accepted = start(copy.path(), true).1.unwrap();
         assert!(witness.admit(3, &accepted.introduction()).is_ok());
+    }
+
+    #[test]
+    fn an_unconfirmed_copy_leaves_no_mark_against_the_real_directory() {
+        let [store, copy, other] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+        let witness = start(other.path(), false).1.unwrap();
+        let (engine, restored) = start(copy.path(), false);
+        let mut batch = engine.log_batch();
+        batch.put(Family::RaftLog, b"entry", b"");
+        engine.write_log(batch, Durability::Synced).unwrap();
+        let restored = restored.unwrap();
+        let connection = witness.admit(3, &restored.introduction()).unwrap().unwrap();
+        assert!(!restored.may_vote([1].into_iter()));
+        connection.advance(restored.sequence());
+        drop(connection);
+        assert!(witness.admit(3, &start(store.path(), false).1.unwrap().introduction()).is_ok());
     }
 
     #[test]

@@ -43,6 +43,8 @@ pub(crate) struct Published {
     sole: AtomicBool,
     /// Whether `Inputs::suspended` is set, for those who must not take the lock.
     is_suspended: AtomicBool,
+    /// Whether the replica campaigns and replicates although it is suspended.
+    pub(crate) is_relay: AtomicBool,
     /// Index of the newest membership entry in the log: an older one that is applied later is
     /// ignored.
     membership: AtomicU64,
@@ -105,6 +107,7 @@ impl Published {
             serving: AtomicBool::new(false),
             sole: AtomicBool::new(start.sole),
             is_suspended: AtomicBool::new(false),
+            is_relay: AtomicBool::new(false),
             membership: AtomicU64::new(0),
             changes: AtomicUsize::new(0),
             inputs: Mutex::new(Inputs { applied_term: start.term, ..Inputs::default() }),

@@ -36,7 +36,7 @@ use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::Engine;
 use neokv_raftstore::inspection::Inspection;
-use neokv_raftstore::{ReadError, Region, Store, SyncMode};
+use neokv_raftstore::{ReadError, Region, Store, StoreError, SyncMode};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -293,11 +293,16 @@ async fn start_regions(
         store.bootstrap(descriptor).await?;
     }
     for region in store.regions() {
-        if region.descriptor().peers.len() == 1 {
-            region.wait_serving().await.map_err(|error: ReadError| NodeError::Region {
-                region: region.id(),
-                why: error.to_string(),
-            })?;
+        if region.descriptor().peers.len() != 1 {
+            continue;
+        }
+        // A store with a wrong clock goes on: it votes, and serves when the clock is right.
+        let monitor = store.config().monitor.as_ref();
+        let is_suspended = || monitor.is_some_and(|it| it.ineligible().is_some());
+        if let Err(error) = region.wait_serving().await
+            && (region.stopped().is_some() || !is_suspended())
+        {
+            return Err(NodeError::Region { region: region.id(), why: error.to_string() });
         }
     }
     Ok(())
@@ -314,8 +319,13 @@ async fn start_alone(store: &Store<RedisMachine>, config: &Config) -> Result<(),
     for region in store.regions() {
         let ahead = region.clock_ahead();
         if config.trust_clock {
-            region.rewind_clock().await?;
-        } else if ahead > Duration::from_secs(60) {
+            match region.rewind_clock().await {
+                Err(error @ StoreError::Refused { .. }) => {
+                    tracing::warn!(%error, ?ahead, "failed to rewind the clock; keys expire early");
+                }
+                rewound => drop(rewound?),
+            }
+        } else if ahead >= Duration::from_millis(neokv_encoding::hlc::MIN_REWIND_MS) {
             let what =
                 "the Region's clock is ahead, so keys expire early; --trust-clock rewinds it";
             tracing::warn!(region = region.id(), ?ahead, "{what}");

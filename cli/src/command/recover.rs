@@ -112,13 +112,13 @@ pub(super) fn run(
                 let Some(token) = allow(args, &plan, &survey.header(), environment)? else {
                     return Ok(Exit::Ok);
                 };
-                // First, so that no lost store can come back and lead beside this one. Meta servers
-                // without format levels do not know the request.
-                if known.supported_level != 0 {
-                    let lost = DeclareLost { stores: lost.clone(), recreate: Vec::new() };
-                    cluster.declare_lost(lost, &token)?;
-                }
-                apply(stopped, store, &regions, &token)?;
+                // Meta servers without format levels do not know the request.
+                let lost = DeclareLost { stores: lost.clone(), recreate: Vec::new() };
+                let fence = || match known.supported_level {
+                    0 => Ok(()),
+                    _ => cluster.declare_lost(lost, &token),
+                };
+                apply(stopped, store, &regions, &token, fence)?;
             }
             Recovery {
                 regions,
@@ -284,17 +284,20 @@ impl EndOfLog {
     }
 }
 
-/// Appends to the logs of all these Regions, in one synced write.
+/// Appends to the logs of all these Regions, in one synced write. `fence` runs just before it: late,
+/// because it cannot be undone, and first, so that no lost store can lead beside this one.
 fn apply(
     dir: &Path,
     store: u64,
     regions: &[LostRegion],
     token: &WriteToken,
+    fence: impl FnOnce() -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     // Read again under the lock: the store may have run while the user thought about it.
     let engine = maintenance::claim(dir, token)?;
     let (source, mut batch) = (Source::of_engine(&engine, 0)?, engine.log_batch());
     regions.iter().try_for_each(|region| append(&source, store, region, &mut batch))?;
+    fence()?;
     engine
         .write_log(batch, Durability::Synced)
         .map_err(|why| CliError::local("write to the log", why))

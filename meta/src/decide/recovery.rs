@@ -94,6 +94,13 @@ pub fn rebuild(draft: &mut Draft<'_>, source: &Records) -> Result<(), Refusal> {
             draft.put(name, kind);
         }
     }
+    // A store's routes omit lost stores, although descriptors may still name them.
+    for peer in source.regions().flat_map(|region| region.peers) {
+        if source.store(peer.store).is_none() {
+            let lost = proto::Store { left: true, ..Default::default() };
+            draft.put(Name::Store(peer.store), Kind::Store(lost));
+        }
+    }
     let peers = |region: Descriptor| region.peers.into_iter().map(|it| it.id).chain([region.id]);
     let used = source.regions().flat_map(peers).chain(source.stores().map(|(id, _)| id));
     let next = used.chain([source.next_id(), own.next_id()]).max().unwrap_or(0);

@@ -9,6 +9,7 @@
 //! ```
 //!
 //! The lost replica goes last: until its replacement votes it still counts, and it may come back.
+//! So does a voter that never catches up.
 //! One that has failed goes first: it will never vote again, and its store can take the new one.
 //! Regions with the fewest voters left come first.
 
@@ -40,7 +41,7 @@ pub fn propose(cluster: &Cluster, now: Duration) -> Found {
 }
 
 fn is_lost(cluster: &Counted<'_>, peer: &Peer, now: Duration) -> bool {
-    cluster.state(peer.store, now).is_lost()
+    cluster.state(peer.store, now).is_lost() || cluster.lagging.contains(&peer.id)
 }
 
 /// The voters that are not lost.
@@ -119,7 +120,10 @@ fn replace_lost(
     kept: usize,
     now: Duration,
 ) -> Result<Proposal, String> {
-    let wrong = cluster.describe(lost.store, now);
+    let wrong = match cluster.state(lost.store, now).is_lost() {
+        true => cluster.describe(lost.store, now),
+        false => format!("store {} does not catch up", lost.store),
+    };
     if kept >= cluster.settings.replicas {
         let why = format!("{wrong}; its replica goes, enough others vote");
         return Ok(Proposal::new(region, remove(cluster, region, lost, now)?, &why));

@@ -50,6 +50,18 @@ fn a_lost_replica_is_replaced() {
 }
 
 #[test]
+fn a_voter_that_never_catches_up_stays_until_its_replacement_votes() {
+    let steps = |stores: &str| {
+        let mut cluster = cluster(&format!("{stores}\nregion 7: 1* 2 3!"));
+        cluster.lagging.insert(703);
+        rules::repair::propose(&cluster, NOW).proposals.iter().map(show).collect::<String>()
+    };
+    assert_eq!(steps("store 1\nstore 2\nstore 3"), "");
+    let replaced = steps("store 1\nstore 2\nstore 3\nstore 4");
+    assert!(replaced.ends_with("> add 4, promote 4, remove 3\n"), "{replaced}");
+}
+
+#[test]
 fn the_lowest_id_decides_between_equals() {
     planned(
         "store 1

@@ -147,9 +147,13 @@ impl PeerConnection {
         self.events.exchanges.begin(self.peer, request, vote.leader_id.term, span)
     }
 
+    fn is_relay(&self) -> bool {
+        self.published.is_relay.load(std::sync::atomic::Ordering::Acquire)
+    }
+
     /// A suspended replica sends nothing, so that the others elect one of themselves.
     fn check_not_suspended(&self) -> Result<(), RPCError<TypeConfig>> {
-        let suspended = self.published.suspended();
+        let suspended = self.published.suspended().filter(|_| !self.is_relay());
         suspended.map_or(Ok(()), |why| Err(rpc_error(self.link.not_sent(why.why()))))
     }
 
@@ -180,7 +184,7 @@ impl PeerConnection {
         request: &VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.check_not_suspended()?;
-        self.link.check_candidacy().await.map_err(rpc_error)?;
+        self.link.check_candidacy(self.is_relay()).await.map_err(rpc_error)?;
         let asked = if kind == MessageKind::Vote { Request::Vote } else { Request::PreVote };
         let sent = self.begin(asked, &request.vote, [None, request.last_log_id]);
         let answer = self.link.ask(kind, wire::vote_out(request)).await;

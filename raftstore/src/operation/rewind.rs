@@ -20,9 +20,14 @@ use crate::machine::StateMachine;
 use crate::region::Region;
 
 impl<M: StateMachine> Region<M> {
-    /// How far the Region's time is ahead of this store's clock.
+    /// How far the Region's time is ahead of this machine's clock.
     pub fn clock_ahead(&self) -> Duration {
-        Duration::from_millis(self.clock.ahead_ms())
+        Duration::from_millis(self.clock.ahead_ms().saturating_add(self.store_ahead_ms()))
+    }
+
+    /// The store's clock follows a corrected wall clock only slowly.
+    fn store_ahead_ms(&self) -> u64 {
+        self.config.clock.offset_ms().min(0).unsigned_abs()
     }
 
     /// Takes the Region's time back to this store's, and returns by how much: zero if it was less
@@ -31,7 +36,7 @@ impl<M: StateMachine> Region<M> {
     /// # Errors
     ///
     /// [`StoreError::NotLeader`] if another replica leads. [`StoreError::Refused`] below format level
-    /// 3, and after [`hlc::MAX_ERA`] rewinds.
+    /// 3, after [`hlc::MAX_ERA`] rewinds, and while the store's own clock is ahead.
     pub async fn rewind_clock(&self) -> Result<Duration, StoreError> {
         let refused = |why: String| StoreError::Refused { region: self.id, why };
         let ahead = self.clock_ahead();
@@ -40,6 +45,11 @@ impl<M: StateMachine> Region<M> {
         }
         if ahead < Duration::from_millis(hlc::MIN_REWIND_MS) {
             return Ok(Duration::ZERO);
+        }
+        if self.store_ahead_ms() >= hlc::MIN_REWIND_MS {
+            let why = "the store still runs on the time from before its clock was set back; restart \
+                       the meta servers and then the stores, one at a time";
+            return Err(refused(why.into()));
         }
         if self.config.level.get() < level::CLOCK_REWIND {
             return Err(refused(format!("a rewind needs format level {}", level::CLOCK_REWIND)));

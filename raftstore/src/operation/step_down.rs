@@ -5,7 +5,11 @@
 //! a suspended leader also asks its best follower to campaign. It does so past its own Raft group,
 //! which may be waiting for the disk, and it changes nothing there: if nobody takes over and the
 //! store recovers, it goes on leading.
+//!
+//! Where the others are no quorum, a replica with a wrong clock is a *relay*: it still serves
+//! nothing, but may win an election and replicate its log, and then hands over.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -39,8 +43,11 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, monitor: Arc<Mon
         for region in inner.directory.all_living() {
             let was_suspended = region.published.suspended().is_some();
             region.update_suspension();
-            if let Some(why) = region.published.suspended().filter(|_| !was_suspended) {
+            let Some(why) = region.published.suspended() else { continue };
+            if !was_suspended {
                 region.proposer.give_up(why);
+            }
+            if !was_suspended || region.published.is_relay.load(Ordering::Acquire) {
                 let monitor = Arc::clone(&monitor);
                 inner.handle.spawn(async move { region.ask_to_take_over(&monitor, why).await });
             }
@@ -75,6 +82,11 @@ impl<M: StateMachine> Region<M> {
             *peer != self.peer && monitor.status(*store).is_some_and(|status| status.is_eligible)
         });
         let Some((to, store)) = healthy.max_by_key(|(peer, _)| matched(*peer)) else { return };
+        // A follower that lacks entries would lose without a third voter.
+        let is_behind = matched(to).map(|id| id.index) < metrics.last_log_index;
+        if is_behind && self.published.is_relay.load(Ordering::Acquire) {
+            return;
+        }
         self.published.events.hands_over(metrics.current_term, to, why.why());
         let request = wire::transfer_out(&TransferLeaderRequest::new(metrics.vote, to, None));
         let link = self.sender.link(to, store);

@@ -1,5 +1,7 @@
 //! When a replica must not lead.
 
+use std::sync::atomic::Ordering;
+
 use neokv_encoding::raft::PeerRole;
 
 use super::Region;
@@ -14,6 +16,12 @@ impl<M: StateMachine> Region<M> {
         let why = monitor.ineligible();
         let why = why.filter(|why| *why == Ineligible::WrongClock || self.can_be_spared(monitor));
         self.published.suspend(why);
+        // It may have the only log that can win an election. So it passes that on, without serving,
+        // and then hands over. Leases rule out that transfer.
+        let is_relay = why == Some(Ineligible::WrongClock)
+            && self.lease.is_none()
+            && !self.can_be_spared(monitor);
+        self.published.is_relay.store(is_relay, Ordering::Release);
     }
 
     /// Whether the other voters that are healthy make a quorum.

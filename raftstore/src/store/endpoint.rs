@@ -165,6 +165,16 @@ impl Handler {
     ) -> Result<Bytes, TransportError> {
         let raft = region.group().map_err(|error| self.refused(&error))?;
         match message.kind {
+            // An old copy has forgotten newer terms, and would make a quorum for a deposed leader.
+            MessageKind::Append
+            | MessageKind::Heartbeat
+            | MessageKind::SnapshotEnd
+            | MessageKind::Vote
+            | MessageKind::PreVote
+                if !region.sender.may_vote() =>
+            {
+                Err(self.refused(&"its directory is not confirmed to be current"))
+            }
             // From the leader.
             MessageKind::Append | MessageKind::Heartbeat => {
                 self.append(region, raft, message).await
@@ -283,9 +293,6 @@ impl Handler {
         if self.quiet && !request.leadership_transfer {
             let why = "it has just restarted and keeps an older promise";
             return Err(self.refused(&why));
-        }
-        if !region.sender.may_vote() {
-            return Err(self.refused(&"its directory is not confirmed to be current"));
         }
         let is_removed = region.has_removed(message.from, message.epoch);
         // A pre-vote changes nothing here.

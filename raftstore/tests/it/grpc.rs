@@ -9,7 +9,9 @@ use std::time::Duration;
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::slot::SlotRange;
 use neokv_raftstore::transport::grpc::{AddressTable, GrpcServer, GrpcSettings, GrpcTransport};
-use neokv_raftstore::{Config, ProposeError, Region, StoreError};
+use neokv_raftstore::clock::{SystemTimeSource, TimeSource};
+use neokv_raftstore::monitor::Monitor;
+use neokv_raftstore::{Clock, Config, ProposeError, Region, StoreError};
 
 use crate::node::{Node, region_on, write};
 use crate::threads::{assert_same, steady, until, wait_for};
@@ -331,4 +333,58 @@ async fn a_long_message_before_the_handshake_is_refused_unread() {
     let refusal = client.unary::<Vec<u8>, (), _>(request, path, codec).await.unwrap_err();
     assert_eq!(refusal.message(), "the first message may have 8192 bytes");
     member.close().await;
+}
+
+/// The machine's clocks, with the wall clock a year ahead.
+struct YearAhead;
+
+impl TimeSource for YearAhead {
+    fn wall_ms(&self) -> u64 {
+        SystemTimeSource.wall_ms() + 365 * 86_400_000
+    }
+
+    fn monotonic(&self) -> Duration {
+        SystemTimeSource.monotonic()
+    }
+}
+
+/// Stores compare clocks with each other and with a meta server. That of store 2 is wrong.
+fn with_clocks(config: &mut Config) {
+    steady(config);
+    if config.store_id == 2 {
+        config.clock = Clock::new(YearAhead);
+    }
+    let monitor = Monitor::new(config.clock.clone(), Duration::from_secs(5));
+    let watched = Arc::downgrade(config.monitor.insert(monitor));
+    tokio::spawn(async move {
+        while let Some(monitor) = watched.upgrade() {
+            monitor.compare_with_meta(monitor.clock().now_ms(), SystemTimeSource.wall_ms());
+            drop(monitor);
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_with_a_wrong_clock_never_serves_but_passes_its_log_on() {
+    let (addresses, mut members) = (AddressTable::new(), Vec::new());
+    for id in [2, 1, 3] {
+        let dir = tempfile::tempdir().unwrap();
+        members.push(Member::open_with(dir, id, &addresses, with_clocks).await);
+    }
+    for member in &members {
+        member.node.store.bootstrap(region_on(&[1, 2, 3])).await.unwrap();
+    }
+    let old = members.remove(leader(&members).await);
+    assert_ne!(old.id(), 2);
+    let behind = members.pop().unwrap();
+    let (id, dir) = (behind.id(), behind.close().await);
+    assert_eq!(old.node.add(1, 7).await, 7);
+    old.close().await;
+
+    // Only store 2 has that write, so only it can win an election.
+    members.push(Member::open_with(dir, id, &addresses, with_clocks).await);
+    assert_eq!(leader(&members).await, 1);
+    assert_eq!(members[1].node.add(1, 1).await, 8);
+    assert!(members[1].node.region().clock_ahead() < Duration::from_secs(60));
 }

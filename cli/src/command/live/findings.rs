@@ -138,7 +138,7 @@ fn of_level(levels: &Levels) -> Option<Finding> {
 
 fn of_clock(region: &Region) -> Option<Finding> {
     let what = format!("the clock is {} ahead, so keys expire early", Age(region.clock_ahead_ms));
-    let next = "correct the machines' clocks, then neoctl region rewind-clock -w";
+    let next = "correct the clocks, restart the servers, then neoctl region rewind-clock -w";
     (region.clock_ahead_ms >= MIN_REWIND_MS).then(|| Severity::Error.finding(what, next))
 }
 
