@@ -45,6 +45,21 @@ def attempt(client, steps, key):
     return True
 
 
+def check_keyspace(client):
+    """The client asks every master and combines the replies: each key comes once."""
+    keys = sorted(f"py-scan-{number}" for number in range(300))
+    for key in keys:
+        client.set(key, "v")
+    # A leader that moves between the first calls to two masters is seen twice or not at all.
+    for _ in range(10):
+        client.nodes_manager.initialize()
+        scanned = sorted(plain(list(client.scan_iter(match="py-scan-*", count=1000))))
+        listed = sorted(plain(client.keys("py-scan-*", target_nodes=RedisCluster.PRIMARIES)))
+        if scanned == listed == keys:
+            return
+    raise AssertionError(f"SCAN found {len(scanned)} of {len(keys)} keys, KEYS {len(listed)}")
+
+
 def main():
     host, port = sys.argv[1].rsplit(":", 1)
     with open(sys.argv[2], encoding="utf-8") as file:
@@ -61,6 +76,7 @@ def main():
     carry_out(client, table["write"], "py-last")
     for key in [*whole, "py-last"]:
         carry_out(client, table["look"], key)
+    check_keyspace(client)
     print(f"ok: {len(whole)} rounds, {disturbed} disturbed")
 
 

@@ -22,6 +22,8 @@ use neokv_resp::Reply;
 pub use self::sections::{InfoSource, SECTIONS, Section, render};
 use super::declare::{SessionCx, commands};
 use super::{Args, Command, CommandResult, args};
+use crate::facts::Facts;
+use crate::host::Host;
 
 /// INFO. CONFIG is in [`mod@config`].
 pub const COMMANDS: &[Command] = commands! { Server;
@@ -34,8 +36,17 @@ pub const COMMANDS: &[Command] = commands! { Server;
 };
 
 fn info(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
-    let facts = cx.host.facts(cx.session.namespace());
-    let source =
-        InfoSource { facts: &facts, settings: cx.host.settings(), identity: cx.host.identity() };
-    Ok(Reply::Verbatim("txt", render(&source, args::rest(args, 1)).into()))
+    Ok(reply(cx.host, &cx.host.facts(cx.session.namespace()), args))
+}
+
+/// The reply of INFO with these arguments.
+pub(crate) fn reply(host: &dyn Host, facts: &Facts, args: &Args) -> Reply {
+    let source = InfoSource { facts, settings: host.settings(), identity: host.identity() };
+    Reply::Verbatim("txt", render(&source, args::rest(args, 1)).into())
+}
+
+/// Whether INFO with these arguments shows the number of keys.
+pub(crate) fn shows_keys(args: &Args) -> bool {
+    let is_shown = |section: &Section| section.is_chosen(args::rest(args, 1));
+    SECTIONS.iter().any(|section| section.title == "Keyspace" && is_shown(section))
 }

@@ -3,8 +3,8 @@
 //! Keys are visited slot by slot, within a slot by name. A cursor of SCAN carries the slot in its
 //! upper bits, so every call goes to the Region of that slot, and one that is no longer remembered
 //! concerns no other slot (see [`crate::keyspace::cursor_table`]). Behind the last key of a Region
-//! the cursor names the first slot of the next one that this node serves. HSCAN, SSCAN and ZSCAN
-//! are with their types; what all have in common is in [`page`].
+//! the cursor names the first slot of the next one; the server skips what others lead. HSCAN, SSCAN
+//! and ZSCAN are with their types; what all have in common is in [`page`].
 
 pub mod page;
 

@@ -57,12 +57,17 @@ fn all_ok(_: Vec<Reply>, _: u64) -> Reply {
     Reply::Ok
 }
 
-fn flush(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
+/// Checks the option of FLUSHDB and FLUSHALL.
+pub(crate) fn check_flush(args: &Args) -> Result<(), CommandError> {
     match args::rest(args, 1) {
-        [] => {}
-        [mode] if args::is(mode, "SYNC") || args::is(mode, "ASYNC") => {}
-        _ => return Err(CommandError::Syntax),
+        [] => Ok(()),
+        [mode] if args::is(mode, "SYNC") || args::is(mode, "ASYNC") => Ok(()),
+        _ => Err(CommandError::Syntax),
     }
+}
+
+fn flush(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
+    check_flush(args)?;
     tx.clear()?;
     Ok(Reply::Ok)
 }

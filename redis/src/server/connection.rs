@@ -28,6 +28,7 @@ use tokio::time::Sleep;
 use super::gathered::GatheredWrites;
 use super::output::Output;
 use super::routing::{RouteWait, Router};
+use super::scope::SlotSet;
 use super::stream::Stream;
 use super::waiting::WaitingReads;
 use super::{Context, buffers};
@@ -84,6 +85,8 @@ pub(super) struct Connection {
     pub(super) router: Router,
     /// How long the commands of this batch have waited for their Regions.
     pub(super) wait: RouteWait,
+    /// While a SCAN runs that does not cover the whole keyspace: its slots.
+    pub(super) scan_slots: Option<SlotSet>,
     pub(super) stats: ConnectionStats,
     /// Rows read since the connection last yielded its thread.
     pub(super) rows_read: u32,
@@ -145,6 +148,7 @@ impl Connection {
             writes: GatheredWrites::default(),
             router: Router::default(),
             wait: RouteWait::default(),
+            scan_slots: None,
             stats: ConnectionStats::default(),
             rows_read: 0,
             clock: Instant::now(),

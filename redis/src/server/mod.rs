@@ -48,6 +48,7 @@
 //! | [`dispatch`] | whether a command may run |
 //! | [`routing`], [`destination`] | which Regions serve it, and where: MOVED, CROSSSLOT |
 //! | [`reads`], [`waiting`], [`region_read`], [`writes`], [`gathered`] | running it there |
+//! | [`scope`], [`scan`], [`flush`], [`info`] | commands without keys: which slots they cover |
 //! | [`remote`] | running it on the node that leads the Region |
 //! | [`buffers`], [`output`], [`pressure`] | bytes and their bounds |
 //! | [`host`], [`report`] | what commands hear about the process |
@@ -58,8 +59,10 @@ pub mod context;
 mod deprecated;
 pub mod destination;
 pub mod dispatch;
+mod flush;
 mod gathered;
 mod host;
+mod info;
 pub mod listener;
 pub mod output;
 pub mod pipeline;
@@ -70,6 +73,8 @@ pub mod remote;
 pub mod report;
 mod round;
 pub mod routing;
+mod scan;
+mod scope;
 pub mod stream;
 #[cfg(test)]
 mod tests;

@@ -23,8 +23,9 @@ use super::connection::{CloseReason, Connection};
 use super::dispatch::{self, Call, Refusal};
 use super::remote::Origin;
 use super::routing::{Access, RouteWait};
+use super::scope;
 use crate::command::declare::{CommandGroup, Scope, SessionCx};
-use crate::command::{CommandResult, Handler, table};
+use crate::command::{CommandResult, Handler, info, table};
 use crate::error::CommandError;
 use crate::stats::Use;
 
@@ -153,6 +154,13 @@ impl Connection {
             tokio::task::yield_now().await;
         }
         let outcome = match call.command.handler {
+            // Handlers cannot wait, so the connection does that for them.
+            _ if call.command.name == "info"
+                && scope::is_whole(&self.context)
+                && info::shows_keys(&self.args) =>
+            {
+                Ok(Box::pin(self.whole_info()).await?)
+            }
             Handler::Session(handler) => {
                 let mut cx = SessionCx {
                     session: &mut self.session,

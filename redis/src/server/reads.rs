@@ -38,7 +38,6 @@ use tokio::sync::{Mutex, SemaphorePermit};
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
-use super::Context;
 use super::connection::{CloseReason, Connection};
 use super::destination::{Destination, Replica};
 use super::dispatch::Call;
@@ -46,6 +45,7 @@ use super::pipeline::error_reply;
 use super::region_read::{Ran, RegionRead};
 use super::remote::format::{Head, Kind};
 use super::routing::{Failed, NoRoute, Place, Route, forwards, read_refused};
+use super::{Context, scan, scope};
 use crate::command::declare::{Merge, ReadHandler, ReadMode};
 use crate::command::{Args, CommandResult};
 use crate::error::CommandError;
@@ -70,6 +70,13 @@ impl Connection {
         // It sees the writes before it.
         if !self.writes.is_empty() {
             self.settle().await?;
+        }
+        if how.1 == ReadMode::Blocking
+            && call.command.name == "scan"
+            && !scope::is_whole(&self.context)
+        {
+            // In a box, because most connections never need the memory.
+            return Box::pin(self.scan_led(call, how)).await;
         }
         let route = self.route(call);
         // Counted here, so that a retry does not count again.
@@ -151,7 +158,7 @@ impl Connection {
         let read = match part {
             Part::Here(read) => read,
             Part::There(reply) => {
-                self.answer(call, Ok(reply));
+                self.answer(call, Ok(scan::confine(reply, self.scan_slots.as_ref())));
                 return Ok(());
             }
         };
@@ -260,9 +267,11 @@ impl Connection {
         // decides expiry by a later instant. If the Region has changed meanwhile, it says so
         // afterwards.
         read.renew();
-        let slot = read.slot;
-        let work =
-            move |context: &Context, args: &Args| read.run_on_snapshot(context, handler, args);
+        let (slot, scan_slots) = (read.slot, self.scan_slots.clone());
+        let work = move |context: &Context, args: &Args| {
+            let outcome = read.run_on_snapshot(context, handler, args)?;
+            Ok(outcome.map(|reply| scan::confine(reply, scan_slots.as_ref())))
+        };
         self.on_blocking_pool(call, slot, work).await
     }
 

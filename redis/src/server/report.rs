@@ -10,6 +10,7 @@ use neokv_engine::{Direction, Engine, EngineError, EngineStats, KeyRange, Read};
 use neokv_raftstore::Status;
 
 use super::Context;
+use super::scope::{self, SlotSet};
 use crate::clock;
 use crate::facts::{ExpiryFacts, Facts, RaftFacts, ServerFacts};
 use crate::process::usage::{Cpu, Memory};
@@ -19,10 +20,16 @@ use crate::process::usage::{Cpu, Memory};
 const COUNTED_EXPIRES: u64 = 1_000;
 
 /// Everything that INFO and the metrics tell. It takes about a millisecond, because it asks engine,
-/// kernel and allocator. `namespace`: count its keys alone.
+/// kernel and allocator.
+///
+/// With a `namespace` it is the view of INFO: the keys of that namespace in the slots that this
+/// node covers. Without one it is the view of the metrics: the keys of all replicas here.
 #[must_use]
 pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
     let engine = context.engine.stats();
+    let slots = if namespace.is_some() { scope::counted_slots(context) } else { SlotSet::all() };
+    let counted = Counted { slots, namespace };
+    let keys = keys(&context.engine, &counted).unwrap_or_default();
     Facts {
         uptime_seconds: context.started.elapsed().as_secs(),
         time_usec: clock::now_us(),
@@ -31,9 +38,9 @@ pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
         disk: context.disk.state(engine.disk_bytes),
         server: server(context),
         raft: raft(context),
-        expires: expires(&context.engine, &engine),
+        expires: expires(&context.engine, &engine, &counted, keys),
         engine,
-        keys: keys(&context.engine, namespace),
+        keys: keys.counted,
     }
 }
 
@@ -76,44 +83,71 @@ fn server(context: &Context) -> ServerFacts {
     }
 }
 
-/// Keys of all slots that are here, from the counts that apply keeps. A count that cannot be read
-/// is left out of the sum.
-fn keys(engine: &Engine, namespace: Option<u32>) -> u64 {
-    let count = || -> Result<u64, EngineError> {
-        let mut rows = engine.cursor(Family::SlotStats, KeyRange::all(), Direction::Forward)?;
-        let mut keys = 0;
-        while let Some((row, value)) = rows.next()? {
-            let of = key::decode_slot_stats(row).ok().map(|(_, namespace)| namespace);
-            if namespace.is_some() && of != namespace {
-                continue;
-            }
-            let of_slot = SlotStats::decode(value).map_or(0, |stats| stats.keys);
-            // Damaged counts may be any number.
-            keys = u64::saturating_add(keys, of_slot);
+/// Which keys are counted.
+struct Counted {
+    slots: SlotSet,
+    /// `None`: all.
+    namespace: Option<u32>,
+}
+
+impl Counted {
+    fn has(&self, slot: u16, namespace: u32) -> bool {
+        self.slots.contains(slot) && self.namespace.is_none_or(|counted| counted == namespace)
+    }
+}
+
+/// Numbers of keys in this store.
+#[derive(Clone, Copy, Default)]
+struct Keys {
+    counted: u64,
+    all: u64,
+}
+
+/// Adds up the counts that apply keeps. A count that cannot be read is left out of the sum.
+fn keys(engine: &Engine, counted: &Counted) -> Result<Keys, EngineError> {
+    let mut rows = engine.cursor(Family::SlotStats, KeyRange::all(), Direction::Forward)?;
+    let mut keys = Keys::default();
+    while let Some((row, value)) = rows.next()? {
+        let of_slot = SlotStats::decode(value).map_or(0, |stats| stats.keys);
+        // Corrupt counts may be any number.
+        keys.all = keys.all.saturating_add(of_slot);
+        if key::decode_slot_stats(row).is_ok_and(|(slot, namespace)| counted.has(slot, namespace)) {
+            keys.counted = keys.counted.saturating_add(of_slot);
         }
-        Ok(keys)
-    };
-    count().unwrap_or(0)
+    }
+    Ok(keys)
 }
 
 /// Keys with an expiry have one row each in family `expire`: a few are counted, many are estimated.
-fn expires(engine: &Engine, stats: &EngineStats) -> ExpiryFacts {
-    match count_expires(engine) {
-        Ok(count) if count <= COUNTED_EXPIRES => ExpiryFacts { count, exact: true },
-        Ok(counted) => {
+fn expires(engine: &Engine, stats: &EngineStats, counted: &Counted, keys: Keys) -> ExpiryFacts {
+    match count_expires(engine, counted) {
+        Ok(found) if !found.exact => {
+            // RocksDB estimates the whole store; the counted keys get their share of that.
             let family = stats.families.iter().find(|stats| stats.family == Family::Expire);
-            let count = family.map_or(counted, |stats| stats.keys.max(counted));
-            ExpiryFacts { count, exact: false }
+            let rows = family.map_or(0, |stats| stats.keys).max(COUNTED_EXPIRES);
+            let share = (u128::from(rows) * u128::from(keys.counted)).checked_div(keys.all.into());
+            let share = share.and_then(|share| u64::try_from(share).ok()).unwrap_or(0);
+            ExpiryFacts { count: found.count.max(share), exact: false }
         }
-        Err(_) => ExpiryFacts::default(),
+        found => found.unwrap_or_default(),
     }
 }
 
-fn count_expires(engine: &Engine) -> Result<u64, EngineError> {
-    let mut cursor = engine.cursor(Family::Expire, KeyRange::prefix(b""), Direction::Forward)?;
-    let mut count = 0_u64;
-    while count <= COUNTED_EXPIRES && cursor.next()?.is_some() {
-        count += 1;
+/// Counts among the first [`COUNTED_EXPIRES`] rows of the counted slots.
+fn count_expires(engine: &Engine, counted: &Counted) -> Result<ExpiryFacts, EngineError> {
+    let (mut examined, mut count) = (0_u64, 0_u64);
+    for slots in counted.slots.ranges() {
+        let (start, end) = key::slot_bounds(*slots);
+        let mut rows =
+            engine.cursor(Family::Expire, KeyRange::new(start, end), Direction::Forward)?;
+        while let Some((row, _)) = rows.next()? {
+            let key = key::ExpireKey::decode(row);
+            count += u64::from(key.is_ok_and(|key| counted.has(key.slot, key.namespace)));
+            examined += 1;
+            if examined > COUNTED_EXPIRES {
+                return Ok(ExpiryFacts { count, exact: false });
+            }
+        }
     }
-    Ok(count)
+    Ok(ExpiryFacts { count, exact: true })
 }

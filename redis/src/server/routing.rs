@@ -21,9 +21,9 @@
 //! | its Region is being split, or is about to serve | it waits a little; then one of the above |
 //! | the majority of its Region does not answer | `TRYAGAIN`, after the deadline of the Region |
 //!
-//! **Every Region** means the whole keyspace, whichever node is asked: what other stores lead is
-//! run there ([`remote`](super::remote)). If a leader is unknown the command waits, and then fails:
-//! it never answers for a part. SCAN goes through the whole keyspace too, one Region at a time.
+//! **Every Region** means those that this node leads, or with `--proxy` or `--whole-keyspace` all
+//! of them: what other stores lead is then run there ([`remote`](super::remote)). If a leader is
+//! unknown the command waits, and then fails: it never answers for a part.
 //!
 //! # Regions change meanwhile
 //!
@@ -43,6 +43,7 @@ use tokio::time::Instant;
 use super::Context;
 use super::connection::CloseReason;
 use super::destination::{Destination, descriptor_of};
+use super::scope::{self, SlotSet};
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Merge, Scope};
 use crate::command::{Args, Command};
@@ -74,7 +75,7 @@ pub struct Router {
 pub enum Route<'r> {
     /// In one Region.
     One(Place<'r>),
-    /// In several, whose replies become one.
+    /// In several or none, whose replies become one.
     Every(Vec<Destination>, Merge),
 }
 
@@ -219,8 +220,8 @@ impl Router {
                 Ok(Route::One(Place { destination, slot }))
             }
             Scope::EveryRegion(merge) => {
-                let mut regions = every_region(context)?;
-                if regions.len() > 1 {
+                let mut regions = regions_of(context, &scope::slots(context)?)?;
+                if regions.len() != 1 {
                     return Ok(Route::Every(regions, merge));
                 }
                 // A single Region needs no merge.
@@ -268,7 +269,7 @@ impl Router {
 }
 
 /// Whether a command runs on the node that leads its Region, if that is another one: those about
-/// slots or the whole keyspace do always, those about keys for clients that know of no cluster. Who
+/// slots or without keys do always, those about keys for clients that know of no cluster. Who
 /// knows of it is told where to go.
 pub fn forwards(context: &Context, command: &Command) -> bool {
     context.proxy || matches!(command.scope(), Scope::Slot(_) | Scope::EveryRegion(_))
@@ -279,7 +280,7 @@ fn not_served() -> NoRoute {
 }
 
 /// Nobody is known to lead the Region; that changes soon.
-fn no_leader() -> NoRoute {
+pub(super) fn no_leader() -> NoRoute {
     NoRoute::NotYet(Reply::error(NOT_SERVED))
 }
 
@@ -374,6 +375,11 @@ pub fn check_replica(
 /// [`NoRoute::NotYet`] while a split is under way or a leader is unknown, so that every slot is
 /// covered exactly once.
 pub fn every_region(context: &Context) -> Result<Vec<Destination>, NoRoute> {
+    regions_of(context, &SlotSet::all())
+}
+
+/// Like [`every_region`], for the Regions that have any of these slots.
+pub(super) fn regions_of(context: &Context, slots: &SlotSet) -> Result<Vec<Destination>, NoRoute> {
     // The end of the slots seen so far: the next Region must begin there.
     let mut covered = 0;
     let mut regions = Vec::new();
@@ -382,6 +388,9 @@ pub fn every_region(context: &Context) -> Result<Vec<Destination>, NoRoute> {
             return Err(no_leader());
         }
         covered = info.slots.end;
+        if !slots.overlaps(info.slots) {
+            continue;
+        }
         let Some(region) = context.store.region(info.id).filter(|_| info.is_here) else {
             let destination = Destination::elsewhere(context, descriptor_of(&info), info.leader);
             regions.push(destination.ok_or_else(no_leader)?);

@@ -1,6 +1,8 @@
 //! Clients of several namespaces at one node: what each of them sees, and when it must authenticate
 //! or wait.
 
+mod cluster;
+
 use std::sync::Arc;
 
 use sha2::{Digest, Sha256};

@@ -14,8 +14,7 @@
 //! Region was split, or the entry was full) is routed again in the next, after *all* Regions have
 //! answered: of two writes to one key the second never overtakes the first.
 //!
-//! A write in every Region (FLUSHALL) is not gathered. It goes to all of them at the same time, and
-//! to none if one of them does not serve: then nothing happened.
+//! A write without keys (FLUSHALL) is not gathered: see [`flush`](super::flush).
 //!
 //! A Region may be led by another node: its part travels there ([`remote`](super::remote)), and all
 //! of this holds for it as well.
@@ -27,20 +26,17 @@
 
 use std::time::Instant;
 
-use futures_util::future::join_all;
-use neokv_raftstore::{Done, Progress, ProposeError, ReadError};
+use neokv_raftstore::{Done, Progress, ProposeError};
 use neokv_resp::Reply;
 
 use super::connection::{CloseReason, Connection};
-use super::destination::{Destination, Replica, WriteOutcome};
+use super::destination::{Destination, WriteOutcome};
 use super::dispatch::Call;
 use super::gathered::{Group, WriteAnswer, WritesInOrder};
 use super::remote::Origin;
 use super::round::{self, ReplyRoom, RoundPart as _};
-use super::routing::{
-    Failed, NoRoute, Route, changing, check_replica, every_region, write_refused,
-};
-use crate::command::declare::{Flag, Merge, Scope};
+use super::routing::{NoRoute, Route, changing, write_refused};
+use crate::command::declare::{Flag, Scope};
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Bounds, LogCommand};
 use crate::session::ReplyMode;
@@ -55,7 +51,8 @@ impl Connection {
     pub(super) async fn gather(&mut self, call: Call) -> Result<(), CloseReason> {
         if let Scope::EveryRegion(merge) = call.command.scope() {
             self.settle().await?;
-            return self.write_every(call, merge).await;
+            // In a box, because most connections never need the memory.
+            return Box::pin(self.write_every(call, merge)).await;
         }
         let (access, namespace) = (self.access(), self.session.namespace());
         self.writes.push(call, access, namespace, std::mem::take(&mut self.args));
@@ -229,124 +226,6 @@ impl Connection {
         Ok(has_answers)
     }
 
-    /// Runs a write in every Region. If the Regions change meanwhile, it starts over: such commands
-    /// do no harm when repeated.
-    async fn write_every(&mut self, call: Call, merge: Merge) -> Result<(), CloseReason> {
-        let mut has_begun = false;
-        loop {
-            let (reply, is_final) = match self.write_every_once(call, merge, &mut has_begun).await {
-                Ok(reply) => {
-                    self.answer(call, Ok(reply));
-                    return Ok(());
-                }
-                Err(Failed::Close(reason)) => return Err(reason),
-                Err(Failed::NoRoute(NoRoute::Refused(reply))) => (reply, true),
-                Err(Failed::NoRoute(NoRoute::NotYet(reply))) => (reply, false),
-            };
-            if self.client.is_killed() {
-                return Err(CloseReason::Killed);
-            }
-            if is_final || !self.wait.pause().await {
-                if has_begun {
-                    // It is neither done nor undone, which must not look like a refusal.
-                    let why = "some regions may have done it, others are changing or have stopped";
-                    let error = ProposeError::Unknown { why: why.into() };
-                    self.answer(call, Ok(write_refused(&*self.context.topology, 0, &error)));
-                } else {
-                    self.redirect(call, &reply);
-                }
-                return Ok(());
-            }
-        }
-    }
-
-    /// One attempt at [`write_every`](Self::write_every): all Regions work at the same time, and
-    /// the first failure in the order of their slots is told. `has_begun` becomes true when a
-    /// Region has done it or may have done it.
-    async fn write_every_once(
-        &mut self,
-        call: Call,
-        merge: Merge,
-        has_begun: &mut bool,
-    ) -> Result<Reply, Failed> {
-        let regions = every_region(&self.context)?;
-        // Where one refuses already, none is asked: so nothing happens.
-        self.check_serve(&regions).await?;
-        // Their replies are small, so all of them have room.
-        let groups = regions.iter().map(|to| self.group_of_one(call, to)).collect();
-        let outcomes = self.while_open(propose_all(groups)).await?;
-        let outcomes: Vec<_> = outcomes.into_iter().map(|(_, outcome)| only(outcome)).collect();
-        let begun = outcomes.iter().filter(|outcome| may_have_happened(outcome)).count();
-        let had_begun = std::mem::replace(has_begun, *has_begun || begun > 0);
-        let mut replies = Vec::with_capacity(outcomes.len());
-        for (destination, outcome) in regions.iter().zip(outcomes) {
-            let slot = destination.descriptor.slots.start;
-            match outcome {
-                Ok(Done::Reply(reply)) if reply.is_error() => return Ok(reply),
-                Ok(Done::Reply(reply)) => replies.push(reply),
-                Ok(Done::Misrouted { .. }) => return Err(NoRoute::NotYet(changing()).into()),
-                // Nothing happened there. It serves soon, or another node leads it by now.
-                Err(error @ (ProposeError::NotReady { .. } | ProposeError::NotLeader { .. })) => {
-                    let reply = write_refused(&*self.context.topology, slot, &error);
-                    return Err(NoRoute::NotYet(reply).into());
-                }
-                Err(error) => {
-                    // What has happened elsewhere stays: that must not look like a refusal.
-                    let elsewhere = begun - usize::from(!is_refusal(&error));
-                    let error = if had_begun || elsewhere > 0 {
-                        error.after("some regions may have done it")
-                    } else {
-                        error
-                    };
-                    let reply = write_refused(&*self.context.topology, slot, &error);
-                    if is_refusal(&error) {
-                        return Err(NoRoute::Refused(reply).into());
-                    }
-                    return Ok(reply);
-                }
-            }
-        }
-        Ok(merge(replies, self.session.seed()))
-    }
-
-    /// Whether all Regions serve writes now, as far as the replicas here and the leaders elsewhere
-    /// know.
-    async fn check_serve(&self, regions: &[Destination]) -> Result<(), Failed> {
-        let elsewhere = regions.iter().filter_map(|Destination { replica, descriptor }| {
-            let Replica::There(leader) = replica else { return None };
-            let asking = leader.check(descriptor, self.origin());
-            Some(async move { (descriptor, asking.await.err()) })
-        });
-        let here = regions.iter().filter_map(|Destination { replica, descriptor }| {
-            let Replica::Here(region) = replica else { return None };
-            Some((descriptor, region.read_now(descriptor.epoch).err()))
-        });
-        let mut checked: Vec<_> = here.collect();
-        checked.extend(self.while_open(join_all(elsewhere)).await?);
-        for (descriptor, error) in checked {
-            let Some(error) = error else { continue };
-            let slot = descriptor.slots.start;
-            let checked = check_replica(&*self.context.topology, slot, &error, false);
-            match error {
-                ReadError::Stopped { .. } => checked?,
-                // Who leads the Region is looked up once more.
-                _ => checked.map_err(NoRoute::again)?,
-            }
-        }
-        Ok(())
-    }
-
-    /// The command in `args`, for one Region.
-    fn group_of_one(&self, call: Call, to: &Destination) -> Group {
-        let command = LogCommand::Client {
-            namespace: self.session.namespace(),
-            command: call.command,
-            args: self.args.clone(),
-        };
-        let (destination, origin) = (to.clone(), self.origin());
-        Group { destination, places: vec![0], commands: vec![command], origin }
-    }
-
     /// Appends the replies that are known, in the client's order; each is dropped as soon as it is
     /// copied, because together they may be large.
     fn answer_writes(&mut self, writes: &mut WritesInOrder) -> Result<(), CloseReason> {
@@ -387,25 +266,8 @@ impl Connection {
     }
 }
 
-/// What became of the only command of a group.
-fn only(
-    outcome: Result<Progress<LogCommand, Reply>, ProposeError>,
-) -> Result<Done<LogCommand, Reply>, ProposeError> {
-    // One command has one outcome.
-    outcome?.done.pop().ok_or_else(|| ProposeError::Unknown { why: "there was no reply".into() })
-}
-
-/// Whether a Region has carried out the command, or nobody knows.
-fn may_have_happened(outcome: &Result<Done<LogCommand, Reply>, ProposeError>) -> bool {
-    match outcome {
-        Ok(Done::Reply(reply)) => !reply.is_error(),
-        Ok(Done::Misrouted { .. }) => false,
-        Err(error) => !is_refusal(error),
-    }
-}
-
 /// Whether nothing happened: then the command was rejected, not called, as Redis counts it.
-fn is_refusal(error: &ProposeError) -> bool {
+pub(super) fn is_refusal(error: &ProposeError) -> bool {
     !matches!(error, ProposeError::Unknown { .. })
 }
 
@@ -443,7 +305,7 @@ fn add(
 }
 
 /// Proposes the groups, all at the same time, and waits until every Region has answered.
-async fn propose_all(mut groups: Vec<Group>) -> Vec<GroupOutcome> {
+pub(super) async fn propose_all(mut groups: Vec<Group>) -> Vec<GroupOutcome> {
     let proposals: Vec<_> = groups.iter_mut().map(Group::propose).collect();
     let mut outcomes = Vec::with_capacity(proposals.len());
     // Waits for the last one first. Regions answer about in the order in which they were asked, so

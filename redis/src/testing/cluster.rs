@@ -20,6 +20,7 @@ use tempfile::TempDir;
 
 use super::client::Client;
 use super::stores::settings;
+use crate::config::Settings;
 use crate::machine::RedisMachine;
 use crate::node::{Deployment, Node};
 use crate::server::remote::NodeEndpoint;
@@ -51,6 +52,11 @@ struct Member {
 impl Cluster {
     /// So many nodes without Regions.
     pub async fn open(count: u64, wires: Wires, proxy: bool) -> Cluster {
+        Cluster::open_with(count, wires, proxy, &[]).await
+    }
+
+    /// Like [`Cluster::open`], with these options of `neostore` on every node.
+    pub async fn open_with(count: u64, wires: Wires, proxy: bool, options: &[&str]) -> Cluster {
         let (network, addresses) = (LocalTransport::new(), AddressTable::new());
         let (known, mut members) = (Known::default(), BTreeMap::new());
         for id in 1..=count {
@@ -75,7 +81,7 @@ impl Cluster {
                 }),
                 proxy,
             };
-            let mut node = Node::open(settings(&dir, &[]), deployment).await.unwrap();
+            let mut node = Node::open(store_settings(&dir, options), deployment).await.unwrap();
             let endpoint: Arc<dyn Endpoint> =
                 Arc::new(NodeEndpoint::new(Arc::clone(node.context())));
             network.join(id, &endpoint);
@@ -97,7 +103,12 @@ impl Cluster {
 
     /// One Region for each node, which has its only replica: the keyspace in equal parts.
     pub async fn open_divided(count: u64, wires: Wires, proxy: bool) -> Cluster {
-        let cluster = Cluster::open(count, wires, proxy).await;
+        Cluster::open(count, wires, proxy).await.divide().await
+    }
+
+    /// Creates the Regions of [`Cluster::open_divided`].
+    pub async fn divide(self) -> Cluster {
+        let (count, cluster) = (self.members.len() as u64, self);
         let bound = |part: u64| u16::try_from(16384 * part / count).unwrap();
         for id in 1..=count {
             let slots = SlotRange { start: bound(id - 1), end: bound(id) };
@@ -179,6 +190,15 @@ impl Cluster {
             self.stop_node(id).await;
         }
     }
+}
+
+/// The settings of a node. `neokv` lacks the options that only a cluster has, so they are set here.
+fn store_settings(dir: &TempDir, options: &[&str]) -> Settings {
+    let (whole, others): (Vec<&str>, Vec<&str>) =
+        options.iter().partition(|option| **option == "--whole-keyspace");
+    let mut settings = settings(dir, &others);
+    settings.config.whole_keyspace = !whole.is_empty();
+    settings
 }
 
 /// The stores of the cluster, as far as they are open.

@@ -124,7 +124,19 @@ fn a_cluster_of_format_2_opens_whole() {
     check_keys(call, &expected);
     // A deleted key that came back would be one too many.
     let count = i64::try_from(expected["keys"].as_object().unwrap().len()).unwrap();
-    assert_eq!(client.call("", &["DBSIZE"]), Outcome::Answered(Reply::Integer(count)));
+    // Each store counts the slots that it leads, and a leader may move between two of the calls.
+    let sum = || {
+        let sizes = stores.iter().map(|store| match store.connect().unwrap().words("DBSIZE") {
+            Ok(Reply::Integer(keys)) => Some(keys),
+            _ => None,
+        });
+        sizes.sum::<Option<i64>>()
+    };
+    let is_right = (0..50).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        sum() == Some(count)
+    });
+    assert!(is_right, "the stores have {:?} keys, not {count}", sum());
     for store in stores {
         assert!(store.terminate().unwrap().success(), "{}", store.log());
         inspect(store.data(), &["verify"]);

@@ -230,8 +230,12 @@ fn part(stage: &mut Stage<'_>) -> io::Result<()> {
     let other = stage.random.choice(others.collect::<Vec<_>>());
     let other = other.ok_or_else(|| io::Error::other("one store runs alone"))?;
     stage.cluster.part(one, other)?;
-    // To count all keys, it has to ask the store that leads most Regions.
-    if let Ok(Value::Integer(_)) = stage.cluster.ask(other, "DBSIZE") {
+    // To count the keys of a slot, it has to ask the store that leads it.
+    let slot = stage.cluster.led_by(one)?.first().map(|slots| slots.start);
+    let count = |slot| stage.cluster.ask(other, &format!("CLUSTER COUNTKEYSINSLOT {slot}"));
+    if let Some(Ok(Value::Integer(_))) = slot.map(count)
+        && stage.cluster.led_by(one)?.first().map(|slots| slots.start) == slot
+    {
         return Err(io::Error::other("the two stores still reach each other"));
     }
     std::thread::sleep(LONG);

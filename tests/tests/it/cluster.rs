@@ -11,6 +11,7 @@ use std::process::Command;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, RaftStateKind};
 use neokv_encoding::region::Descriptor;
+use neokv_encoding::slot::slot_of;
 use neokv_engine::{Durability, Engine};
 use neokv_resp::client::Value;
 use neokv_tests::client::Connection;
@@ -39,20 +40,20 @@ fn a_cluster_serves_while_stores_come_and_go() {
     let proxy = cluster.add_store(&["--proxy"]).unwrap();
     write_keys(&cluster, proxy).unwrap();
     namespaces_are_apart(&cluster, proxy);
-    every_store_knows_all_keys(&cluster);
+    stores_know_their_keys(&cluster, proxy);
 
     empty_a_store(&cluster, 0);
-    every_store_knows_all_keys(&cluster);
+    stores_know_their_keys(&cluster, proxy);
     lose_a_store(&mut cluster, 1);
-    every_store_knows_all_keys(&cluster);
+    stores_know_their_keys(&cluster, proxy);
     has_links(&cluster, 2, &[0, proxy]);
     for replicas in [1, 3] {
         change_replicas(&cluster, replicas);
-        every_store_knows_all_keys(&cluster);
+        stores_know_their_keys(&cluster, proxy);
     }
     damage_a_replica(&mut cluster, 2);
     move_a_store(&mut cluster, 2);
-    every_store_knows_all_keys(&cluster);
+    stores_know_their_keys(&cluster, proxy);
     assert_eq!(cluster.compare_replicas().unwrap(), 2);
 }
 
@@ -105,14 +106,23 @@ fn write_keys(cluster: &Cluster, proxy: usize) -> RedisResult<()> {
     Ok(())
 }
 
-/// Whichever store is asked, DBSIZE and SCAN mean the whole keyspace.
-fn every_store_knows_all_keys(cluster: &Cluster) {
-    let expected: BTreeSet<String> = (0..KEYS).map(|number| format!("key-{number}")).collect();
+/// DBSIZE and SCAN cover the whole keyspace on the proxy. On another store they cover the slots
+/// that it leads.
+fn stores_know_their_keys(cluster: &Cluster, proxy: usize) {
     for store in cluster.running() {
-        assert_eq!(ask(&mut connect(cluster, store), "DBSIZE"), KEYS.to_string());
-        let mut client = client(cluster, store).unwrap();
-        let found: RedisResult<BTreeSet<String>> = client.scan().unwrap().collect();
-        assert_eq!(found.unwrap(), expected, "store {store}");
+        until("the store counts and scans its keys", || {
+            let led = cluster.led_by(store).unwrap();
+            let is_led = |key: &String| led.iter().any(|it| it.contains(slot_of(key.as_bytes())));
+            let keys = (0..KEYS).map(|number| format!("key-{number}"));
+            let expected: BTreeSet<_> = keys.filter(|key| store == proxy || is_led(key)).collect();
+            let mut client = client(cluster, store).unwrap();
+            let found: RedisResult<BTreeSet<String>> = client.scan().and_then(Iterator::collect);
+            let mut connection = connect(cluster, store);
+            let counted = format!("db0:keys={},", expected.len());
+            ask(&mut connection, "DBSIZE") == expected.len().to_string()
+                && (expected.is_empty() || ask(&mut connection, "INFO").contains(&counted))
+                && found.is_ok_and(|found| found == expected)
+        });
     }
 }
 
@@ -137,11 +147,11 @@ fn namespaces_are_apart(cluster: &Cluster, proxy: usize) {
     assert_eq!(ask(&mut shop, "SET key-1 blue"), "OK");
     assert_eq!(ask(&mut elsewhere, "READONLY"), "OK");
     assert_eq!(ask(&mut elsewhere, "GET key-1"), "\"blue\"");
-    assert_eq!(ask(&mut elsewhere, "DBSIZE"), "1");
+    assert_eq!(ask(&mut shop, "DBSIZE"), "1");
     assert_eq!(ask(&mut connect(cluster, proxy), "GET key-1"), "\"1\"");
     // It empties all Regions of this namespace alone.
     assert_eq!(ask(&mut shop, "SET key-2 blue"), "OK");
-    assert_eq!(ask(&mut elsewhere, "FLUSHALL"), "OK");
+    assert_eq!(ask(&mut shop, "FLUSHALL"), "OK");
     assert_eq!(ask(&mut shop, "DBSIZE"), "0");
 }
 

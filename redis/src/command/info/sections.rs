@@ -31,6 +31,15 @@ pub struct Section {
     write: fn(&InfoSource<'_>, &mut Lines),
 }
 
+impl Section {
+    /// Whether INFO shows this section when it is given these names.
+    pub(super) fn is_chosen(&self, names: &Args) -> bool {
+        let named = |word: &str| names.iter().any(|name| args::is(name, word));
+        let default = names.is_empty() || named("default");
+        named("all") || named("everything") || (default && self.default) || named(self.title)
+    }
+}
+
 /// All sections in the order in which they are shown.
 pub const SECTIONS: &[Section] = &[
     Section { title: "Server", default: true, write: server },
@@ -52,12 +61,9 @@ pub const SECTIONS: &[Section] = &[
 /// The text of the named sections, of the default ones if none is named.
 #[must_use]
 pub fn render(source: &InfoSource<'_>, names: &Args) -> String {
-    let named = |word: &str| names.iter().any(|name| args::is(name, word));
-    let everything = named("all") || named("everything");
-    let default = names.is_empty() || named("default");
     let mut lines = Lines(String::new());
     for section in SECTIONS {
-        if everything || (default && section.default) || named(section.title) {
+        if section.is_chosen(names) {
             lines.title(section.title);
             (section.write)(source, &mut lines);
         }

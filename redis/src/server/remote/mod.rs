@@ -8,8 +8,8 @@
 //! client ◄── reply ─────────┴═════════ answer ◄═════════════┘
 //! ```
 //!
-//! Commands about the whole keyspace (DBSIZE, SCAN, FLUSHALL) or a slot (CLUSTER COUNTKEYSINSLOT)
-//! always travel so, and commands about keys do for clients that know of no cluster
+//! Commands about a slot (CLUSTER COUNTKEYSINSLOT) or without keys (DBSIZE, SCAN, FLUSHALL) travel
+//! so for the slots that they cover, and commands about keys do for clients that know of no cluster
 //! ([`Context::proxy`](super::Context::proxy)). Others are told where to go: MOVED.
 //!
 //! The two ends agree on bytes ([`format`](mod@format)), and share all else with commands that stay

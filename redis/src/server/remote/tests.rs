@@ -122,8 +122,9 @@ async fn a_reply_is_the_same_whichever_node_is_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_proxy_keys_are_elsewhere_and_the_keyspace_is_whole() {
-    let cluster = Cluster::open_divided(3, Wires::Grpc, false).await;
+async fn with_whole_keyspace_keys_are_elsewhere_and_the_keyspace_is_whole() {
+    let cluster = Cluster::open_with(3, Wires::Grpc, false, &["--whole-keyspace"]).await;
+    let cluster = cluster.divide().await;
     let mut clients = Vec::new();
     for node in 1..=3 {
         clients.push(cluster.client(node).await);
@@ -144,6 +145,7 @@ async fn without_a_proxy_keys_are_elsewhere_and_the_keyspace_is_whole() {
     for client in &mut clients {
         assert_eq!(client.text("DBSIZE").await, "3");
         assert_eq!(client.keys().await, all);
+        assert!(client.text("INFO keyspace").await.contains("db0:keys=3,"));
         for key in KEYS {
             let slot = slot_of(key.as_bytes());
             let count = format!("CLUSTER COUNTKEYSINSLOT {slot}");

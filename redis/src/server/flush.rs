@@ -1,0 +1,169 @@
+//! Writes without keys: FLUSHALL and FLUSHDB.
+//!
+//! Such a write is not gathered. Its slots are fixed when it begins ([`scope`](super::scope)). It
+//! goes to all of their Regions at the same time, and to none if one of them does not serve: then
+//! nothing happened.
+//!
+//! A Region may still refuse, for example because its leader has just changed. Only its slots are
+//! tried again. A second flush of the others would erase writes that were acknowledged after a
+//! client had seen them empty.
+
+use futures_util::future::join_all;
+use neokv_raftstore::{Done, ProposeError, ReadError};
+use neokv_resp::Reply;
+
+use super::connection::{CloseReason, Connection};
+use super::destination::{Destination, Replica, WriteOutcome};
+use super::dispatch::Call;
+use super::gathered::Group;
+use super::routing::{Failed, NoRoute, changing, check_replica, regions_of, write_refused};
+use super::scope::SlotSet;
+use super::writes::{is_refusal, propose_all};
+use crate::command::declare::Merge;
+use crate::command::server::check_flush;
+use crate::machine::LogCommand;
+
+/// How far a flush has come.
+struct Flush {
+    /// The slots that are not flushed yet.
+    left: SlotSet,
+    /// The replies of the Regions that are.
+    replies: Vec<Reply>,
+}
+
+impl Connection {
+    /// Runs the write in `args` once in every Region that it covers.
+    pub(super) async fn write_every(
+        &mut self,
+        call: Call,
+        merge: Merge,
+    ) -> Result<(), CloseReason> {
+        // Regions check this too, but a node may lead none.
+        if let Err(error) = check_flush(&self.args) {
+            self.answer(call, Err(error));
+            return Ok(());
+        }
+        let Some(left) = self.wait_for_slots(call).await? else { return Ok(()) };
+        let mut flush = Flush { left, replies: Vec::new() };
+        loop {
+            let (reply, is_final) = match self.flush_rest(call, &mut flush).await {
+                Ok(failure) => {
+                    let seed = self.session.seed();
+                    self.answer(call, Ok(failure.unwrap_or_else(|| merge(flush.replies, seed))));
+                    return Ok(());
+                }
+                Err(Failed::Close(reason)) => return Err(reason),
+                Err(Failed::NoRoute(NoRoute::Refused(reply))) => (reply, true),
+                Err(Failed::NoRoute(NoRoute::NotYet(reply))) => (reply, false),
+            };
+            if self.client.is_killed() {
+                return Err(CloseReason::Killed);
+            }
+            if is_final || !self.wait.pause().await {
+                if flush.replies.is_empty() {
+                    self.redirect(call, &reply);
+                } else {
+                    // It is neither done nor undone, which must not look like a refusal.
+                    let why = "some regions may have done it, others are changing or have stopped";
+                    let error = ProposeError::Unknown { why: why.into() };
+                    self.answer(call, Ok(write_refused(&*self.context.topology, 0, &error)));
+                }
+                return Ok(());
+            }
+        }
+    }
+
+    /// One attempt for the slots that are left. Returns the error reply that ends the command, if
+    /// there is one.
+    async fn flush_rest(&mut self, call: Call, flush: &mut Flush) -> Result<Option<Reply>, Failed> {
+        let regions = regions_of(&self.context, &flush.left)?;
+        // A Region that has gained slots would flush those too.
+        if !regions.iter().all(|to| flush.left.covers(to.descriptor.slots)) {
+            return Err(NoRoute::NotYet(changing()).into());
+        }
+        // Where one refuses already, none is asked: so nothing happens.
+        self.check_serve(&regions).await?;
+        // Their replies are small, so all of them have room.
+        let groups = regions.iter().map(|to| self.group_of_one(call, to)).collect();
+        let outcomes = self.while_open(propose_all(groups)).await?;
+        let (mut failed, mut again, mut error_reply) = (Vec::new(), None, None);
+        for (destination, (_, outcome)) in regions.iter().zip(outcomes) {
+            let slots = destination.descriptor.slots;
+            match only(outcome) {
+                Ok(Done::Reply(reply)) if reply.is_error() => error_reply = Some(reply),
+                Ok(Done::Reply(reply)) => {
+                    flush.left.remove(slots);
+                    flush.replies.push(reply);
+                }
+                Ok(Done::Misrouted { .. }) => again = Some(changing()),
+                // Nothing happened there. It serves soon, or another node leads it by now.
+                Err(error @ (ProposeError::NotReady { .. } | ProposeError::NotLeader { .. })) => {
+                    again = Some(write_refused(&*self.context.topology, slots.start, &error));
+                }
+                Err(error) => failed.push(error),
+            }
+        }
+        // These end the command: a Region whose outcome is unknown must not be asked again.
+        let mut failed = failed.into_iter();
+        if let Some(mut error) = failed.next() {
+            // What has happened elsewhere stays: that must not look like a refusal.
+            if !flush.replies.is_empty() || failed.any(|other| !is_refusal(&other)) {
+                error = error.after("some regions may have done it");
+            }
+            let reply = write_refused(&*self.context.topology, 0, &error);
+            return if is_refusal(&error) {
+                Err(NoRoute::Refused(reply).into())
+            } else {
+                Ok(Some(reply))
+            };
+        }
+        match (error_reply, again) {
+            (None, Some(reply)) => Err(NoRoute::NotYet(reply).into()),
+            (error_reply, _) => Ok(error_reply),
+        }
+    }
+
+    /// Whether all Regions serve writes now, as far as the replicas here and the leaders elsewhere
+    /// know.
+    async fn check_serve(&self, regions: &[Destination]) -> Result<(), Failed> {
+        let elsewhere = regions.iter().filter_map(|Destination { replica, descriptor }| {
+            let Replica::There(leader) = replica else { return None };
+            let asking = leader.check(descriptor, self.origin());
+            Some(async move { (descriptor, asking.await.err()) })
+        });
+        let here = regions.iter().filter_map(|Destination { replica, descriptor }| {
+            let Replica::Here(region) = replica else { return None };
+            Some((descriptor, region.read_now(descriptor.epoch).err()))
+        });
+        let mut checked: Vec<_> = here.collect();
+        checked.extend(self.while_open(join_all(elsewhere)).await?);
+        for (descriptor, error) in checked {
+            let Some(error) = error else { continue };
+            let slot = descriptor.slots.start;
+            let checked = check_replica(&*self.context.topology, slot, &error, false);
+            match error {
+                ReadError::Stopped { .. } => checked?,
+                // Who leads the Region is looked up once more.
+                _ => checked.map_err(NoRoute::again)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The command in `args`, for one Region.
+    fn group_of_one(&self, call: Call, to: &Destination) -> Group {
+        let command = LogCommand::Client {
+            namespace: self.session.namespace(),
+            command: call.command,
+            args: self.args.clone(),
+        };
+        let (destination, origin) = (to.clone(), self.origin());
+        Group { destination, places: vec![0], commands: vec![command], origin }
+    }
+}
+
+/// What became of the only command of a group.
+fn only(outcome: WriteOutcome) -> Result<Done<LogCommand, Reply>, ProposeError> {
+    // One command has one outcome.
+    outcome?.done.pop().ok_or_else(|| ProposeError::Unknown { why: "there was no reply".into() })
+}

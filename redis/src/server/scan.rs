@@ -1,0 +1,153 @@
+//! SCAN over the slots that this node leads.
+//!
+//! Cursor 0 fixes the slots of the scan. If a Region's leader moves afterwards, its pages are
+//! fetched from the new leader, and Regions that this node gains are left out. So a client that
+//! scans every master sees each key once.
+//!
+//! The slots cannot be kept in the connection, because clients continue a scan on any connection of
+//! their pool. So the client gets an *alias*: a cursor that stands for the cursor of the Region and
+//! the slots that are left.
+//!
+//! An alias has the form of an ordinary cursor of its slot. One that was evicted, or that dates
+//! from before a restart, therefore restarts that slot and covers all slots after it: the scan
+//! returns duplicates, and misses nothing.
+
+use std::sync::LazyLock;
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use neokv_encoding::slot::{SLOTS, SlotRange};
+use neokv_resp::Reply;
+
+use super::connection::{CloseReason, Connection};
+use super::dispatch::Call;
+use super::routing::NoRoute;
+use super::scope::{self, SlotSet};
+use crate::command::declare::{ReadHandler, ReadMode};
+use crate::command::scan::page::{ScanOptions, page_reply, parse_cursor};
+use crate::keyspace::CursorTable;
+use crate::keyspace::cursor_table::{CursorMeaning, Owner, slot_cursor, slot_of_cursor};
+
+/// What aliases stand for; bounded. An alias is a hash of its meaning, so the nodes of one process
+/// can share the table. It is not the table of the Regions' cursors, whose entries are rows.
+static ALIASES: LazyLock<CursorTable> = LazyLock::new(CursorTable::new);
+
+/// The owner of all aliases. Namespaces need not be kept apart: an alias leads to a cursor, and the
+/// Region checks whose that is.
+const OWNER: Owner<'static> = Owner::Keys { namespace: 0 };
+
+impl Connection {
+    /// Runs the SCAN in `args` over the slots that this node led when the scan began.
+    pub(super) async fn scan_led(
+        &mut self,
+        call: Call,
+        how: (ReadHandler, ReadMode),
+    ) -> Result<(), CloseReason> {
+        self.answer_waiting().await?;
+        // The handler refuses a cursor that is no number.
+        let given = self.args.get(1).and_then(|word| parse_cursor(word).ok());
+        let position = match given {
+            Some(0) => {
+                let Some(slots) = self.wait_for_slots(call).await? else { return Ok(()) };
+                let Some(first) = slots.first_from(0) else {
+                    let options = ScanOptions::parse(&self.args, 2, true);
+                    self.answer(call, options.map(|_| page_reply(0, Vec::new())));
+                    return Ok(());
+                };
+                Some((slot_cursor(first), slots))
+            }
+            other => other.and_then(resolve),
+        };
+        if let (Some((cursor, slots)), Some(word)) = (position, self.args.get_mut(1)) {
+            *word = cursor.to_string().into();
+            self.scan_slots = Some(slots);
+        }
+        let route = self.route(call);
+        let outcome = self.read_alone(call, how, route).await;
+        self.scan_slots = None;
+        outcome
+    }
+
+    /// The slots that a command without keys covers. `None`: they were not known in time, and the
+    /// command has been refused.
+    pub(super) async fn wait_for_slots(
+        &mut self,
+        call: Call,
+    ) -> Result<Option<SlotSet>, CloseReason> {
+        loop {
+            let reply = match scope::slots(&self.context) {
+                Ok(slots) => return Ok(Some(slots)),
+                Err(NoRoute::NotYet(reply) | NoRoute::Refused(reply)) => reply,
+            };
+            if self.client.is_killed() {
+                return Err(CloseReason::Killed);
+            }
+            if !self.wait.pause().await {
+                self.redirect(call, &reply);
+                return Ok(None);
+            }
+        }
+    }
+}
+
+/// Replaces the cursor in a Region's page with the one that continues a scan over `slots`. Without
+/// slots, and for an error, the reply stays as it is.
+pub(super) fn confine(mut reply: Reply, slots: Option<&SlotSet>) -> Reply {
+    if let Some(slots) = slots
+        && let Reply::Array(parts) = &mut reply
+        && let Some(Reply::Bulk(word)) = parts.first_mut()
+        && let Ok(cursor @ 1..) = parse_cursor(word)
+    {
+        *word = next_cursor(cursor, slots).to_string().into();
+    }
+    reply
+}
+
+/// The cursor for the client, given that of the Region.
+fn next_cursor(cursor: u64, slots: &SlotSet) -> u64 {
+    let reached = slot_of_cursor(cursor);
+    let Some(slot) = slots.first_from(reached) else { return 0 };
+    let cursor = if slot == reached { cursor } else { slot_cursor(slot) };
+    if slots.covers(SlotRange { start: slot, end: SLOTS }) {
+        // An ordinary cursor means just that.
+        return cursor;
+    }
+    let mut meaning = BytesMut::new();
+    meaning.put_u64(cursor);
+    for range in slots.ranges().iter().filter(|range| range.end > slot) {
+        meaning.put_u16(range.start);
+        meaning.put_u16(range.end);
+    }
+    ALIASES.remember(OWNER, slot, meaning.freeze())
+}
+
+/// The Region's cursor and the slots that an alias stands for.
+fn resolve(alias: u64) -> Option<(u64, SlotSet)> {
+    let CursorMeaning::At(mut meaning) = ALIASES.meaning(OWNER, alias) else { return None };
+    let cursor = meaning.try_get_u64().ok()?;
+    let range =
+        |from: &mut Bytes| SlotRange::new(from.try_get_u16().ok()?, from.try_get_u16().ok()?);
+    Some((cursor, std::iter::from_fn(|| range(&mut meaning)).collect()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(ranges: &[(u16, u16)]) -> SlotSet {
+        ranges.iter().map(|&(start, end)| SlotRange { start, end }).collect()
+    }
+
+    #[test]
+    fn scans_of_different_slots_have_different_cursors() {
+        let (one, other) = (set(&[(0, 10), (20, 30)]), set(&[(0, 10)]));
+        let cursor = slot_cursor(5) | 77;
+        let aliases = [&one, &other].map(|slots| next_cursor(cursor, slots));
+        assert_eq!(aliases.map(slot_of_cursor), [5, 5]);
+        assert_eq!(aliases.map(resolve), [Some((cursor, one.clone())), Some((cursor, other))]);
+        let skipped = resolve(next_cursor(slot_cursor(10), &one));
+        assert_eq!(skipped, Some((slot_cursor(20), set(&[(20, 30)]))));
+        assert_eq!(next_cursor(slot_cursor(30), &one), 0);
+        assert_eq!(next_cursor(cursor, &SlotSet::all()), cursor);
+        assert_eq!(resolve(cursor), None);
+    }
+}

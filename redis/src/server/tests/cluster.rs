@@ -1,0 +1,184 @@
+//! What clients of Redis Cluster expect of several nodes.
+
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use neokv_encoding::slot::{SlotRange, slot_of};
+use neokv_raftstore::Consistency;
+use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
+use neokv_resp::Protocol;
+use tokio::sync::Notify;
+
+use crate::server::remote::format::{Answer, Kind, Refusal, Request};
+use crate::testing::client::Client;
+use crate::testing::cluster::{Cluster, Wires};
+
+/// Calls until the reply is no refusal.
+async fn served(client: &mut Client, line: &str) -> String {
+    loop {
+        let reply = client.text(line).await;
+        if !reply.starts_with("TRYAGAIN") && !reply.starts_with("CLUSTERDOWN") {
+            return reply;
+        }
+    }
+}
+
+/// Moves the leader of a Region, and waits until all three replicas know.
+async fn lead(cluster: &Cluster, region: u64, store: u64) {
+    cluster.hand_over(region, store).await;
+    while (1..=3).any(|at| cluster.region(at, region).status().leader_store != Some(store)) {
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Three nodes with replicas of four Regions. Node 1 leads Regions 1 and 3, node 2 the others, and
+/// node 3 none. Returns the keys of nodes 1 and 2; those of node 1 have an expiry.
+async fn two_masters() -> (Cluster, [BTreeSet<String>; 2]) {
+    let cluster = Cluster::open(3, Wires::Local, false).await;
+    for part in 0..4_u16 {
+        let slots = SlotRange { start: part * 4096, end: (part + 1) * 4096 };
+        cluster.create(u64::from(part) + 1, slots, &[1, 2, 3]).await;
+        lead(&cluster, u64::from(part) + 1, u64::from(part % 2) + 1).await;
+    }
+    let mut clients = [cluster.client(1).await, cluster.client(2).await];
+    let mut keys = [BTreeSet::new(), BTreeSet::new()];
+    for name in (0..60).map(|number| format!("key:{number}")) {
+        let at = usize::from(slot_of(name.as_bytes()) / 4096 % 2);
+        let line = format!("SET {name} v{}", [" EX 9999", ""][at]);
+        assert_eq!(served(&mut clients[at], &line).await, "OK");
+        keys[at].insert(name);
+    }
+    (cluster, keys)
+}
+
+/// Continues a scan to its end, with a new connection for each page. Returns the keys, sorted.
+async fn scan_from(cluster: &Cluster, node: u64, mut cursor: String) -> Vec<String> {
+    let mut found = Vec::new();
+    loop {
+        let (next, page) = cluster.client(node).await.scan(&cursor, " COUNT 4").await;
+        found.extend(page);
+        if next == "0" {
+            found.sort();
+            return found;
+        }
+        cursor = next;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_without_keys_cover_the_slots_that_a_node_leads() {
+    let (cluster, [first, second]) = two_masters().await;
+    for (node, keys) in [(1, &first), (2, &second), (3, &BTreeSet::new())] {
+        let mut client = cluster.client(node).await;
+        assert_eq!(served(&mut client, "DBSIZE").await, keys.len().to_string());
+        assert_eq!(client.keys().await, *keys);
+        assert!(scan_from(&cluster, node, "0".into()).await.iter().eq(keys), "node {node}");
+        let random = client.text("RANDOMKEY").await;
+        assert!(keys.contains(&random) || (keys.is_empty() && random == "nil"), "{random}");
+        let info = client.text("INFO keyspace").await;
+        let (count, expires) = (keys.len(), if node == 1 { keys.len() } else { 0 });
+        let line = format!("db0:keys={count},expires={expires},avg_ttl=0");
+        assert_eq!(info.lines().nth(1), (count > 0).then_some(line.as_str()));
+    }
+    let mut idle = cluster.client(3).await;
+    for line in ["FLUSHALL nonsense", "SCAN 0 COUNT"] {
+        assert_eq!(idle.text(line).await, "ERR syntax error");
+    }
+    assert_eq!(idle.text("FLUSHALL").await, "OK");
+    let mut client = cluster.client(1).await;
+    assert_eq!(client.keys().await, first);
+    assert_eq!(served(&mut client, "FLUSHALL").await, "OK");
+    assert_eq!(client.text("DBSIZE").await, "0");
+    assert_eq!(cluster.client(2).await.keys().await, second);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scan_keeps_its_slots_when_leaders_move() {
+    let (cluster, keys) = two_masters().await;
+    let mut begun = Vec::new();
+    for node in [1, 2] {
+        begun.push(cluster.client(node).await.scan("0", " COUNT 2").await);
+    }
+    let forgotten = begun[0].0.parse::<u64>().unwrap() ^ 1;
+    let rest: Vec<_> = keys[0].iter().filter(|key| !begun[0].1.contains(key)).collect();
+    for (region, store) in [(1, 3), (3, 2), (4, 1)] {
+        lead(&cluster, region, store).await;
+    }
+    for ((node, keys), (cursor, mut found)) in [1, 2].into_iter().zip(&keys).zip(begun) {
+        found.extend(scan_from(&cluster, node, cursor).await);
+        found.sort();
+        assert!(found.iter().eq(keys), "node {node}: {found:?}");
+    }
+    // A cursor that the node does not know misses nothing.
+    let found = scan_from(&cluster, 1, forgotten.to_string()).await;
+    assert!(rest.into_iter().all(|key| found.contains(key)), "{found:?}");
+    cluster.stop().await;
+}
+
+/// Holds the first write that is forwarded to a node until it is released, and then refuses it.
+struct HeldWrite {
+    node: Arc<dyn Endpoint>,
+    is_first: AtomicBool,
+    release: Arc<Notify>,
+}
+
+impl HeldWrite {
+    /// Puts one in front of a node, for as long as the endpoint is kept.
+    fn install(cluster: &Cluster, node: u64) -> (Arc<dyn Endpoint>, Arc<Notify>) {
+        let release = Arc::new(Notify::new());
+        let endpoint: Arc<dyn Endpoint> = Arc::new(HeldWrite {
+            node: Arc::clone(cluster.endpoint(node)),
+            is_first: AtomicBool::new(true),
+            release: Arc::clone(&release),
+        });
+        cluster.network.join(node, &endpoint);
+        (endpoint, release)
+    }
+}
+
+impl Endpoint for HeldWrite {
+    fn receive(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let is_write = message.kind == MessageKind::Command
+            && Request::decode(message.body.clone()).unwrap().head.kind == Kind::Write;
+        if !is_write || !self.is_first.swap(false, Ordering::SeqCst) {
+            return self.node.receive(message);
+        }
+        let release = Arc::clone(&self.release);
+        Box::pin(async move {
+            release.notified().await;
+            Ok(Answer::Refused(Refusal::NotReady).encode(Protocol::Resp2))
+        })
+    }
+
+    fn compare(&self, region: u64) -> BoxFuture<'static, Result<Consistency, TransportError>> {
+        self.node.compare(region)
+    }
+
+    fn connected(&self, from: u64) -> Box<dyn Any + Send + Sync> {
+        self.node.connected(from)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flush_is_not_repeated_where_it_is_done() {
+    let cluster = Cluster::open_with(2, Wires::Local, true, &["--write-timeout", "60s"]).await;
+    let cluster = cluster.divide().await;
+    let (mut flushing, mut client) = (cluster.client(1).await, cluster.client(1).await);
+    client.pipeline(&["SET key:0 old", "SET key:3 old"]).await;
+    let (endpoint, release) = HeldWrite::install(&cluster, 2);
+    let writing = async {
+        while client.text("GET key:0").await != "nil" {}
+        assert_eq!(client.text("SET key:0 new").await, "OK");
+        release.notify_one();
+    };
+    assert_eq!(tokio::join!(flushing.text("FLUSHALL"), writing).0, "OK");
+    assert_eq!(client.text("GET key:0").await, "new");
+    assert_eq!(client.text("GET key:3").await, "nil");
+    drop(endpoint);
+    cluster.stop().await;
+}
