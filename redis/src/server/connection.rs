@@ -17,10 +17,12 @@ use std::future::{Future, poll_fn};
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
+use neokv_raftstore::Caller;
 use neokv_resp::Parser;
 use tokio::io::Interest;
 use tokio::time::Sleep;
@@ -42,6 +44,10 @@ const READ_MAX: usize = 256 << 10;
 
 /// How long the last replies of a connection that ends may take to be sent.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Ready when a socket is broken or its peer has closed its sending side. Tokio reports the end of
+/// the stream for `PRIORITY` as for `READABLE`, but not the commands that wait to be read.
+const CLOSED: Interest = Interest::ERROR.add(Interest::PRIORITY);
 
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
@@ -87,6 +93,8 @@ pub(super) struct Connection {
     pub(super) wait: RouteWait,
     /// While a SCAN runs that does not cover the whole keyspace: its slots.
     pub(super) scan_slots: Option<SlotSet>,
+    /// Tells the proposers when the client has left.
+    pub(super) caller: Caller,
     pub(super) stats: ConnectionStats,
     /// Rows read since the connection last yielded its thread.
     pub(super) rows_read: u32,
@@ -149,6 +157,7 @@ impl Connection {
             router: Router::default(),
             wait: RouteWait::default(),
             scan_slots: None,
+            caller: Caller::default(),
             stats: ConnectionStats::default(),
             rows_read: 0,
             clock: Instant::now(),
@@ -323,13 +332,16 @@ impl Connection {
 
     /// Waits for `work`, but no longer than the connection lasts: CLIENT KILL ends the wait at
     /// once, and so does a connection that breaks; `work` is dropped then. A client that has closed
-    /// only its sending side may still want the reply, so the wait goes on.
+    /// only its sending side may still want the reply, so the wait goes on; but its
+    /// [`Caller`] has left, because a client that has timed out looks the same.
     pub(super) async fn while_open<T>(
         &self,
         work: impl Future<Output = T>,
     ) -> Result<T, CloseReason> {
         let mut work = pin!(work);
-        let mut broken = pin!(self.stream.socket().ready(Interest::ERROR));
+        let socket = self.stream.socket();
+        let interest = if self.caller.has_left() { Interest::ERROR } else { CLOSED };
+        let mut broken = pin!(socket.ready(interest));
         poll_fn(|cx| {
             // First, because most work is done at once.
             if let Poll::Ready(outcome) = work.as_mut().poll(cx) {
@@ -338,12 +350,24 @@ impl Connection {
             if self.client.poll_closing(cx.waker()) && self.client.is_killed() {
                 return Poll::Ready(Err(CloseReason::Killed));
             }
-            broken
-                .as_mut()
-                .poll(cx)
-                .map(|ready| Err(ready.err().map_or(CloseReason::Closed, CloseReason::Io)))
+            loop {
+                match ready!(broken.as_mut().poll(cx)) {
+                    Ok(ready) if ready.is_error() => return Poll::Ready(Err(CloseReason::Closed)),
+                    Ok(_) => self.caller.leave(),
+                    Err(error) => return Poll::Ready(Err(error.into())),
+                }
+                // The end of the stream stays ready forever.
+                broken.set(socket.ready(Interest::ERROR));
+            }
         })
         .await
+    }
+
+    /// Whether the batch has waited so long for its Regions that a client which has left may have
+    /// sent its writes again elsewhere.
+    pub(super) fn is_abandoned(&self) -> bool {
+        self.wait.waited() >= Caller::GRACE
+            && self.stream.socket().ready(CLOSED).now_or_never().is_some()
     }
 
     /// Sends the last replies, for at most [`CLOSE_TIMEOUT`].
@@ -375,6 +399,7 @@ impl Connection {
 impl Drop for Connection {
     /// Also runs when a handler panicked: the connection must not stay in the list.
     fn drop(&mut self) {
+        self.caller.leave();
         self.release_buffers();
         self.stats.flush(&self.context.stats);
         self.context.clients.remove(self.client.id);

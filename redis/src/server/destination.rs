@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, Either};
 use neokv_encoding::region::{Descriptor, RegionState};
-use neokv_raftstore::{Done, Progress, ProposeError, Region};
+use neokv_raftstore::{Caller, Done, Progress, ProposeError, Region};
 use neokv_resp::Reply;
 
 use super::Context;
@@ -63,12 +63,25 @@ impl Destination {
         commands: Vec<LogCommand>,
         origin: Origin,
     ) -> impl Future<Output = WriteOutcome> {
+        self.propose_for(None, commands, origin)
+    }
+
+    /// Like [`propose_some`](Self::propose_some), on behalf of a client that may leave. A leader in
+    /// another store does not learn of that.
+    pub(super) fn propose_for<'d>(
+        &'d self,
+        caller: Option<&Caller>,
+        commands: Vec<LogCommand>,
+        origin: Origin,
+    ) -> impl Future<Output = WriteOutcome> + use<'d> {
         let Destination { replica, descriptor } = self;
         match replica {
             Replica::Here(region) if origin.is_proxied => {
-                Either::Right(propose_or_give_back(region, descriptor, commands))
+                Either::Right(propose_or_give_back(region, caller, descriptor, commands))
             }
-            Replica::Here(region) => Either::Left(region.propose_some(descriptor.epoch, commands)),
+            Replica::Here(region) => {
+                Either::Left(region.propose_for(caller, descriptor.epoch, commands))
+            }
             Replica::There(leader) => {
                 Either::Right(leader.propose_some(descriptor, origin, commands))
             }
@@ -80,11 +93,12 @@ impl Destination {
 /// Region by now, or is about to.
 fn propose_or_give_back<'r>(
     region: &'r Region<RedisMachine>,
+    caller: Option<&Caller>,
     descriptor: &'r Arc<Descriptor>,
     commands: Vec<LogCommand>,
 ) -> BoxFuture<'r, WriteOutcome> {
     let kept = commands.clone();
-    let proposed = region.propose_some(descriptor.epoch, commands);
+    let proposed = region.propose_for(caller, descriptor.epoch, commands);
     Box::pin(async move {
         let misrouted = |command| Done::Misrouted { command, descriptor: Arc::clone(descriptor) };
         match proposed.await {

@@ -8,6 +8,8 @@
 //! tried again. A second flush of the others would erase writes that were acknowledged after a
 //! client had seen them empty.
 
+use std::time::{Duration, Instant};
+
 use futures_util::future::join_all;
 use neokv_raftstore::{Done, ProposeError, ReadError};
 use neokv_resp::Reply;
@@ -15,7 +17,7 @@ use neokv_resp::Reply;
 use super::connection::{CloseReason, Connection};
 use super::destination::{Destination, Replica, WriteOutcome};
 use super::dispatch::Call;
-use super::gathered::Group;
+use super::gathered::{Group, Terms};
 use super::routing::{Failed, NoRoute, changing, check_replica, regions_of, write_refused};
 use super::scope::SlotSet;
 use super::writes::{is_refusal, propose_all};
@@ -29,6 +31,8 @@ struct Flush {
     left: SlotSet,
     /// The replies of the Regions that are.
     replies: Vec<Reply>,
+    /// When the command began.
+    began: Instant,
 }
 
 impl Connection {
@@ -43,8 +47,9 @@ impl Connection {
             self.answer(call, Err(error));
             return Ok(());
         }
+        let began = Instant::now();
         let Some(left) = self.wait_for_slots(call).await? else { return Ok(()) };
-        let mut flush = Flush { left, replies: Vec::new() };
+        let mut flush = Flush { left, replies: Vec::new(), began };
         loop {
             let (reply, is_final) = match self.flush_rest(call, &mut flush).await {
                 Ok(failure) => {
@@ -83,8 +88,13 @@ impl Connection {
         }
         // Where one refuses already, none is asked: so nothing happens.
         self.check_serve(&regions).await?;
+        let mut terms = self.terms(flush.began.elapsed()).map_err(NoRoute::Refused)?;
+        if self.wait.waited().is_zero() {
+            // A first attempt has the proposer's deadline, which allows for a slow apply.
+            terms.spent = Duration::ZERO;
+        }
         // Their replies are small, so all of them have room.
-        let groups = regions.iter().map(|to| self.group_of_one(call, to)).collect();
+        let groups = regions.iter().map(|to| self.group_of_one(call, to, terms.clone())).collect();
         let outcomes = self.while_open(propose_all(groups)).await?;
         let (mut failed, mut again, mut error_reply) = (Vec::new(), None, None);
         for (destination, (_, outcome)) in regions.iter().zip(outcomes) {
@@ -151,14 +161,13 @@ impl Connection {
     }
 
     /// The command in `args`, for one Region.
-    fn group_of_one(&self, call: Call, to: &Destination) -> Group {
+    fn group_of_one(&self, call: Call, to: &Destination, terms: Terms) -> Group {
         let command = LogCommand::Client {
             namespace: self.session.namespace(),
             command: call.command,
             args: self.args.clone(),
         };
-        let (destination, origin) = (to.clone(), self.origin());
-        Group { destination, places: vec![0], commands: vec![command], origin }
+        Group { destination: to.clone(), places: vec![0], commands: vec![command], terms }
     }
 }
 

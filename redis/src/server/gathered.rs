@@ -1,7 +1,13 @@
 //! The writes that a connection gathers and then proposes together, and their replies.
 
+use std::mem;
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures_util::future::Either;
+use neokv_raftstore::{Caller, ProposeError};
 use neokv_resp::Reply;
+use tokio::time::Instant;
 
 use super::ServerLimits;
 use super::destination::{Destination, WriteOutcome};
@@ -10,6 +16,9 @@ use super::remote::Origin;
 use super::routing::Access;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::LogCommand;
+
+/// Writes get a millisecond more for this many bytes, as in the proposer.
+const BYTES_PER_MILLISECOND: usize = 8 << 10;
 
 /// Writes that wait to be proposed together.
 #[derive(Default)]
@@ -68,14 +77,53 @@ pub struct Group {
     pub places: Vec<usize>,
     /// The commands.
     pub commands: Vec<LogCommand>,
-    /// The client.
+    /// What applies to all groups of the round.
+    pub terms: Terms,
+}
+
+/// For whom writes are proposed, and how long they may take.
+#[derive(Clone)]
+pub struct Terms {
+    /// What the leader must know of the client.
     pub origin: Origin,
+    /// Whether the client has left.
+    pub caller: Caller,
+    /// `--write-timeout`.
+    pub timeout: Duration,
+    /// How much of it was spent in earlier attempts.
+    pub spent: Duration,
 }
 
 impl Group {
     /// Hands the commands to the Region: they are on their way when this returns.
     pub fn propose(&mut self) -> impl Future<Output = WriteOutcome> {
-        self.destination.propose_some(std::mem::take(&mut self.commands), self.origin)
+        let deadline = self.time_limit().map(|limit| Instant::now() + limit);
+        let (commands, Terms { origin, caller, .. }) = (mem::take(&mut self.commands), &self.terms);
+        let proposed = self.destination.propose_for(Some(caller), commands, *origin);
+        let Some(deadline) = deadline else { return Either::Left(proposed) };
+        // In a box, so that the timer takes no memory from writes that have none.
+        Either::Right(Box::pin(async move {
+            let why = "the leader did not answer within the write timeout";
+            let answered = tokio::time::timeout_at(deadline, proposed).await;
+            answered.unwrap_or_else(|_| Err(ProposeError::Unknown { why: why.into() }))
+        }))
+    }
+
+    /// How long to wait for the answer. `None` for a first attempt in this store, where the
+    /// proposer keeps the deadline without a timer for each write.
+    fn time_limit(&self) -> Option<Duration> {
+        let Terms { timeout, spent, .. } = self.terms;
+        if spent.is_zero() && !self.destination.is_elsewhere() {
+            return None;
+        }
+        let words = self.commands.iter().flat_map(|command| match command {
+            LogCommand::Client { args, .. } => args.as_slice(),
+            LogCommand::Purge { .. } => &[],
+        });
+        let millis = words.map(Bytes::len).sum::<usize>() / BYTES_PER_MILLISECOND;
+        let for_size = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
+        // A little longer than the leader waits: it may know that nothing has happened.
+        Some(timeout.saturating_sub(spent) + timeout / 8 + for_size)
     }
 
     /// Whether a reply may be as large as what is stored.
@@ -111,7 +159,7 @@ impl GatheredWrites {
     /// Takes all out.
     pub fn take(&mut self) -> WritesInOrder {
         self.bytes = 0;
-        std::mem::take(&mut self.in_order)
+        mem::take(&mut self.in_order)
     }
 
     /// Takes finished writes back, so that the next ones use their memory.
@@ -132,7 +180,7 @@ impl WritesInOrder {
 
     /// Takes the open commands out, in order.
     pub fn take_open(&mut self) -> Vec<(usize, LogCommand)> {
-        std::mem::take(&mut self.open)
+        mem::take(&mut self.open)
     }
 
     /// Puts back commands that have not taken effect.

@@ -172,6 +172,11 @@ impl RouteWait {
         self.unready.get(&region)
     }
 
+    /// How long the batch has waited.
+    pub(super) fn waited(&self) -> Duration {
+        self.waited
+    }
+
     /// Whether the batch has waited long enough.
     pub fn is_over(&self) -> bool {
         self.waited >= LONGEST_WAIT
@@ -288,6 +293,13 @@ pub(super) fn no_leader() -> NoRoute {
 #[must_use]
 pub fn changing() -> Reply {
     Reply::error(CHANGING)
+}
+
+/// The reply to a write that has waited for its Region while its client left.
+pub(super) fn abandoned() -> Reply {
+    Reply::error(
+        "TRYAGAIN the client closed its connection while the write waited; nothing happened",
+    )
 }
 
 /// The Region of a slot, if this node may run the command there.

@@ -19,12 +19,16 @@
 //! A Region may be led by another node: its part travels there ([`remote`](super::remote)), and all
 //! of this holds for it as well.
 //!
+//! Rounds without progress share one `--write-timeout`, so that a client hears of a failure before
+//! its own timeout makes it send the write again. If the client has left, a write that has waited
+//! for a second is refused instead of proposed.
+//!
 //! Replies are handed on in the client's order, after each round as far as they are known without a
 //! gap. Those that are held meanwhile are bounded for the connection, whatever the number of
 //! Regions: a Region for whose replies there is no room goes in the next round
 //! ([`round`]).
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use neokv_raftstore::{Done, Progress, ProposeError};
 use neokv_resp::Reply;
@@ -32,10 +36,9 @@ use neokv_resp::Reply;
 use super::connection::{CloseReason, Connection};
 use super::destination::{Destination, WriteOutcome};
 use super::dispatch::Call;
-use super::gathered::{Group, WriteAnswer, WritesInOrder};
-use super::remote::Origin;
+use super::gathered::{Group, Terms, WriteAnswer, WritesInOrder};
 use super::round::{self, ReplyRoom, RoundPart as _};
-use super::routing::{NoRoute, Route, changing, write_refused};
+use super::routing::{NoRoute, Route, abandoned, changing, write_refused};
 use crate::command::declare::{Flag, Scope};
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Bounds, LogCommand};
@@ -71,10 +74,12 @@ impl Connection {
             return Ok(());
         }
         let mut writes = self.writes.take();
+        // The time since the last round that made progress.
+        let mut spent = Duration::ZERO;
         loop {
             let is_last = self.wait.is_over();
             let began = Instant::now();
-            let groups = self.groups(&mut writes, is_last);
+            let groups = self.groups(&mut writes, is_last, spent);
             let is_progress = self.propose(&mut writes, groups).await?;
             let time = began.elapsed();
             if is_last && !is_progress {
@@ -93,24 +98,49 @@ impl Connection {
             if self.client.is_killed() {
                 return Err(CloseReason::Killed);
             }
-            if !is_progress {
+            if is_progress {
+                spent = Duration::ZERO;
+            } else {
                 // The Regions need a moment to change.
+                let before = self.wait.waited();
                 self.wait.came_back(time);
                 self.wait.pause().await;
+                spent += self.wait.waited().saturating_sub(before);
             }
         }
         self.writes.reuse(writes);
         Ok(())
     }
 
+    /// The terms of a round, after `spent` in earlier ones. The error is the reply if the writes
+    /// must not be proposed any more.
+    pub(super) fn terms(&self, spent: Duration) -> Result<Terms, Reply> {
+        let timeout = self.context.settings.config.write_timeout;
+        if self.is_abandoned() {
+            Err(abandoned())
+        } else if spent >= timeout {
+            Err(changing())
+        } else {
+            Ok(Terms { origin: self.origin(), caller: self.caller.clone(), timeout, spent })
+        }
+    }
+
     /// Routes the open commands. One whose Region is not ready waits for the next round, and all
     /// behind it with it, because they may be about the same key; in the last round it is refused.
-    fn groups(&mut self, writes: &mut WritesInOrder, is_last: bool) -> Vec<Group> {
-        let (mut groups, origin) = (Vec::new(), self.origin());
-        let mut open = writes.take_open().into_iter();
+    fn groups(&mut self, writes: &mut WritesInOrder, is_last: bool, spent: Duration) -> Vec<Group> {
+        let (mut groups, mut open) = (Vec::new(), writes.take_open().into_iter());
+        let terms = match self.terms(spent) {
+            Ok(terms) => terms,
+            Err(reply) => {
+                open.for_each(|(place, _)| {
+                    writes.answer(place, WriteAnswer::Rejected(reply.clone()))
+                });
+                return groups;
+            }
+        };
         while let Some((place, command)) = open.next() {
             match self.route_write(writes, place, &command) {
-                Ok(destination) => add(&mut groups, destination, (place, command), origin),
+                Ok(destination) => add(&mut groups, destination, (place, command), &terms),
                 // This command and all behind it wait for the next round.
                 Err(NoRoute::NotYet(_)) if !is_last => {
                     writes.reopen([(place, command)]);
@@ -282,7 +312,7 @@ fn add(
     groups: &mut Vec<Group>,
     to: &Destination,
     (place, command): (usize, LogCommand),
-    origin: Origin,
+    terms: &Terms,
 ) {
     let is_same = |group: &Group| group.destination.descriptor.id == to.descriptor.id;
     // Nearly always the last one.
@@ -299,7 +329,7 @@ fn add(
             destination: to.clone(),
             places: vec![place],
             commands: vec![command],
-            origin,
+            terms: terms.clone(),
         }),
     }
 }

@@ -108,6 +108,11 @@ impl TwoStores {
         self.network.cut(1, 2);
     }
 
+    /// The stores reach each other again.
+    pub fn heal(&self) {
+        self.network.heal_all();
+    }
+
     pub async fn stop(self) {
         self.follower.shutdown().await;
         self.node.stop().await;

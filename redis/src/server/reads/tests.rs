@@ -9,7 +9,9 @@ use std::time::Duration;
 use bytes::BytesMut;
 use futures_util::poll;
 use neokv_encoding::slot::slot_of;
+use neokv_raftstore::Caller;
 use neokv_resp::client::{Decoder, Value, encode_command};
+use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use super::super::routing::Access;
@@ -153,6 +155,77 @@ async fn a_connection_that_breaks_ends_a_wait_for_a_majority() {
         assert!(matches!(ended, Err(CloseReason::Closed)), "{line}: {ended:?}");
     }
     drop(context);
+    stores.stop().await;
+}
+
+/// A client that has timed out looks like one that has closed only its sending side.
+#[tokio::test]
+async fn a_client_that_closes_has_left_and_still_gets_its_replies() {
+    let stores = TwoStores::open().await;
+    let context = Arc::clone(stores.node.context());
+    let (mut connection, mut theirs) = connect(&context).await;
+    let (caller, incr) = (connection.caller.clone(), format!("INCR {}", KEYS[0]));
+    // Bytes that wait to be read are not the end of the stream.
+    theirs.write_all(b"PING").await.unwrap();
+    assert_eq!(run(&mut connection, &[&incr]).await, ["1"]);
+    assert!(!caller.has_left());
+    theirs.shutdown().await.unwrap();
+    let noticed = async {
+        while !caller.has_left() {
+            tokio::task::yield_now().await;
+        }
+    };
+    let waited = tokio::time::timeout(FOR_EVER, connection.while_open(noticed)).await;
+    waited.expect("it waits for ever").unwrap();
+    assert_eq!(run(&mut connection, &[&incr]).await, ["2"]);
+
+    // The same after a long wait for the Region: the client may have sent it again.
+    for line in [incr.as_str(), "FLUSHALL"] {
+        connection.wait.came_back(Caller::GRACE);
+        let replies = run(&mut connection, &[line]).await;
+        assert!(replies[0].starts_with("TRYAGAIN the client closed"), "{replies:?}");
+    }
+    let (mut patient, _their_end) = connect(&context).await;
+    patient.wait.came_back(Caller::GRACE);
+    assert_eq!(run(&mut patient, &[&incr]).await, ["3"]);
+    drop((connection, patient, context));
+    stores.stop().await;
+}
+
+/// The first write occupies the Region while it has no majority; the others wait in its queue.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_queued_write_is_dropped_when_its_client_has_gone() {
+    let stores = TwoStores::open().await;
+    let context = Arc::clone(stores.node.context());
+    let (region, key) = (context.store.region(1).unwrap(), KEYS[0]);
+    let (mut connection, _theirs) = connect(&context).await;
+    stores.cut();
+    // Writes of other clients, until one of them has to wait in the queue.
+    let mut others = Vec::new();
+    while region.status().in_flight >= others.len() {
+        let (mut other, theirs) = connect(&context).await;
+        arrive(&mut other, &[&format!("SET {NEIGHBOUR} v")]);
+        assert!(poll!(pin!(other.run_batch())).is_pending());
+        others.push((other, theirs));
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    let (mut gone, theirs) = connect(&context).await;
+    arrive(&mut gone, &[&format!("INCR {key}")]);
+    drop(theirs);
+    let healing = async {
+        tokio::time::sleep(Caller::GRACE + Duration::from_millis(50)).await;
+        stores.heal();
+    };
+    tokio::join!(gone.run_batch(), healing).0.unwrap();
+    let mut reply = Vec::new();
+    while reply != ["nil"] && reply != ["1"] {
+        reply = run(&mut connection, &[&format!("GET {key}")]).await;
+        if reply[0].starts_with("MOVED") {
+            run(&mut connection, &["READONLY"]).await;
+        }
+    }
+    assert_eq!(reply, ["nil"], "{:?}", replies(&mut gone));
+    drop((connection, gone, others, region, context));
     stores.stop().await;
 }
 

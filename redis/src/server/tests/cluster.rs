@@ -182,3 +182,14 @@ async fn a_flush_is_not_repeated_where_it_is_done() {
     drop(endpoint);
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_forwarded_write_ends_at_the_write_timeout() {
+    let cluster = Cluster::open_with(2, Wires::Local, true, &["--write-timeout", "200ms"]).await;
+    let cluster = cluster.divide().await;
+    let (endpoint, _never_released) = HeldWrite::install(&cluster, 2);
+    let reply = cluster.client(1).await.text("INCR key:3").await;
+    assert!(reply.starts_with("ERR outcome unknown: the leader did not answer"), "{reply}");
+    drop(endpoint);
+    cluster.stop().await;
+}
