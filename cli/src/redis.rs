@@ -168,6 +168,16 @@ pub(crate) fn moved(reply: &Value) -> Option<&str> {
     text.strip_prefix("MOVED ")?.rsplit(' ').next()
 }
 
+/// The address that `MOVED` names, with the brackets that it leaves out around an IPv6 host.
+pub(crate) fn with_brackets(address: &str) -> String {
+    match address.rsplit_once(':') {
+        Some((host, port)) if host.contains(':') && !host.starts_with('[') => {
+            format!("[{host}]:{port}")
+        }
+        _ => address.to_owned(),
+    }
+}
+
 /// Whether a reply says that no leader serves the key now.
 pub(crate) fn is_unserved(reply: &Value) -> bool {
     let Value::Error(text) = reply else { return false };
@@ -185,5 +195,14 @@ pub(crate) fn in_words(reply: &Value) -> String {
             format!("[{}]", items.iter().map(in_words).collect::<Vec<_>>().join(", "))
         }
         _ => "(nil)".into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_ipv6_address_gets_its_brackets_back() {
+        let found = ["::1:7001", "[::1]:7001", "db:7001"].map(super::with_brackets);
+        assert_eq!(found, ["[::1]:7001", "[::1]:7001", "db:7001"]);
     }
 }

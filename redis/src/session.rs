@@ -4,6 +4,7 @@ pub mod transaction;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use neokv_raftstore::SplitMix64;
 use neokv_resp::Protocol;
 
@@ -11,6 +12,10 @@ use self::transaction::RefusedTransaction;
 use crate::clients::Client;
 use crate::quota::Quota;
 use crate::schema::{Grant, OPEN_NAMESPACE};
+
+/// A connection whose name ends with this reads from followers. Some clients send READONLY only to
+/// nodes that lead nothing, but all can name their connections.
+const FOLLOWER_READS: &[u8] = b"follower-reads";
 
 /// The state of one connection. Owned by its task; what others may see is in [`Client`].
 pub struct Session {
@@ -32,6 +37,8 @@ pub struct Session {
     pub replies: ReplyMode,
     /// The connection ends once the replies so far are sent.
     pub closing: bool,
+    /// The connection's name ends with [`FOLLOWER_READS`].
+    is_named_for_followers: bool,
     seeds: SplitMix64,
 }
 
@@ -64,6 +71,7 @@ impl Session {
             no_database: false,
             replies: ReplyMode::On,
             closing: false,
+            is_named_for_followers: false,
             seeds: SplitMix64::new(seed),
         }
     }
@@ -99,7 +107,20 @@ impl Session {
         if self.replies != ReplyMode::Skip {
             self.replies = ReplyMode::On;
         }
-        self.client.rename(|names| names.name.clear());
+        self.set_name(&[]);
+    }
+
+    /// Sets the connection's name; the empty one removes it.
+    pub fn set_name(&mut self, name: &[u8]) {
+        self.is_named_for_followers = name.ends_with(FOLLOWER_READS);
+        self.client.rename(|names| names.name = Bytes::copy_from_slice(name));
+    }
+
+    /// Whether followers may answer reads: after READONLY, or if the connection's name ends with
+    /// `follower-reads`.
+    #[must_use]
+    pub fn reads_followers(&self) -> bool {
+        self.readonly || self.is_named_for_followers
     }
 
     /// Switches the version of the protocol.

@@ -148,7 +148,7 @@ impl Load<'_> {
             };
             let time = microseconds(sent);
             match redis::moved(&reply) {
-                Some(leader) => *address = self.own_port(leader)?,
+                Some(leader) => *address = self.own_port(&redis::with_brackets(leader))?,
                 None if reply.is_error() => errors += 1,
                 None => {
                     *latencies

@@ -28,9 +28,15 @@
 //! * redis-py changes the role of a master when one of its replicas takes a slot over. It would
 //!   leave a node that still leads other slots out of the masters that it asks for KEYS or DBSIZE.
 //!
+//! ioredis and node-redis can opt in by the name of their connections, which then count as READONLY
+//! ([`Session::reads_followers`](crate::session::Session::reads_followers)).
+//!
 //! redis-py also gives a node the role in which it hears of it first. So after READONLY each master
 //! that is a replica as well comes first, with one slot and without replicas, and the rest follows.
 //! Regions are not joined then, because redis-py moves a whole entry when one of its slots moves.
+//!
+//! While the leader of a Region is not known, one of its voters is shown in its place; only INFO
+//! counts its slots as failed.
 //!
 //! Subcommands that change a cluster by hand (MEET, ADDSLOTS, FAILOVER, …) do not exist: who serves
 //! what is the scheduler's decision, and a client that expects otherwise should be told at once.
@@ -241,7 +247,7 @@ fn integer(value: impl Into<i64>) -> Reply {
 
 fn slots(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     let cluster = ClusterView::of(cx);
-    let reads_replicas = cx.session.readonly;
+    let reads_replicas = cx.session.reads_followers();
     Ok(if reads_replicas { slots_and_replicas(&cluster) } else { slots_of_masters(&cluster) })
 }
 
@@ -499,6 +505,24 @@ mod tests {
         );
         assert!(info.contains("cluster_slots_ok:100\r\n"), "{info}");
         assert!(info.contains("cluster_slots_fail:16284\r\n"), "{info}");
+    }
+
+    #[test]
+    fn slots_have_no_hole_while_a_leader_is_unknown() {
+        let (mut regions, mut nodes) = three_nodes();
+        regions[1] = RegionInfo { followers: vec![1, 2, 3], ..region(100, 200, None) };
+        nodes[1].is_up = false;
+        regions.remove(2);
+        regions[2].slots.start = 200;
+        let cluster = cluster(&regions, nodes);
+        assert_eq!(brief(&slots_of_masters(&cluster)), ["0-99 7001", "100-16383 7003"]);
+        assert!(nodes_text(&cluster).ends_with(" connected 100-16383\n"));
+        assert!(show(&shards_reply(&cluster)).contains("[100, 16383]"));
+        let info = info_text(&cluster);
+        assert!(
+            info.starts_with("cluster_state:fail") && info.contains("slots_fail:100\r"),
+            "{info}"
+        );
     }
 
     #[test]

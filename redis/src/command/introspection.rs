@@ -197,6 +197,8 @@ fn categories(command: &Command) -> impl Iterator<Item = &'static str> + use<> {
     let admin = command.has(Flag::Admin);
     // Containers of the connection's commands are in no category of their own.
     let group = if command.subcommands.is_empty() { command.group.category() } else { None };
+    // WAIT is documented with the commands for keys, and has nothing to do with keys.
+    let group = group.filter(|_| !command.categories.contains(&"@connection"));
     [
         command.has(Flag::Write).then_some("@write"),
         command.has(Flag::ReadOnly).then_some("@read"),

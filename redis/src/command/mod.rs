@@ -6,6 +6,7 @@
 //! | [`hash`], [`list`], [`set`], [`set_algebra`], [`zset`] | one type each |
 //! | [`keys`], [`expiry`], [`scan`], [`server`] | keys of any type, the keyspace as a whole |
 //! | [`connection`], [`info`], [`cluster`], [`introspection`] | the connection and the process |
+//! | [`replication`] | ROLE and WAIT |
 //!
 //! Each file holds the declarations ([`declare`]) of its commands beside their code. [`table`]
 //! joins them and finds a command by its words.
@@ -35,6 +36,7 @@ pub mod introspection;
 pub mod keys;
 pub mod list;
 pub mod numeric;
+pub mod replication;
 pub mod scan;
 pub mod server;
 pub mod set;

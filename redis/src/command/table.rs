@@ -20,7 +20,7 @@ use std::sync::LazyLock;
 use super::declare::{CommandTable, NotFound};
 use super::{
     Args, Command, cluster, connection, expiry, hash, info, introspection, keys, list, numeric,
-    scan, server, set, set_algebra, string, zset,
+    replication, scan, server, set, set_algebra, string, zset,
 };
 use crate::stable_hash::stable_hash;
 
@@ -32,6 +32,7 @@ const TABLES: &[&[Command]] = &[
     info::COMMANDS,
     info::config::COMMANDS,
     introspection::COMMANDS,
+    replication::COMMANDS,
     keys::COMMANDS,
     expiry::COMMANDS,
     scan::COMMANDS,

@@ -95,6 +95,8 @@ pub(super) struct Connection {
     pub(super) scan_slots: Option<SlotSet>,
     /// Tells the proposers when the client has left.
     pub(super) caller: Caller,
+    /// The slots of the Regions that this connection has sent writes to, for WAIT.
+    pub(super) written: SlotSet,
     pub(super) stats: ConnectionStats,
     /// Rows read since the connection last yielded its thread.
     pub(super) rows_read: u32,
@@ -158,6 +160,7 @@ impl Connection {
             wait: RouteWait::default(),
             scan_slots: None,
             caller: Caller::default(),
+            written: SlotSet::default(),
             stats: ConnectionStats::default(),
             rows_read: 0,
             clock: Instant::now(),

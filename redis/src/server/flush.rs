@@ -103,6 +103,7 @@ impl Connection {
                 Ok(Done::Reply(reply)) if reply.is_error() => error_reply = Some(reply),
                 Ok(Done::Reply(reply)) => {
                     flush.left.remove(slots);
+                    self.written.insert(slots);
                     flush.replies.push(reply);
                 }
                 Ok(Done::Misrouted { .. }) => again = Some(changing()),

@@ -75,8 +75,15 @@ impl Traffic for Context {
     }
 
     fn store_address(&self, client_address: &str) -> Option<String> {
-        self.topology.store_address(client_address)
+        // Tools pass on what MOVED has named.
+        let known = self.topology.store_address(client_address);
+        known.or_else(|| self.topology.store_address(&with_brackets(client_address)?))
     }
+}
+
+/// An address with its host in brackets, as IPv6 is written everywhere but in MOVED.
+fn with_brackets(address: &str) -> Option<String> {
+    address.rsplit_once(':').map(|(host, port)| format!("[{host}]:{port}"))
 }
 
 /// Where one of two ports is reached. Only one is advertised: the other one is at the same host.

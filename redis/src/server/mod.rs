@@ -49,6 +49,7 @@
 //! | [`routing`], [`destination`] | which Regions serve it, and where: MOVED, CROSSSLOT |
 //! | [`reads`], [`waiting`], [`region_read`], [`writes`], [`gathered`] | running it there |
 //! | [`scope`], [`scan`], [`flush`], [`info`] | commands without keys: which slots they cover |
+//! | [`replicated`] | WAIT |
 //! | [`remote`] | running it on the node that leads the Region |
 //! | [`buffers`], [`output`], [`pressure`] | bytes and their bounds |
 //! | [`host`], [`report`] | what commands hear about the process |
@@ -70,6 +71,7 @@ pub mod pressure;
 pub mod reads;
 mod region_read;
 pub mod remote;
+mod replicated;
 pub mod report;
 mod round;
 pub mod routing;

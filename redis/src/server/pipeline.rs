@@ -25,6 +25,7 @@ use super::remote::Origin;
 use super::routing::{Access, RouteWait};
 use super::scope;
 use crate::command::declare::{CommandGroup, Scope, SessionCx};
+use crate::command::replication::WaitRequest;
 use crate::command::{CommandResult, Handler, info, table};
 use crate::error::CommandError;
 use crate::stats::Use;
@@ -155,6 +156,10 @@ impl Connection {
         }
         let outcome = match call.command.handler {
             // Handlers cannot wait, so the connection does that for them.
+            _ if call.command.name == "wait" => match WaitRequest::parse(&self.args) {
+                Ok(request) => Ok(Box::pin(self.wait_for_followers(request)).await?),
+                Err(error) => Err(error),
+            },
             _ if call.command.name == "info"
                 && scope::is_whole(&self.context)
                 && info::shows_keys(&self.args) =>
@@ -180,7 +185,7 @@ impl Connection {
 
     /// Where this connection's next command may run.
     pub(super) fn access(&self) -> Access {
-        Access { readonly: self.session.readonly, asking: self.session.asking }
+        Access { readonly: self.session.reads_followers(), asking: self.session.asking }
     }
 
     /// Whose commands these are, for the leaders of Regions.
@@ -189,7 +194,7 @@ impl Connection {
             namespace: self.session.namespace(),
             protocol: self.session.protocol,
             is_proxied: self.context.proxy,
-            is_readonly: self.session.readonly,
+            is_readonly: self.session.reads_followers(),
         }
     }
 

@@ -481,7 +481,8 @@ pub fn write_refused(topology: &dyn Topology, slot: u16, error: &ProposeError) -
 
 fn moved(topology: &dyn Topology, slot: u16, leader: Option<u64>) -> Reply {
     match leader.and_then(|store| topology.address(store)) {
-        Some(address) => Reply::error(format!("MOVED {slot} {address}")),
+        // Redis writes IPv6 without brackets, and clients split at the last colon.
+        Some(address) => Reply::error(format!("MOVED {slot} {}", address.replace(['[', ']'], ""))),
         None => Reply::error(NOT_SERVED),
     }
 }
@@ -525,6 +526,26 @@ mod tests {
             code(read(ReadError::Stopped { region: 1, why: "damage".into() })),
             "CLUSTERDOWN"
         );
+    }
+
+    #[test]
+    fn moved_names_an_ipv6_address_without_brackets() {
+        struct Ipv6;
+        impl Topology for Ipv6 {
+            fn regions(&self) -> Vec<RegionInfo> {
+                Vec::new()
+            }
+            fn region_of_slot(&self, _: u16) -> Option<RegionInfo> {
+                None
+            }
+            fn nodes(&self) -> Vec<crate::topology::NodeInfo> {
+                Vec::new()
+            }
+            fn address(&self, _: u64) -> Option<String> {
+                Some("[fd00::7]:6379".to_owned())
+            }
+        }
+        assert_eq!(text(moved(&Ipv6, 42, Some(7))), "MOVED 42 fd00::7:6379");
     }
 
     #[test]

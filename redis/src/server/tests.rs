@@ -147,3 +147,25 @@ async fn replies_count_like_requests() {
     drop((shop, again));
     node.stop().await;
 }
+
+/// The replies of `redis-server` 7.0.15 without replicas.
+#[tokio::test]
+async fn a_standalone_node_is_a_master_without_replicas() {
+    let (node, context, _dir) = open(&[]).await;
+    let (mut client, _a) = connect(&context).await;
+    let lines = ["SET k 1", "WAIT 0 0", "WAIT -1 0", "WAIT x x", "WAIT 1 x", "WAIT 1 -1"];
+    let expected = [
+        "OK",
+        "0",
+        "0",
+        "ERR value is not an integer or out of range",
+        "ERR timeout is not an integer or out of range",
+        "ERR timeout is negative",
+    ];
+    assert_eq!(run(&mut client, &lines).await, expected);
+    assert_eq!(run(&mut client, &["WAIT 1 10"]).await, ["0"]);
+    let role = crate::testing::TestHost::new().session("ROLE").unwrap();
+    assert_eq!(crate::testing::wire(&role), "*3\r\n$6\r\nmaster\r\n:0\r\n*0\r\n");
+    drop(client);
+    node.stop().await;
+}

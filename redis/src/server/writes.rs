@@ -154,6 +154,7 @@ impl Connection {
                 }
             }
         }
+        groups.iter().for_each(|group| self.written.insert(group.destination.descriptor.slots));
         groups
     }
 

@@ -199,10 +199,16 @@ fn route(row: &Value) -> Option<(SlotRange, SocketAddr)> {
     Some((slots, SocketAddr::new(host.as_text()?.parse().ok()?, u16::try_from(*port).ok()?)))
 }
 
+/// The address in MOVED. Earlier releases put an IPv6 host in brackets.
+fn moved_address(address: &str) -> Option<SocketAddr> {
+    let (host, port) = address.rsplit_once(':')?;
+    Some(SocketAddr::new(host.trim_matches(['[', ']']).parse().ok()?, port.parse().ok()?))
+}
+
 fn refusal(text: &str) -> Refusal {
     let mut words = text.split(' ');
     match words.next() {
-        Some("MOVED") => match words.nth(1).and_then(|address| address.parse().ok()) {
+        Some("MOVED") => match words.nth(1).and_then(moved_address) {
             Some(address) => Refusal::Moved(address),
             None => Refusal::Later,
         },
@@ -221,6 +227,7 @@ mod tests {
         let elsewhere = "10.0.0.12:6379".parse().unwrap();
         for (text, expected) in [
             ("MOVED 42 10.0.0.12:6379", Refusal::Moved(elsewhere)),
+            ("MOVED 42 ::1:6379", Refusal::Moved("[::1]:6379".parse().unwrap())),
             ("TRYAGAIN the regions are changing; nothing happened", Refusal::Later),
             ("CLUSTERDOWN Hash slot not served", Refusal::Later),
             ("ERR outcome unknown: leader lost. It is not known", Refusal::Unknown),

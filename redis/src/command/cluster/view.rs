@@ -22,12 +22,14 @@ use crate::topology::{NodeInfo, RegionInfo};
 pub(super) struct ClusterView {
     /// Every known node.
     pub nodes: Vec<NodeView>,
-    /// Every Region whose leader is known, in the order of the slots.
+    /// Every Region that has a node to send clients to, in the order of the slots.
     pub served: Vec<Served>,
     /// Largest descriptor version: it grows with every change of the slots.
     pub epoch: u64,
     /// Slots that some Region has, led or not.
     pub assigned: u32,
+    /// Slots whose leader is known and up.
+    slots_ok: u32,
 }
 
 /// One node, with what it serves.
@@ -83,16 +85,21 @@ impl ClusterView {
                 NodeView { id, ip, port, is_here, is_up, applied, slots: vec![], follows: false }
             })
             .collect();
-        let mut served = Vec::with_capacity(regions.len());
-        for RegionInfo { slots, leader, followers, .. } in &regions {
+        let (mut served, mut slots_ok) = (Vec::with_capacity(regions.len()), 0);
+        for RegionInfo { id, slots, leader, followers, .. } in &regions {
             let known = followers.iter().filter_map(|store| positions.get(store).copied());
-            let followers: Vec<usize> = known.collect();
+            let mut followers: Vec<usize> = known.collect();
+            let leader = leader.and_then(|store| positions.get(&store).copied());
+            if leader.and_then(|at| nodes.get(at)).is_some_and(|node| node.is_up) {
+                slots_ok += u32::from(slots.len());
+            }
+            let leader = leader.or_else(|| substitute(*id, &followers, &nodes));
+            followers.retain(|follower| Some(*follower) != leader);
             for follower in &followers {
                 if let Some(node) = nodes.get_mut(*follower) {
                     node.follows = true;
                 }
             }
-            let leader = leader.and_then(|store| positions.get(&store).copied());
             let leading = leader.and_then(|leader| Some((leader, nodes.get_mut(leader)?)));
             if let Some((leader, node)) = leading {
                 append(&mut node.slots, *slots);
@@ -102,6 +109,7 @@ impl ClusterView {
         ClusterView {
             nodes,
             served,
+            slots_ok,
             epoch: regions.iter().map(|region| region.epoch.version).max().unwrap_or(0),
             assigned: regions.iter().map(|region| u32::from(region.slots.len())).sum(),
         }
@@ -114,14 +122,27 @@ impl ClusterView {
 
     /// Slots whose leader is there.
     pub fn slots_ok(&self) -> u32 {
-        let ranges = self.leading().filter(|node| node.is_up).flat_map(|node| &node.slots);
-        ranges.map(|range| u32::from(range.len())).sum()
+        self.slots_ok
     }
 
     /// Whether every slot has a leader that is there.
     pub fn is_ok(&self) -> bool {
         self.slots_ok() == u32::from(SLOTS)
     }
+}
+
+/// The voter that is shown as the master of a Region whose leader is not known. Some clients reject
+/// a slot map with a hole, and every voter can wait for the leader and redirect to it.
+///
+/// It is another node if one is up. A node that is cut off knows no leader at all: if it named
+/// itself for every slot, its clients would forget the other nodes.
+fn substitute(region: u64, voters: &[usize], nodes: &[NodeView]) -> Option<usize> {
+    let rank = |at: &usize| nodes.get(*at).map(|node| (node.is_up, !node.is_here));
+    let best = voters.iter().map(rank).max()?;
+    let candidates: Vec<usize> = voters.iter().copied().filter(|at| rank(at) == best).collect();
+    // Spread over the candidates, in case one of them is down and not known to be.
+    let turn = usize::try_from(region).unwrap_or(0).checked_rem(candidates.len())?;
+    candidates.get(turn).copied()
 }
 
 /// Appends a range that lies behind the others; one that touches the last becomes a part of it.

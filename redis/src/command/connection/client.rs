@@ -177,14 +177,14 @@ pub const COMMANDS: &[Command] = commands! { Connection;
                 "Report that key tracking is off, as it always is.",
                 help: &["TRACKINGINFO", "    Shows that key tracking is off."];
             "client|unblock", -3, Session(unblock), [Admin NoScript Loading Stale], "5.0.0", "O(1)",
-                "Reply with 0, because there are no blocking commands to interrupt.",
+                "Reply with 0: WAIT, the only command that blocks, cannot be interrupted.",
                 arguments: &[
                     integer("client-id"),
                     one_of("timeout_error", &[token("TIMEOUT"), token("ERROR")]).optional()
                 ],
                 help: &[
                     "UNBLOCK <clientid> [TIMEOUT|ERROR]",
-                    "    Always 0: there are no blocking commands.",
+                    "    Always 0: no command can be interrupted.",
                 ];
         };
 };
@@ -219,7 +219,7 @@ pub(super) fn check_text(text: &[u8], what: &str) -> Result<(), CommandError> {
 /// Sets the connection's name; the empty one removes it. The bytes are copied: an argument shares
 /// the read buffer.
 pub(super) fn rename(cx: &mut SessionCx<'_>, name: &Bytes) {
-    cx.session.client.rename(|names| names.name = Bytes::copy_from_slice(name));
+    cx.session.set_name(name);
 }
 
 fn set_name(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {

@@ -193,3 +193,45 @@ async fn a_forwarded_write_ends_at_the_write_timeout() {
     drop(endpoint);
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_counts_the_followers_that_have_the_writes() {
+    let cluster = Cluster::open(3, Wires::Local, true).await;
+    cluster.create(1, SlotRange::ALL, &[1, 2, 3]).await;
+    lead(&cluster, 1, 1).await;
+    let mut client = cluster.client(1).await;
+    assert_eq!(served(&mut client, "SET a 1").await, "OK");
+    assert_eq!(client.text("WAIT 2 0").await, "2");
+    assert_eq!(client.text("WAIT 3 20").await, "2");
+    cluster.network.cut(1, 3);
+    assert_eq!(served(&mut client, "SET a 2").await, "OK");
+    assert_eq!(client.text("WAIT 1 0").await, "1");
+    assert_eq!(client.text("WAIT 2 50").await, "1");
+    let healing = async {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        cluster.network.heal_all();
+    };
+    assert_eq!(tokio::join!(client.text("WAIT 2 0"), healing).0, "2");
+    // A proxy knows of the majority only, and does not wait for more.
+    let mut proxied = cluster.client(2).await;
+    assert_eq!(served(&mut proxied, "SET a 3").await, "OK");
+    assert_eq!(proxied.text("WAIT 2 0").await, "1");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connection_can_ask_for_follower_reads_by_its_name() {
+    let (cluster, [keys, _]) = two_masters().await;
+    let (mut client, get) = (cluster.client(3).await, format!("GET {}", keys.first().unwrap()));
+    for (line, is_served) in [
+        ("CLIENT SETNAME shop", false),
+        ("CLIENT SETNAME shop:follower-reads", true),
+        ("READWRITE", true),
+        ("RESET", false),
+    ] {
+        client.call(line).await;
+        let reply = served(&mut client, &get).await;
+        assert!(reply.starts_with(if is_served { "v" } else { "MOVED" }), "{line}: {reply}");
+    }
+    cluster.stop().await;
+}

@@ -1,0 +1,61 @@
+//! ROLE and WAIT.
+//!
+//! Every node is a master without replicas, as in CLUSTER NODES and INFO: it leads some Regions and
+//! follows others. WAIT counts the followers of Regions. A handler cannot wait, so the server runs
+//! WAIT itself, with the arguments that are read here.
+
+use std::time::Duration;
+
+use neokv_resp::{Reply, parse_integer};
+
+use super::declare::{SessionCx, commands};
+use super::{Args, Command, CommandResult, args};
+use crate::error::CommandError;
+use crate::number;
+
+/// The commands of this file.
+pub const COMMANDS: &[Command] = commands! { Server;
+    "role", 1, Session(role), [NoScript Loading Stale Fast], "2.8.12", "O(1)",
+        "Describe this node as a master without replicas, with its applied log index.",
+        categories: &["@admin", "@dangerous"];
+    "wait", 3, Session(wait), [NoScript], "3.0.0", "O(1)",
+        "Block until enough followers have this connection's writes, and count those that do.",
+        group: CommandGroup::Generic,
+        arguments: &[integer("numreplicas"), integer("timeout")],
+        tips: &["request_policy:all_shards", "response_policy:agg_min"],
+        categories: &["@connection"];
+};
+
+fn role(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
+    let (nodes, me) = (cx.host.topology().nodes(), &cx.host.identity().node);
+    let applied = nodes.iter().find(|node| node.id == *me).map_or(0, |node| node.applied);
+    Ok(Reply::Array(vec![Reply::bulk("master"), Reply::count(applied), Reply::Array(Vec::new())]))
+}
+
+/// WAIT without a server around it: there is no follower.
+fn wait(_: &mut SessionCx<'_>, args: &Args) -> CommandResult {
+    WaitRequest::parse(args).map(|_| Reply::Integer(0))
+}
+
+/// The arguments of WAIT.
+pub(crate) struct WaitRequest {
+    /// How many followers to wait for.
+    pub(crate) followers: usize,
+    /// `None`: no limit.
+    pub(crate) timeout: Option<Duration>,
+}
+
+impl WaitRequest {
+    /// Reads the arguments, with the errors of Redis.
+    pub(crate) fn parse(args: &Args) -> Result<WaitRequest, CommandError> {
+        let followers = usize::try_from(number::integer(args::get(args, 1)?)?).unwrap_or(0);
+        let timeout = parse_integer(args::get(args, 2)?)
+            .ok_or_else(|| CommandError::custom("ERR timeout is not an integer or out of range"))?;
+        let timeout =
+            u64::try_from(timeout).map_err(|_| CommandError::custom("ERR timeout is negative"))?;
+        Ok(WaitRequest {
+            followers,
+            timeout: (timeout > 0).then(|| Duration::from_millis(timeout)),
+        })
+    }
+}
