@@ -76,7 +76,7 @@ pub struct ServerFacts {
     pub error_replies: u64,
     /// Expired keys that the cleaner removed.
     pub expired_keys: u64,
-    /// Calls per command that was called at all.
+    /// Calls per command. INFO leaves out those that were never called.
     pub command_stats: Vec<CommandCount>,
     /// Error replies by code.
     pub error_stats: Vec<(String, u64)>,
@@ -105,4 +105,8 @@ pub struct RaftFacts {
     pub log_bytes: u64,
     /// Entries of log held.
     pub log_entries: u64,
+    /// The active format level.
+    pub format_level: u64,
+    /// Whether this store must not lead: its clock is wrong, or its disk has stalled.
+    pub ineligible: bool,
 }

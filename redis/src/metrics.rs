@@ -28,6 +28,25 @@ use crate::facts::Facts;
 /// would pile up until somebody asks.
 const UPKEEP: Duration = Duration::from_secs(5);
 
+/// The metric of error replies by code.
+const ERRORS: &str = "neokv_errors_total";
+
+/// The codes whose series exist from the start.
+const ERROR_CODES: &[&str] = &[
+    "BUSY",
+    "CLUSTERDOWN",
+    "CROSSSLOT",
+    "ERR",
+    "MOVED",
+    "NOAUTH",
+    "NOPERM",
+    "OOM",
+    "THROTTLED",
+    "TRYAGAIN",
+    "WRONGPASS",
+    "WRONGTYPE",
+];
+
 /// One metric without labels.
 pub struct Metric {
     /// Its name at the endpoint.
@@ -98,6 +117,10 @@ metrics_table! {
         |f| u64::from(f.disk.refusing);
     "neokv_raft_regions_leading", Gauge, "Regions that are led from this store.",
         |f| f.raft.leading;
+    "neokv_raft_ineligible", Gauge,
+        "1 while this store must not lead, because its clock is wrong or its disk has stalled.",
+        |f| u64::from(f.raft.ineligible);
+    "neokv_format_level", Gauge, "The active format level.", |f| f.raft.format_level;
     "neokv_raft_term", Gauge, "The largest term of the Regions here.", |f| f.raft.term;
     "neokv_raft_last_index", Gauge, "Last appended log index, added up over the Regions here.",
         |f| f.raft.last;
@@ -208,7 +231,7 @@ pub const LABELLED: &[Labelled] = &[
         },
     },
     Labelled {
-        name: "neokv_errors_total",
+        name: ERRORS,
         kind: MetricKind::Counter,
         label: "code",
         help: "Error replies by code.",
@@ -262,9 +285,7 @@ pub async fn serve(address: SocketAddr) -> Result<(), MetricsError> {
     let listener = TcpListener::bind(address).await.map_err(|error| wrong(error.to_string()))?;
     let page =
         PrometheusBuilder::new().install_recorder().map_err(|error| wrong(error.to_string()))?;
-    for metric in declared() {
-        describe(metric);
-    }
+    register();
     tokio::spawn(endpoint::answer_all(listener, page.clone(), endpoint::EndpointLimits::default()));
     tokio::spawn(async move {
         loop {
@@ -305,6 +326,22 @@ pub fn declared() -> Vec<Declared> {
         help: metric.help,
     });
     plain.chain(labelled).chain(raft).collect()
+}
+
+/// Describes every metric, and creates at zero the series that [`publish`] does not. An alert on an
+/// increase misses the first event of a series that begins with it.
+fn register() {
+    declared().into_iter().for_each(describe);
+    for metric in raft::METRICS {
+        match metric.kind {
+            MetricKind::Counter => drop(metrics::counter!(metric.name)),
+            MetricKind::Gauge => drop(metrics::gauge!(metric.name)),
+            MetricKind::Distribution => drop(metrics::histogram!(metric.name)),
+        }
+    }
+    for code in ERROR_CODES {
+        drop(metrics::counter!(ERRORS, "code" => *code));
+    }
 }
 
 fn describe(metric: Declared) {
@@ -384,9 +421,7 @@ mod tests {
         facts.server.commands = 7;
         facts.server.error_stats = vec![("WRONGTYPE".to_owned(), 3)];
         metrics::with_local_recorder(&recorder, || {
-            for metric in declared() {
-                describe(metric);
-            }
+            register();
             publish(&facts);
         });
         let page = page.render();
@@ -407,7 +442,8 @@ mod tests {
     fn the_documentation_lists_every_metric() {
         let mut page = String::from(
             "# Metrics\n\n`neokv --metrics-bind 127.0.0.1:9121` serves these under \
-             `http://127.0.0.1:9121/metrics`.\n\n\
+             `http://127.0.0.1:9121/metrics`.\nEvery metric exists from the first scrape, and \
+             `CONFIG RESETSTAT` changes none of them.\n\n\
              | name | kind | meaning |\n| --- | --- | --- |\n",
         );
         for Declared { name, kind, help } in declared() {

@@ -38,9 +38,24 @@ pub struct ServerStats {
     pub output_limit_closed: AtomicU64,
     commands: Vec<CommandStats>,
     errors: Mutex<BTreeMap<String, u64>>,
+    /// What resets have taken out of the counters.
+    cleared: Mutex<Totals>,
     /// Commands by slot. These are never reset: tools take the difference of two looks.
     reads: Vec<AtomicU64>,
     writes: Vec<AtomicU64>,
+}
+
+/// The values of the counters that [`ServerStats::reset`] clears.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Totals {
+    pub(crate) connections: u64,
+    pub(crate) rejected_connections: u64,
+    pub(crate) input_bytes: u64,
+    pub(crate) output_bytes: u64,
+    pub(crate) expired_keys: u64,
+    /// Of every command, by its position: calls, nanoseconds, rejected and failed calls.
+    commands: Vec<[u64; 4]>,
+    pub(crate) errors: BTreeMap<String, u64>,
 }
 
 /// What a command does with a slot.
@@ -92,6 +107,7 @@ impl ServerStats {
             output_limit_closed: AtomicU64::new(0),
             commands: names.into_iter().map(CommandStats::new).collect(),
             errors: Mutex::new(BTreeMap::new()),
+            cleared: Mutex::default(),
             reads: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
             writes: (0..SLOTS).map(|_| AtomicU64::new(0)).collect(),
         }
@@ -135,24 +151,56 @@ impl ServerStats {
         self.errors.lock().values().sum()
     }
 
-    /// Back to zero: CONFIG RESETSTAT. What happens meanwhile is counted before or after, or lost.
+    /// Back to zero: CONFIG RESETSTAT. The metrics, which count since the start, do not notice it.
     pub fn reset(&self) {
+        let mut cleared = self.cleared.lock();
+        self.add_to(&mut cleared, |counter| counter.swap(0, Ordering::Relaxed));
+        add_errors(&mut cleared, std::mem::take(&mut *self.errors.lock()));
+        self.output_limit_closed.store(0, Ordering::Relaxed);
+    }
+
+    /// The counters since the last reset.
+    pub(crate) fn since_reset(&self) -> Totals {
+        self.added_to(Totals::default())
+    }
+
+    /// The counters since the start, whatever was reset.
+    pub(crate) fn since_start(&self) -> Totals {
+        // Held to the end: a reset in between would lower the sum.
+        let cleared = self.cleared.lock();
+        self.added_to(cleared.clone())
+    }
+
+    /// The counts of every command in `totals`, in the order of the table.
+    pub(crate) fn command_counts(&self, totals: &Totals) -> Vec<CommandCount> {
+        let count = |(row, &[calls, nanos, rejected, failed]): (&CommandStats, &[u64; 4])| {
+            CommandCount { name: row.name, calls, microseconds: nanos / 1000, rejected, failed }
+        };
+        self.commands.iter().zip(&totals.commands).map(count).collect()
+    }
+
+    fn added_to(&self, mut totals: Totals) -> Totals {
+        self.add_to(&mut totals, |counter| counter.load(Ordering::Relaxed));
+        add_errors(&mut totals, self.errors());
+        totals
+    }
+
+    /// Adds every atomic counter, as `read` reads it.
+    fn add_to(&self, totals: &mut Totals, read: impl Fn(&AtomicU64) -> u64) {
+        totals.commands.resize(self.commands.len(), [0; 4]);
         let plain = [
-            &self.connections,
-            &self.rejected_connections,
-            &self.input_bytes,
-            &self.output_bytes,
-            &self.expired_keys,
-            &self.output_limit_closed,
+            (&mut totals.connections, &self.connections),
+            (&mut totals.rejected_connections, &self.rejected_connections),
+            (&mut totals.input_bytes, &self.input_bytes),
+            (&mut totals.output_bytes, &self.output_bytes),
+            (&mut totals.expired_keys, &self.expired_keys),
         ];
-        let commands = self
-            .commands
-            .iter()
-            .flat_map(|row| [&row.calls, &row.nanos, &row.rejected, &row.failed]);
-        for counter in plain.into_iter().chain(commands) {
-            counter.store(0, Ordering::Relaxed);
+        let commands = totals.commands.iter_mut().zip(&self.commands).flat_map(|(sums, row)| {
+            sums.iter_mut().zip([&row.calls, &row.nanos, &row.rejected, &row.failed])
+        });
+        for (sum, counter) in plain.into_iter().chain(commands) {
+            *sum = sum.saturating_add(read(counter));
         }
-        self.errors.lock().clear();
     }
 
     /// Counts an error reply. Takes a lock: errors are not what a busy connection mostly gets.
@@ -171,6 +219,12 @@ impl ServerStats {
         if let Some(row) = self.commands.get(position) {
             row.rejected.fetch_add(1, Ordering::Relaxed);
         }
+    }
+}
+
+fn add_errors(totals: &mut Totals, errors: impl IntoIterator<Item = (String, u64)>) {
+    for (code, count) in errors {
+        *totals.errors.entry(code).or_default() += count;
     }
 }
 

@@ -62,10 +62,12 @@ impl Traffic for Context {
             Some(advertised) => Some(beside(advertised, own, other)),
             None => Some(SocketAddr::new(*config.bind.first()?, own).to_string()),
         };
+        // Tools take the difference of two values, which a reset must not disturb.
+        let counts = self.stats.command_counts(&self.stats.since_start());
         inspection::Clients {
             address: plain.and_then(|own| address(own, tls)).unwrap_or_default(),
             tls_address: tls.and_then(|own| address(own, plain)).unwrap_or_default(),
-            commands: self.stats.calls(),
+            commands: counts.iter().map(|count| count.calls).sum(),
         }
     }
 

@@ -1,7 +1,5 @@
 //! Collects the [`Facts`]. No other place asks Regions, engine, counters, allocator and kernel.
 
-use std::sync::atomic::Ordering;
-
 use neokv_encoding::family::Family;
 use neokv_encoding::key;
 use neokv_encoding::raft::LogId;
@@ -23,7 +21,8 @@ const COUNTED_EXPIRES: u64 = 1_000;
 /// kernel and allocator.
 ///
 /// With a `namespace` it is the view of INFO: the keys of that namespace in the slots that this
-/// node covers. Without one it is the view of the metrics: the keys of all replicas here.
+/// node covers, and counters since CONFIG RESETSTAT. Without one it is the view of the metrics: the
+/// keys of all replicas here, and counters since the start, with a row for every command.
 #[must_use]
 pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
     let engine = context.engine.stats();
@@ -36,7 +35,7 @@ pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
         memory: Memory::now(),
         cpu: Cpu::now(),
         disk: context.disk.state(engine.disk_bytes),
-        server: server(context),
+        server: server(context, namespace.is_none()),
         raft: raft(context),
         expires: expires(&context.engine, &engine, &counted, keys),
         engine,
@@ -46,7 +45,13 @@ pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
 
 /// Raft, summed over the Regions.
 fn raft(context: &Context) -> RaftFacts {
-    context.store.regions().iter().map(|region| region.status()).fold(RaftFacts::default(), add)
+    let config = context.store.config();
+    let store = RaftFacts {
+        format_level: config.level.get().into(),
+        ineligible: config.monitor.as_ref().is_some_and(|monitor| monitor.ineligible().is_some()),
+        ..RaftFacts::default()
+    };
+    context.store.regions().iter().map(|region| region.status()).fold(store, add)
 }
 
 /// Adds one Region's numbers to the sum.
@@ -63,23 +68,27 @@ fn add(sum: RaftFacts, region: Status) -> RaftFacts {
         purged: sum.purged + index(region.purged),
         log_bytes: sum.log_bytes + region.log_bytes,
         log_entries: sum.log_entries + region.log_entries,
+        ..sum
     }
 }
 
 /// Clients and commands.
-fn server(context: &Context) -> ServerFacts {
+fn server(context: &Context, is_since_start: bool) -> ServerFacts {
     let stats = &context.stats;
+    let totals = if is_since_start { stats.since_start() } else { stats.since_reset() };
+    let mut command_stats = stats.command_counts(&totals);
+    command_stats.retain(|count| is_since_start || count.calls != 0 || count.rejected != 0);
     ServerFacts {
         clients: u64::try_from(context.clients.len()).unwrap_or(u64::MAX),
-        connections: stats.connections.load(Ordering::Relaxed),
-        rejected_connections: stats.rejected_connections.load(Ordering::Relaxed),
-        commands: stats.calls(),
-        input_bytes: stats.input_bytes.load(Ordering::Relaxed),
-        output_bytes: stats.output_bytes.load(Ordering::Relaxed),
-        error_replies: stats.error_replies(),
-        expired_keys: stats.expired_keys.load(Ordering::Relaxed),
-        command_stats: stats.commands(),
-        error_stats: stats.errors(),
+        connections: totals.connections,
+        rejected_connections: totals.rejected_connections,
+        commands: command_stats.iter().map(|count| count.calls).sum(),
+        input_bytes: totals.input_bytes,
+        output_bytes: totals.output_bytes,
+        error_replies: totals.errors.values().sum(),
+        expired_keys: totals.expired_keys,
+        command_stats,
+        error_stats: totals.errors.into_iter().collect(),
     }
 }
 

@@ -337,6 +337,30 @@ fn metrics_are_served_where_they_are_asked_for() {
     }
 }
 
+#[test]
+fn every_metric_exists_from_the_start_and_survives_a_reset() {
+    let dir = directory();
+    let address = format!("127.0.0.1:{}", free_port());
+    let server = Server::start(dir.path(), &["--metrics-bind", &address]);
+    let page = http_get(&address, "/metrics");
+    for metric in neokv_redis::metrics::declared() {
+        let has = |after: char| page.contains(&format!("\n{}{after}", metric.name));
+        assert!(has(' ') || has('{'), "{} is missing", metric.name);
+    }
+    let pings = |count| format!("\nneokv_command_calls_total{{command=\"ping\"}} {count}\n");
+    assert!(page.contains(&pings(0)), "{page}");
+    let mut client = server.connect();
+    for line in ["PING", "PING", "PING", "CONFIG RESETSTAT", "PING"] {
+        client.call(line);
+    }
+    assert!(text(&client.call("INFO commandstats")).contains("cmdstat_ping:calls=1,"));
+    let deadline = std::time::Instant::now() + crate::harness::DEADLINE;
+    while !http_get(&address, "/metrics").contains(&pings(4)) {
+        assert!(std::time::Instant::now() < deadline, "the counter has lost calls");
+        std::thread::sleep(std::time::Duration::from_millis(50));
+    }
+}
+
 /// A port that the kernel has just found to be free.
 fn free_port() -> u16 {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bind");

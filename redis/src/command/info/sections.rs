@@ -257,6 +257,8 @@ fn raft(source: &InfoSource<'_>, out: &mut Lines) {
     out.put("raft_purged_index", raft.purged);
     out.put("raft_log_entries", raft.log_entries);
     out.bytes("raft_log_bytes", raft.log_bytes);
+    out.put("raft_format_level", raft.format_level);
+    out.put("raft_ineligible", u8::from(raft.ineligible));
 }
 
 fn rocksdb(source: &InfoSource<'_>, out: &mut Lines) {
