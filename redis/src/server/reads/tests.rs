@@ -192,7 +192,7 @@ async fn a_client_that_closes_has_left_and_still_gets_its_replies() {
     stores.stop().await;
 }
 
-/// The first write occupies the Region while it has no majority; the others wait in its queue.
+/// While a Region has no majority, its first writes stay in the log and later ones in its queue.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_queued_write_is_dropped_when_its_client_has_gone() {
     let stores = TwoStores::open().await;
@@ -200,9 +200,9 @@ async fn a_queued_write_is_dropped_when_its_client_has_gone() {
     let (region, key) = (context.store.region(1).unwrap(), KEYS[0]);
     let (mut connection, _theirs) = connect(&context).await;
     stores.cut();
-    // Writes of other clients, until one of them has to wait in the queue.
+    // Writes of other clients, until the log takes no further small entry.
     let mut others = Vec::new();
-    while region.status().in_flight >= others.len() {
+    while region.status().in_flight < 2 && region.is_serving() {
         let (mut other, theirs) = connect(&context).await;
         arrive(&mut other, &[&format!("SET {NEIGHBOUR} v")]);
         assert!(poll!(pin!(other.run_batch())).is_pending());
