@@ -136,6 +136,20 @@ fn stock_clients_follow_a_cluster_whose_leaders_move() {
     cluster.compare_replicas().unwrap();
 }
 
+/// These clients send READONLY only to nodes that lead nothing, so they ask by their name.
+#[test]
+fn node_clients_read_from_followers() {
+    let cluster = Cluster::start(Options::default()).unwrap();
+    let stores = cluster.running().into_iter();
+    let stores: Vec<String> = stores.map(|it| cluster.address(it).unwrap().to_string()).collect();
+    let module = installed("node/node_modules").with_file_name("follower_reads.mjs");
+    std::fs::copy(source("follower_reads.mjs"), &module).unwrap();
+    let run = || Command::new("node").arg(&module).args(&stores).output().unwrap();
+    // The scheduler still moves leaders, and node-redis does not retry after TRYAGAIN.
+    let output = (0..3).map(|_| run()).find(|output| output.status.success()).unwrap_or_else(run);
+    assert_eq!(assert_success(&output), "ok\n");
+}
+
 /// Every store in turn leads nothing, and the last one is killed.
 fn move_leaders(cluster: &mut Cluster) -> std::io::Result<()> {
     for store in cluster.running() {
