@@ -6,6 +6,7 @@
 //! says so.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::process::Command;
 
 use neokv_encoding::family::Family;
@@ -111,8 +112,8 @@ fn write_keys(cluster: &Cluster, proxy: usize) -> RedisResult<()> {
 fn stores_know_their_keys(cluster: &Cluster, proxy: usize) {
     for store in cluster.running() {
         until("the store counts and scans its keys", || {
-            let led = cluster.led_by(store).unwrap();
-            let is_led = |key: &String| led.iter().any(|it| it.contains(slot_of(key.as_bytes())));
+            let led = own_slots(cluster, store);
+            let is_led = |key: &String| led.iter().any(|it| it.contains(&slot_of(key.as_bytes())));
             let keys = (0..KEYS).map(|number| format!("key-{number}"));
             let expected: BTreeSet<_> = keys.filter(|key| store == proxy || is_led(key)).collect();
             let mut client = client(cluster, store).unwrap();
@@ -124,6 +125,17 @@ fn stores_know_their_keys(cluster: &Cluster, proxy: usize) {
                 && found.is_ok_and(|found| found == expected)
         });
     }
+}
+
+/// The slots that a store tells clients it is the master of.
+fn own_slots(cluster: &Cluster, store: usize) -> Vec<RangeInclusive<u16>> {
+    let nodes = cluster.ask(store, "CLUSTER NODES").unwrap();
+    let line = nodes.as_text().unwrap().lines().find(|line| line.contains("myself")).unwrap();
+    let range = |text: &str| -> RangeInclusive<u16> {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        first.parse().unwrap()..=last.parse().unwrap()
+    };
+    line.split(' ').skip(8).map(range).collect()
 }
 
 /// Runs `neoctl` with these words.
