@@ -14,9 +14,9 @@
 //!
 //! # Eras
 //!
-//! A wrong wall clock can carry a Region years ahead, and stamps cannot go back. So the five highest
-//! bits count *eras*, and only the 43 below them are milliseconds. A rewind starts the next era at
-//! the right time: stamps still grow, while the time that decides expiry goes back.
+//! A wrong wall clock can carry a Region years ahead, and stamps cannot go back. So the five
+//! highest bits count *eras*, and only the 43 below them are milliseconds. A rewind starts the next
+//! era at the right time: stamps still grow, while the time that decides expiry goes back.
 
 /// Bits of the counter.
 pub const COUNTER_BITS: u32 = 16;

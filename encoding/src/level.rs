@@ -1,9 +1,9 @@
 //! Format levels: what a cluster may write, whichever releases its processes run.
 //!
 //! A release that changes what apply does, or what is stored, adds a level. A process supports
-//! every level up to its [`MAX`], and uses the one that is active in its cluster. An operator raises
-//! that one after every process has been upgraded. Until then nothing new is written, so a process
-//! can go back to its earlier release.
+//! every level up to its [`MAX`], and uses the one that is active in its cluster. An operator
+//! raises that one after every process has been upgraded. Until then nothing new is written, so a
+//! process can go back to its earlier release.
 //!
 //! | level | adds |
 //! | --- | --- |

@@ -65,8 +65,8 @@ pub fn format_level(engine: &Engine) -> u32 {
     engine.0.lock.as_ref().map_or(level::BASE, marker::DirLock::level)
 }
 
-/// Durably raises the directory to a format level, unless it has that or a higher one. Releases that
-/// do not support the level refuse the directory from then on.
+/// Durably raises the directory to a format level, unless it has that or a higher one. Releases
+/// that do not support the level refuse the directory from then on.
 ///
 /// # Errors
 /// This release does not support the level, the engine is read-only, or a write failed.

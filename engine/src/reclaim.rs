@@ -1,8 +1,9 @@
 //! Giving back the space of deleted data.
 //!
-//! RocksDB compacts when new writes fill a level. After FLUSHALL, a mass expiry or the DEL of a large
-//! collection no such writes may come, and the dead rows would stay for good. [`Engine::reclaim`]
-//! finds them without any record of what was deleted, so a restart forgets nothing:
+//! RocksDB compacts when new writes fill a level. After FLUSHALL, a mass expiry or the DEL of a
+//! large collection no such writes may come, and the dead rows would stay for good.
+//! [`Engine::reclaim`] finds them without any record of what was deleted, so a restart forgets
+//! nothing:
 //!
 //! 1. It samples each file at its first and last key. A key that is deleted, or an orphan, counts
 //!    for half of the file.

@@ -7,8 +7,8 @@
 //!           the next one … and so on in turn, until the deadline
 //! ```
 //!
-//! A server that does not lead is asked for the members. So one address is enough, and a member that
-//! came in place of another one is found.
+//! A server that does not lead is asked for the members. So one address is enough, and a member
+//! that came in place of another one is found.
 //!
 //! A call is repeated only where that does no harm: after a refusal that says that nothing
 //! happened, and for calls that may come twice. [`MetaError::Unknown`] is for those that may not.
@@ -176,8 +176,8 @@ impl Client {
         leader.compare_replicas(region).await.map_err(refused)
     }
 
-    /// Has the store that leads a Region take its clock back to the store's own time, and returns by
-    /// how much.
+    /// Has the store that leads a Region take its clock back to the store's own time, and returns
+    /// by how much.
     ///
     /// # Errors
     ///

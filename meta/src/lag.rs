@@ -9,7 +9,8 @@
 //! | a voter that its leader cannot reach | `down_after` |
 //! | one that answers and stays behind | `down_after`, and the time to fill a new replica |
 //!
-//! A store that the leader could not reach is avoided for that Region, so that repair tries another.
+//! A store that the leader could not reach is avoided for that Region, so that repair tries
+//! another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -211,8 +211,8 @@ impl Node {
         Ok(address)
     }
 
-    /// Waits until the Region of the records has stopped or the directory is found stale, and returns
-    /// why.
+    /// Waits until the Region of the records has stopped or the directory is found stale, and
+    /// returns why.
     pub async fn failed(&self) -> String {
         let Some(region) = self.store.region(REGION) else {
             return "the records have left this server".into();

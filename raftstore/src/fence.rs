@@ -14,8 +14,9 @@
 //!
 //! A store that a witness rejects is *stale*: it records that and stops. Where the meta servers can
 //! vouch, a restarted store also neither votes, campaigns nor answers a leader until they have, or
-//! until every other voter of the Region has: one of those has seen each of its promises. Until then
-//! its frames carry no sequence number, so a copy that one witness admits leaves no mark there.
+//! until every other voter of the Region has: one of those has seen each of its promises. Until
+//! then its frames carry no sequence number, so a copy that one witness admits leaves no mark
+//! there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -3,8 +3,8 @@
 //! Every store probes every other one once a second. An answer has the other's clock, format levels
 //! and health. From the answers follow two reasons not to lead:
 //!
-//! * **A wrong clock.** A leader's stamps decide which keys expire, for good. A clock is right if it
-//!   is within the maximum offset of a majority of the clocks that answered lately, its own
+//! * **A wrong clock.** A leader's stamps decide which keys expire, for good. A clock is right if
+//!   it is within the maximum offset of a majority of the clocks that answered lately, its own
 //!   included. The meta servers' clock counts as one, and breaks a tie. With nothing to compare,
 //!   the last verdict stands.
 //! * **A stalled disk.** Raft does not notice it, because heartbeats need no disk.
@@ -139,11 +139,12 @@ impl Monitor {
         self.state.lock().address.clone()
     }
 
-    /// The meta servers have answered with their time. `sent_ms` is this store's time when it asked.
+    /// The meta servers have answered with their time. `sent_ms` is this store's time when it
+    /// asked.
     pub fn compare_with_meta(&self, sent_ms: u64, their_ms: u64) {
         let mut state = self.state.lock();
         state.meta = Some(self.sample(sent_ms, their_ms));
-        self.judge(&mut state);
+        self.update_verdict(&mut state);
     }
 
     /// A store has answered a probe. `times` are this store's when it asked, and the other's.
@@ -153,7 +154,7 @@ impl Monitor {
         peer.status = Some((Instant::now(), status));
         peer.sample = times.map(|(sent_ms, their_ms)| self.sample(sent_ms, their_ms));
         peer.absent_since = None;
-        self.judge(&mut state);
+        self.update_verdict(&mut state);
     }
 
     /// A probe has failed.
@@ -227,7 +228,7 @@ impl Monitor {
         Sample { at: Instant::now(), offset_ms: i64::try_from(offset).unwrap_or(i64::MIN) }
     }
 
-    fn judge(&self, state: &mut State) {
+    fn update_verdict(&self, state: &mut State) {
         let drift_ms = self.clock.offset_ms();
         let is_steady = drift_ms.unsigned_abs() <= self.max_offset_ms;
         let mut is_right = self.verdict(state, 0).unwrap_or_else(|| {

@@ -74,7 +74,10 @@ pub struct ReadPoint {
     /// for reads of the former one: they leave nothing in the log, so if its clock was ahead, a key
     /// that had expired for them lives again until the new leader's clock has come as far.
     pub now_ms: u64,
-    /// Whether that is the leader's time, and this replica follows it.
+    /// Up to this time expiry is final. An entry in flight has an earlier stamp than `now_ms`, and
+    /// may still extend a later deadline.
+    pub(crate) settled_ms: u64,
+    /// Whether these are the leader's times, and this replica follows.
     pub(crate) follows: bool,
     /// How often the data here had been replaced before leadership was looked at.
     pub(crate) replaced: u64,

@@ -16,7 +16,8 @@
 //! not go back behind it, and the store does not follow it. One that leaves no room for further
 //! stamps is refused where it comes in, in an entry or a snapshot.
 //!
-//! The one exception is a rewind ([`hlc::rewind`]): a stamp of a new era replaces the Region's time.
+//! The one exception is a rewind ([`hlc::rewind`]): a stamp of a new era replaces the Region's
+//! time.
 //!
 //! Proposer, readers and cleaner of the Region ask this clock, so that what has expired for one has
 //! expired for all.

@@ -70,7 +70,7 @@ pub fn handle_signals() -> std::io::Result<()> {
                 },
                 _ = hangup.recv() => {
                     TlsFiles::reload_all();
-                    tracing::info!("SIGHUP: new connections will use the certificates as they are now");
+                    tracing::info!("SIGHUP: reloading the certificates for new connections");
                 }
             }
         }

@@ -11,8 +11,8 @@
 //!
 //! At its next start it elects itself and commits all of its log. Other replicas that are left hear
 //! that they are no members, and the meta servers add new ones. Nothing is removed or rewritten.
-//! `etcd --force-new-cluster` works in the same way. The meta servers refuse the lost stores from then
-//! on. A Region with no replica left can only be replaced by an empty one ([`recreate`]).
+//! `etcd --force-new-cluster` works in the same way. The meta servers refuse the lost stores from
+//! then on. A Region with no replica left can only be replaced by an empty one ([`recreate`]).
 
 mod recreate;
 
@@ -284,8 +284,8 @@ impl EndOfLog {
     }
 }
 
-/// Appends to the logs of all these Regions, in one synced write. `fence` runs just before it: late,
-/// because it cannot be undone, and first, so that no lost store can lead beside this one.
+/// Appends to the logs of all these Regions, in one synced write. `fence` runs just before it:
+/// late, because it cannot be undone, and first, so that no lost store can lead beside this one.
 fn apply(
     dir: &Path,
     store: u64,

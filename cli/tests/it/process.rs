@@ -246,7 +246,7 @@ fn no_variable_means_two_things() {
         }
     }
     // These say the same to a server and to its tools.
-    let shared = ["DIR", "META", "TLS_CA", "TLS_CERT", "TLS_KEY", "TLS_NAME"];
+    let shared = ["DIR", "META", "TLS_CA", "TLS_CERT", "TLS_KEY", "TLS_NAME", "CLUSTER_SECRET"];
     assert_eq!(twice, shared.map(|name| format!("NEOKV_{name}")));
     without.sort();
     assert_eq!(

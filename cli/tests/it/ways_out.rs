@@ -171,14 +171,20 @@ fn a_cluster_gets_a_secret_in_two_rolling_restarts() {
 fn trace_gives_no_password_to_another_server() {
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = other.local_addr().unwrap().to_string();
-    let real = Real::alone(&["--requirepass=hunter2", "--advertise", &address]);
+    let mut real = Real::cluster(1);
+    real.restart("store-1", &["--requirepass=hunter2", "--advertise", &address]);
+    let dir = real.0.process("store-1").unwrap().data();
     let heard = std::thread::spawn(move || {
         let (mut socket, mut heard) = (other.accept().unwrap().0, String::new());
         socket.write_all(b"+OK\r\n").unwrap();
         let _closed = socket.read_to_string(&mut heard);
         heard
     });
-    let output = real.command("trace GET a").env("NEOKV_PASSWORD", "hunter2").output().unwrap();
+    let output = real
+        .command(&format!("--dir {} trace GET a", dir.display()))
+        .env("NEOKV_PASSWORD", "hunter2")
+        .output()
+        .unwrap();
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(stderr.contains("leads to another server"), "{stderr}");
     assert!(!heard.join().unwrap().contains("hunter2"));

@@ -417,14 +417,14 @@ fn membership() -> Membership {
 }
 
 fn payload(args: &mut Args<'_>) -> Result<Payload, Box<dyn Error>> {
-    use proto::{admin_command, write_command::Kind};
+    use proto::{RedisWriteRequest as Request, admin_command, write_command::Kind};
     let later = Some(proto::RegionEpoch { version: 4, conf_ver: 3 });
     let kind = match text(args)? {
         "blank" => return Ok(Payload::Blank),
         "membership" => return Ok(Payload::Membership(membership())),
         "opaque" => return Ok(Payload::Command { epoch: EPOCH, command: hex(args)?.into() }),
         "command" => {
-            let (hlc, seed) = (option(args, "hlc")?, option(args, "seed")?);
+            let (hlc, seed, level) = (option(args, "hlc")?, option(args, "seed")?, 0);
             let (enough_bytes, command_bytes) = (option(args, "enough")?, option(args, "most")?);
             let mut words = Vec::new();
             while let Some(word) = args.next_pos() {
@@ -437,14 +437,7 @@ fn payload(args: &mut Args<'_>) -> Result<Payload, Box<dyn Error>> {
                 kind: Some(Kind::Client(proto::ClientCommand { args: args.to_vec() })),
             });
             let commands = commands.collect();
-            let request = proto::RedisWriteRequest {
-                hlc,
-                seed,
-                commands,
-                enough_bytes,
-                command_bytes,
-                ..Default::default()
-            };
+            let request = Request { hlc, seed, commands, enough_bytes, command_bytes, level };
             let command = request.encode_to_vec().into();
             return Ok(Payload::Command { epoch: EPOCH, command });
         }

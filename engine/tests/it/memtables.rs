@@ -79,14 +79,14 @@ fn indexes_and_filters_do_not_outgrow_the_block_cache() {
     let engine = Engine::open(dir.path(), &Options { block_cache_bytes: CACHE, ..options() });
     let engine = engine.unwrap();
     // Long keys that differ only at their end make the index large.
-    let key = |row: u32| [&[b'k'; 1000][..], &row.to_be_bytes()].concat();
-    for first in (0..20_000).step_by(100) {
+    let key = |row: u32| [&[b'k'; 250][..], &row.to_be_bytes()].concat();
+    for first in (0..160_000).step_by(100) {
         let mut batch = engine.log_batch();
-        (first..first + 100).for_each(|row| batch.put(Family::Metadata, key(row), [7; 1000]));
+        (first..first + 100).for_each(|row| batch.put(Family::Metadata, key(row), [7; 500]));
         engine.write_log(batch, Durability::Buffered).unwrap();
     }
     engine.compact(Family::Metadata, &neokv_engine::KeyRange::all()).unwrap();
-    for row in (0..20_000).step_by(7) {
+    for row in (0..160_000).step_by(50) {
         assert!(engine.get_behind(Family::Metadata, &key(row)).unwrap().is_some());
     }
     let stats = engine.stats();

@@ -6,8 +6,8 @@
 //!   activate   every store's directory has it      leaders may use it
 //! ```
 //!
-//! Between the two steps no entry has the new level, and after them no directory opens with a release
-//! that could not apply one.
+//! Between the two steps no entry has the new level, and after them no directory opens with a
+//! release that could not apply one.
 
 use neokv_encoding::level;
 use neokv_encoding::meta::Name;

@@ -74,7 +74,8 @@ pub fn check(
         return wrong("it has no slots, or no voter".into());
     }
     let Some(known) = records.region(region.id) else {
-        // Only a split makes a Region that the meta servers have not made, and it raises the version.
+        // Only a split makes a Region that the meta servers have not made, and it raises the
+        // version.
         let shares_slots = |other: &Descriptor| {
             other.slots.start < region.slots.end && region.slots.start < other.slots.end
         };

@@ -21,7 +21,7 @@ impl MetaService {
     /// The highest level that each server supports, or [`level::BASE`] if that is not known, with a
     /// sentence about it.
     fn supported_levels(&self, records: &Records) -> Vec<(u32, String)> {
-        let judge = |name: String, supported: Option<u32>| match supported {
+        let classify = |name: String, supported: Option<u32>| match supported {
             Some(level) => (level, format!("{name} supports up to level {level}")),
             None => (level::BASE, format!("{name} does not answer; start or remove it")),
         };
@@ -29,14 +29,14 @@ impl MetaService {
         let others = self.registry.members().into_iter().filter(|id| *id != self.registry.server());
         let servers = others.map(|id| {
             let status = monitor.and_then(|monitor| monitor.status(id));
-            judge(format!("meta server {id}"), status.map(|status| status.max_level))
+            classify(format!("meta server {id}"), status.map(|status| status.max_level))
         });
         let (now, lead) = (self.now(), self.lead.lock());
         let stores = records.stores().filter(|(_, store)| !store.left).map(|(id, _)| {
             let reports = &lead.reports;
             let is_here = reports.has_heard(id) && now.saturating_sub(reports.heard(id)) < RECENT;
             let supported = reports.health(id).map_or(level::BASE, |health| health.max_level);
-            judge(format!("store {id}"), is_here.then_some(supported))
+            classify(format!("store {id}"), is_here.then_some(supported))
         });
         servers.chain(stores).collect()
     }

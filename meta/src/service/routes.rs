@@ -12,8 +12,8 @@ use crate::decide::levels;
 use crate::records::Records;
 use crate::reports::Reports;
 
-/// What tells routes apart: the term, the newest record of a Region or of the cluster, the number of
-/// changes of leaders, the stores' addresses, and which stores are up.
+/// What tells routes apart: the term, the newest record of a Region or of the cluster, the number
+/// of changes of leaders, the stores' addresses, and which stores are up.
 pub(super) fn version(records: &Records, reports: &Reports, term: u64, up: &[u64]) -> String {
     let is_of_routes = |name: &Name| matches!(name, Name::Region(_) | Name::Cluster);
     let of_routes = records.records().filter(|(name, _)| is_of_routes(name));

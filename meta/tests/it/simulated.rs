@@ -27,6 +27,7 @@ pub fn join(host: &str) -> api::JoinRequest {
     api::JoinRequest {
         client_address: format!("{host}:16379"),
         store_address: format!("{host}:8110"),
+        max_level: neokv_encoding::level::MAX,
         ..Default::default()
     }
 }

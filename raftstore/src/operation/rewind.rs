@@ -35,8 +35,8 @@ impl<M: StateMachine> Region<M> {
     ///
     /// # Errors
     ///
-    /// [`StoreError::NotLeader`] if another replica leads. [`StoreError::Refused`] below format level
-    /// 3, after [`hlc::MAX_ERA`] rewinds, and while the store's own clock is ahead.
+    /// [`StoreError::NotLeader`] if another replica leads. [`StoreError::Refused`] below format
+    /// level 3, after [`hlc::MAX_ERA`] rewinds, and while the store's own clock is ahead.
     pub async fn rewind_clock(&self) -> Result<Duration, StoreError> {
         let refused = |why: String| StoreError::Refused { region: self.id, why };
         let ahead = self.clock_ahead();
@@ -47,8 +47,8 @@ impl<M: StateMachine> Region<M> {
             return Ok(Duration::ZERO);
         }
         if self.store_ahead_ms() >= hlc::MIN_REWIND_MS {
-            let why = "the store still runs on the time from before its clock was set back; restart \
-                       the meta servers and then the stores, one at a time";
+            let why = "the store still runs on the time from before its clock was set back; \
+                       restart the meta servers and then the stores, one at a time";
             return Err(refused(why.into()));
         }
         if self.config.level.get() < level::CLOCK_REWIND {

@@ -1,10 +1,10 @@
 //! A store that must not lead gives up its Regions ([`crate::monitor`] says when).
 //!
-//! Its replicas are *suspended*: they serve nothing as leaders, and send neither heartbeats nor vote
-//! requests. That alone gets each Region a new leader after an election timeout. To spare that wait,
-//! a suspended leader also asks its best follower to campaign. It does so past its own Raft group,
-//! which may be waiting for the disk, and it changes nothing there: if nobody takes over and the
-//! store recovers, it goes on leading.
+//! Its replicas are *suspended*: they serve nothing as leaders, and send neither heartbeats nor
+//! vote requests. That alone gets each Region a new leader after an election timeout. To spare that
+//! wait, a suspended leader also asks its best follower to campaign. It does so past its own Raft
+//! group, which may be waiting for the disk, and it changes nothing there: if nobody takes over and
+//! the store recovers, it goes on leading.
 //!
 //! Where the others are no quorum, a replica with a wrong clock is a *relay*: it still serves
 //! nothing, but may win an election and replicate its log, and then hands over.

@@ -1,9 +1,11 @@
 //! The task that turns submissions into entries.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::hlc;
 use neokv_encoding::region::{Epoch, RegionState};
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader};
 use parking_lot::Mutex;
@@ -77,6 +79,8 @@ pub(crate) struct Proposer<M: StateMachine> {
     queue: Mutex<Queue<M::Command, M::Reply>>,
     in_flight: AllInFlight<M::Command, M::Reply>,
     window: Window,
+    /// The time of the last entry that was stamped while no other one was in flight.
+    busy_since_ms: AtomicU64,
     wake: Notify,
 }
 
@@ -107,6 +111,7 @@ impl<M: StateMachine> Proposer<M> {
             parts,
             limits: EntryLimits::from(config),
             timeout: config.propose_timeout,
+            busy_since_ms: AtomicU64::new(0),
             apply_grace: config.operation_limit() - config.propose_timeout,
             level: config.level.clone(),
             lease_retries: u32::try_from(retries).unwrap_or(u32::MAX).max(1),
@@ -193,6 +198,9 @@ impl<M: StateMachine> Proposer<M> {
             // In this order: a stamp of a new era must not get the time from before the rewind.
             let applied = self.parts.published.clock();
             let now_ms = self.parts.clock.now_ms();
+            if self.window.in_flight() == 1 {
+                self.busy_since_ms.store(now_ms, Ordering::Release);
+            }
             let stamp = stamps.next(draft.commands.len(), now_ms, applied);
             let command = self.parts.machine.encode_at(self.level.get(), stamp, &draft.commands);
             metrics::proposed(draft.commands.len(), self.parts.quota.used());
@@ -376,6 +384,18 @@ impl<M: StateMachine> Proposer<M> {
     /// Entries in flight.
     pub(crate) fn in_flight(&self) -> usize {
         self.window.in_flight()
+    }
+
+    /// The time before which no entry is stamped that is not applied yet. `now_ms` was read before
+    /// this call, and an entry counts as in flight before it is stamped.
+    pub(crate) fn settled_ms(&self, now_ms: u64) -> u64 {
+        if self.window.in_flight() == 0 {
+            return now_ms;
+        }
+        let applied = hlc::ms(self.parts.published.clock());
+        // Not across a rewind.
+        let since = Some(self.busy_since_ms.load(Ordering::Acquire)).filter(|ms| *ms <= now_ms);
+        applied.max(since.unwrap_or(0))
     }
 }
 

@@ -1,7 +1,11 @@
 //! Reads of a Region: the permission, and the rows. [`crate::read`] tells why they are the latest.
 
+use std::time::Duration;
+
+use neokv_encoding::hlc;
 use neokv_encoding::region::{Epoch, RegionState};
 use neokv_engine::{BudgetedRead, Read, ReadBudget};
+use tokio::time::Instant;
 
 use super::Region;
 use crate::error::ReadError;
@@ -66,19 +70,43 @@ impl<M: StateMachine> Region<M> {
         let confirmed = self.reads.join_followers().await;
         let Confirmed { now_ms, .. } = confirmed.map_err(|error| self.cause(error))?;
         let point = self.point(epoch, replaced)?;
-        Ok(ReadPoint { now_ms: now_ms.max(self.clock.stamped_ms()), follows: true, ..point })
+        let settled_ms = now_ms.max(hlc::ms(self.published.clock()));
+        let now_ms = now_ms.max(self.clock.stamped_ms());
+        Ok(ReadPoint { now_ms, settled_ms, follows: true, ..point })
     }
 
     /// What this replica, as the leader, says to a follower that wants to read.
     pub(crate) async fn confirm_for_follower(&self) -> Result<Confirmed, ReadError> {
-        if self.published.may_read_alone() {
-            let index = self.published.applied_index();
-            return Ok(Confirmed { index, now_ms: self.now_ms() });
+        let Confirmed { index, now_ms } = match self.published.may_read_alone() {
+            true => Confirmed { index: 0, now_ms: self.now_ms() },
+            false if self.is_serving() => self.reads.join().await?,
+            false => return Err(self.not_serving().into()),
+        };
+        // The follower cannot know what is in flight here, so it gets a time that is settled.
+        let give_up = Instant::now() + self.config.read_timeout / 2;
+        loop {
+            if self.proposer.settled_ms(now_ms) >= now_ms {
+                let index = index.max(self.published.applied_index());
+                return Ok(Confirmed { index, now_ms });
+            } else if Instant::now() >= give_up {
+                return Err(ReadError::NotReady { region: self.id, why: "its writes are slow" });
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        if !self.is_serving() {
-            return Err(self.not_serving().into());
+    }
+
+    /// Checks a read that has found a key expired by this deadline.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError::NotReady`]: a write that was stamped before the deadline is in flight and may
+    /// extend it, so the result does not count.
+    pub fn check_expiry(&self, point: &ReadPoint, expire_ms: u64) -> Result<(), ReadError> {
+        if expire_ms > point.settled_ms {
+            let why = "a key's deadline has passed while a write was in flight";
+            return Err(ReadError::NotReady { region: self.id, why });
         }
-        self.reads.join().await
+        Ok(())
     }
 
     /// A round that ended because the replica leaves this store says nothing of the Region.
@@ -92,7 +120,9 @@ impl<M: StateMachine> Region<M> {
         if descriptor.epoch.version != epoch.version || descriptor.state != RegionState::Normal {
             return Err(ReadError::StaleEpoch { descriptor });
         }
-        Ok(ReadPoint { descriptor, now_ms: self.now_ms(), follows: false, replaced })
+        let now_ms = self.now_ms();
+        let settled_ms = self.proposer.settled_ms(now_ms);
+        Ok(ReadPoint { descriptor, now_ms, settled_ms, follows: false, replaced })
     }
 
     /// The time in the Region: by it, entries are stamped and expiry is decided. Milliseconds since
@@ -114,6 +144,11 @@ impl<M: StateMachine> Region<M> {
         // A follower has no time of its own, except the stamps of the entries that it has applied.
         let now = if point.follows { self.clock.stamped_ms() } else { self.now_ms() };
         point.now_ms = point.now_ms.max(now);
+        let settled_ms = match point.follows {
+            true => hlc::ms(self.published.clock()),
+            false => self.proposer.settled_ms(now),
+        };
+        point.settled_ms = point.settled_ms.max(settled_ms);
     }
 
     /// Reads the latest state: for a single look-up. `work` gets the instant at which it decides

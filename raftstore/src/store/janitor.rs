@@ -10,8 +10,8 @@
 //!
 //! A purge of what a follower lacks costs it a snapshot; a purge while it gets one costs it the
 //! next, and a busy Region would never have its replica back. So with `Config::log_retention` the
-//! logs keep what live followers and briefly absent stores lack, as far as the disk has room. Beyond
-//! that they still grow to a small multiple of their bound for live followers.
+//! logs keep what live followers and briefly absent stores lack, as far as the disk has room.
+//! Beyond that they still grow to a small multiple of their bound for live followers.
 
 use std::io;
 use std::sync::atomic::Ordering;

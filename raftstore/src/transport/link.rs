@@ -58,7 +58,8 @@ impl Link {
     /// Checks that this replica may ask the other one for its vote.
     ///
     /// The two clocks are compared first, unless they just were. So whoever wins an election has
-    /// compared its clock with a quorum. A relay is suspended already, and serves nothing if it wins.
+    /// compared its clock with a quorum. A relay is suspended already, and serves nothing if it
+    /// wins.
     pub(crate) async fn check_candidacy(&self, is_relay: bool) -> Result<(), TransportError> {
         let refused = |why: &str| self.not_sent(why);
         if let Some(monitor) = &self.config().monitor {

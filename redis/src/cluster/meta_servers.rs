@@ -101,8 +101,8 @@ impl MetaServers {
     }
 }
 
-/// Tells the meta servers that a store's directory is stale, so that `neoctl doctor` names the cause
-/// and repair need not wait.
+/// Tells the meta servers that a store's directory is stale, so that `neoctl doctor` names the
+/// cause and repair need not wait.
 pub(super) async fn report_stale(client: &Client, request: api::JoinRequest, why: String) {
     let lineage = Some(Lineage { stale: why, ..Lineage::default() });
     let told = client.join(api::JoinRequest { lineage, ..request });

@@ -86,8 +86,8 @@ impl ClusterTopology {
     }
 
     /// The store that leads a Region without a replica here. Routes stand still while the meta
-    /// servers are down. So in place of a leader that is unreachable this names a voter that is not:
-    /// it leads by now, or knows who does.
+    /// servers are down. So in place of a leader that is unreachable this names a voter that is
+    /// not: it leads by now, or knows who does.
     fn routed_leader(&self, region: &Descriptor, routes: &Routes) -> Option<u64> {
         let leader = routes.regions.get(&region.id)?.leader?;
         let monitor = self.store.config().monitor.as_ref();

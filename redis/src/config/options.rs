@@ -293,8 +293,8 @@ options! {
         "Largest difference between this machine's clock and the cluster's. Beyond it the store \
          leads no Region. 0 accepts any clock.";
     trust_directory: bool = "trust-directory", Cluster, Flag, "no", "trust-directory",
-        "Start even if the data directory is stale: an old copy, or one with a corrupt log. For one \
-         start, when no better replica is left: acknowledged writes can be lost.";
+        "Start even if the data directory is stale: an old copy, or one with a corrupt log. For \
+         one start, when no better replica is left: acknowledged writes can be lost.";
     raft_log_retention: Duration = "raft-log-retention", Cluster,
         Time { unit: Seconds, min: 0, max: 604_800 }, "900", "raft-log-retention",
         "How long the log is kept beyond --raft-log-bytes for an unreachable store, so that it \
@@ -329,8 +329,8 @@ options! {
         "Name in the certificates of the others; by default the host in their addresses.";
 
     memory: u64 = "memory", Limits, Bytes { min: 0, max: 65_536 * GIB }, "0", "memory",
-        "Memory budget for caches, write buffers and queues; options that are 0 take their share of \
-         it. Client buffers come on top. 0 is half of the memory that the process may use.";
+        "Memory budget for caches, write buffers and queues; options that are 0 take their share \
+         of it. Client buffers come on top. 0 is half of the memory that the process may use.";
     write_timeout: Duration = "write-timeout", Limits,
         Time { unit: Milliseconds, min: 100, max: 3_600_000 }, "4000ms", "write-timeout",
         "How long a write may wait for a quorum before it fails with TRYAGAIN or an unknown \

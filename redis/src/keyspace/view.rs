@@ -13,6 +13,8 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, UserKey};
@@ -61,6 +63,8 @@ pub struct ViewSource<'a> {
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     source: ViewSource<'a>,
+    /// Gets the latest deadline that has hidden a key.
+    expired: Option<&'a AtomicU64>,
 }
 
 /// What stands under a key in the store, whether or not a client may see it: all that a write must
@@ -115,7 +119,12 @@ impl HeaderRow<'_> {
 impl<'a> View<'a> {
     /// A view over `source`.
     pub fn new(source: ViewSource<'a>) -> View<'a> {
-        View { source }
+        View { source, expired: None }
+    }
+
+    /// The same view, which notes the latest deadline that has hidden a key.
+    pub(crate) fn noting(self, expired: &'a AtomicU64) -> View<'a> {
+        View { expired: Some(expired), ..self }
     }
 
     /// The instant by which keys have expired or not: milliseconds since the Unix epoch.
@@ -167,7 +176,11 @@ impl<'a> View<'a> {
 
     /// Whether a record with this expiry is invisible. 0 never expires.
     pub fn is_expired(&self, expire_ms: u64) -> bool {
-        expire_ms != 0 && expire_ms <= self.source.now_ms
+        let is_expired = expire_ms != 0 && expire_ms <= self.source.now_ms;
+        if let Some(latest) = self.expired.filter(|_| is_expired) {
+            latest.fetch_max(expire_ms, Ordering::Relaxed);
+        }
+        is_expired
     }
 
     /// `key` with its slot and namespace.

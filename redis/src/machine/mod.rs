@@ -26,9 +26,10 @@
 //!   [`reply_bytes`]), so all replicas stop at the same command. That makes the count a part of
 //!   what an entry means: if a new release of a handler counted differently, replicas of the two
 //!   releases would diverge.
-//! * **The format level** is the entry's, never this release's ([`neokv_encoding::level`]). A handler
-//!   that gains an option, or changes what it writes, asks [`Tx::level`]. An entry of a level that
-//!   this release does not know stops the Region: it would be applied differently elsewhere.
+//! * **The format level** is the entry's, never this release's ([`neokv_encoding::level`]). A
+//!   handler that gains an option, or changes what it writes, asks [`Tx::level`]. An entry of a
+//!   level that this release does not know stops the Region: it would be applied differently
+//!   elsewhere.
 //! * **Misrouted commands** have no effect: those with a key whose slot the Region does not own as
 //!   of this entry, and those for the whole Region if its range has changed since they were
 //!   proposed. The server routes them again.

@@ -71,8 +71,8 @@ impl Directory {
         &self.engine
     }
 
-    /// Records a start as a store of a cluster. Returns what keeps the store from voting with a stale
-    /// directory, and from leading with a wrong clock or a stalled disk.
+    /// Records a start as a store of a cluster. Returns what keeps the store from voting with a
+    /// stale directory, and from leading with a wrong clock or a stalled disk.
     pub(crate) async fn start_run(&self) -> Result<(Arc<Fence>, Arc<Monitor>), NodeError> {
         let (engine, level) = (self.engine.clone(), self.level.clone());
         let is_trusted = self.config.trust_directory;

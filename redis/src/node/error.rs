@@ -22,8 +22,8 @@ const FREE_SPACE: &str = "free some space on that disk, then start again; nothin
 
 /// The advice for a store of a cluster with corrupt data: a backup would be stale.
 const CORRUPT_REPLICAS: &str = "move the directory away and start with an empty one, which joins \
-    as a new store; only if no other replica is left, --damaged-log accept --trust-directory serves \
-    what was written before a corrupt log record";
+    as a new store; only if no other replica is left, --damaged-log accept --trust-directory \
+    serves what was written before a corrupt log record";
 
 const STALE: &str = "start with the store's newest directory, or with an empty one, which joins as \
     a new store; only if no better replica is left, --trust-directory accepts lost writes";

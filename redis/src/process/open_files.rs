@@ -1,7 +1,8 @@
 //! The limit of open files, shared out so that clients cannot take what storage needs.
 //!
 //! A store that cannot open its next log file has to abort. So the soft limit is raised as far as
-//! the hard one allows, and what is left after storage and internal connections bounds `maxclients`.
+//! the hard one allows, and what is left after storage and internal connections bounds
+//! `maxclients`.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -4,6 +4,7 @@
 //! was split meanwhile, the result is discarded and the read starts again.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use neokv_encoding::region::Epoch;
 use neokv_engine::{Read, ReadBudget};
@@ -74,12 +75,13 @@ impl RegionRead {
         handler: ReadHandler,
         args: &Args,
     ) -> Result<Ran, ReadError> {
-        match mode {
+        let expired = AtomicU64::new(0);
+        let ran = match mode {
             // One look-up: the newest state is one state. A string in chunks takes more.
             ReadMode::Latest => {
                 let outcome = self.region.read_latest(&self.point, |read, now| {
                     let latest = Latest::new(read);
-                    let outcome = handler(&self.view(context, &latest, now), args);
+                    let outcome = handler(&self.view(context, &latest, now).noting(&expired), args);
                     (!latest.has_refused()).then_some(outcome)
                 })?;
                 match outcome {
@@ -89,14 +91,15 @@ impl RegionRead {
             }
             // Only what is in memory, and not more than the budget.
             ReadMode::Budgeted => self.region.read_budgeted(&self.point, BUDGET, |read, now| {
-                let outcome = handler(&self.view(context, read, now), args);
+                let outcome = handler(&self.view(context, read, now).noting(&expired), args);
                 Ran { outcome: (!read.is_spent()).then_some(outcome), rows: read.rows_read() }
             }),
             ReadMode::Snapshot | ReadMode::Blocking => {
                 let outcome = self.run_on_snapshot(context, handler, args)?;
                 Ok(Ran { outcome: Some(outcome), rows: 0 })
             }
-        }
+        }?;
+        self.region.check_expiry(&self.point, expired.into_inner()).map(|()| ran)
     }
 
     /// Runs a handler on one state for all that it reads.
@@ -106,8 +109,11 @@ impl RegionRead {
         handler: ReadHandler,
         args: &Args,
     ) -> Result<CommandResult, ReadError> {
-        self.region
-            .read_snapshot(&self.point, |read, now| handler(&self.view(context, read, now), args))
+        let expired = AtomicU64::new(0);
+        let outcome = self.region.read_snapshot(&self.point, |read, now| {
+            handler(&self.view(context, read, now).noting(&expired), args)
+        })?;
+        self.region.check_expiry(&self.point, expired.into_inner()).map(|()| outcome)
     }
 
     fn view<'a>(&self, context: &'a Context, read: &'a dyn Read, now_ms: u64) -> View<'a> {

@@ -5,8 +5,8 @@
 //! --redis-tls-ca                       whose certificates clients must show; none without it
 //! ```
 //!
-//! The files are read when the server starts, and again after SIGHUP. A client that speaks no TLS is told so in the
-//! protocol that it speaks.
+//! The files are read when the server starts, and again after SIGHUP. A client that speaks no TLS
+//! is told so in the protocol that it speaks.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -2,7 +2,6 @@
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt;
-use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -82,7 +81,7 @@ fn sigterm_ends_a_server_that_is_still_opening() {
     };
     let kill = Command::new("kill").args(["-s", "TERM", &child.id().to_string()]).status();
     assert!(kill.expect("kill").success());
-    assert_eq!(wait(&mut child).signal(), Some(15));
+    assert_eq!(wait(&mut child).code(), Some(0), "by its own handler, which PID 1 needs");
 }
 
 #[test]
@@ -126,7 +125,7 @@ fn a_directory_of_another_format_is_refused_with_advice() {
     assert_eq!(server.wait().code(), Some(0));
     let marker = dir.path().join("NEOKV");
     let text = std::fs::read_to_string(&marker).expect("the marker");
-    let ours = format!("format {}", neokv_encoding::FORMAT_VERSION);
+    let ours = format!("format {}", neokv_encoding::level::MAX);
     assert!(text.contains(&ours), "{text}");
     std::fs::write(&marker, text.replace(&ours, "format 7")).expect("write");
     let path = dir.path().to_str().expect("UTF-8");

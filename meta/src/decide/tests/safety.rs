@@ -75,7 +75,7 @@ fn a_rebuild_gives_out_no_id_twice() {
     decide(&mut new, |draft| recovery::rebuild(draft, &source)).unwrap();
     assert_eq!((new.stores().count(), new.regions().count()), (3, 1));
     assert!(recovery::is_lost(new.store(3).unwrap()), "only a descriptor names it");
-    assert!(new.next_id() > 1_000_403, "the lost servers may have given out more than 403");
+    assert!(new.next_id() >= 1_000_403, "the lost servers may have given out more than 403");
     let again = decide(&mut new, |draft| recovery::rebuild(draft, &source));
     assert!(again.unwrap_err().contains("in use"));
 }

@@ -163,7 +163,8 @@ impl std::fmt::Debug for GrpcTransport {
 }
 
 impl Common {
-    /// The certificates. After a reload they are read again; if they are unusable the old ones stay.
+    /// The certificates. After a reload they are read again; if they are unusable the old ones
+    /// stay.
     fn tls(&self) -> Option<ClientTlsConfig> {
         let (mut loaded, reloads) = (self.tls.lock(), TlsFiles::reloads());
         if std::mem::replace(&mut loaded.0, reloads) != reloads

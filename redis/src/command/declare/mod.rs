@@ -127,15 +127,15 @@ pub enum Scope {
     /// that leads the Region runs it. `None` if they name none: then the handler refuses the
     /// command, whatever the Region.
     Slot(fn(&Args) -> Option<u16>),
-    /// Every Region, each part run by the node that leads it. The replies of the parts become one
-    /// reply.
+    /// Every Region in the node's scope, each part run by the node that leads it. The replies of
+    /// the parts become one reply.
     EveryRegion(Merge),
     /// No Region: the connection or the process.
     Server,
 }
 
 /// Makes one reply of the replies of several Regions. They come in the order of their slots; there
-/// are at least two, and none is an error. The number is a random one, for choices.
+/// may be none or one, and none is an error. The number is a random one, for choices.
 pub type Merge = fn(Vec<Reply>, u64) -> Reply;
 
 /// A property of a command, as `COMMAND INFO` shows it.

@@ -91,7 +91,8 @@ async fn answer(context: Arc<Context>, body: Bytes) -> Result<Bytes, TransportEr
         Request::decode(body).map_err(|error| refused(error.to_string()))?;
     let arrived = commands.into_iter().map(|args| arrive(head.kind, args));
     let arrived = arrived.collect::<Result<Vec<Arrived>, String>>().map_err(refused)?;
-    // The sender may have heard of a new level before this store, whose entry would have the old one.
+    // The sender may have heard of a new level before this store, whose entry would have the old
+    // one.
     let level = context.store.config().level.get();
     let usable = arrived.iter().try_for_each(|arrived| arrived.command.check_level(level));
     usable.map_err(|error| refused(error.to_string()))?;

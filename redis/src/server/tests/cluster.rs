@@ -235,3 +235,56 @@ async fn a_connection_can_ask_for_follower_reads_by_its_name() {
     }
     cluster.stop().await;
 }
+
+/// A follower that answers heartbeats, and holds appends back while the gate is locked.
+struct HeldAppends {
+    node: Arc<dyn Endpoint>,
+    gate: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Endpoint for HeldAppends {
+    fn receive(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let (node, gate) = (Arc::clone(&self.node), Arc::clone(&self.gate));
+        Box::pin(async move {
+            if message.kind == MessageKind::Append {
+                drop(gate.lock().await);
+            }
+            node.receive(message).await
+        })
+    }
+
+    fn compare(&self, region: u64) -> BoxFuture<'static, Result<Consistency, TransportError>> {
+        self.node.compare(region)
+    }
+
+    fn connected(&self, from: u64) -> Box<dyn Any + Send + Sync> {
+        self.node.connected(from)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_a_read_has_found_expired_never_comes_back() {
+    let cluster = Cluster::open_with(2, Wires::Local, false, &["--write-timeout", "60s"]).await;
+    cluster.create(1, SlotRange::ALL, &[1, 2]).await;
+    cluster.hand_over(1, 1).await;
+    let gate = Arc::new(tokio::sync::Mutex::new(()));
+    let node = Arc::clone(cluster.endpoint(2));
+    let endpoint: Arc<dyn Endpoint> = Arc::new(HeldAppends { node, gate: Arc::clone(&gate) });
+    cluster.network.join(2, &endpoint);
+    let (mut writer, mut reader) = (cluster.client(1).await, cluster.client(1).await);
+    assert_eq!(served(&mut writer, "SET key 1 PX 700").await, "OK");
+
+    // PERSIST is stamped before the deadline, and commits after it.
+    let held = gate.lock().await;
+    let reading = async {
+        tokio::time::sleep(std::time::Duration::from_millis(750)).await;
+        let reply = reader.text("GET key").await;
+        drop(held);
+        reply
+    };
+    let (_, during) = tokio::join!(writer.text("PERSIST key"), reading);
+    let after = served(&mut reader, "GET key").await;
+    assert!(during != "nil" || after == "nil", "it was {during}, and then {after}");
+    drop(endpoint);
+    cluster.stop().await;
+}
