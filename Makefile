@@ -28,10 +28,10 @@ endif
 .NOTPARALLEL:
 
 .PHONY: help setup rocksdb build run cluster install dist test test-one test-long test-package lint fix \
-	record-release bench bench-cluster bench-tui oracle crash chaos histories fuzz ci
+	record-release previous-release bench bench-cluster bench-tui oracle crash chaos histories fuzz ci
 
 help: ## Show this list
-	@awk -F ':[a-z ]*## ' '/^[a-z-]+:[a-z ]*## / { printf "  make %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':[a-z -]*## ' '/^[a-z-]+:[a-z -]*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: ## Install what tests and benchmarks need (with apt-get as root; otherwise list what is missing)
 	@scripts/setup
@@ -79,7 +79,7 @@ test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 	@scripts/target-dir prepare debug
 	@set -o pipefail; $(RUN_TESTS) -- $(T) $(ARGS) $(ONE_MUST_RUN)
 
-test-long: setup build ## Run the suite at full length in the release profile, then the long fault runs
+test-long: setup build previous-release ## Run the suite at full length in the release profile, then the long fault runs
 	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast
 	$(MAKE) test-package oracle crash histories chaos fuzz ARGS=
 
@@ -103,6 +103,11 @@ fix: ## Format the sources
 record-release: setup ## At a release: add today's interfaces to release/promised
 	NEOKV_RECORD_RELEASE=1 $(CARGO) test $(WORKSPACE) --test it --test rust_api -- released_
 
+previous-release: ## Build the previous release from git history, for the tests of upgrades
+	@scripts/setup build
+	@scripts/target-dir prepare debug
+	@scripts/previous-release
+
 bench: setup build ## Compare NeoKV with Redis in one run: make bench ARGS='--rounds 1 --only set'
 	$(BUILD) --bin $@
 	@"$(BIN_DIR)/$@" $(ARGS)
@@ -123,7 +128,7 @@ crash: setup build ## Kill a server 500 times and check every acknowledged write
 	$(BUILD) --bin $@
 	@"$(BIN_DIR)/$@" $(ARGS)
 
-chaos: setup build ## Check linearizability of a cluster under faults: make chaos ARGS='--minutes 10 --seed 7'
+chaos: setup build ## Check linearizability and liveness of a cluster under faults: make chaos ARGS='--minutes 10 --seed 7'
 	$(BUILD) --bin $@
 	@"$(BIN_DIR)/$@" $(ARGS)
 
