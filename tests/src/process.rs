@@ -101,6 +101,13 @@ impl Server {
         Server::start(Program::Member(command), environment, extra, dir)
     }
 
+    /// As [`Server::member`], but does not wait until it serves: for a start that may be refused.
+    pub fn spawn_member(command: Vec<OsString>, extra: &[&str], dir: &Path) -> io::Result<Server> {
+        let mut server = Server::new(Program::Member(command), &[], extra, Some(dir))?;
+        server.spawn()?;
+        Ok(server)
+    }
+
     /// Starts `redis-server` in memory with these further arguments (`--appendonly yes`, ...).
     pub fn redis(extra: &[&str]) -> io::Result<Server> {
         Server::start(Program::Redis, &[], extra, None)
@@ -118,12 +125,23 @@ impl Server {
         extra: &[&str],
         dir: Option<&Path>,
     ) -> io::Result<Server> {
+        let mut server = Server::new(program, environment, extra, dir)?;
+        server.restart()?;
+        Ok(server)
+    }
+
+    fn new(
+        program: Program,
+        environment: &[(&str, &OsStr)],
+        extra: &[&str],
+        dir: Option<&Path>,
+    ) -> io::Result<Server> {
         let folder = TempDir::with_prefix("neokv-test-")?;
         let data = dir.map_or_else(|| folder.path().join("data"), Path::to_path_buf);
         let extra = extra.iter().map(ToString::to_string).collect();
         let environment =
             environment.iter().map(|(name, value)| ((*name).to_owned(), value.into())).collect();
-        let mut server = Server {
+        Ok(Server {
             program,
             environment,
             extra,
@@ -133,9 +151,7 @@ impl Server {
             port: 0,
             child: None,
             stdout: None,
-        };
-        server.restart()?;
-        Ok(server)
+        })
     }
 
     /// Starts the process again, on the same data and, where it can be had, the same port.
@@ -147,6 +163,21 @@ impl Server {
             Program::Redis => self.start_redis(),
             Program::Etcd => self.start_etcd(),
         }
+    }
+
+    /// Starts a member of a cluster again, and does not wait until it serves.
+    pub fn spawn(&mut self) -> io::Result<()> {
+        self.stop_now()?;
+        let Program::Member(command) = self.program.clone() else {
+            return Err(io::Error::other("only a member of a cluster starts without waiting"));
+        };
+        self.stdout = Some(self.spawn_ours(&command)?);
+        Ok(())
+    }
+
+    /// The next start of a member of a cluster is by this command.
+    pub fn set_command(&mut self, command: Vec<OsString>) {
+        self.program = Program::Member(command);
     }
 
     /// Starts `neokv` again and kills it after this time, however far it has come; `true` if it
@@ -329,7 +360,8 @@ impl Server {
         self.child.as_mut().map_or(Ok(None), Child::try_wait)
     }
 
-    fn wait(&mut self) -> io::Result<ExitStatus> {
+    /// Waits until the process exits, for a minute at most.
+    pub fn wait(&mut self) -> io::Result<ExitStatus> {
         let deadline = Instant::now() + PATIENCE;
         loop {
             if let Some(status) = self.exited()? {

@@ -1,12 +1,13 @@
 //! `make chaos`: a cluster under load and faults for a long time, every answer checked.
 //!
 //! ```text
-//! chaos [--minutes N] [--seed S] [--clients N] [--keep FOLDER] [FAULT ...] [-- STORE OPTIONS]
+//! chaos [--minutes N] [--seed S] [--clients N] [--regions N] [--keep FOLDER] [--no-overlap]
+//!       [FAULT ...] [-- STORE OPTIONS]
 //! chaos --recovery KILLS      how long a cluster takes to get over a loss
 //! ```
 //!
-//! Without names all faults come, in an order that the seed decides. It can be interrupted at any
-//! time, and leaves nothing but the folder.
+//! Without names all faults come, in an order that the seed decides. With `--minutes 0` each comes
+//! once. It can be interrupted at any time, and leaves nothing but the folder.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -24,9 +25,13 @@ enum Task {
 fn task() -> Option<Task> {
     let mut plan = Plan {
         seed: fastrand::u64(..1_000_000),
-        clients: 5,
+        clients: 6,
+        regions: 16,
         faults: Vec::new(),
         time: Duration::from_secs(600),
+        // Shorter or longer than an election takes.
+        longest_wait: Duration::from_secs(6),
+        overlaps: true,
         keep: PathBuf::new(),
         stores: Vec::new(),
     };
@@ -39,7 +44,9 @@ fn task() -> Option<Task> {
             }
             "--seed" => plan.seed = args.next()?.parse().ok()?,
             "--clients" => plan.clients = args.next()?.parse().ok()?,
+            "--regions" => plan.regions = args.next()?.parse().ok()?,
             "--keep" => plan.keep = args.next()?.into(),
+            "--no-overlap" => plan.overlaps = false,
             "--" => plan.stores = args.by_ref().collect(),
             "--recovery" => return Some(Task::Recovery(args.next()?.parse().ok()?)),
             name => plan.faults.push(FAULTS.iter().find(|fault| fault.name == name)?.name),
@@ -58,11 +65,11 @@ fn task() -> Option<Task> {
 fn main() -> ExitCode {
     let Some(task) = task() else {
         eprintln!(
-            "usage: chaos [--minutes N] [--seed S] [--clients N] [--keep FOLDER] [FAULT ...] \
-             [-- STORE OPTIONS]\n\
+            "usage: chaos [--minutes N] [--seed S] [--clients N] [--regions N] [--keep FOLDER] \
+             [--no-overlap] [FAULT ...] [-- STORE OPTIONS]\n\
              usage: chaos --recovery KILLS\n\nfaults:"
         );
-        FAULTS.iter().for_each(|fault| eprintln!("  {:12} {}", fault.name, fault.what));
+        FAULTS.iter().for_each(|fault| eprintln!("  {:14} {}", fault.name, fault.what));
         return ExitCode::from(2);
     };
     let began = Instant::now();
@@ -88,7 +95,7 @@ fn main() -> ExitCode {
 
 fn chaos(plan: &Plan, tell: &mut dyn FnMut(&str)) -> std::io::Result<()> {
     if !sandbox::is_inside() {
-        tell("this machine gives no namespaces: no partitions, no full disks, no other clocks");
+        tell("this machine gives no namespaces: no faults of the network, disks or clocks");
     }
     tell(&format!("seed {}", plan.seed));
     let summary = run(plan, tell)?;

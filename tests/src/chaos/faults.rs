@@ -7,23 +7,33 @@ use std::cmp::Ordering;
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use fastrand::Rng;
 use neokv_resp::client::Value;
 
+use super::stage::Stage;
+use super::upgrade::upgrade;
 use crate::cluster::client::{Client, Outcome};
 use crate::cluster::meta::Wish;
-use crate::cluster::{Cluster, Direction, METAS};
+use crate::cluster::{Cluster, Direction, Exit, Release};
 
-/// Longer than an election takes: a leader that is away for so long has a successor.
-const LONG: Duration = Duration::from_secs(6);
+/// The fault that needs a cluster of the previous release, and so comes first and once.
+pub const MIXED_RELEASES: &str = "mixed-releases";
+
+/// Longer than an election takes.
+const ELECTION: Duration = Duration::from_secs(4);
 
 /// How far a clock jumps, in milliseconds.
-pub(super) const JUMP_MS: i64 = 2_000;
+const JUMP_MS: i64 = 2_000;
+
+/// How far a wrong clock is off, in milliseconds.
+const DAYS_MS: i64 = 3 * 86_400_000;
+
+/// For how long the log is kept for a store that is away.
+pub(super) const RETENTION: Duration = Duration::from_secs(2);
 
 /// Size of the values that make a log long.
-const LARGE: usize = 20_000;
+const LARGE: usize = 100_000;
 /// How many of them: several times the log that stores keep here.
-const MANY: u32 = 1_000;
+const MANY: u32 = 100;
 
 /// A fault.
 pub struct Fault {
@@ -33,14 +43,10 @@ pub struct Fault {
     pub what: &'static str,
     /// Whether it needs a network and disks of its own.
     pub(super) needs_sandbox: bool,
+    /// How far it lets the clock of a leader be wrong.
+    pub(super) skew: Duration,
     /// Does it, lets some time pass, sees that it had an effect, and undoes it.
     pub(super) strike: fn(&mut Stage<'_>) -> io::Result<()>,
-}
-
-/// What a fault works on.
-pub(super) struct Stage<'a> {
-    pub(super) cluster: &'a mut Cluster,
-    pub(super) random: Rng,
 }
 
 /// Every fault.
@@ -55,11 +61,25 @@ pub const FAULTS: &[Fault] = &[
     fault("transfer", "the store that leads most Regions hands them over", transfer),
     fault("replace", "a store is added, another one is emptied, and one is killed", replace),
     fault("fall-behind", "a store is away until the log that it needs is gone", fall_behind),
+    fault("stale-copy", "a store is started on an old copy of its directory", stale_copy),
+    fault("clone", "a copy of a running store is started elsewhere", clone),
+    fault("replace-meta", "a meta server is lost, and its replacement leads", replace_meta),
+    fault(MIXED_RELEASES, "a rolling upgrade with a roll-back; once, at the start", upgrade),
     in_sandbox("isolate", "the store that leads most Regions is cut off from the others", isolate),
     in_sandbox("mute", "what the store that leads most Regions sends is lost", mute),
     in_sandbox("deafen", "the store that leads most Regions hears nothing", deafen),
     in_sandbox("full-disk", "the disk of the store that leads most Regions is full", full_disk),
-    in_sandbox("clock", "the clock of the store that leads most Regions jumps", clock),
+    in_sandbox("hung-disk", "no sync of the store that leads most Regions returns", hung_disk),
+    in_sandbox("power-loss", "all members lose power, and what they had not synced", power_loss),
+    Fault {
+        skew: Duration::from_millis(JUMP_MS.unsigned_abs()),
+        ..in_sandbox("clock", "the clock of the store that leads most Regions jumps", clock)
+    },
+    Fault {
+        // The maximum offset of 5 s, and the time until a store notices that it is exceeded.
+        skew: Duration::from_secs(10),
+        ..in_sandbox("wrong-clock", "the clock of a store is off by days", wrong_clock)
+    },
     in_sandbox("part", "two stores do not reach each other, but all others", part),
 ];
 
@@ -68,7 +88,7 @@ const fn fault(
     what: &'static str,
     strike: fn(&mut Stage<'_>) -> io::Result<()>,
 ) -> Fault {
-    Fault { name, what, needs_sandbox: false, strike }
+    Fault { name, what, needs_sandbox: false, skew: Duration::ZERO, strike }
 }
 
 const fn in_sandbox(
@@ -76,42 +96,7 @@ const fn in_sandbox(
     what: &'static str,
     strike: fn(&mut Stage<'_>) -> io::Result<()>,
 ) -> Fault {
-    Fault { name, what, needs_sandbox: true, strike }
-}
-
-impl Stage<'_> {
-    /// Lets clients go on for a while: shorter or longer than an election takes.
-    fn wait(&mut self) {
-        std::thread::sleep(LONG.mul_f64(self.random.f64()));
-    }
-
-    fn any(&mut self) -> io::Result<usize> {
-        let running = self.cluster.running();
-        self.random.choice(running).ok_or_else(|| io::Error::other("no store runs"))
-    }
-
-    fn cut_off(&mut self, direction: Direction) -> io::Result<()> {
-        let leader = self.cluster.busiest()?;
-        self.cluster.isolate(leader, direction)?;
-        std::thread::sleep(LONG);
-        self.leads_nothing(leader)?;
-        self.wait();
-        self.cluster.heal()
-    }
-
-    /// Waits until others lead what a store has led.
-    fn leads_nothing(&self, store: usize) -> io::Result<()> {
-        let address = self.cluster.address(store)?.to_string();
-        self.cluster.wait_until("the store leads nothing", || {
-            Ok(self.cluster.meta().store(&address)?.leaders == 0)
-        })
-    }
-
-    fn kill(&mut self, store: usize) -> io::Result<()> {
-        self.cluster.kill(store)?;
-        self.wait();
-        self.cluster.restart(store)
-    }
+    Fault { needs_sandbox: true, ..fault(name, what, strike) }
 }
 
 fn kill_leader(stage: &mut Stage<'_>) -> io::Result<()> {
@@ -125,24 +110,45 @@ fn kill_any(stage: &mut Stage<'_>) -> io::Result<()> {
 }
 
 fn kill_all(stage: &mut Stage<'_>) -> io::Result<()> {
-    let stores = stage.cluster.running();
-    stores.iter().try_for_each(|store| stage.cluster.kill(*store))?;
-    (0..METAS).try_for_each(|number| stage.cluster.kill_meta(number))?;
-    (0..METAS).try_for_each(|number| stage.cluster.restart_meta(number))?;
-    stores.iter().try_for_each(|store| stage.cluster.restart(*store))
+    stage.watchdog.set_healthy(false);
+    stage.cluster.restart_all(|_, _| Ok(()))?;
+    stage.watchdog.set_healthy(true);
+    Ok(())
+}
+
+fn power_loss(stage: &mut Stage<'_>) -> io::Result<()> {
+    stage.watchdog.set_healthy(false);
+    stage.cluster.restart_all(|cluster, nodes| {
+        let lost = nodes.iter().map(|it| cluster.machine_of(*it)?.lose_unsynced(&mut stage.random));
+        match lost.sum::<io::Result<u64>>()? {
+            0 => Err(io::Error::other("no unsynced byte was lost")),
+            _ => Ok(()),
+        }
+    })?;
+    stage.watchdog.set_healthy(true);
+    Ok(())
 }
 
 fn kill_meta(stage: &mut Stage<'_>) -> io::Result<()> {
     let number = stage.cluster.kill_leading_meta()?;
-    stage.wait();
+    stage.wait(&[])?;
     stage.cluster.restart_meta(number)
 }
 
 fn kill_any_meta(stage: &mut Stage<'_>) -> io::Result<()> {
-    let number = stage.random.usize(..METAS);
+    let number = stage.any_meta()?;
     stage.cluster.kill_meta(number)?;
-    stage.wait();
+    stage.wait(&[])?;
     stage.cluster.restart_meta(number)
+}
+
+fn replace_meta(stage: &mut Stage<'_>) -> io::Result<()> {
+    let lost = stage.any_meta()?;
+    stage.cluster.kill_meta(lost)?;
+    stage.wait(&[])?;
+    let new = stage.cluster.replace_meta(lost)?;
+    stage.cluster.elect_meta(new)?;
+    stage.cluster.running().into_iter().try_for_each(|it| stage.cluster.wait_for_heartbeat(it))
 }
 
 /// It is never silent for as long as an election timeout.
@@ -160,8 +166,8 @@ fn slow(stage: &mut Stage<'_>) -> io::Result<()> {
 fn pause(stage: &mut Stage<'_>) -> io::Result<()> {
     let leader = stage.cluster.busiest()?;
     stage.cluster.pause(leader)?;
-    std::thread::sleep(LONG);
-    stage.leads_nothing(leader)?;
+    stage.cluster.wait_until_deposed(leader)?;
+    stage.wait(&[leader])?;
     stage.cluster.resume(leader)
 }
 
@@ -169,7 +175,7 @@ fn transfer(stage: &mut Stage<'_>) -> io::Result<()> {
     let leader = stage.cluster.busiest()?;
     let id = stage.cluster.id(leader)?;
     stage.cluster.meta().wish(id, Wish::EvictLeaders)?;
-    stage.leads_nothing(leader)?;
+    stage.cluster.wait_until_deposed(leader)?;
     stage.cluster.meta().wish(id, Wish::Serve)
 }
 
@@ -177,20 +183,26 @@ fn replace(stage: &mut Stage<'_>) -> io::Result<()> {
     let old = stage.any()?;
     let (id, address) = (stage.cluster.id(old)?, stage.cluster.address(old)?.to_string());
     stage.cluster.add_store(&[])?;
+    stage.watch_running()?;
     stage.cluster.meta().wish(id, Wish::Drain)?;
     // While replicas move.
-    stage.wait();
+    stage.sleep();
     kill_any(stage)?;
     stage.cluster.wait_until("the store is empty", || {
         Ok(stage.cluster.meta().store(&address)?.replicas == 0)
     })?;
     stage.cluster.meta().leave(id)?;
-    stage.cluster.kill(old)
+    stage.cluster.kill(old)?;
+    stage.watch_running()?;
+    // Its disk is a part of the machine's memory.
+    std::fs::remove_dir_all(stage.cluster.server(old)?.data())
 }
 
 fn fall_behind(stage: &mut Stage<'_>) -> io::Result<()> {
     let store = stage.any()?;
     stage.cluster.kill(store)?;
+    // The others notice within a second that it is away.
+    std::thread::sleep(RETENTION + Duration::from_secs(1));
     let mut client = stage.cluster.client();
     let value = "x".repeat(LARGE);
     for number in 0..MANY {
@@ -199,29 +211,54 @@ fn fall_behind(stage: &mut Stage<'_>) -> io::Result<()> {
             return Err(io::Error::other(format!("no write while one store is away: {why}")));
         }
     }
-    let before = snapshots(stage.cluster, store)?;
+    let before = stage.cluster.snapshots(store)?;
     stage.cluster.restart(store)?;
     stage.cluster.wait_until("the store has needed a snapshot", || {
-        Ok(snapshots(stage.cluster, store)? > before)
+        Ok(stage.cluster.snapshots(store)? > before)
     })?;
     stage.cluster.wait_until_whole()
 }
 
-/// How many snapshots a store has got, as its log says.
-fn snapshots(cluster: &Cluster, store: usize) -> io::Result<usize> {
-    Ok(cluster.server(store)?.log().matches("snapshot installed").count())
+fn stale_copy(stage: &mut Stage<'_>) -> io::Result<()> {
+    let store = stage.any()?;
+    let copy = stage.cluster.copy_directory(store)?;
+    stage.cluster.wait_for_heartbeat(store)?;
+    stage.cluster.kill(store)?;
+    Exit::refused(&mut stage.cluster.spawn_instead_of(store, copy.path())?, &["is stale"])?;
+    stage.wait(&[store])?;
+    stage.cluster.restart(store)
+}
+
+fn clone(stage: &mut Stage<'_>) -> io::Result<()> {
+    let store = stage.any()?;
+    let (id, copy) = (stage.cluster.id(store)?, stage.cluster.copy_directory(store)?);
+    let mut clone = stage.cluster.spawn_elsewhere(Release::Current, copy.path())?;
+    Exit::refused(&mut clone, &["is stale", "is already running"])?;
+    stage.cluster.wait_for_heartbeat(store)?;
+    match stage.cluster.id(store)? == id {
+        true => Ok(()),
+        false => Err(io::Error::other("the store has lost its address to its clone")),
+    }
+}
+
+fn cut_off(stage: &mut Stage<'_>, direction: Direction) -> io::Result<()> {
+    let leader = stage.cluster.busiest()?;
+    stage.cluster.isolate(leader, direction)?;
+    stage.cluster.wait_until_deposed(leader)?;
+    stage.wait(&[leader])?;
+    stage.cluster.heal()
 }
 
 fn isolate(stage: &mut Stage<'_>) -> io::Result<()> {
-    stage.cut_off(Direction::Both)
+    cut_off(stage, Direction::Both)
 }
 
 fn mute(stage: &mut Stage<'_>) -> io::Result<()> {
-    stage.cut_off(Direction::Outgoing)
+    cut_off(stage, Direction::Outgoing)
 }
 
 fn deafen(stage: &mut Stage<'_>) -> io::Result<()> {
-    stage.cut_off(Direction::Incoming)
+    cut_off(stage, Direction::Incoming)
 }
 
 fn part(stage: &mut Stage<'_>) -> io::Result<()> {
@@ -230,16 +267,11 @@ fn part(stage: &mut Stage<'_>) -> io::Result<()> {
     let other = stage.random.choice(others.collect::<Vec<_>>());
     let other = other.ok_or_else(|| io::Error::other("one store runs alone"))?;
     stage.cluster.part(one, other)?;
-    // To count the keys of a slot, it has to ask the store that leads it.
-    let slot = stage.cluster.led_by(one)?.first().map(|slots| slots.start);
-    let count = |slot| stage.cluster.ask(other, &format!("CLUSTER COUNTKEYSINSLOT {slot}"));
-    if let Some(Ok(Value::Integer(_))) = slot.map(count)
-        && stage.cluster.led_by(one)?.first().map(|slots| slots.start) == slot
-    {
-        return Err(io::Error::other("the two stores still reach each other"));
-    }
-    std::thread::sleep(LONG);
-    stage.wait();
+    stage.cluster.wait_until("a leader misses a replica", || {
+        Ok(stage.cluster.meta().describe()?.regions.iter().any(|it| !it.pending.is_empty()))
+    })?;
+    std::thread::sleep(ELECTION);
+    stage.wait(&[one, other])?;
     stage.cluster.heal()
 }
 
@@ -249,7 +281,7 @@ fn full_disk(stage: &mut Stage<'_>) -> io::Result<()> {
     stage.cluster.wait_until("the store refuses writes", || {
         Ok(stage.cluster.says(leader, "INFO neokv", "disk_writes_refused:1"))
     })?;
-    stage.leads_nothing(leader)?;
+    stage.cluster.wait_until_deposed(leader)?;
     // The others take all writes, also those of a client that knows only the full store.
     for number in 0..50 {
         let (key, address) = (format!("full-{number}"), stage.cluster.address(leader)?);
@@ -258,8 +290,36 @@ fn full_disk(stage: &mut Stage<'_>) -> io::Result<()> {
             return Err(io::Error::other(format!("no write while one disk is full: {why}")));
         }
     }
-    stage.wait();
+    stage.wait(&[leader])?;
     stage.cluster.machine(leader)?.free_disk()
+}
+
+fn hung_disk(stage: &mut Stage<'_>) -> io::Result<()> {
+    let leader = stage.cluster.busiest()?;
+    stage.cluster.machine(leader)?.delay_syncs(Duration::MAX)?;
+    stage.cluster.wait_until_deposed(leader)?;
+    stage.wait(&[leader])?;
+    stage.cluster.machine(leader)?.delay_syncs(Duration::ZERO)
+}
+
+/// The clock of a leader jumps ahead. Then the store restarts with a clock that is ahead or behind.
+fn wrong_clock(stage: &mut Stage<'_>) -> io::Result<()> {
+    let leader = stage.cluster.busiest()?;
+    stage.cluster.machine(leader)?.set_clock(DAYS_MS)?;
+    stage.cluster.wait_until_deposed(leader)?;
+    stage.cluster.kill(leader)?;
+    let offset = if stage.random.bool() { DAYS_MS } else { -DAYS_MS };
+    stage.cluster.machine(leader)?.set_clock(offset)?;
+    stage.cluster.restart(leader)?;
+    stage.cluster.wait_for_finding("clock")?;
+    stage.wait(&[leader])?;
+    if !stage.cluster.led_by(leader)?.is_empty() {
+        return Err(io::Error::other("a store leads although its clock is off by days"));
+    }
+    stage.cluster.machine(leader)?.set_clock(0)?;
+    stage
+        .cluster
+        .wait_until("the store leads again", || Ok(!stage.cluster.led_by(leader)?.is_empty()))
 }
 
 /// Forth, then back, and one restart: a store adopts the time at its start.
@@ -270,7 +330,7 @@ fn clock(stage: &mut Stage<'_>) -> io::Result<()> {
         stage.cluster.wait_until("the store shows another time", || {
             Ok(wall_clock(stage.cluster, leader) == Some(shown))
         })?;
-        stage.wait();
+        stage.wait(&[])?;
     }
     stage.kill(leader)?;
     stage.cluster.machine(leader)?.set_clock(0)

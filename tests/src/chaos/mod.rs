@@ -1,9 +1,10 @@
-//! Chaos: a cluster under load, faults one after the other, and the question whether it kept its
-//! promise all the time.
+//! Chaos: a cluster under load, faults that follow and overlap each other, and the question
+//! whether it kept its promises all the time.
 //!
 //! ```text
 //!   clients   ask, and write down what they were answered       record, workload
-//!   faults    kill, pause, part, fill, replace; each undone     faults
+//!   faults    kill, pause, part, fill, replace; each undone     faults, stage, upgrade
+//!   watchdog  every Region with a healthy majority takes writes watchdog
 //!                │ at the end everything is healed and read once more
 //!                ▼
 //!   checker   some order of all operations explains all answers? neokv_check
@@ -20,6 +21,9 @@
 mod faults;
 pub mod record;
 pub mod recovery;
+mod stage;
+mod upgrade;
+pub mod watchdog;
 mod workload;
 
 use std::fmt;
@@ -32,10 +36,15 @@ use neokv_check::history::{Operation, print};
 use neokv_check::model::Model;
 use neokv_check::search::{Verdict, check_with};
 
-pub use self::faults::{FAULTS, Fault};
-use self::faults::{JUMP_MS, Stage};
+use self::faults::RETENTION;
+pub use self::faults::{FAULTS, Fault, MIXED_RELEASES};
 use self::record::{Load, read_all, record};
-use crate::cluster::{Cluster, Options, sandbox};
+use self::stage::Stage;
+use self::watchdog::Watchdog;
+use crate::cluster::{Cluster, Options, Release, sandbox};
+
+/// The token of the namespace that some clients use.
+const TOKEN: &str = "tenant";
 
 /// Steps of the checker for each key.
 const STEPS: u64 = 20_000_000;
@@ -58,12 +67,19 @@ const SMALL: &[&str] = &[
 pub struct Plan {
     /// Seed of all choices.
     pub seed: u64,
-    /// How many clients ask at the same time. Every fourth reads from followers, too.
+    /// How many clients ask at the same time. Every fourth reads from followers, too, and every
+    /// third is in a namespace of its own.
     pub clients: u64,
+    /// How many Regions the cluster has.
+    pub regions: u32,
     /// The faults, in this order.
     pub faults: Vec<&'static str>,
     /// Until when they come again and again; each comes once if this is zero.
     pub time: Duration,
+    /// Longest time for which a fault lasts after it has shown its effect.
+    pub longest_wait: Duration,
+    /// Whether a second fault may come while one is in effect.
+    pub overlaps: bool,
     /// The folder for the history and the logs.
     pub keep: PathBuf,
     /// Further arguments of the stores, such as `--proxy`.
@@ -75,6 +91,10 @@ pub struct Plan {
 pub struct Summary {
     /// Faults that befell the cluster under load.
     pub faults: u32,
+    /// Second faults that came during those.
+    pub overlaps: usize,
+    /// Longest time that a Region with a healthy majority took no write.
+    pub longest_stall: Duration,
     /// Operations that were answered.
     pub answered: u64,
     /// Operations whose outcome is unknown.
@@ -85,11 +105,13 @@ pub struct Summary {
 
 impl fmt::Display for Summary {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Summary { faults, answered, unknown, not_done } = self;
+        let Summary { faults, overlaps, longest_stall, answered, unknown, not_done } = self;
         write!(
             out,
-            "{faults} faults under load, {answered} operations answered, {unknown} with an unknown \
-             outcome, {not_done} not done"
+            "{faults} faults under load and {overlaps} overlapping them, {answered} operations \
+             answered, {unknown} with an unknown outcome, {not_done} not done; at most {:.1} s \
+             without a write",
+            longest_stall.as_secs_f64()
         )
     }
 }
@@ -105,11 +127,20 @@ pub fn possible() -> Vec<&'static str> {
 ///
 /// # Errors
 ///
-/// A promise that was broken; a cluster that did not recover; a fault that did nothing, or under
-/// which nobody asked.
+/// A promise that was broken; a Region that took no write although it had a healthy majority; a
+/// cluster that did not recover; a fault that did nothing, or under which nobody asked.
 pub fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> io::Result<Summary> {
-    let arguments = SMALL.iter().map(ToString::to_string).chain(plan.stores.clone()).collect();
-    let mut cluster = Cluster::start(Options { store_arguments: arguments, ..Options::default() })?;
+    let retention = format!("--raft-log-retention={}", RETENTION.as_secs());
+    let arguments = SMALL.iter().map(ToString::to_string).chain([retention]);
+    let store_arguments = arguments.chain(plan.stores.clone()).collect();
+    let upgrades = plan.faults.contains(&MIXED_RELEASES);
+    let release = if upgrades { Release::Previous } else { Release::Current };
+    if upgrades && Release::previous_folder().is_none() {
+        tell("the previous release is not built: this one stands in for it, at format level 2");
+    }
+    let meta_arguments = vec![format!("--initial-regions={}", plan.regions)];
+    let options = Options { meta_arguments, store_arguments, release, ..Options::default() };
+    let mut cluster = Cluster::start(options)?;
     let mut history = Vec::new();
     let result = load_and_check(plan, &mut cluster, &mut history, tell);
     let kept = keep(plan, &cluster, &history);
@@ -125,55 +156,71 @@ fn load_and_check(
     history: &mut Vec<Operation>,
     tell: &mut dyn FnMut(&str),
 ) -> io::Result<Summary> {
+    let faults = find_faults(&plan.faults)?;
+    cluster.put_namespace(7, "tenant", TOKEN)?;
     let load = Load::new()?;
     let mut random = Rng::with_seed(plan.seed);
-    let client = |number| match number % 4 {
-        3 => cluster.client().asking_replicas(),
-        _ => cluster.client(),
+    let client = |number| {
+        let client = cluster.client();
+        let client = if number % 4 == 3 { client.asking_replicas() } else { client };
+        if number % 3 == 2 { client.with_token(TOKEN) } else { client }
     };
     let clients = (0..plan.clients).map(client).collect();
-    let stage = &mut Stage { cluster, random: random.fork() };
-    let strike = || strike_all(plan, stage, &load, tell);
+    let watchdog = &Watchdog::new(&cluster.regions()?, watchdog::LIMIT)?;
+    let Plan { longest_wait, overlaps, .. } = *plan;
+    let (forked, overlapped) = (random.fork(), Vec::new());
+    let stage =
+        &mut Stage { cluster, watchdog, random: forked, longest_wait, overlaps, overlapped };
+    let strike = || watchdog.watch(|| strike_all(&faults, plan.time, stage, &load, tell));
     let struck = record(&load, clients, &mut random, history, strike)?;
-    let looked = struck.and_then(|faults| {
+    let looked = struck.and_then(|summary| {
         tell("healed; every key is read once more");
         read_all(&load, cluster.client(), history)?;
+        read_all(&load, cluster.client().with_token(TOKEN), history)?;
         let regions = cluster.compare_replicas()?;
         tell(&format!("{regions} Regions: all replicas hold the same"));
-        Ok(faults)
+        Ok(summary)
     });
     tell(&format!("{} operations are checked", history.len()));
     // Also if the cluster did not recover: what it said until then counts.
-    let jumps = if plan.faults.contains(&"clock") { JUMP_MS.unsigned_abs() * 1000 } else { 0 };
-    check(history, jumps)?;
-    let (faults, counts) = (looked?, load.counts());
+    let skew = faults.iter().map(|fault| fault.skew).max().unwrap_or_default();
+    check(history, u64::try_from(skew.as_micros()).map_err(io::Error::other)?)?;
+    let counts = load.counts();
     let (answered, unknown, not_done) = (counts.answered, counts.unknown, counts.not_done);
-    Ok(Summary { faults, answered, unknown, not_done })
+    Ok(Summary { answered, unknown, not_done, ..looked? })
 }
 
-/// One fault after the other. Returns how many there were.
+/// The faults with these names, the upgrade first.
+fn find_faults(names: &[&str]) -> io::Result<Vec<&'static Fault>> {
+    let find = |name: &&str| {
+        let fault = FAULTS.iter().find(|fault| fault.name == *name);
+        fault.ok_or_else(|| io::Error::other(format!("no fault is {name}")))
+    };
+    let mut faults = names.iter().map(find).collect::<io::Result<Vec<_>>>()?;
+    faults.sort_by_key(|fault| fault.name != MIXED_RELEASES);
+    Ok(faults)
+}
+
+/// Each fault once if `time` is zero, and otherwise in turn until it is over.
 fn strike_all(
-    plan: &Plan,
+    faults: &[&Fault],
+    time: Duration,
     stage: &mut Stage<'_>,
     load: &Load,
     tell: &mut dyn FnMut(&str),
-) -> io::Result<u32> {
-    let began = Instant::now();
-    let mut count = 0;
-    while count == 0 || began.elapsed() < plan.time {
-        for name in &plan.faults {
-            let fault = FAULTS.iter().find(|fault| fault.name == *name);
-            let fault = fault.ok_or_else(|| io::Error::other(format!("no fault is {name}")))?;
-            strike(fault, stage, load, tell)
-                .map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
-            count += 1;
-            if !plan.time.is_zero() && began.elapsed() >= plan.time {
-                break;
-            }
+) -> io::Result<Summary> {
+    let (began, mut summary) = (Instant::now(), Summary::default());
+    stage.watch_running()?;
+    let again = faults.iter().filter(|fault| fault.name != MIXED_RELEASES && !time.is_zero());
+    for fault in faults.iter().chain(again.cycle()) {
+        strike(fault, stage, load, &mut summary, tell)
+            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", fault.name)))?;
+        if !time.is_zero() && began.elapsed() >= time {
+            break;
         }
     }
     stage.cluster.wait_until_whole()?;
-    Ok(count)
+    Ok(summary)
 }
 
 /// One fault, which counts only under load: operations are in flight when it comes, and some are
@@ -182,24 +229,40 @@ fn strike(
     fault: &Fault,
     stage: &mut Stage<'_>,
     load: &Load,
+    summary: &mut Summary,
     tell: &mut dyn FnMut(&str),
 ) -> io::Result<()> {
-    stage.cluster.wait_until("clients ask", || Ok(load.counts().in_flight > 0))?;
+    let counts = || match load.is_running() {
+        true => Ok(load.counts()),
+        false => Err(io::Error::other("the clients have stopped")),
+    };
+    stage.cluster.wait_until("clients ask", || Ok(counts()?.in_flight > 0))?;
     let (began, before) = (Instant::now(), load.counts());
-    (fault.strike)(stage)?;
+    let struck = (fault.strike)(stage);
+    // A process that has exited explains a fault that failed, so it is reported first.
+    stage.cluster.check_running()?;
+    struck?;
+    let overlapped = std::mem::take(&mut stage.overlapped);
+    let with: String = overlapped.iter().map(|name| format!("; with {name}")).collect();
+    let stall =
+        stage.watchdog.check().map_err(|error| io::Error::other(format!("{error}{with}")))?;
     stage.cluster.wait_until_ok()?;
     let after = load.counts();
     stage
         .cluster
-        .wait_until("clients are answered again", || Ok(load.counts().answered > after.answered))?;
+        .wait_until("clients are answered again", || Ok(counts()?.answered > after.answered))?;
     tell(&format!(
-        "{:12} {:5.1} s, {} answered meanwhile, {} unknown: {}",
+        "{:14} {:5.1} s, {} answered meanwhile, {} unknown, {:.1} s without a write: {}{with}",
         fault.name,
         began.elapsed().as_secs_f64(),
         after.answered - before.answered,
         after.unknown - before.unknown,
+        stall.as_secs_f64(),
         fault.what,
     ));
+    summary.faults += 1;
+    summary.overlaps += overlapped.len();
+    summary.longest_stall = summary.longest_stall.max(stall);
     Ok(())
 }
 

@@ -3,14 +3,18 @@
 //! A key serves for some operations, then the next one takes its place: the checker has to try many
 //! orders where many outcomes are unknown, so no key should see many faults. No key is forgotten:
 //! all of them are read at the end.
+//!
+//! Clients of all namespaces use the same key names. In the history a key is preceded by the token
+//! of its namespace, so a write that leaks into another one shows as a value that nobody wrote.
 
 use std::collections::BTreeMap;
 use std::io;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fastrand::Rng;
-use neokv_check::history::{Command, Operation};
+use neokv_check::history::{Answer, Command, Operation};
 
 use super::workload::{USES, Use, answer, words};
 use crate::cluster::client::{Client, Outcome};
@@ -22,6 +26,8 @@ const READS: u32 = 5;
 /// Longest pause between two operations of a client: a machine with few cores has to run the stores
 /// as well.
 const PAUSE_US: u64 = 4_000;
+/// One request in this many is a pipeline.
+const PIPELINES: u8 = 8;
 
 /// What all clients share.
 pub struct Load {
@@ -74,6 +80,11 @@ impl Load {
         u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
+    /// Whether the clients go on: all stop when one is given an impossible answer.
+    pub fn is_running(&self) -> bool {
+        !self.ends.load(Ordering::SeqCst)
+    }
+
     /// How far the clients are.
     pub fn counts(&self) -> Counts {
         let read = |count: &AtomicU64| count.load(Ordering::SeqCst);
@@ -107,11 +118,15 @@ pub fn record<T>(
         let start = |(process, client)| {
             let random = random.fork();
             let recorder = Recorder { process, client, load, history: Vec::new() };
-            scope.spawn(move || recorder.run(random))
+            scope.spawn(move || {
+                recorder.run(random).inspect_err(|_| load.ends.store(true, Ordering::SeqCst))
+            })
         };
         let running: Vec<_> = (1..).zip(clients).map(start).collect();
-        let happened = during();
+        // The scope waits for the clients, so they must stop also after a panic.
+        let happened = std::panic::catch_unwind(AssertUnwindSafe(during));
         load.ends.store(true, Ordering::SeqCst);
+        let happened = happened.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
         for client in running {
             let recorded = client.join().map_err(|_| io::Error::other("a client panicked"))?;
             history.append(&mut recorded?);
@@ -120,22 +135,22 @@ pub fn record<T>(
     })
 }
 
-/// Reads every key of a history once more, and adds that to it.
+/// Reads every key of the client's namespace in a history once more, and adds that to it.
 ///
 /// # Errors
 ///
 /// A key that cannot be read.
 pub fn read_all(load: &Load, client: Client, history: &mut Vec<Operation>) -> io::Result<()> {
-    let uses = |key: &str| USES.into_iter().find(|of| key.starts_with(of.name()));
-    let keys: BTreeMap<&str, Use> =
-        history.iter().filter_map(|it| Some((it.key.as_str(), uses(&it.key)?))).collect();
     let mut reader = Recorder { process: 0, client, load, history: Vec::new() };
+    let prefix = reader.prefix();
+    let keys = history.iter().filter_map(|it| it.key.strip_prefix(&prefix));
+    let keys: BTreeMap<&str, Use> = keys.filter_map(|key| Some((key, Use::of(key)?))).collect();
     for (key, of) in keys {
         let mut tries = 0..READS;
-        let is_answered = |last: &Operation| last.key == key && last.answer.is_some();
-        while !reader.history.last().is_some_and(is_answered) {
-            tries.next().ok_or_else(|| io::Error::other(format!("{key} cannot be read")))?;
-            reader.ask(key.to_owned(), of.look())?;
+        while reader.ask(key, of.look())?.is_none() {
+            tries
+                .next()
+                .ok_or_else(|| io::Error::other(format!("{prefix}{key} cannot be read")))?;
         }
     }
     history.append(&mut reader.history);
@@ -155,41 +170,86 @@ struct Recorder<'a> {
 impl Recorder<'_> {
     /// Asks one thing after the other until the load ends.
     fn run(mut self, mut random: Rng) -> io::Result<Vec<Operation>> {
-        for number in 0_u64.. {
-            if self.load.ends.load(Ordering::SeqCst) {
-                break;
+        let (load, process) = (self.load, self.process);
+        let mut values = (0_u64..).map(|number| format!("{process}.{number}"));
+        let mut draw = |of: Use, key: &str, random: &mut Rng| {
+            (key.to_owned(), of.draw(random, values.next().unwrap_or_default(), load.now()))
+        };
+        while load.is_running() {
+            let [Some(of), Some(other)] = [(); 2].map(|()| random.choice(USES)) else { break };
+            let (key, other_key) = (load.key(of), load.key(other));
+            if random.u8(..PIPELINES) == 0 {
+                // The other key is usually in another Region.
+                let keys = [(of, &key), (other, &other_key), (of, &key), (of, &key)];
+                self.pipeline(keys.map(|(of, key)| draw(of, key, &mut random)).into())?;
+            } else {
+                self.ask(&key, draw(of, &key, &mut random).1)?;
             }
-            let Some(of) = random.choice(USES.iter()) else { break };
-            let value = format!("{}.{number}", self.process);
-            let command = of.draw(&mut random, value, self.load.now());
-            self.ask(self.load.key(*of), command)?;
             std::thread::sleep(Duration::from_micros(random.u64(..PAUSE_US)));
         }
         Ok(self.history)
     }
 
-    /// Asks one thing and writes it down, unless it certainly had no effect.
-    fn ask(&mut self, key: String, command: Command) -> io::Result<()> {
-        let words = words(&key, &command, self.load.epoch_ms);
+    /// What precedes its keys in the history.
+    fn prefix(&self) -> String {
+        self.client.token().map(|token| format!("{token}/")).unwrap_or_default()
+    }
+
+    /// Asks one thing, and returns the answer if there is one.
+    fn ask(&mut self, key: &str, command: Command) -> io::Result<Option<Answer>> {
+        let words = words(key, &command, self.load.epoch_ms);
         self.load.begun.fetch_add(1, Ordering::SeqCst);
         let called = self.load.now();
-        let outcome = self.client.call(&key, &words);
-        let now = self.load.now();
-        let (count, answered) = match &outcome {
-            Outcome::Answered(reply) => {
-                let answer = answer(&command, reply).ok_or_else(|| {
-                    io::Error::other(format!("{} was answered {reply:?}", words.join(" ")))
-                })?;
-                (&self.load.answered, Some(Some(answer)))
+        let outcome = self.client.call(key, &words);
+        self.write_down(called, key, command, &outcome)
+    }
+
+    /// Asks several things at once. The checker takes them as concurrent, so their order is checked
+    /// here.
+    fn pipeline(&mut self, asked: Vec<(String, Command)>) -> io::Result<()> {
+        let Some((first, _)) = asked.first() else { return Ok(()) };
+        let lines = asked.iter().map(|(key, command)| words(key, command, self.load.epoch_ms));
+        let lines: Vec<_> = lines.collect();
+        self.load.begun.fetch_add(asked.len() as u64, Ordering::SeqCst);
+        let called = self.load.now();
+        let outcomes = self.client.pipeline(first, &lines);
+        let mut sizes = BTreeMap::new();
+        for ((key, command), outcome) in asked.into_iter().zip(&outcomes) {
+            let answer = self.write_down(called, &key, command, outcome)?;
+            let Some(size) = answer.and_then(|it| Use::of(&key)?.size(&it)) else { continue };
+            if sizes.insert(key, size).is_some_and(|before| before > size) {
+                let why = format!("a pipeline was reordered: {lines:?} gave {outcomes:?}");
+                return Err(io::Error::other(why));
             }
-            Outcome::NotDone(_) => (&self.load.not_done, None),
-            Outcome::Unknown(_) => (&self.load.unknown, Some(None)),
-        };
-        count.fetch_add(1, Ordering::SeqCst);
-        if let Some(answer) = answered {
-            let (process, answered) = (self.process, answer.as_ref().map(|_| now));
-            self.history.push(Operation { process, called, answered, key, command, answer });
         }
         Ok(())
+    }
+
+    /// Adds an operation to the history, unless it certainly had no effect. Returns its answer.
+    fn write_down(
+        &mut self,
+        called: u64,
+        key: &str,
+        command: Command,
+        outcome: &Outcome,
+    ) -> io::Result<Option<Answer>> {
+        let (now, name) = (self.load.now(), self.prefix() + key);
+        let (count, answer) = match outcome {
+            Outcome::Answered(reply) => {
+                let wrong =
+                    || io::Error::other(format!("{name}: {command} was answered {reply:?}"));
+                (&self.load.answered, Some(answer(key, &command, reply).ok_or_else(wrong)?))
+            }
+            Outcome::Unknown(_) => (&self.load.unknown, None),
+            Outcome::NotDone(_) => {
+                self.load.not_done.fetch_add(1, Ordering::SeqCst);
+                return Ok(None);
+            }
+        };
+        count.fetch_add(1, Ordering::SeqCst);
+        let (process, answered) = (self.process, answer.as_ref().map(|_| now));
+        let known = answer.clone();
+        self.history.push(Operation { process, called, answered, key: name, command, answer });
+        Ok(known)
     }
 }

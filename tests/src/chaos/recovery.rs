@@ -11,10 +11,7 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use neokv_encoding::slot::{SlotRange, slot_of};
-use neokv_resp::client::Value;
-
-use crate::cluster::client::{Client, Outcome};
+use crate::cluster::client::{Client, key_in};
 use crate::cluster::{Cluster, Options};
 
 /// Writes that a store misses while it is away.
@@ -157,20 +154,7 @@ fn lose_store(cluster: &mut Cluster) -> io::Result<Duration> {
     Ok(began.elapsed())
 }
 
-/// A key whose slot is one of these.
-fn key_in(slots: SlotRange) -> io::Result<String> {
-    let keys = (0_u32..1_000_000).map(|number| format!("probe-{number}"));
-    let mut fitting = keys.filter(|key| slots.contains(slot_of(key.as_bytes())));
-    fitting.next().ok_or_else(|| io::Error::other(format!("no key is in the slots {slots}")))
-}
-
 /// Writes until a write is acknowledged.
 fn write(client: &mut Client, key: &str) -> io::Result<()> {
-    loop {
-        match client.call(key, &["SET", key, "x"]) {
-            Outcome::Answered(Value::Simple(_)) => return Ok(()),
-            Outcome::Unknown(_) => {}
-            other => return Err(io::Error::other(format!("SET {key}: {other:?}"))),
-        }
-    }
+    client.insist(&["SET", key, "x"]).map(drop)
 }

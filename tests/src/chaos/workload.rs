@@ -1,7 +1,8 @@
 //! What clients ask, and how a key of Redis is asked it.
 //!
 //! Every key has one use: a register, a text that grows, a counter, a list, a set, a hash, a string
-//! with a deadline. Values are unique, so that a read tells which write it has seen. About half of
+//! with a deadline, a pair of keys that multi-key commands treat as one register.
+//! Values are unique, so that a read tells which write it has seen. About half of
 //! the operations are reads, because only reads find out.
 
 use fastrand::Rng;
@@ -25,16 +26,28 @@ pub(super) enum Use {
     Hash,
     /// SET PXAT, PERSIST, GET.
     Deadline,
+    /// MSET, MSETNX, DEL and MGET of two keys in one slot, which always hold the same.
+    Pair,
 }
 
 /// All of them.
-pub(super) const USES: [Use; 7] =
-    [Use::Register, Use::Text, Use::Counter, Use::List, Use::Set, Use::Hash, Use::Deadline];
+pub(super) const USES: [Use; 8] = [
+    Use::Register,
+    Use::Text,
+    Use::Counter,
+    Use::List,
+    Use::Set,
+    Use::Hash,
+    Use::Deadline,
+    Use::Pair,
+];
 
 /// Fields of a hash.
 const FIELDS: u8 = 4;
 /// Milliseconds until a deadline, at most.
 const LONGEST: u64 = 3_000;
+/// Milliseconds until a deadline that only a wrong clock reaches.
+const DISTANT: u64 = 86_400_000;
 
 impl Use {
     /// Name of its keys.
@@ -47,13 +60,32 @@ impl Use {
             Use::Set => "set",
             Use::Hash => "hash",
             Use::Deadline => "deadline",
+            Use::Pair => "pair",
+        }
+    }
+
+    /// The use of a key.
+    pub(super) fn of(key: &str) -> Option<Use> {
+        USES.into_iter().find(|of| key.starts_with(of.name()))
+    }
+
+    /// For keys that only grow: how large an answer shows the key to be. Within a pipeline that
+    /// never decreases, because its commands on one key take effect in order.
+    pub(super) fn size(self, answer: &Answer) -> Option<i64> {
+        match (self, answer) {
+            (Use::Text | Use::Counter | Use::List, Answer::Number(size)) => Some(*size),
+            (Use::Text | Use::Counter, Answer::Nil) => Some(0),
+            (Use::Text, Answer::Value(text)) => i64::try_from(text.len()).ok(),
+            (Use::Counter, Answer::Value(number)) => number.parse().ok(),
+            (Use::List, Answer::Values(list)) => i64::try_from(list.len()).ok(),
+            _ => None,
         }
     }
 
     /// What tells everything about such a key.
     pub(super) fn look(self) -> Command {
         match self {
-            Use::Register | Use::Text | Use::Counter | Use::Deadline => Command::Get,
+            Use::Register | Use::Text | Use::Counter | Use::Deadline | Use::Pair => Command::Get,
             Use::List => Command::Range,
             Use::Set => Command::Members,
             Use::Hash => Command::Fields,
@@ -70,10 +102,10 @@ impl Use {
             };
         }
         match (self, random.u8(0..4)) {
-            (Use::Register, 0) => Command::SetIfAbsent(value),
+            (Use::Register | Use::Pair, 0) => Command::SetIfAbsent(value),
             (Use::Register, 1) => Command::Swap(value),
-            (Use::Register, 2) => Command::Del,
-            (Use::Register, _) => Command::Set(value),
+            (Use::Register | Use::Pair, 2) => Command::Del,
+            (Use::Register | Use::Pair, _) => Command::Set(value),
             (Use::Text, _) => Command::Append(value + ","),
             (Use::Counter, _) => Command::Incr(random.i64(1..100)),
             (Use::List, _) => Command::Push(value),
@@ -82,6 +114,7 @@ impl Use {
             (Use::Hash, _) => Command::SetField(field(random), value),
             (Use::Deadline, 0) => Command::Persist,
             // Redis counts milliseconds.
+            (Use::Deadline, 1) => Command::SetUntil(value, (now / 1000 + DISTANT) * 1000),
             (Use::Deadline, _) => {
                 Command::SetUntil(value, (now / 1000 + random.u64(1..=LONGEST)) * 1000)
             }
@@ -95,6 +128,9 @@ fn field(random: &mut Rng) -> String {
 
 /// The words for Redis. `epoch_ms` is the recorder's zero in milliseconds since 1970.
 pub(super) fn words(key: &str, command: &Command, epoch_ms: u64) -> Vec<String> {
+    if Use::of(key) == Some(Use::Pair) {
+        return pair_words(key, command);
+    }
     let words = |name: &str, more: &[&str]| {
         [name, key].iter().chain(more).map(ToString::to_string).collect()
     };
@@ -123,8 +159,38 @@ pub(super) fn words(key: &str, command: &Command, epoch_ms: u64) -> Vec<String> 
     }
 }
 
-/// What Redis has answered, as the checker knows it. `None` for an answer that no such key gives.
-pub(super) fn answer(command: &Command, reply: &Value) -> Option<Answer> {
+/// The hash tag gives both keys the slot of `key`.
+fn pair_words(key: &str, command: &Command) -> Vec<String> {
+    let (name, value) = match command {
+        Command::Set(value) => ("MSET", Some(value)),
+        Command::SetIfAbsent(value) => ("MSETNX", Some(value)),
+        Command::Del => ("DEL", None),
+        _ => ("MGET", None),
+    };
+    let half = |half| [format!("{{{key}}}{half}")].into_iter().chain(value.cloned());
+    [name.to_owned()].into_iter().chain(["a", "b"].into_iter().flat_map(half)).collect()
+}
+
+/// What Redis has answered, as the checker knows it. `None` for an answer that no such key gives,
+/// such as one that shows half of a write to a pair.
+pub(super) fn answer(key: &str, command: &Command, reply: &Value) -> Option<Answer> {
+    if Use::of(key) != Some(Use::Pair) {
+        return single_answer(command, reply);
+    }
+    match (command, reply) {
+        (Command::Get, Value::Array(both)) => match both.as_slice() {
+            [one, other] if one == other => single_answer(command, one),
+            _ => None,
+        },
+        (Command::Set(_), Value::Simple(_)) => single_answer(command, reply),
+        (Command::SetIfAbsent(_), Value::Integer(0)) => Some(Answer::Nil),
+        (Command::SetIfAbsent(_), Value::Integer(1)) => Some(Answer::Ok),
+        (Command::Del, Value::Integer(deleted @ (0 | 2))) => Some(Answer::Number(deleted / 2)),
+        _ => None,
+    }
+}
+
+fn single_answer(command: &Command, reply: &Value) -> Option<Answer> {
     Some(match reply {
         Value::Simple(text) if text == "OK" => Answer::Ok,
         Value::Nil => Answer::Nil,
@@ -165,13 +231,26 @@ mod tests {
     }
 
     #[test]
+    fn half_of_a_write_to_a_pair_is_no_answer() {
+        let set = words("pair-1", &Command::Set("v".into()), 0);
+        assert_eq!(set.join(" "), "MSET {pair-1}a v {pair-1}b v");
+        let read = |both: [&'static str; 2]| {
+            let both = both.map(|text| Value::Bulk(text.into()));
+            answer("pair-1", &Command::Get, &Value::Array(both.into()))
+        };
+        assert_eq!(read(["v", "v"]), Some(Answer::Value("v".into())));
+        assert_eq!(read(["v", "w"]), None);
+        assert_eq!(answer("pair-1", &Command::Del, &Value::Integer(1)), None);
+    }
+
+    #[test]
     fn fields_are_sorted_with_their_values() {
         let reply = ["g", "a", "f", "z"].map(|text| Value::Bulk(text.into()));
         let sorted = ["f", "z", "g", "a"].map(str::to_owned);
         assert_eq!(
-            answer(&Command::Fields, &Value::Array(reply.into())),
+            answer("k", &Command::Fields, &Value::Array(reply.into())),
             Some(Answer::Values(sorted.into()))
         );
-        assert_eq!(answer(&Command::Get, &Value::Error("ERR".into())), None);
+        assert_eq!(answer("k", &Command::Get, &Value::Error("ERR".into())), None);
     }
 }

@@ -30,6 +30,9 @@ const PATIENCE: Duration = Duration::from_secs(20);
 /// Pause before a command that was not done is sent again.
 const PAUSE: Duration = Duration::from_millis(10);
 
+/// Why a command was not sent.
+const NO_ROUTE: &str = "no store says who leads it";
+
 /// What became of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -65,13 +68,15 @@ pub struct Client {
     connections: BTreeMap<SocketAddr, Connection>,
     /// Whether it says READONLY, and asks each store in turn before it asks the leader.
     asks_replicas: bool,
+    /// The token of its namespace; `None` for the default one.
+    token: Option<&'static str>,
 }
 
 impl Client {
     /// A client that begins with these stores.
     pub fn new(stores: VecDeque<SocketAddr>) -> Client {
         let (routes, moved, connections) = Default::default();
-        Client { stores, routes, moved, connections, asks_replicas: false }
+        Client { stores, routes, moved, connections, asks_replicas: false, token: None }
     }
 
     /// The same client, whose reads are answered by any replica.
@@ -80,11 +85,54 @@ impl Client {
         Client { asks_replicas: true, connections: BTreeMap::new(), ..self }
     }
 
+    /// The same client in the namespace of this token.
+    #[must_use]
+    pub fn with_token(self, token: &'static str) -> Client {
+        Client { token: Some(token), connections: BTreeMap::new(), ..self }
+    }
+
+    /// The token of its namespace; `None` for the default one.
+    pub fn token(&self) -> Option<&'static str> {
+        self.token
+    }
+
+    /// Sends commands in one piece to the store that serves this key, and none of them again.
+    /// Returns what became of each.
+    pub fn pipeline(&mut self, key: &str, commands: &[Vec<String>]) -> Vec<Outcome> {
+        let replica = if self.asks_replicas { self.next_store() } else { None };
+        let Some(store) = replica.or_else(|| self.leader(slot_of(key.as_bytes()))) else {
+            self.ask_for_routes();
+            return vec![Outcome::NotDone(NO_ROUTE.to_owned()); commands.len()];
+        };
+        let connection = match self.connection(store) {
+            Ok(connection) => connection,
+            Err(error) => {
+                self.forget_routes();
+                return vec![Outcome::NotDone(format!("{store}: {error}")); commands.len()];
+            }
+        };
+        commands.iter().for_each(|words| connection.queue(words));
+        let mut outcomes = Vec::new();
+        let received = connection.flush().and_then(|()| {
+            commands
+                .iter()
+                .try_for_each(|_| connection.receive().map(|it| outcomes.push(outcome(it))))
+        });
+        if let Err(error) = received {
+            self.connections.remove(&store);
+            outcomes.resize(commands.len(), Outcome::Unknown(format!("{store}: {error}")));
+        }
+        if !matches!(outcomes.first(), Some(Outcome::Answered(_))) && replica.is_none() {
+            self.forget_routes();
+        }
+        outcomes
+    }
+
     /// Sends a command on this key to the leader of its slot.
     pub fn call(&mut self, key: &str, words: &[impl AsRef<[u8]>]) -> Outcome {
         let slot = slot_of(key.as_bytes());
         let end = Instant::now() + PATIENCE;
-        let mut why = "no store says who leads it".to_owned();
+        let mut why = NO_ROUTE.to_owned();
         let mut replica = None;
         if self.asks_replicas {
             self.moved.remove(&slot);
@@ -121,6 +169,23 @@ impl Client {
             }
         }
         Outcome::NotDone(why)
+    }
+
+    /// Sends a command that may take effect twice until a store answers it. `words` are the name,
+    /// the key and further arguments.
+    ///
+    /// # Errors
+    ///
+    /// The answer is an error, or there is none for a minute.
+    pub fn insist(&mut self, words: &[&str]) -> io::Result<Value> {
+        let (key, end) = (words.get(1).copied().unwrap_or_default(), Instant::now() + 3 * PATIENCE);
+        loop {
+            match self.call(key, words) {
+                Outcome::Answered(reply) if !reply.is_error() => return Ok(reply),
+                Outcome::Unknown(_) | Outcome::NotDone(_) if Instant::now() < end => {}
+                other => return Err(io::Error::other(format!("command on {key}: {other:?}"))),
+            }
+        }
     }
 
     fn leader(&self, slot: u16) -> Option<SocketAddr> {
@@ -177,6 +242,11 @@ impl Client {
             Some(kept) => kept,
             None => {
                 let mut new = Connection::open_at(store, ANSWER)?;
+                if let Some(token) = self.token
+                    && let Value::Error(refusal) = new.call(&["AUTH", token])?
+                {
+                    return Err(io::Error::other(refusal));
+                }
                 if self.asks_replicas {
                     new.call(&["READONLY"])?;
                 }
@@ -203,6 +273,23 @@ fn route(row: &Value) -> Option<(SlotRange, SocketAddr)> {
 fn moved_address(address: &str) -> Option<SocketAddr> {
     let (host, port) = address.rsplit_once(':')?;
     Some(SocketAddr::new(host.trim_matches(['[', ']']).parse().ok()?, port.parse().ok()?))
+}
+
+/// What a reply says about a command that is not sent again.
+fn outcome(reply: Value) -> Outcome {
+    let Value::Error(text) = reply else { return Outcome::Answered(reply) };
+    match refusal(&text) {
+        Refusal::Moved(_) | Refusal::Later => Outcome::NotDone(text),
+        Refusal::Unknown => Outcome::Unknown(text),
+        Refusal::Answer => Outcome::Answered(Value::Error(text)),
+    }
+}
+
+/// A key whose slot is one of these.
+pub fn key_in(slots: SlotRange) -> io::Result<String> {
+    let keys = (0_u32..1_000_000).map(|number| format!("probe-{number}"));
+    let mut fitting = keys.filter(|key| slots.contains(slot_of(key.as_bytes())));
+    fitting.next().ok_or_else(|| io::Error::other(format!("no key is in the slots {slots}")))
 }
 
 fn refusal(text: &str) -> Refusal {

@@ -43,14 +43,14 @@ impl Meta {
         self.runtime.block_on(self.client.compare(known, region)).map_err(io::Error::other)
     }
 
-    /// The store that Redis clients reach at this address.
+    /// The store that has joined last with this address for Redis clients.
     pub fn store(&self, address: &str) -> io::Result<DescribedStore> {
         let stores = self.describe()?.stores.into_iter();
         let is_it = |store: &DescribedStore| {
             store.store.as_ref().is_some_and(|store| store.client_address == address && !store.left)
         };
-        let mut found = stores.filter(is_it);
-        found.next().ok_or_else(|| io::Error::other(format!("no store has joined at {address}")))
+        let found = stores.filter(is_it).max_by_key(|store| store.id);
+        found.ok_or_else(|| io::Error::other(format!("no store has joined at {address}")))
     }
 
     /// Wishes something of a store.

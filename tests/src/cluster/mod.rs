@@ -22,14 +22,17 @@
 //! All of it goes when the [`Cluster`] is dropped, and also where this program is interrupted: see
 //! [`process`](crate::process) and [`sandbox`].
 
+mod admin;
 pub mod client;
+mod copies;
 pub mod machine;
+mod member;
 pub mod meta;
+mod meta_servers;
 pub mod network;
 pub mod sandbox;
 
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
 use std::io;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -39,12 +42,16 @@ use neokv_encoding::slot::SlotRange;
 use neokv_resp::client::Value;
 use rustix::process::Signal;
 
+pub use self::admin::Findings;
 use self::client::Client;
+pub use self::copies::Exit;
 use self::machine::Machine;
+use self::member::Member;
+pub use self::member::{Node, Release};
 use self::meta::{Meta, TlsFiles};
 use self::network::{Network, Place};
 use crate::client::Connection;
-use crate::process::{Server, built_binary};
+use crate::process::Server;
 
 /// How many meta servers there are.
 pub const METAS: usize = 3;
@@ -58,6 +65,9 @@ const ANSWER: Duration = Duration::from_secs(5);
 /// Pause between two looks at something that takes a while.
 const PAUSE: Duration = Duration::from_millis(50);
 
+/// More than the interval of heartbeats: one that arrives this much later was not on its way yet.
+const HEARTBEAT_MARGIN: Duration = Duration::from_millis(1500);
+
 /// What a cluster is made of.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -69,24 +79,15 @@ pub struct Options {
     pub store_arguments: Vec<String>,
     /// The certificates by which the meta servers are asked, if those arguments name any.
     pub tls: Option<TlsFiles>,
+    /// The release that its members run at first. [`Release::Previous`] implies format level 2.
+    pub release: Release,
 }
 
 impl Default for Options {
     fn default() -> Options {
-        Options { stores: 3, meta_arguments: Vec::new(), store_arguments: Vec::new(), tls: None }
+        let (meta_arguments, store_arguments) = Default::default();
+        Options { stores: 3, meta_arguments, store_arguments, tls: None, release: Release::Current }
     }
-}
-
-/// A process of the cluster.
-struct Member {
-    place: Place,
-    /// A store's disk and clock, in a sandbox.
-    machine: Option<Machine>,
-    /// Where clients reach it.
-    address: SocketAddr,
-    server: Server,
-    /// Whether it should run: not while it is killed.
-    runs: bool,
 }
 
 /// A running cluster. Stores are named by their numbers in the order of their first starts, from 0.
@@ -96,16 +97,18 @@ pub struct Cluster {
     metas: Vec<Member>,
     stores: Vec<Member>,
     meta: Meta,
+    /// Where processes run that are no members, once one was started.
+    spare: Option<Place>,
 }
 
 impl Cluster {
     /// Starts a cluster with nothing in it, and waits until it serves.
     pub fn start(options: Options) -> io::Result<Cluster> {
         let mut network = Network::default();
-        let metas = start_metas(&mut network, &options.meta_arguments)?;
-        let addresses: Vec<String> = metas.iter().map(|meta| meta.address.to_string()).collect();
-        let meta = Meta::new(&addresses, options.tls.as_ref())?;
-        let mut cluster = Cluster { options, network, metas, stores: Vec::new(), meta };
+        let metas = meta_servers::start(&mut network, &options)?;
+        let meta = meta_servers::connect(&metas, &options)?;
+        let mut cluster =
+            Cluster { options, network, metas, stores: Vec::new(), meta, spare: None };
         for _ in 0..cluster.options.stores {
             cluster.add_store(&[])?;
         }
@@ -117,20 +120,12 @@ impl Cluster {
     pub fn add_store(&mut self, extra: &[&str]) -> io::Result<usize> {
         let place = self.network.place()?;
         let address = SocketAddr::from((place.ip, place.port(6379)?));
-        let own =
+        let mut arguments =
             self.store_arguments(&place, &place.ip.to_string(), address.port(), place.port(8110)?);
-        let arguments = own.iter().map(String::as_str);
-        let arguments: Vec<&str> = arguments.chain(extra.iter().copied()).collect();
-        let command = place.command(built_binary("neostore")?.into());
+        arguments.extend(extra.iter().map(ToString::to_string));
         let number = self.stores.len();
-        let machine = sandbox::is_inside().then(|| Machine::new(number)).transpose()?;
-        let dir = machine.as_ref().map(Machine::dir);
-        let variables: Vec<(&str, OsString)> =
-            machine.iter().flat_map(Machine::environment).collect();
-        let variables: Vec<(&str, &OsStr)> =
-            variables.iter().map(|(name, value)| (*name, value.as_os_str())).collect();
-        let server = Server::member(command, &variables, &arguments, dir.as_deref())?;
-        self.stores.push(Member { place, machine, address, server, runs: true });
+        let (node, release) = (Node::Store(number), self.options.release);
+        self.stores.push(Member::start(node, release, place, address, arguments)?);
         Ok(number)
     }
 
@@ -166,8 +161,7 @@ impl Cluster {
 
     /// Where the meta servers are asked, as stores and `neoctl` take it.
     pub fn meta_addresses(&self) -> String {
-        let metas: Vec<String> = self.metas.iter().map(|meta| meta.address.to_string()).collect();
-        metas.join(",")
+        meta_servers::addresses(&self.metas).join(",")
     }
 
     /// What the meta servers say.
@@ -198,16 +192,30 @@ impl Cluster {
 
     /// The disk and the clock of a store, in a sandbox.
     pub fn machine(&self, store: usize) -> io::Result<&Machine> {
-        let machine = self.store(store)?.machine.as_ref();
-        machine.ok_or_else(|| io::Error::other("stores have machines only in a sandbox"))
+        self.machine_of(Node::Store(store))
+    }
+
+    /// The disk and the clock of a member, in a sandbox.
+    pub fn machine_of(&self, node: Node) -> io::Result<&Machine> {
+        let machine = self.member(node)?.machine.as_ref();
+        machine.ok_or_else(|| io::Error::other("members have machines only in a sandbox"))
+    }
+
+    /// The members that run, the meta servers first.
+    pub fn nodes(&self) -> Vec<Node> {
+        let members = self.metas.iter().chain(&self.stores);
+        members.filter(|member| member.runs).map(|member| member.node).collect()
     }
 
     /// What each process has logged so far, by its name.
     pub fn logs(&self) -> impl Iterator<Item = (String, String)> {
-        let name = |kind: &str, number: usize| format!("{kind}-{number}");
-        let metas = self.metas.iter().enumerate().map(move |(at, it)| (name("meta", at), it));
-        let stores = self.stores.iter().enumerate().map(move |(at, it)| (name("store", at), it));
-        metas.chain(stores).map(|(name, member)| (name, member.server.log()))
+        let members = self.metas.iter().chain(&self.stores);
+        members.map(|member| (member.node.to_string(), member.server.log()))
+    }
+
+    /// How many snapshots a store has installed, as its log says.
+    pub fn snapshots(&self, store: usize) -> io::Result<usize> {
+        Ok(self.server(store)?.log().matches("snapshot installed").count())
     }
 
     /// Asks one store something, such as `CLUSTER INFO`.
@@ -244,6 +252,13 @@ impl Cluster {
         busiest.ok_or_else(|| io::Error::other("no store runs"))
     }
 
+    /// The slots of each Region.
+    pub fn regions(&self) -> io::Result<Vec<SlotRange>> {
+        let regions = self.meta.describe()?.regions.into_iter();
+        let descriptors = regions.map(|region| Descriptor::decode(&region.descriptor));
+        descriptors.map(|it| Ok(it.map_err(io::Error::other)?.slots)).collect()
+    }
+
     /// The slots of each Region that a store leads, as the meta servers know it.
     pub fn led_by(&self, store: usize) -> io::Result<Vec<SlotRange>> {
         let id = self.id(store)?;
@@ -262,20 +277,45 @@ impl Cluster {
     ///
     /// It has ended by itself before.
     pub fn kill(&mut self, store: usize) -> io::Result<()> {
-        let member = self.store_mut(store)?;
-        if let Some(status) = member.server.exited()? {
-            return Err(io::Error::other(format!("store {store} has ended by itself: {status}")));
-        }
-        member.runs = false;
-        member.server.kill()
+        self.member_mut(Node::Store(store))?.kill()
+    }
+
+    /// Stops a member cleanly (SIGTERM).
+    ///
+    /// # Errors
+    ///
+    /// It exits with a failure.
+    pub fn stop(&mut self, node: Node) -> io::Result<()> {
+        self.member_mut(node)?.stop()
     }
 
     /// Starts a store again, on the same data and at the same address, and waits until it listens.
     pub fn restart(&mut self, store: usize) -> io::Result<()> {
-        let store = self.store_mut(store)?;
-        store.server.restart()?;
-        store.runs = true;
-        Ok(())
+        self.member_mut(Node::Store(store))?.restart()
+    }
+
+    /// Starts a member again with the program of this release, and waits until it listens.
+    pub fn restart_as(&mut self, node: Node, release: Release) -> io::Result<()> {
+        let member = self.member_mut(node)?;
+        member.release = release;
+        member.restart()
+    }
+
+    /// Stores that are added from now on run this release.
+    pub fn set_release(&mut self, release: Release) {
+        self.options.release = release;
+    }
+
+    /// Kills all members at one instant, does something, and starts them again.
+    pub fn restart_all(
+        &mut self,
+        meanwhile: impl FnOnce(&Cluster, &[Node]) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let nodes = self.nodes();
+        nodes.iter().try_for_each(|node| self.member(*node)?.server.signal(Signal::STOP))?;
+        nodes.iter().try_for_each(|node| self.member_mut(*node)?.kill())?;
+        meanwhile(self, &nodes)?;
+        nodes.iter().try_for_each(|node| self.member_mut(*node)?.restart())
     }
 
     /// Starts a store again on other ports, which it advertises under this name of its host.
@@ -283,8 +323,8 @@ impl Cluster {
         let place = self.store(store)?.place.clone();
         let (port, store_port) = (place.port(6380)?, place.port(8111)?);
         let arguments = self.store_arguments(&place, host, port, store_port);
-        let member = self.store_mut(store)?;
-        member.server.set_arguments(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
+        let member = self.member_mut(Node::Store(store))?;
+        member.arguments = arguments;
         member.address.set_port(port);
         self.restart(store)
     }
@@ -297,25 +337,6 @@ impl Cluster {
     /// Lets a store go on that was paused (SIGCONT).
     pub fn resume(&self, store: usize) -> io::Result<()> {
         self.store(store)?.server.signal(Signal::CONT)
-    }
-
-    /// Kills the meta server that leads, and returns its number.
-    pub fn kill_leading_meta(&mut self) -> io::Result<usize> {
-        let leader = usize::try_from(self.meta.describe()?.leader).map_err(io::Error::other)?;
-        // Their ids begin at 1.
-        let number = leader.saturating_sub(1);
-        self.kill_meta(number).map(|()| number)
-    }
-
-    /// Kills a meta server.
-    pub fn kill_meta(&mut self, number: usize) -> io::Result<()> {
-        let meta = self.metas.get_mut(number);
-        meta.ok_or_else(|| io::Error::other(format!("no meta server {number}")))?.server.kill()
-    }
-
-    /// Starts a meta server again.
-    pub fn restart_meta(&mut self, number: usize) -> io::Result<()> {
-        self.metas.get_mut(number).map_or(Ok(()), |meta| meta.server.restart())
     }
 
     /// Cuts a store off from all other members, but not from clients. Only [`Direction::Both`] is a
@@ -339,6 +360,13 @@ impl Cluster {
         let (one, other) = (self.store(one)?.place.clone(), self.store(other)?.place.clone());
         self.network.cut(&one, &other)?;
         self.network.cut(&other, &one)
+    }
+
+    /// Undoes one [`part`](Self::part).
+    pub fn reconnect(&mut self, one: usize, other: usize) -> io::Result<()> {
+        let (one, other) = (self.store(one)?.place.clone(), self.store(other)?.place.clone());
+        self.network.mend(&one, &other)?;
+        self.network.mend(&other, &one)
     }
 
     /// Everybody reaches everybody again.
@@ -393,6 +421,22 @@ impl Cluster {
         Ok(regions.len())
     }
 
+    /// Waits until a store leads nothing, as the meta servers know it.
+    pub fn wait_until_deposed(&self, store: usize) -> io::Result<()> {
+        let address = self.address(store)?.to_string();
+        self.wait_until("the store leads nothing", || Ok(self.meta.store(&address)?.leaders == 0))
+    }
+
+    /// Waits until the meta servers have a heartbeat that a store sent well after now.
+    pub fn wait_for_heartbeat(&self, store: usize) -> io::Result<()> {
+        let (address, began) = (self.address(store)?.to_string(), Instant::now());
+        self.wait_until("the store sends a heartbeat", || {
+            let waited = began.elapsed();
+            let silent = Duration::from_millis(self.meta.store(&address)?.silent_ms);
+            Ok(waited > silent + HEARTBEAT_MARGIN)
+        })
+    }
+
     /// Waits until something is so.
     pub fn wait_until(&self, what: &str, is_so: impl Fn() -> io::Result<bool>) -> io::Result<()> {
         let deadline = Instant::now() + PATIENCE;
@@ -407,11 +451,17 @@ impl Cluster {
     }
 
     fn store(&self, number: usize) -> io::Result<&Member> {
-        self.stores.get(number).ok_or_else(|| no_store(number))
+        self.member(Node::Store(number))
     }
 
-    fn store_mut(&mut self, number: usize) -> io::Result<&mut Member> {
-        self.stores.get_mut(number).ok_or_else(|| no_store(number))
+    fn member(&self, node: Node) -> io::Result<&Member> {
+        let mut members = self.metas.iter().chain(&self.stores);
+        members.find(|member| member.node == node).ok_or_else(|| no_member(node))
+    }
+
+    fn member_mut(&mut self, node: Node) -> io::Result<&mut Member> {
+        let mut members = self.metas.iter_mut().chain(&mut self.stores);
+        members.find(|member| member.node == node).ok_or_else(|| no_member(node))
     }
 }
 
@@ -426,27 +476,8 @@ pub enum Direction {
     Incoming,
 }
 
-fn no_store(number: usize) -> io::Error {
-    io::Error::other(format!("there is no store {number}"))
-}
-
-/// Starts the meta servers, each with the addresses of all.
-fn start_metas(network: &mut Network, extra: &[String]) -> io::Result<Vec<Member>> {
-    let places = (0..METAS).map(|_| network.place()).collect::<io::Result<Vec<_>>>()?;
-    let members = (1..)
-        .zip(&places)
-        .map(|(id, place)| Ok(format!("--member={id}={}:{}", place.ip, place.port(8011)?)));
-    let members = members.collect::<io::Result<Vec<String>>>()?;
-    let start = |(id, place): (u64, Place)| {
-        let address = SocketAddr::from((place.ip, place.port(8010)?));
-        let own = [format!("--id={id}"), format!("--bind={address}"), "--begin".to_owned()];
-        let arguments = own.iter().chain(&members).chain(extra).map(String::as_str);
-        let arguments: Vec<&str> = arguments.collect();
-        let command = place.command(built_binary("neometa")?.into());
-        let server = Server::member(command, &[], &arguments, None)?;
-        Ok(Member { place, machine: None, address, server, runs: true })
-    };
-    (1..).zip(places).map(start).collect()
+fn no_member(node: Node) -> io::Error {
+    io::Error::other(format!("there is no {node}"))
 }
 
 /// Asks a store something on a connection of its own.

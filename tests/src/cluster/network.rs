@@ -74,6 +74,9 @@ impl Network {
             ip("addr add 10.0.0.1/24 dev hub")?;
             ip("link set hub up")?;
         }
+        if self.places == u8::MAX - BEFORE_MEMBERS - 1 {
+            return Err(io::Error::other("the network has no address left"));
+        }
         self.places += 1;
         let (name, address) = (format!("member{}", self.places), BEFORE_MEMBERS + self.places);
         let _ = ip(&format!("netns del {name}"));
@@ -94,6 +97,13 @@ impl Network {
             self.cuts.push(cut);
         }
         Ok(())
+    }
+
+    /// Undoes one [`cut`](Network::cut).
+    pub fn mend(&mut self, from: &Place, to: &Place) -> io::Result<()> {
+        let cut = (from.clone(), to.clone());
+        self.cuts.retain(|other| *other != cut);
+        route("del", &cut)
     }
 
     /// Everybody reaches everybody again.

@@ -1,37 +1,34 @@
-//! A cluster under faults keeps its promise: a short mix. `make chaos` has the long one.
+//! A cluster under faults keeps its promises: every kind of fault once. `make chaos` runs longer.
 
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use neokv_check::history::Operation;
+use neokv_encoding::slot::SlotRange;
 use neokv_tests::chaos::record::{Load, read_all, record};
-use neokv_tests::chaos::{Plan, check, run};
+use neokv_tests::chaos::watchdog::Watchdog;
+use neokv_tests::chaos::{FAULTS, MIXED_RELEASES, Plan, check, run};
 use neokv_tests::cluster::client::Client;
-use neokv_tests::cluster::sandbox;
+use neokv_tests::cluster::{Release, sandbox};
 use neokv_tests::process::Server;
+use rustix::process::Signal;
 
-#[test]
-fn a_cluster_under_faults_keeps_its_promise() {
-    if !sandbox::test("chaos::a_cluster_under_faults_keeps_its_promise") {
-        return;
-    }
+use crate::length::short_or_long;
+
+/// Each of these faults once, overlapped by others.
+fn survive(seed: u64, faults: Vec<&'static str>, stores: &[&str]) {
     let kept = tempfile::tempdir().unwrap();
     let plan = Plan {
-        seed: 2_026,
-        clients: 5,
-        faults: vec![
-            "transfer",
-            "kill-leader",
-            "isolate",
-            "kill-meta",
-            "pause",
-            "slow",
-            "fall-behind",
-            "full-disk",
-        ],
+        seed,
+        clients: 6,
+        regions: short_or_long(6, 16),
+        faults,
         time: Duration::ZERO,
+        longest_wait: Duration::from_secs(short_or_long(2, 6)),
+        overlaps: true,
         keep: kept.path().to_owned(),
-        stores: Vec::new(),
+        stores: stores.iter().map(ToString::to_string).collect(),
     };
     let result = run(&plan, &mut |what| eprintln!("{what}"));
     let summary = result.unwrap_or_else(|error| {
@@ -39,19 +36,46 @@ fn a_cluster_under_faults_keeps_its_promise() {
         let _ = kept.keep();
         panic!("{error}");
     });
-    assert_eq!(summary.faults, 8, "{summary}");
-    assert!(summary.answered > 1_000, "{summary}");
+    assert_eq!(summary.faults as usize, plan.faults.len(), "{summary}");
+    assert!(summary.answered > 200, "{summary}");
+}
+
+/// Every other fault but the upgrade: two clusters share them, and run at the same time.
+fn half_of_the_faults(half: usize) -> Vec<&'static str> {
+    let names = FAULTS.iter().map(|fault| fault.name).filter(|name| *name != MIXED_RELEASES);
+    names.skip(half).step_by(2).collect()
+}
+
+#[test]
+fn a_cluster_under_faults_keeps_its_promises() {
+    if sandbox::test("chaos::a_cluster_under_faults_keeps_its_promises") {
+        survive(2_026, half_of_the_faults(0), &[]);
+    }
+}
+
+#[test]
+fn a_cluster_of_proxies_under_faults_keeps_its_promises() {
+    if sandbox::test("chaos::a_cluster_of_proxies_under_faults_keeps_its_promises") {
+        survive(2_027, half_of_the_faults(1), &["--proxy"]);
+    }
+}
+
+#[test]
+fn a_rolling_upgrade_under_load_loses_nothing() {
+    let is_required = short_or_long(false, true);
+    assert!(Release::previous_folder().is_some() || !is_required, "run `make previous-release`");
+    survive(2_028, vec![MIXED_RELEASES], &[]);
 }
 
 /// What clients of one server write down while something happens.
-pub fn recorded(server: SocketAddr, during: impl FnOnce(&Load)) -> Vec<Operation> {
+pub fn recorded(server: SocketAddr, during: impl FnOnce(&Load)) -> io::Result<Vec<Operation>> {
     let client = || Client::new([server].into());
     let (load, mut history) = (Load::new().unwrap(), Vec::new());
     let clients = (0..4).map(|_| client()).collect();
     let random = &mut fastrand::Rng::with_seed(1);
-    record(&load, clients, random, &mut history, || during(&load)).unwrap();
-    read_all(&load, client(), &mut history).unwrap();
-    history
+    record(&load, clients, random, &mut history, || during(&load))?;
+    read_all(&load, client(), &mut history)?;
+    Ok(history)
 }
 
 #[test]
@@ -65,6 +89,26 @@ fn a_server_that_is_killed_again_and_again_is_not_accused() {
         }
         std::thread::sleep(Duration::from_millis(700));
     });
+    let history = history.unwrap();
     assert!(history.len() > 300, "{} operations", history.len());
     check(&history, 0).unwrap();
+}
+
+#[test]
+fn the_watchdog_counts_time_without_a_write_only_with_a_healthy_majority() {
+    let mut server = Server::neokv(&["--sync", "no"]).unwrap();
+    let limit = Duration::from_secs(3);
+    let watchdog = Watchdog::new(&[SlotRange::ALL], limit).unwrap();
+    watchdog.set_stores(vec![(Ipv4Addr::LOCALHOST, server.port()).into()]);
+    watchdog.watch(|| {
+        watchdog.set_healthy(false);
+        server.signal(Signal::STOP).unwrap();
+        std::thread::sleep(limit);
+        server.signal(Signal::CONT).unwrap();
+        watchdog.check().unwrap();
+
+        server.kill().unwrap();
+        let error = watchdog.check().unwrap_err().to_string();
+        assert!(error.contains("took no write"), "{error}");
+    });
 }

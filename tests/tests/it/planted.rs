@@ -1,7 +1,7 @@
 //! Would the load of chaos meet a bug? Here it asks a server that has one.
 //!
 //! The server keeps its keys in memory and does what the checker expects. But now and then it
-//! answers with the past, forgets a write, or does one twice.
+//! answers with the past, forgets a write, does one twice, or does half of one.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -32,6 +32,7 @@ enum Bug {
     StaleRead,
     LostWrite,
     DoubledWrite,
+    TornWrite,
 }
 
 struct Keys {
@@ -59,6 +60,20 @@ impl Keys {
         }
         answer
     }
+
+    /// A command on two keys that always hold the same: the first stands for both.
+    fn carry_out_on_pair(&mut self, key: &str, command: &Command) -> Value {
+        match (command, self.carry_out(key, command)) {
+            (Command::Get, answer) => {
+                let is_torn = self.bug == Bug::TornWrite && self.asked.is_multiple_of(SELDOM / 4);
+                let second = if is_torn { Value::Nil } else { reply(answer.clone()) };
+                Value::Array(vec![reply(answer), second])
+            }
+            (Command::SetIfAbsent(_), answer) => Value::Integer((answer == Answer::Ok).into()),
+            (_, Answer::Number(deleted)) => Value::Integer(2 * deleted),
+            (_, answer) => reply(answer),
+        }
+    }
 }
 
 /// What a command does now.
@@ -80,13 +95,13 @@ fn outcome(state: &State, command: &Command) -> (State, Answer) {
 fn command(words: &[&str]) -> Command {
     let own = |word: &str| word.to_owned();
     match *words {
-        ["GET", _] => Command::Get,
-        ["SET", _, value] => Command::Set(own(value)),
-        ["SET", _, value, "NX"] => Command::SetIfAbsent(own(value)),
+        ["GET", _] | ["MGET", _, _] => Command::Get,
+        ["SET", _, value] | ["MSET", _, value, _, _] => Command::Set(own(value)),
+        ["SET", _, value, "NX"] | ["MSETNX", _, value, _, _] => Command::SetIfAbsent(own(value)),
         ["SET", _, value, "PXAT", until] => Command::SetUntil(own(value), until.parse().unwrap()),
         ["GETSET", _, value] => Command::Swap(own(value)),
         ["APPEND", _, text] => Command::Append(own(text)),
-        ["DEL", _] => Command::Del,
+        ["DEL", ..] => Command::Del,
         ["PERSIST", _] => Command::Persist,
         ["INCRBY", _, by] => Command::Incr(by.parse().unwrap()),
         ["RPUSH", _, value] => Command::Push(own(value)),
@@ -126,11 +141,16 @@ fn converse(mut client: Connection, server: SocketAddr, keys: &Mutex<Keys>) {
         let words: Vec<&str> = words.iter().filter_map(Value::as_text).collect();
         let reply = match words[..] {
             ["CLUSTER", "SLOTS"] => all_slots(server),
+            [_, key, ..] if key.starts_with('{') => {
+                keys.lock().unwrap().carry_out_on_pair(key, &command(&words))
+            }
             _ => reply(keys.lock().unwrap().carry_out(words[1], &command(&words))),
         };
         let mut bytes = BytesMut::new();
         encode_value(&reply, &mut bytes);
-        client.send_raw(&bytes).unwrap();
+        if client.send_raw(&bytes).is_err() {
+            return;
+        }
     }
 }
 
@@ -142,6 +162,8 @@ fn serve(bug: Bug) -> SocketAddr {
     std::thread::spawn(move || {
         for client in listener.incoming() {
             let (client, keys) = (Connection::over(client.unwrap()), Arc::clone(&keys));
+            // The replies to a pipeline are sent one by one.
+            client.socket().set_nodelay(true).unwrap();
             std::thread::spawn(move || converse(client, server, &keys));
         }
     });
@@ -150,15 +172,21 @@ fn serve(bug: Bug) -> SocketAddr {
 
 #[test]
 fn the_load_of_chaos_meets_what_is_wrong_with_a_server() {
-    for bug in [Bug::None, Bug::StaleRead, Bug::LostWrite, Bug::DoubledWrite] {
+    for bug in [Bug::None, Bug::StaleRead, Bug::LostWrite, Bug::DoubledWrite, Bug::TornWrite] {
         let history = recorded(serve(bug), |load| {
             let end = Instant::now() + LONGEST;
-            while load.counts().answered < ENOUGH && Instant::now() < end {
+            while load.counts().answered < ENOUGH && load.is_running() && Instant::now() < end {
                 std::thread::sleep(Duration::from_millis(5));
             }
         });
-        let found = check(&history, 0).err().map(|error| error.to_string());
-        let is_accused = found.as_ref().is_some_and(|why| why.contains("no order explains"));
-        assert_eq!(is_accused, bug != Bug::None, "{bug:?}: {found:?}");
+        let found = history.and_then(|history| check(&history, 0)).err().map(|it| it.to_string());
+        let expected: &[&str] = match bug {
+            Bug::None => &[],
+            Bug::TornWrite => &["get was answered Array"],
+            // A pipeline may meet the bug before the checker does.
+            _ => &["no order explains", "a pipeline was reordered"],
+        };
+        let is_named = |why: &String| expected.iter().any(|words| why.contains(words));
+        assert!(found.as_ref().map_or(bug == Bug::None, is_named), "{bug:?}: {found:?}");
     }
 }

@@ -1,0 +1,135 @@
+//! The meta servers of a cluster: how they start, fail and are replaced.
+
+use std::io;
+use std::net::SocketAddr;
+
+use super::member::{Member, Node, Release};
+use super::meta::Meta;
+use super::network::{Network, Place};
+use super::{Cluster, METAS, Options};
+
+/// A namespace that is written only to add an entry to the log of the meta servers.
+const SCRATCH_NAMESPACE: u32 = 99;
+
+/// Starts the meta servers, each with the addresses of all.
+pub(super) fn start(network: &mut Network, options: &Options) -> io::Result<Vec<Member>> {
+    let places = (0..METAS).map(|_| network.place()).collect::<io::Result<Vec<_>>>()?;
+    let members = places.iter().enumerate().map(|(number, place)| member_option(number, place));
+    let mut arguments = members.collect::<io::Result<Vec<String>>>()?;
+    arguments.push("--begin".to_owned());
+    if options.release == Release::Previous {
+        arguments.push("--format-level=2".to_owned());
+    }
+    let start = |(number, place)| start_one(number, place, arguments.clone(), options);
+    places.into_iter().enumerate().map(start).collect()
+}
+
+fn start_one(
+    number: usize,
+    place: Place,
+    mut arguments: Vec<String>,
+    options: &Options,
+) -> io::Result<Member> {
+    let address = SocketAddr::from((place.ip, place.port(8010)?));
+    arguments.extend([format!("--id={}", number + 1), format!("--bind={address}")]);
+    arguments.extend(options.meta_arguments.iter().cloned());
+    Member::start(Node::Meta(number), options.release, place, address, arguments)
+}
+
+fn member_option(number: usize, place: &Place) -> io::Result<String> {
+    Ok(format!("--member={}={}:{}", number + 1, place.ip, place.port(8011)?))
+}
+
+/// Where stores and tools ask the current members.
+pub(super) fn addresses(metas: &[Member]) -> Vec<String> {
+    metas.iter().filter(|meta| !meta.is_replaced).map(|meta| meta.address.to_string()).collect()
+}
+
+/// A client of the current members.
+pub(super) fn connect(metas: &[Member], options: &Options) -> io::Result<Meta> {
+    Meta::new(&addresses(metas), options.tls.as_ref())
+}
+
+impl Cluster {
+    /// The numbers of the meta servers that run.
+    pub fn running_metas(&self) -> Vec<usize> {
+        let metas = self.metas.iter().enumerate();
+        metas.filter(|(_, meta)| meta.runs).map(|(number, _)| number).collect()
+    }
+
+    /// Where stores and tools ask one meta server.
+    pub fn meta_address(&self, number: usize) -> io::Result<SocketAddr> {
+        Ok(self.member(Node::Meta(number))?.address)
+    }
+
+    /// The number of the meta server that leads.
+    pub fn leading_meta(&self) -> io::Result<usize> {
+        let id = usize::try_from(self.meta.describe()?.leader).map_err(io::Error::other)?;
+        Ok(id.saturating_sub(1))
+    }
+
+    /// Kills the meta server that leads, and returns its number.
+    pub fn kill_leading_meta(&mut self) -> io::Result<usize> {
+        let number = self.leading_meta()?;
+        self.kill_meta(number).map(|()| number)
+    }
+
+    /// Kills a meta server.
+    pub fn kill_meta(&mut self, number: usize) -> io::Result<()> {
+        self.member_mut(Node::Meta(number))?.kill()
+    }
+
+    /// Starts a meta server again.
+    pub fn restart_meta(&mut self, number: usize) -> io::Result<()> {
+        self.member_mut(Node::Meta(number))?.restart()
+    }
+
+    /// Starts a meta server at a new address in the place of one that was killed, and returns its
+    /// number once it votes. Stores are given its address at their next start only.
+    pub fn replace_meta(&mut self, lost: usize) -> io::Result<usize> {
+        let member = self.member_mut(Node::Meta(lost))?;
+        member.is_replaced = true;
+        std::fs::remove_dir_all(member.server.data())?;
+        let (number, place) = (self.metas.len(), self.network.place()?);
+        let mut arguments = vec![member_option(number, &place)?];
+        for (other, meta) in self.metas.iter().enumerate().filter(|(_, meta)| !meta.is_replaced) {
+            let prefix = format!("--member={}=", other + 1);
+            arguments.extend(meta.arguments.iter().filter(|it| it.starts_with(&prefix)).cloned());
+        }
+        let once = [format!("--replace={}", lost + 1), format!("--meta={}", self.meta_addresses())];
+        arguments.extend(once.clone());
+        let mut new = start_one(number, place, arguments, &self.options)?;
+        new.arguments.retain(|argument| !once.contains(argument));
+        self.metas.push(new);
+        self.meta = connect(&self.metas, &self.options)?;
+        let all = format!("--meta={}", self.meta_addresses());
+        let given = self.stores.iter_mut().flat_map(|store| &mut store.arguments);
+        given.filter(|it| it.starts_with("--meta=")).for_each(|it| it.clone_from(&all));
+        self.wait_until("the new meta server has taken the place of the lost one", || {
+            let members = self.meta.describe()?.members;
+            let is_member = |number: usize| members.contains(&(number as u64 + 1));
+            Ok(is_member(number) && !is_member(lost))
+        })?;
+        Ok(number)
+    }
+
+    /// Makes one of three meta servers lead: it alone has the longest log when the leader is lost.
+    pub fn elect_meta(&mut self, number: usize) -> io::Result<()> {
+        let leader = self.leading_meta()?;
+        if leader == number {
+            return Ok(());
+        }
+        let third = self.running_metas().into_iter().find(|it| ![leader, number].contains(it));
+        let third = third.ok_or_else(|| io::Error::other("a meta server is not running"))?;
+        self.kill_meta(third)?;
+        self.put_namespace(SCRATCH_NAMESPACE, &format!("elect-{number}"), "scratch")?;
+        self.kill_meta(leader)?;
+        self.restart_meta(third)?;
+        let elected = self.leading_meta()?;
+        self.restart_meta(leader)?;
+        match elected == number {
+            true => Ok(()),
+            false => Err(io::Error::other(format!("meta-{elected} leads with a shorter log"))),
+        }
+    }
+}
