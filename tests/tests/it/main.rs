@@ -3,11 +3,15 @@
 #[cfg(test)]
 mod benchmark;
 #[cfg(test)]
+mod catch_up;
+#[cfg(test)]
 mod certificates;
 #[cfg(test)]
 mod chaos;
 #[cfg(test)]
 mod clients;
+#[cfg(test)]
+mod clocks;
 #[cfg(test)]
 mod cluster;
 #[cfg(test)]
@@ -27,6 +31,8 @@ mod layering;
 #[cfg(test)]
 mod length;
 #[cfg(test)]
+mod meta_outages;
+#[cfg(test)]
 mod modules;
 #[cfg(test)]
 mod offline;
@@ -43,10 +49,16 @@ mod refusals;
 #[cfg(test)]
 mod replicas;
 #[cfg(test)]
+mod scenario;
+#[cfg(test)]
 mod service;
+#[cfg(test)]
+mod slow_disks;
 #[cfg(test)]
 #[path = "../../../engine/tests/it/small_disk.rs"]
 mod small_disk;
+#[cfg(test)]
+mod stale;
 #[cfg(test)]
 mod support;
 #[cfg(test)]

@@ -1,0 +1,52 @@
+//! Stores and tools follow meta servers that are replaced, and manage while all are down.
+
+use crate::scenario::Scenario;
+use crate::support::until;
+
+#[test]
+fn running_stores_find_a_replacement_meta_server_at_a_new_address() {
+    let mut cluster = Scenario::start(1, &[]);
+    let stores = cluster.running();
+    let accept_token = |cluster: &Scenario| {
+        stores.iter().filter(|store| cluster.reply(**store, "AUTH blue") == "OK").count()
+    };
+    cluster.put_namespace(7, "shop", "blue").unwrap();
+    until("every store knows the token", || accept_token(&cluster) == stores.len());
+
+    cluster.kill_meta(0).unwrap();
+    let new = cluster.replace_meta(0).unwrap();
+    cluster.elect_meta(new).unwrap();
+    stores.iter().for_each(|store| cluster.wait_for_heartbeat(*store).unwrap());
+    cluster.neoctl("namespace remove 7").unwrap();
+    until("no store accepts the revoked token", || accept_token(&cluster) == 0);
+    cluster.wait_until_well().unwrap();
+
+    // One address is enough, also that of a follower.
+    for meta in cluster.running_metas() {
+        let found = cluster.doctor_at(&cluster.meta_address(meta).unwrap().to_string()).unwrap();
+        assert!(found.is_well, "meta server {meta}: {found:?}");
+    }
+}
+
+#[test]
+fn a_store_without_a_replica_stops_naming_a_dead_leader_while_meta_is_down() {
+    let mut cluster = Scenario::start(1, &[]);
+    assert_eq!(cluster.call("SET k v"), "OK");
+    let (leader, outsider) = (cluster.busiest().unwrap(), cluster.add_store(&[]).unwrap());
+    let names = |cluster: &Scenario, store| {
+        let reply = cluster.reply(outsider, "GET k");
+        reply.starts_with("-MOVED") && reply.ends_with(&cluster.address(store).unwrap().to_string())
+    };
+    until("the new store names the leader", || names(&cluster, leader));
+    for meta in cluster.running_metas() {
+        cluster.kill_meta(meta).unwrap();
+    }
+    cluster.kill(leader).unwrap();
+
+    let survivors = cluster.others(outsider);
+    until("the new store names the new leader", || {
+        survivors.iter().any(|it| names(&cluster, *it) && cluster.reply(*it, "GET k") == "\"v\"")
+    });
+    let found = cluster.doctor_at(&cluster.meta_addresses()).unwrap();
+    assert!(!found.is_well && found.mention("meta server"), "{found:?}");
+}

@@ -1,0 +1,121 @@
+//! An old copy or a clone of a store's directory never votes.
+
+use std::time::{Duration, Instant};
+
+use neokv_tests::client::Connection;
+use neokv_tests::cluster::{Exit, Node, Release, sandbox};
+use tempfile::TempDir;
+
+use crate::scenario::Scenario;
+use crate::support::show;
+
+/// Several election timeouts.
+const ELECTIONS: Duration = Duration::from_secs(8);
+
+/// Stores 0 and 2 acknowledge `SET k new`. Returns a copy of store 2 from before, which together
+/// with store 1 would be a majority that has never seen the write. Store 1 is left stopped.
+fn copy_before_a_write(cluster: &mut Scenario) -> TempDir {
+    assert_eq!(cluster.call("SET k old"), "OK");
+    cluster.wait_until_whole().unwrap();
+    cluster.stop(Node::Store(1)).unwrap();
+    let copy = cluster.copy_directory(2).unwrap();
+    assert_eq!(cluster.call("SET k new"), "OK");
+    cluster.wait_for_heartbeat(2).unwrap();
+    copy
+}
+
+/// Neither store 1 nor the copy of store 2 answers a read or takes a write.
+fn assert_no_majority(cluster: &Scenario, time: Duration) {
+    let end = Instant::now() + time;
+    while Instant::now() < end {
+        for (store, line) in [(1, "GET k"), (2, "GET k"), (1, "SET k lost"), (2, "SET k lost")] {
+            let open = Connection::open_at(cluster.address(store).unwrap(), time / 8);
+            let reply = open.and_then(|mut it| it.words(line)).ok();
+            let served = reply.filter(|reply| !reply.is_error()).map(|reply| show(&reply));
+            assert_eq!(served, None, "store {store}: {line}");
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+#[test]
+fn an_old_copy_is_refused_and_its_emptied_store_rejoins() {
+    // A disk of its own: a machine's that is more than 85% full would take no new replica.
+    if !sandbox::test("stale::an_old_copy_is_refused_and_its_emptied_store_rejoins") {
+        return;
+    }
+    let mut cluster = Scenario::start(1, &[]);
+    let copy = copy_before_a_write(&mut cluster);
+    let id = cluster.id(2).unwrap();
+    cluster.kill(2).unwrap();
+    cluster.kill(0).unwrap();
+    cluster.restart(1).unwrap();
+    for _ in 0..2 {
+        let mut restored = cluster.spawn_instead_of(2, copy.path()).unwrap();
+        let exit = Exit::refused(&mut restored, &["is stale"]).unwrap();
+        assert_eq!(exit.status.code(), Some(3), "{}", exit.log);
+    }
+    cluster.wait_for_finding("stale").unwrap();
+    assert_no_majority(&cluster, ELECTIONS / 4);
+
+    cluster.restart(0).unwrap();
+    assert_eq!(cluster.call("GET k"), "\"new\"");
+    std::fs::remove_dir_all(cluster.server(2).unwrap().data()).unwrap();
+    cluster.restart(2).unwrap();
+    assert_ne!(cluster.id(2).unwrap(), id);
+    let is_replaced = || {
+        let stores = cluster.meta().describe()?.stores;
+        Ok(stores.iter().all(|store| store.replicas == u64::from(store.id != id)))
+    };
+    cluster.wait_until("the new store has the replica of the stale one", is_replaced).unwrap();
+    cluster.wait_until_whole().unwrap();
+    cluster.compare_replicas().unwrap();
+    cluster.kill(0).unwrap();
+    assert_eq!(cluster.call("GET k"), "\"new\"");
+}
+
+#[test]
+fn an_old_copy_does_not_vote_while_the_meta_servers_are_down() {
+    let mut cluster = Scenario::start(1, &[]);
+    let copy = copy_before_a_write(&mut cluster);
+    let metas = cluster.running_metas();
+    metas.iter().for_each(|meta| cluster.kill_meta(*meta).unwrap());
+    cluster.kill(2).unwrap();
+    cluster.stop(Node::Store(0)).unwrap();
+    let mut restored = cluster.spawn_instead_of(2, copy.path()).unwrap();
+    cluster.restart(1).unwrap();
+    assert_no_majority(&cluster, ELECTIONS);
+
+    // Store 0 has witnessed what the copy lacks.
+    cluster.restart(0).unwrap();
+    Exit::refused(&mut restored, &["is stale"]).unwrap();
+    // The right directory is welcome, and the three vouch for each other.
+    cluster.restart(2).unwrap();
+    assert_eq!(cluster.call("GET k"), "\"new\"");
+    metas.iter().for_each(|meta| cluster.restart_meta(*meta).unwrap());
+    cluster.wait_until_well().unwrap();
+    cluster.compare_replicas().unwrap();
+}
+
+#[test]
+fn a_clone_of_a_running_store_is_refused() {
+    let mut cluster = Scenario::start(1, &[]);
+    assert_eq!(cluster.call("SET k v"), "OK");
+    let store = cluster.busiest().unwrap();
+    let id = cluster.id(store).unwrap();
+    // Nothing is written afterwards, so the clone lacks nothing.
+    let copy = cluster.copy_directory(store).unwrap();
+    let mut clone = cluster.spawn_elsewhere(Release::Current, copy.path()).unwrap();
+    Exit::refused(&mut clone, &["is already running", "is stale"]).unwrap();
+
+    cluster.wait_for_heartbeat(store).unwrap();
+    cluster.check_running().unwrap();
+    assert_eq!(cluster.id(store).unwrap(), id);
+    // The original is needed for a majority, also after a restart.
+    cluster.stop(Node::Store(store)).unwrap();
+    cluster.restart(store).unwrap();
+    cluster.wait_until_well().unwrap();
+    let other = cluster.others(store)[0];
+    cluster.kill(other).unwrap();
+    assert_eq!(cluster.call("SET k w"), "OK");
+}
