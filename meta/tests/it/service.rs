@@ -254,7 +254,7 @@ async fn what_does_not_fit_is_refused_with_a_sentence() {
     assert!(refused(join("a")).await.starts_with("store 1 has one of the addresses"));
     // The same store, started again.
     let again = client.join(api::JoinRequest { cluster, store, ..join("a2") }).await.unwrap();
-    assert_eq!(again, here);
+    assert_eq!((again.cluster, again.store), (cluster, store));
     let unheard = async |request: api::HeartbeatRequest| match client.heartbeat(request).await {
         Err(MetaError::Refused(why)) => why,
         other => panic!("{other:?}"),

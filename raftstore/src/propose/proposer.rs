@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_encoding::hlc;
 use neokv_encoding::region::{Epoch, RegionState};
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader};
 use parking_lot::Mutex;
@@ -384,18 +383,6 @@ impl<M: StateMachine> Proposer<M> {
     /// Entries in flight.
     pub(crate) fn in_flight(&self) -> usize {
         self.window.in_flight()
-    }
-
-    /// The time before which no entry is stamped that is not applied yet. `now_ms` was read before
-    /// this call, and an entry counts as in flight before it is stamped.
-    pub(crate) fn settled_ms(&self, now_ms: u64) -> u64 {
-        if self.window.in_flight() == 0 {
-            return now_ms;
-        }
-        let applied = hlc::ms(self.parts.published.clock());
-        // Not across a rewind.
-        let since = Some(self.busy_since_ms.load(Ordering::Acquire)).filter(|ms| *ms <= now_ms);
-        applied.max(since.unwrap_or(0))
     }
 }
 

@@ -13,7 +13,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{self, AtomicU64};
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
@@ -178,7 +178,7 @@ impl<'a> View<'a> {
     pub fn is_expired(&self, expire_ms: u64) -> bool {
         let is_expired = expire_ms != 0 && expire_ms <= self.source.now_ms;
         if let Some(latest) = self.expired.filter(|_| is_expired) {
-            latest.fetch_max(expire_ms, Ordering::Relaxed);
+            latest.fetch_max(expire_ms, atomic::Ordering::Relaxed);
         }
         is_expired
     }

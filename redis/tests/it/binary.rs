@@ -131,7 +131,8 @@ fn a_directory_of_another_format_is_refused_with_advice() {
     let path = dir.path().to_str().expect("UTF-8");
     let (code, stdout, stderr) = run(&["--port", "0", "--dir", path, "--log-level", "error"], &[]);
     assert_eq!((code, stdout.as_str()), (Some(3), ""), "{stderr}");
-    assert!(stderr.contains(&format!("data of format 7, this release reads {ours}")), "{stderr}");
+    let why = format!("data of format 7, this release reads up to {ours}");
+    assert!(stderr.contains(&why), "{stderr}");
     assert!(stderr.contains("try: start the release that wrote it"), "{stderr}");
 }
 

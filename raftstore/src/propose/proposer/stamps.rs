@@ -1,8 +1,11 @@
 //! Time and chance enter the log here, so that apply needs neither.
 
+use std::sync::atomic::Ordering;
+
 use neokv_encoding::hlc;
 
-use crate::machine::Stamp;
+use super::Proposer;
+use crate::machine::{Stamp, StateMachine};
 use crate::random::SplitMix64;
 
 /// The stamps of one proposer: strictly growing clock values, and seeds.
@@ -21,6 +24,20 @@ impl Stamps {
         let hlc = self.next.max(applied).max(hlc::in_era_of(applied, now_ms));
         self.next = hlc + commands as u64;
         Stamp { hlc, seed: self.seeds.next_u64() }
+    }
+}
+
+impl<M: StateMachine> Proposer<M> {
+    /// The time before which no entry is stamped that is not applied yet. `now_ms` was read before
+    /// this call, and an entry counts as in flight before it is stamped.
+    pub(crate) fn settled_ms(&self, now_ms: u64) -> u64 {
+        if self.window.in_flight() == 0 {
+            return now_ms;
+        }
+        let applied = hlc::ms(self.parts.published.clock());
+        // Not across a rewind.
+        let since = Some(self.busy_since_ms.load(Ordering::Acquire)).filter(|ms| *ms <= now_ms);
+        applied.max(since.unwrap_or(0))
     }
 }
 
