@@ -138,7 +138,7 @@ Examples:
     /// --meta names the new ones, which must have no store yet. The old ones must never run again.
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
-  neoctl --meta 10.0.0.1:8010 meta rebuild /var/lib/neokv --dry-run")]
+  neoctl --meta 10.0.0.1:8010 meta rebuild ./survivor --dry-run")]
     Rebuild {
         /// Data directory of a surviving meta server, or else of any store
         #[arg(value_name = "DIR")]
