@@ -64,6 +64,12 @@ impl Runner for Program {
                 live?.set_silent(command.name == "silence");
                 Ok(String::new())
             }
+            // Its page may or may not show the first operator yet, so it is left out.
+            "drain" => {
+                let id = args.next_pos().ok_or("which store?")?.to_string();
+                let page = self.neoctl(&format!("neoctl -w store drain {id}"))?;
+                Ok(if page.contains("draining") { String::new() } else { page })
+            }
             "await" => {
                 let count = args.take_key("operators").ok_or("operators=N")?.to_string();
                 let count: usize = count.parse()?;

@@ -84,10 +84,32 @@ fn a_region_without_any_replica_is_recreated_empty() {
     };
     until("a write", || Ok((!call(&["SET", "new", "1"]).is_error()).then_some(()))).unwrap();
     assert_eq!(call(&["EXISTS", "gone"]), neokv_resp::client::Value::Integer(0));
+    real.until("doctor", "3 are wanted");
     let page = real.run("doctor").1;
-    assert!(page.contains("3 are wanted") && !page.contains("start"), "{page}");
+    assert!(!page.contains("start"), "{page}");
     let refused = real.0.process("store-1").unwrap().start().unwrap_err();
     assert!(refused.why().contains("declared lost"), "{}", refused.why());
+}
+
+#[test]
+fn a_store_with_a_cut_log_does_not_rejoin_under_its_id() {
+    let mut real = Real::cluster(1);
+    real.transfer(3);
+    (0..20).for_each(|key| real.write(&format!("SET {key} needle-{key}")));
+    real.kill(3);
+    let store = real.0.process("store-3").unwrap();
+    let files = std::fs::read_dir(store.data()).unwrap().map(|file| file.unwrap().path());
+    for log in files.filter(|path| path.extension().is_some_and(|it| it == "log")) {
+        let mut bytes = std::fs::read(&log).unwrap();
+        if let Some(at) = bytes.windows(8).position(|it| it == b"needle-0") {
+            bytes[at] ^= 1;
+            std::fs::write(&log, bytes).unwrap();
+        }
+    }
+    store.options_mut().push("--damaged-log=accept".into());
+    let why = store.start().unwrap_err().why();
+    assert!(why.contains("as a new store"), "{why}");
+    real.until("doctor", "store 3");
 }
 
 #[test]

@@ -52,7 +52,12 @@ impl Node {
     ) -> Node {
         let options =
             Options { statistics: false, low_space_bytes: 32 << 20, ..Options::default() };
-        let engine = Engine::open(&dir.path().join("db"), &options).unwrap();
+        // In one process, a message that another store has in flight holds the old engine.
+        let open = || match Engine::open(&dir.path().join("db"), &options) {
+            Err(neokv_engine::EngineError::Locked { .. }) => None,
+            opened => Some(opened.unwrap()),
+        };
+        let engine = crate::threads::wait_for("the directory is free", open).await;
         let toy = Arc::new(Toy::default());
         let mut config = Config::new(id, dir.path().join("snapshots"));
         config.fatal = Arc::new(|error| panic!("{error}"));

@@ -41,6 +41,13 @@ struct Fixture {
     _dir: tempfile::TempDir,
 }
 
+impl Drop for Fixture {
+    /// The thread holds the engine, and must not close it while the process exits.
+    fn drop(&mut self) {
+        self.pool.stop();
+    }
+}
+
 impl Fixture {
     fn new() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
