@@ -15,6 +15,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     tonic_prost_build::configure()
         .bytes(".")
         .btree_map(".")
+        // prost does not derive these beside a map, and `StatusReply` is released with them.
+        .type_attribute("MetaServers", "#[derive(Eq, Hash)]")
+        .type_attribute("StatusReply", "#[derive(Eq, Hash)]")
         .extern_path(".neokv.meta", "::neokv_encoding::meta::proto")
         .compile_fds(files)?;
     Ok(())

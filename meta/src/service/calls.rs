@@ -136,6 +136,7 @@ impl MetaService {
             errands: lead.errands.get(&id).cloned().unwrap_or_default(),
             namespaces: schema::news(&records, &request.namespaces_version),
             notice: Some(self.notice(&records)),
+            servers: Some(self.servers()),
         })
     }
 

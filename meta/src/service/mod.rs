@@ -168,7 +168,6 @@ impl MetaService {
             target_level: decide::levels::target(records),
             // The machine's clock, which the other members have checked, and not the Region's.
             now_ms: self.registry.region().config().clock.now_ms(),
-            servers: Some(self.servers()),
         }
     }
 

@@ -72,6 +72,11 @@ impl MetaServers {
         let sent_ms = self.monitor.clock().now_ms();
         let reply = self.client.heartbeat(request).await?;
         self.take_notice(sent_ms, reply.notice.as_ref()).await;
+        if let Some(servers) = reply.servers.as_ref().filter(|it| **it != *self.known.lock()) {
+            self.client.learn(servers);
+            *self.known.lock() = servers.clone();
+            self.file.keep(servers).await;
+        }
         Ok(reply)
     }
 
@@ -81,13 +86,8 @@ impl MetaServers {
     }
 
     async fn take_notice(&self, sent_ms: u64, notice: Option<&api::Notice>) {
-        let Some(api::Notice { target_level, now_ms, servers }) = notice else { return };
+        let Some(api::Notice { target_level, now_ms }) = notice else { return };
         self.monitor.compare_with_meta(sent_ms, *now_ms);
-        if let Some(servers) = servers.as_ref().filter(|servers| **servers != *self.known.lock()) {
-            self.client.learn(servers);
-            *self.known.lock() = servers.clone();
-            self.file.keep(servers).await;
-        }
         let (engine, level) = (self.engine.clone(), *target_level);
         if identity::format_level(&engine) < level {
             let raising = move || identity::raise_format_level(&engine, level);

@@ -32,6 +32,7 @@ fn task() -> Option<Task> {
         // Shorter or longer than an election takes.
         longest_wait: Duration::from_secs(6),
         overlaps: true,
+        stall_limit: neokv_tests::chaos::watchdog::LIMIT,
         keep: PathBuf::new(),
         stores: Vec::new(),
     };

@@ -80,6 +80,8 @@ pub struct Plan {
     pub longest_wait: Duration,
     /// Whether a second fault may come while one is in effect.
     pub overlaps: bool,
+    /// Longest time in which a Region with a healthy majority may take no write.
+    pub stall_limit: Duration,
     /// The folder for the history and the logs.
     pub keep: PathBuf,
     /// Further arguments of the stores, such as `--proxy`.
@@ -166,7 +168,7 @@ fn load_and_check(
         if number % 3 == 2 { client.with_token(TOKEN) } else { client }
     };
     let clients = (0..plan.clients).map(client).collect();
-    let watchdog = &Watchdog::new(&cluster.regions()?, watchdog::LIMIT)?;
+    let watchdog = &Watchdog::new(&cluster.regions()?, plan.stall_limit)?;
     let Plan { longest_wait, overlaps, .. } = *plan;
     let (forked, overlapped) = (random.fork(), Vec::new());
     let stage =

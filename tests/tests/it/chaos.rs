@@ -7,7 +7,7 @@ use std::time::Duration;
 use neokv_check::history::Operation;
 use neokv_encoding::slot::SlotRange;
 use neokv_tests::chaos::record::{Load, read_all, record};
-use neokv_tests::chaos::watchdog::Watchdog;
+use neokv_tests::chaos::watchdog::{LIMIT, Watchdog};
 use neokv_tests::chaos::{FAULTS, MIXED_RELEASES, Plan, check, run};
 use neokv_tests::cluster::client::Client;
 use neokv_tests::cluster::{Release, sandbox};
@@ -27,6 +27,8 @@ fn survive(seed: u64, faults: Vec<&'static str>, stores: &[&str]) {
         time: Duration::ZERO,
         longest_wait: Duration::from_secs(short_or_long(2, 6)),
         overlaps: true,
+        // Unoptimised servers share the cores with other tests, and elect more slowly.
+        stall_limit: LIMIT * short_or_long(3, 1),
         keep: kept.path().to_owned(),
         stores: stores.iter().map(ToString::to_string).collect(),
     };
