@@ -240,18 +240,13 @@ impl Cluster {
     /// # Errors
     ///
     /// The change is refused, or none of them could make it.
-    pub fn change(&self, change: Change, _: WriteToken) -> Result<(), CliError> {
-        let changed = self.call("Change", self.client.change(change));
-        changed.map_err(|source| failed(&self.servers, source))
+    pub fn change(&self, change: Change, token: WriteToken) -> Result<(), CliError> {
+        self.change_step(change, &token)
     }
 
-    /// Declares stores lost, as one step of a recovery.
-    ///
-    /// # Errors
-    ///
-    /// As [`change`](Self::change).
-    pub fn declare_lost(&self, lost: api::DeclareLost, _: &WriteToken) -> Result<(), CliError> {
-        let changed = self.call("Change", self.client.change(Change::DeclareLost(lost)));
+    /// As [`change`](Self::change), for one step of a plan that has more.
+    pub(crate) fn change_step(&self, change: Change, _: &WriteToken) -> Result<(), CliError> {
+        let changed = self.call("Change", self.client.change(change));
         changed.map_err(|source| failed(&self.servers, source))
     }
 

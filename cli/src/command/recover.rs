@@ -26,6 +26,7 @@ use neokv_encoding::region::{Descriptor, ReplicaState};
 use neokv_engine::{Durability, LogBatch};
 use neokv_inspect::Source;
 use neokv_inspect::raft::{self, LogQuery};
+use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{DeclareLost, DescribeReply};
 use serde::Serialize;
 
@@ -116,7 +117,7 @@ pub(super) fn run(
                 let lost = DeclareLost { stores: lost.clone(), recreate: Vec::new() };
                 let fence = || match known.supported_level {
                     0 => Ok(()),
-                    _ => cluster.declare_lost(lost, &token),
+                    _ => cluster.change_step(Change::DeclareLost(lost), &token),
                 };
                 apply(stopped, store, &regions, &token, fence)?;
             }

@@ -2,6 +2,7 @@
 
 use neokv_encoding::region::Descriptor;
 use neokv_meta::api::DeclareLost;
+use neokv_meta::api::change_request::Change;
 use serde::Serialize;
 
 use super::listed;
@@ -58,7 +59,8 @@ pub(super) fn run(
         let Some(token) = allow(args, &plan, &survey.header(), environment)? else {
             return Ok(Exit::Ok);
         };
-        cluster.declare_lost(DeclareLost { stores: lost.to_vec(), recreate }, &token)?;
+        cluster
+            .change(Change::DeclareLost(DeclareLost { stores: lost.to_vec(), recreate }), token)?;
     }
     let view = |descriptor: &Descriptor| GoneRegion {
         region: Number(descriptor.id),
