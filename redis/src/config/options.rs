@@ -355,7 +355,8 @@ options! {
     trust_clock: bool = "trust-clock", Storage, Flag, "no", "trust-clock",
         "Start even if the clock has jumped since the last run, and rewind Regions that a wrong \
          clock has carried ahead. For one start, after checking the date.";
-    format_level: usize = "format-level", Storage, Count { min: 0, max: 255 }, "0", "format-level",
+    format_level: usize = "format-level", Storage,
+        Count { min: 0, max: neokv_encoding::level::MAX as u64 }, "0", "format-level",
         "Highest format level to raise the directory to; 2 keeps it readable by the previous \
          release. 0 is the highest that this release supports.";
     disk_reserve: u64 = "disk-reserve", Storage,
