@@ -444,9 +444,8 @@ fn family() -> impl TypedValueParser<Value = Family> {
 }
 
 fn data_type() -> impl TypedValueParser<Value = DataType> {
-    PossibleValuesParser::new(DataType::ALL.map(DataType::name)).try_map(|name| {
-        DataType::ALL.into_iter().find(|kind| kind.name() == name).ok_or("unknown type")
-    })
+    PossibleValuesParser::new(DataType::VARIANTS.iter().map(|kind| kind.name()))
+        .try_map(|name| DataType::from_name(name.as_bytes()).ok_or("unknown type"))
 }
 
 fn raft_state_kind() -> impl TypedValueParser<Value = RaftStateKind> {

@@ -100,8 +100,8 @@ pub enum DataType {
 }
 
 impl DataType {
-    /// Every type.
-    pub const ALL: [DataType; 6] = [
+    /// Every type. It is a slice, so that a new type does not change its signature.
+    pub const VARIANTS: &[DataType] = &[
         DataType::String,
         DataType::Hash,
         DataType::List,
@@ -109,6 +109,11 @@ impl DataType {
         DataType::Zset,
         DataType::Stream,
     ];
+
+    /// The five types of format 2, without streams.
+    #[deprecated(note = "use `DataType::VARIANTS`, which includes streams")]
+    pub const ALL: [DataType; 5] =
+        [DataType::String, DataType::Hash, DataType::List, DataType::Set, DataType::Zset];
 
     /// Name as the command TYPE prints it.
     pub const fn name(self) -> &'static str {
@@ -124,7 +129,8 @@ impl DataType {
 
     /// The type with this name, in any case.
     pub fn from_name(name: &[u8]) -> Option<DataType> {
-        DataType::ALL.into_iter().find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name))
+        let mut kinds = DataType::VARIANTS.iter().copied();
+        kinds.find(|kind| kind.name().as_bytes().eq_ignore_ascii_case(name))
     }
 
     const fn flags(self) -> u8 {
@@ -133,7 +139,7 @@ impl DataType {
 
     #[inline]
     fn from_flags(flags: u8) -> Option<DataType> {
-        DataType::ALL.into_iter().find(|kind| kind.flags() == flags)
+        DataType::VARIANTS.iter().copied().find(|kind| kind.flags() == flags)
     }
 }
 

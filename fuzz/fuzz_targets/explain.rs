@@ -28,7 +28,7 @@ fuzz_target!(|bytes: &[u8]| {
         let (key, value) = bytes.split_at(bytes.len().min(9));
         check(&explain::value(family, key, value), value);
     }
-    for kind in DataType::ALL {
+    for &kind in DataType::VARIANTS {
         check(&explain::part(kind, bytes), bytes);
     }
     check(&explain::entry(bytes), bytes);

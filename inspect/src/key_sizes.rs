@@ -46,7 +46,7 @@ pub struct TypeSizes {
 
 /// Measures the keys that a query names. Its limit is that of the largest keys of each type.
 pub fn measure(parts: &[Part<'_>], query: &KeyQuery, observer: Observer<'_>) -> KeySizes {
-    let mut types = DataType::ALL.map(TypeSizes::new).to_vec();
+    let mut types: Vec<_> = DataType::VARIANTS.iter().copied().map(TypeSizes::new).collect();
     let mut problems = Problems::default();
     let all = KeyQuery { limit: usize::MAX, ..query.clone() };
     let walked = walk(parts, &all, observer, &mut problems, |user, record, now_ms, problems| {

@@ -30,8 +30,9 @@ fn constants() {
         Family::DATA.map(Family::name),
         ["metadata", "subkey", "zset_score", "expire", "slot_stats"]
     );
+    let kinds = metadata::DataType::VARIANTS.iter();
     assert_eq!(
-        metadata::DataType::ALL.map(|kind| (kind as u8, kind.name())),
+        kinds.map(|&kind| (kind as u8, kind.name())).collect::<Vec<_>>(),
         [(1, "string"), (2, "hash"), (3, "list"), (4, "set"), (5, "zset"), (8, "stream")]
     );
 }

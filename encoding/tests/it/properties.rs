@@ -441,7 +441,7 @@ proptest! {
         for family in Family::ALL {
             check(&explain::value(family, &other, &input), &input);
         }
-        for kind in DataType::ALL {
+        for &kind in DataType::VARIANTS {
             check(&explain::part(kind, &input), &input);
         }
         let guesses = explain::guess(&input);
