@@ -52,10 +52,11 @@ impl Timeline {
             EventKind::Follows => format!("follows {other} in term {position}"),
             EventKind::LeaderGone => format!("detects that the process of {other} has exited"),
             EventKind::AskedToLead => format!("receives a leader transfer request from {other}"),
+            // The event is recorded before the request is sent, and the transfer may fail.
             EventKind::HandsOver if event.reason.is_empty() => {
-                format!("transfers leadership → {other}")
+                format!("starts a leader transfer → {other}")
             }
-            EventKind::HandsOver => format!("transfers leadership → {other}: {}", event.reason),
+            EventKind::HandsOver => format!("starts a leader transfer → {other}: {}", event.reason),
             EventKind::Truncated => {
                 format!("truncates its log from entry {position}: conflict with the leader")
             }
