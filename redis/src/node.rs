@@ -339,6 +339,13 @@ async fn start_alone(store: &Store<RedisMachine>, config: &Config) -> Result<(),
     let level = asked.unwrap_or(level::MAX);
     neokv_engine::identity::raise_format_level(store.engine(), level)
         .map_err(|source| NodeError::Directory { dir: config.dir.clone(), source })?;
+    let of_directory = neokv_engine::identity::format_level(store.engine());
+    if of_directory > level {
+        tracing::warn!(
+            "the directory already has format level {of_directory}; --format-level {level} \
+             disables newer commands, but an older release still cannot open it"
+        );
+    }
     store.config().level.activate(level);
     for region in store.regions() {
         let ahead = region.clock_ahead();

@@ -74,6 +74,15 @@ fn a_format_level_that_this_release_lacks_is_a_usage_error() {
     assert!(stderr.contains("from 0 to 4"), "{stderr}");
 }
 
+#[test]
+fn a_format_level_below_the_directorys_is_a_warning() {
+    let dir = directory();
+    drop(Server::start(dir.path(), &[]));
+    let server = Server::start(dir.path(), &["--format-level", "2"]);
+    server.wait_for_log("an older release still cannot open it");
+    assert!(text(&server.connect().call("XADD s * a 1")).contains("needs format level"));
+}
+
 /// The file `last-run`, declared again so that a change of its tags fails here.
 #[derive(Clone, PartialEq, prost::Message)]
 struct LastRun {

@@ -47,6 +47,14 @@ pub(super) fn plan(known: &DescribeReply, to: u32) -> Result<Plan, CliError> {
             hint: "upgrade the meta servers, then the stores",
         });
     }
+    let now = Levels::new(known).target_level;
+    if to < now {
+        return Err(CliError::NotAllowed {
+            what: "the format level cannot be lowered",
+            why: format!("it is {now}, so stored data may already use that format"),
+            hint: "neoctl meta level, without a number, shows the levels",
+        });
+    }
     let effect = format!("raise the format level to {to}, after which older releases cannot run");
     Ok(Plan::removal(effect, to.into()))
 }
@@ -82,5 +90,22 @@ impl Answer for Levels {
         obstacles
             .iter()
             .for_each(|why| page.text(&format!("The level cannot be raised yet: {why}.")));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use neokv_encoding::meta::proto;
+
+    use super::*;
+
+    #[test]
+    fn a_level_below_the_target_is_refused_before_the_confirmation() {
+        let cluster = proto::Cluster { level: 3, target_level: 4, ..Default::default() };
+        let known =
+            DescribeReply { cluster: Some(cluster), supported_level: 4, ..Default::default() };
+        assert!(plan(&known, 4).is_ok());
+        let Err(CliError::NotAllowed { what, .. }) = plan(&known, 3) else { panic!("allowed") };
+        assert_eq!(what, "the format level cannot be lowered");
     }
 }
