@@ -1,3 +1,4 @@
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use neokv_encoding::family::Family;
@@ -60,6 +61,41 @@ fn a_row_that_is_being_loaded_never_hides_a_write() {
     prefetcher.stop();
     for number in 0..ROWS {
         assert_eq!(&*engine.get(Family::Metadata, &number.to_be_bytes()).unwrap().unwrap(), b"new");
+    }
+}
+
+/// A key that runs code whenever its bytes are asked for.
+struct Hooked<'a>([u8; 2], &'a dyn Fn());
+
+impl AsRef<[u8]> for Hooked<'_> {
+    fn as_ref(&self) -> &[u8] {
+        self.1();
+        &self.0
+    }
+}
+
+#[test]
+fn a_write_that_is_evicted_during_a_fetch_is_not_hidden() {
+    let (_dir, engine) = cold();
+    let (rows, calls) = ([[0, 0], [0, 1]], Cell::new(0));
+    // A fetch asks for each key twice. The last call comes after it has found the other row missing
+    // from the table, and before it reads RocksDB.
+    let write_and_evict = || {
+        if calls.replace(calls.get() + 1) == 3 {
+            let mut batch = engine.batch();
+            rows.iter().for_each(|row| batch.put(Family::Metadata, row, "new"));
+            engine.write(batch, Durability::Synced).unwrap();
+            engine.0.rows.forget(&[(Family::Metadata, crate::KeyRange::prefix(&[0]))]);
+        }
+    };
+    // With the snapshot, the fetch finds what it would if it read just before the write-behind.
+    let (before, mut reads) = (engine.0.db.raw().snapshot(), rocksdb::ReadOptions::default());
+    reads.set_snapshot(&before);
+    let keys = rows.map(|row| Hooked(row, &write_and_evict));
+    fetch(&engine.0.db, &reads, &engine.0.rows, Family::Metadata, &keys);
+    assert_eq!(calls.get(), 4);
+    for row in rows {
+        assert_eq!(&*engine.get(Family::Metadata, &row).unwrap().unwrap(), b"new");
     }
 }
 
