@@ -1,5 +1,7 @@
 //! What a walk knows of the trie: nodes, their cells and how large those are. See [`super::walk`].
 
+use std::rc::Rc;
+
 use neokv_raftstore::SplitMix64;
 
 use super::{count_of, to_f64, unit};
@@ -10,27 +12,30 @@ const LEARNED_BYTES: usize = 64;
 /// A run of neighbouring subkeys with a common prefix.
 pub struct Node {
     /// The common prefix.
-    pub prefix: Vec<u8>,
+    prefix: Rc<[u8]>,
     /// The last subkey of the run.
-    high: Vec<u8>,
+    high: Rc<[u8]>,
     /// The first branch.
     least: u16,
     /// Stretches of branches, in order; together they are all from `least` to that of `high`.
-    pub cells: Vec<Cell>,
+    cells: Vec<Cell>,
     /// How many elements were expected here before any cell was visited.
     expected: f64,
     /// Whether there are exactly so many.
-    pub is_exact: bool,
+    is_exact: bool,
+    /// [`Node::unvisited_size`] and the sum of the cells, kept up to date by every change.
+    unvisited: f64,
+    size: f64,
 }
 
 /// A stretch of a node's branches.
-pub struct Cell {
+struct Cell {
     /// Its last branch.
     last: u16,
     /// What is known of it.
-    pub content: Content,
+    content: Content,
     /// About how many elements it has; meaningless before the first visit.
-    pub size: f64,
+    size: f64,
 }
 
 /// What is known of a cell.
@@ -49,7 +54,7 @@ pub enum Content {
 impl Node {
     /// The node from `low` to `high`, which are two subkeys. `known`: the branches that are likely;
     /// `None` if any byte may be one.
-    pub fn new(low: &[u8], high: Vec<u8>, expected: f64, known: Option<&Alphabet>) -> Node {
+    pub fn new(low: &[u8], high: Rc<[u8]>, expected: f64, known: Option<&Alphabet>) -> Node {
         let depth = common_prefix(low, &high);
         let (least, most) = (branch(low, depth), branch(&high, depth));
         let mut lasts: Vec<u16> = match known {
@@ -65,8 +70,48 @@ impl Node {
         lasts.push(most);
         let cells =
             lasts.into_iter().map(|last| Cell { last, content: Content::Unvisited, size: 0.0 });
-        let prefix = low.get(..depth).unwrap_or_default().to_vec();
-        Node { prefix, high, least, cells: cells.collect(), expected, is_exact: false }
+        let mut node = Node {
+            prefix: low.get(..depth).unwrap_or_default().into(),
+            high,
+            least,
+            cells: cells.collect(),
+            expected,
+            is_exact: false,
+            unvisited: 0.0,
+            size: 0.0,
+        };
+        node.update_sizes();
+        node
+    }
+
+    /// The same node, known to have exactly as many elements as expected.
+    pub fn exact(mut self) -> Node {
+        self.is_exact = true;
+        self.update_sizes();
+        self
+    }
+
+    /// Records what a visit has found in a cell.
+    pub fn record(&mut self, position: usize, content: Content, size: f64) {
+        if let Some(cell) = self.cells.get_mut(position) {
+            (cell.content, cell.size) = (content, size);
+            self.update_sizes();
+        }
+    }
+
+    /// Corrects the size of a cell.
+    pub fn resize(&mut self, position: usize, size: f64) {
+        let cell = self.cells.get_mut(position);
+        if let Some(cell) = cell.filter(|cell| cell.size.to_bits() != size.to_bits()) {
+            cell.size = size;
+            self.update_sizes();
+        }
+    }
+
+    /// Sums from scratch. A running sum would round differently, and so change what SPOP removes.
+    fn update_sizes(&mut self) {
+        self.unvisited = self.unvisited_size();
+        self.size = self.sizes().sum();
     }
 
     /// Bytes of memory that it takes, about.
@@ -92,17 +137,16 @@ impl Node {
     }
 
     /// About how many elements each cell has.
-    fn sizes(&self) -> impl Iterator<Item = f64> {
-        let unvisited = self.unvisited_size();
-        self.cells.iter().map(move |cell| match cell.content {
-            Content::Unvisited => unvisited,
+    pub fn sizes(&self) -> impl Iterator<Item = f64> {
+        self.cells.iter().map(|cell| match cell.content {
+            Content::Unvisited => self.unvisited,
             _ => cell.size,
         })
     }
 
     /// About how many elements the node has.
     pub fn size(&self) -> f64 {
-        self.sizes().sum()
+        self.size
     }
 
     /// A cell, by size; `None` if all are empty.
@@ -125,10 +169,10 @@ impl Node {
             share: size / all,
             size,
             content: cell.content,
-            prefix: self.prefix.clone(),
+            prefix: Rc::clone(&self.prefix),
             first: before.map_or(self.least, |before| before.last + 1),
             last: cell.last,
-            high: self.high.clone(),
+            high: Rc::clone(&self.high),
         })
     }
 }
@@ -144,18 +188,19 @@ pub struct Drawn {
     /// What is known of it.
     pub content: Content,
     /// The common prefix of the node.
-    pub prefix: Vec<u8>,
+    pub prefix: Rc<[u8]>,
     /// The first branch, and the last.
     first: u16,
     last: u16,
     /// The last subkey of the node.
-    pub high: Vec<u8>,
+    pub high: Rc<[u8]>,
 }
 
 impl Drawn {
     /// The smallest subkey that belongs here.
     pub fn start(&self) -> Vec<u8> {
-        start_of(&self.prefix, self.prefix.len(), self.first).unwrap_or_else(|| self.prefix.clone())
+        start_of(&self.prefix, self.prefix.len(), self.first)
+            .unwrap_or_else(|| self.prefix.to_vec())
     }
 
     /// The smallest subkey behind the cell; `None` if that is behind the node.
@@ -213,7 +258,5 @@ pub fn branch(subkey: &[u8], depth: usize) -> u16 {
 /// for the branch of the subkey that ends there, and for branches behind the last byte.
 pub fn start_of(sibling: &[u8], depth: usize, branch: u16) -> Option<Vec<u8>> {
     let byte = u8::try_from(branch.checked_sub(1)?).ok()?;
-    let mut start = sibling.get(..depth)?.to_vec();
-    start.push(byte);
-    Some(start)
+    Some([sibling.get(..depth)?, &[byte]].concat())
 }

@@ -32,6 +32,8 @@
 //! whose chance is at least `1/en` come out equally often. The *evenness* `e` is 4 for the first
 //! walks, which know little, and 2 for those behind them.
 
+use std::rc::Rc;
+
 use neokv_encoding::level;
 use neokv_engine::Direction;
 use neokv_raftstore::SplitMix64;
@@ -150,9 +152,7 @@ impl<'a> Walker<'a> {
         self.alphabet.learn(last, depth);
         // So many branches, and not yet all: then any byte may be one.
         let known = (left > 0).then_some(&self.alphabet);
-        let mut root = Node::new(first, last.to_vec(), self.size, known);
-        root.is_exact = true;
-        Ok(root)
+        Ok(Node::new(first, last.into(), self.size, known).exact())
     }
 
     /// One element, nearly uniformly: see the module's description. `None` if there are no rows.
@@ -251,7 +251,7 @@ impl<'a> Walker<'a> {
         }
         let high = match cell.end() {
             Some(end) => self.last_below(&end)?,
-            None => cell.high.clone(),
+            None => Rc::clone(&cell.high),
         };
         let depth = common_prefix(&low, &high);
         self.alphabet.learn(&low, depth);
@@ -263,14 +263,14 @@ impl<'a> Walker<'a> {
     }
 
     /// The last subkey below `end`, where there is one.
-    fn last_below(&mut self, end: &[u8]) -> Result<Vec<u8>, CommandError> {
+    fn last_below(&mut self, end: &[u8]) -> Result<Rc<[u8]>, CommandError> {
         self.down.seek(end)?;
         if let Some((subkey, _)) = self.down.next_ref()?
             && subkey != end
         {
-            return Ok(subkey.to_vec());
+            return Ok(subkey.into());
         }
-        Ok(self.down.next_ref()?.map(|(subkey, _)| subkey.to_vec()).unwrap_or_default())
+        Ok(self.down.next_ref()?.map(|(subkey, _)| subkey.into()).unwrap_or_default())
     }
 
     /// Makes a cell a node, and returns which. If it cannot be remembered, it takes the place of
@@ -304,9 +304,8 @@ impl<'a> Walker<'a> {
 
     /// Takes note of what a cell of a node holds.
     fn note(&mut self, at: usize, drawn: &Drawn, content: Content, size: f64) {
-        let cell = self.nodes.get_mut(at).and_then(|node| node.cells.get_mut(drawn.position));
-        if let Some(cell) = cell {
-            (cell.content, cell.size) = (content, size);
+        if let Some(node) = self.nodes.get_mut(at) {
+            node.record(drawn.position, content, size);
         }
     }
 
@@ -315,9 +314,8 @@ impl<'a> Walker<'a> {
         let mut below = None;
         while let Some((at, position)) = self.path.pop() {
             let size = below.and_then(|below: usize| self.nodes.get(below)).map(Node::size);
-            let cell = self.nodes.get_mut(at).and_then(|node| node.cells.get_mut(position));
-            if let (Some(cell), Some(size)) = (cell, size) {
-                cell.size = size;
+            if let (Some(node), Some(size)) = (self.nodes.get_mut(at), size) {
+                node.resize(position, size);
             }
             below = Some(at);
         }

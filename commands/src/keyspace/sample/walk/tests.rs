@@ -45,7 +45,7 @@ fn sizes_are_exact_once_everything_was_visited() {
     for _ in 0..5000 {
         walker.walk(&mut random).unwrap();
     }
-    let sizes: Vec<f64> = walker.nodes[0].cells.iter().map(|cell| cell.size).collect();
+    let sizes: Vec<f64> = walker.nodes[0].sizes().collect();
     // 1 has 10 to 19, 100 to 199 and 1000 to 1999 behind it; 3 has 3000.
     assert_eq!(sizes, [1111.0, 1111.0, 112.0, 111.0, 111.0, 111.0, 111.0, 111.0, 111.0]);
 }
