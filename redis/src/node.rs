@@ -339,14 +339,16 @@ async fn start_alone(store: &Store<RedisMachine>, config: &Config) -> Result<(),
     let level = asked.unwrap_or(level::MAX);
     neokv_engine::identity::raise_format_level(store.engine(), level)
         .map_err(|source| NodeError::Directory { dir: config.dir.clone(), source })?;
+    // The directory's level holds even if it is higher. At a lower one, FLUSHALL would miss the
+    // databases that the higher one has filled.
     let of_directory = neokv_engine::identity::format_level(store.engine());
-    if of_directory > level {
+    if of_directory > level.max(level::BASE) {
         tracing::warn!(
-            "the directory already has format level {of_directory}; --format-level {level} \
-             disables newer commands, but an older release still cannot open it"
+            "ignoring --format-level {level}: the directory already has level {of_directory}, \
+             which cannot be lowered"
         );
     }
-    store.config().level.activate(level);
+    store.config().level.activate(of_directory);
     for region in store.regions() {
         let ahead = region.clock_ahead();
         if config.trust_clock {

@@ -75,12 +75,22 @@ fn a_format_level_that_this_release_lacks_is_a_usage_error() {
 }
 
 #[test]
-fn a_format_level_below_the_directorys_is_a_warning() {
+fn a_format_level_below_the_directorys_is_ignored_with_a_warning() {
     let dir = directory();
-    drop(Server::start(dir.path(), &[]));
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.connect();
+    client.call("SELECT 1");
+    client.call("SET a 1");
+    drop(server);
     let server = Server::start(dir.path(), &["--format-level", "2"]);
-    server.wait_for_log("an older release still cannot open it");
-    assert!(text(&server.connect().call("XADD s * a 1")).contains("needs format level"));
+    assert_eq!(text(&server.connect().call("FLUSHALL")), "OK");
+    drop(server);
+    let server = Server::start(dir.path(), &[]);
+    let mut client = server.connect();
+    client.call("SELECT 1");
+    assert_eq!(client.call("EXISTS a"), Value::Integer(0));
+    drop(server);
+    Server::start(dir.path(), &["--format-level", "2"]).wait_for_log("ignoring --format-level 2");
 }
 
 /// The file `last-run`, declared again so that a change of its tags fails here.

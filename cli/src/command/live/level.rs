@@ -51,7 +51,7 @@ pub(super) fn plan(known: &DescribeReply, to: u32) -> Result<Plan, CliError> {
     if to < now {
         return Err(CliError::NotAllowed {
             what: "the format level cannot be lowered",
-            why: format!("it is {now}, so stored data may already use that format"),
+            why: format!("the cluster has level {now}, or is being raised to it"),
             hint: "neoctl meta level, without a number, shows the levels",
         });
     }
