@@ -75,12 +75,12 @@ impl AsRef<[u8]> for Hooked<'_> {
 }
 
 #[test]
-fn a_write_that_is_evicted_during_a_fetch_is_not_hidden() {
+fn a_write_between_the_check_and_the_read_of_a_fetch_is_not_hidden() {
     let (_dir, engine) = cold();
     let (rows, calls) = ([[0, 0], [0, 1]], Cell::new(0));
     // A fetch asks for each key twice. The last call comes after it has found the other row missing
     // from the table, and before it reads RocksDB.
-    let write_and_evict = || {
+    let write_past_the_table = || {
         if calls.replace(calls.get() + 1) == 3 {
             let mut batch = engine.batch();
             rows.iter().for_each(|row| batch.put(Family::Metadata, row, "new"));
@@ -88,10 +88,10 @@ fn a_write_that_is_evicted_during_a_fetch_is_not_hidden() {
             engine.0.rows.forget(&[(Family::Metadata, crate::KeyRange::prefix(&[0]))]);
         }
     };
-    // With the snapshot, the fetch finds what it would if it read just before the write-behind.
+    // With the snapshot, the fetch finds what it would if it read just before the write landed.
     let (before, mut reads) = (engine.0.db.raw().snapshot(), rocksdb::ReadOptions::default());
     reads.set_snapshot(&before);
-    let keys = rows.map(|row| Hooked(row, &write_and_evict));
+    let keys = rows.map(|row| Hooked(row, &write_past_the_table));
     fetch(&engine.0.db, &reads, &engine.0.rows, Family::Metadata, &keys);
     assert_eq!(calls.get(), 4);
     for row in rows {
