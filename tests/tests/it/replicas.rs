@@ -8,6 +8,7 @@
 //! in all families of users' data, and how far the log was applied. Rows of deleted collections are
 //! dropped before: compactions do that, sooner or later.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -80,8 +81,7 @@ impl Replica {
     /// Ends as a kill does: what is left is what the directory holds now.
     async fn kill(self, network: &LocalTransport) -> (u64, tempfile::TempDir) {
         network.isolate(self.id);
-        let image = tempfile::tempdir().unwrap();
-        copy(&data(&self.dir), &data(&image));
+        let image = image(&data(&self.dir));
         self.node.stop().await;
         network.heal_all();
         (self.id, image)
@@ -101,19 +101,29 @@ fn data(dir: &tempfile::TempDir) -> PathBuf {
     dir.path().join("data")
 }
 
-/// Copies a folder that its owner still has open, and to which nothing is written any more. What it
-/// still removes is left out.
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let path = entry.unwrap().path();
-        let target = to.join(path.file_name().unwrap());
-        if path.is_dir() {
-            copy(&path, &target);
-        } else if let Err(error) = std::fs::copy(&path, &target) {
-            assert_eq!(error.kind(), std::io::ErrorKind::NotFound, "{}", path.display());
+/// Copies the directory of a running node. If a flush or a compaction adds or removes a file
+/// meanwhile, the copy is not the state of any moment, and another is made.
+fn image(from: &Path) -> tempfile::TempDir {
+    loop {
+        let (image, before) = (tempfile::tempdir().unwrap(), tree(from));
+        let copied = before.iter().try_for_each(|path| {
+            let target = data(&image).join(path.strip_prefix(from).unwrap());
+            match path.is_dir() {
+                true => std::fs::create_dir_all(target),
+                false => std::fs::copy(path, target).map(drop),
+            }
+        });
+        if tree(from) == before {
+            copied.unwrap();
+            return image;
         }
     }
+}
+
+/// A path and everything below it, parents first.
+fn tree(path: &Path) -> BTreeSet<PathBuf> {
+    let entries = std::fs::read_dir(path).into_iter().flatten().flatten();
+    entries.flat_map(|entry| tree(&entry.path())).chain([path.to_owned()]).collect()
 }
 
 /// Region 1 over all slots, with a voter on each store.
