@@ -23,8 +23,9 @@ pub struct Node {
     expected: f64,
     /// Whether there are exactly so many.
     is_exact: bool,
-    /// [`Node::unvisited_size`] and the sum of the cells, kept up to date by every change.
+    /// The cached result of [`Node::unvisited_size`].
     unvisited: f64,
+    /// The cached sum of the cells' sizes.
     size: f64,
 }
 
