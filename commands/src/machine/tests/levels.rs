@@ -56,5 +56,5 @@ fn spop_draws_other_members_only_from_its_level_on() {
     };
     assert_eq!(popped(level::BASE), r#"<"1038", "2140", "456", "639">"#);
     assert_eq!(popped(level::SHORT_RUNS - 1), popped(level::BASE));
-    assert_ne!(popped(level::SHORT_RUNS), popped(level::BASE));
+    assert_eq!(popped(level::SHORT_RUNS), r#"<"13", "2152", "3073", "823">"#);
 }
