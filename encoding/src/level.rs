@@ -12,12 +12,13 @@
 //! | 4 | split and merge by the meta servers, hibernation, consecutive store ids |
 //! | | transactions, evaluated entries, databases, streams and the commands that go with them |
 //! | | restoring a backup into a cluster, shorter runs of rows for SPOP |
+//! | 5 | corrections to what apply does; `docs/upgrading.md` lists them |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
 
 /// The highest level that this release supports.
-pub const MAX: u32 = 4;
+pub const MAX: u32 = 5;
 
 /// From this level on, the clock of a Region can be rewound ([`crate::hlc`]).
 pub const CLOCK_REWIND: u32 = 3;
@@ -43,6 +44,11 @@ pub const RESTORE: u32 = 4;
 
 /// From this level on, SPOP reads fewer rows of a large set, and so draws other members.
 pub const SHORT_RUNS: u32 = 4;
+
+/// From this level on, apply gives the corrected results of release 0.1.3. Below it, replicas of
+/// earlier releases may apply the same entry, and all must agree.
+#[doc(hidden)]
+pub const CORRECTIONS: u32 = 5;
 
 /// Whether this release reads and writes a level.
 pub fn is_supported(level: u32) -> bool {
