@@ -5,6 +5,7 @@ mod configuration;
 #[cfg(test)]
 mod format_1;
 #[cfg(test)]
+mod history;
 mod installation;
 #[cfg(test)]
 mod interface;

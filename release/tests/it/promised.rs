@@ -1,7 +1,16 @@
 //! The lists in `release/promised`: one released name per line. A list only grows.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+fn path(list: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../release/promised").join(list)
+}
+
+/// The lines of a list.
+pub fn read(list: &str) -> BTreeSet<String> {
+    std::fs::read_to_string(path(list)).unwrap().lines().map(str::to_owned).collect()
+}
 
 /// Fails if a line of the list is not `kept`. Under `make record-release` it then adds `current`.
 pub fn check(
@@ -9,9 +18,9 @@ pub fn check(
     current: BTreeSet<String>,
     kept: impl Fn(&BTreeSet<String>, &str) -> bool,
 ) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../release/promised").join(list);
-    let released = std::fs::read_to_string(&path).unwrap();
-    let lost: Vec<&str> = released.lines().filter(|line| !kept(&current, line)).collect();
+    let released = read(list);
+    let lines = released.iter().map(String::as_str);
+    let lost: Vec<&str> = lines.filter(|line| !kept(&current, line)).collect();
     assert!(
         lost.is_empty(),
         "{} released names in {list} are gone or changed. Keep them beside the new ones:\n{}",
@@ -19,9 +28,8 @@ pub fn check(
         lost.join("\n")
     );
     if std::env::var_os("NEOKV_RECORD_RELEASE").is_some() {
-        let all: BTreeSet<&str> = released.lines().chain(current.iter().map(|it| &**it)).collect();
-        std::fs::write(path, all.into_iter().flat_map(|line| [line, "\n"]).collect::<String>())
-            .unwrap();
+        let all = released.union(&current).flat_map(|line| [line, "\n"]);
+        std::fs::write(path(list), all.collect::<String>()).unwrap();
     } else {
         assert!(!released.is_empty(), "{list} is empty");
     }

@@ -1,17 +1,21 @@
-//! Every released public item of the library crates still exists, with the same signature.
+//! Code that was written against a release of the library crates still compiles.
 //!
-//! rustdoc describes each crate as JSON, and `public-api` turns that into one line per item.
+//! Every released item exists with the same signature, and no exhaustive type has gained a member.
+//! A release promises the items that its documentation shows. They stay promised if they are
+//! hidden later; an item that is hidden from its first day is never promised.
 
 #![cfg(test)]
 
-#[path = "it/promised.rs"]
+mod api;
+mod members;
+#[path = "../it/promised.rs"]
 mod promised;
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use public_api::tokens::Token;
+use self::api::Api;
 
 const CRATES: [&str; 14] = [
     "neoctl",
@@ -34,17 +38,21 @@ const CRATES: [&str; 14] = [
 const OLD_CRATE: &str = "neokv_redis::";
 const NEW_CRATE: &str = "neokv_commands::";
 
-/// Traits that the compiler implements, and that change with any private field.
-const INCIDENTAL: [&str; 6] =
-    ["Freeze", "RefUnwindSafe", "StructuralPartialEq", "Unpin", "UnsafeUnpin", "UnwindSafe"];
-
 #[test]
 fn released_rust_items_still_exist() {
-    let dir = rustdoc_json();
-    let items = CRATES.iter().flat_map(|name| items(&dir.join(format!("{name}.json"))));
-    let items: BTreeSet<String> = items.collect();
-    let moved = as_before_the_move(&items);
-    promised::check("rust-api.txt", items, |now, line| now.contains(line) || moved.contains(line));
+    let (all, documented) = (workspace("--document-hidden-items"), workspace(""));
+    let moved = as_before_the_move(&all.items);
+    let is_kept = |line: &str| all.items.contains(line) || moved.contains(line);
+    promised::check("rust-api.txt", documented.items.clone(), |_, line| is_kept(line));
+    let is_kept = |line: &str| members::is_kept(&all.members, line);
+    promised::check("rust-members.txt", documented.members.clone(), |_, line| is_kept(line));
+
+    let new = documented.new_exhaustive_types(&promised::read("rust-members.txt"));
+    assert!(
+        new.is_empty(),
+        "these types could never grow. Make them #[non_exhaustive], #[doc(hidden)] or private:\n{}",
+        new.join("\n")
+    );
 }
 
 #[test]
@@ -90,14 +98,14 @@ fn as_before_the_move(items: &BTreeSet<String>) -> BTreeSet<String> {
     reachable.map(|line| line.replace(NEW_CRATE, OLD_CRATE)).collect()
 }
 
-/// Runs rustdoc on the workspace, and returns the directory with its output.
-fn rustdoc_json() -> PathBuf {
+/// Runs rustdoc on the workspace with these flags.
+fn workspace(flags: &str) -> Api {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["doc", "--workspace", "--lib", "--no-deps", "--locked", "--quiet"]);
     cargo
-        .env("RUSTDOC", root.join("scripts/rustdoc-json"))
-        .env("RUSTDOCFLAGS", "--cap-lints=allow");
+        .env("RUSTDOC", root.join("scripts/rustdoc"))
+        .env("RUSTDOCFLAGS", format!("--cap-lints=allow {flags}"));
     // Some build scripts run again when these change, and Cargo has set them for this test.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
@@ -109,54 +117,7 @@ fn rustdoc_json() -> PathBuf {
     // Output of an earlier run must not stand in for that of today's sources.
     let _absent = std::fs::remove_dir_all(&dir);
     assert!(cargo.env("RUSTDOC_JSON_DIR", &dir).current_dir(root).status().unwrap().success());
-    dir
-}
-
-fn items(json: &Path) -> Vec<String> {
-    let api = public_api::Builder::from_rustdoc_json(json).omit_blanket_impls(true).build();
-    let api = api.unwrap_or_else(|error| panic!("{}: {error}", json.display()));
-    // The methods of a trait's implementation follow from the trait.
-    let of_traits: BTreeSet<_> = api
-        .items()
-        .filter(|item| item.to_string().starts_with("impl"))
-        .filter(|item| item.tokens().any(|token| token.text() == "for"))
-        .map(|item| item.id().0)
-        .collect();
-    let mut lines = Vec::new();
-    for item in api.items() {
-        let tokens: Vec<&Token> = item.tokens().collect();
-        let is_impl = item.to_string().starts_with("impl");
-        let is_inherent = is_impl && !of_traits.contains(&item.id().0);
-        let is_incidental = is_impl
-            && tokens.iter().any(|it| it.text().ends_with('!') || INCIDENTAL.contains(&it.text()));
-        let follows = item.parent_id().is_some_and(|parent| of_traits.contains(&parent.0))
-            && item.to_string().starts_with("pub fn");
-        if !is_inherent && !is_incidental && !follows {
-            lines.push(line(&tokens, is_impl));
-        }
-    }
-    lines
-}
-
-/// An item under its public path. The types that it mentions lose their modules: rustdoc names the
-/// module that defines a type, which may be private and free to change.
-fn line(tokens: &[&Token], is_impl: bool) -> String {
-    let is_separator = |at: usize| tokens.get(at).is_some_and(|token| token.text() == "::");
-    let (mut text, mut is_past_own_path, mut at) = (String::new(), is_impl, 0);
-    while let Some(token) = tokens.get(at) {
-        let is_module = matches!(token, Token::Identifier(_)) && is_separator(at + 1);
-        if is_module && is_past_own_path {
-            // The crate's name stays.
-            if at == 0 || !is_separator(at - 1) {
-                text += &format!("{}::", token.text());
-            }
-            at += 2;
-            continue;
-        }
-        text += token.text();
-        let is_name = matches!(token, Token::Identifier(_) | Token::Type(_) | Token::Function(_));
-        is_past_own_path |= is_name && !is_separator(at + 1);
-        at += 1;
-    }
-    text
+    let mut api = Api::default();
+    CRATES.iter().for_each(|name| api.read(&dir.join(format!("{name}.json"))));
+    api
 }
