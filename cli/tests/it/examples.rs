@@ -192,6 +192,14 @@ fn examples_on_real_stores() {
 
 #[test]
 fn examples_of_backups() {
+    run_backups(&[], compare);
+}
+
+/// Runs the examples of backups, export and import in order, with more options.
+pub fn run_backups(
+    options: &[&str],
+    mut check: impl FnMut(&str, (u8, String, String), &[(&str, &str)]),
+) {
     let (alone, cluster, folder) =
         (Real::alone(&[]), Real::cluster(1), tempfile::tempdir().unwrap());
     alone.redis("SET greeting hello");
@@ -225,7 +233,10 @@ fn examples_of_backups() {
         if !["--dir", "--meta"].iter().any(|source| line.contains(source)) {
             words.push(format!("--dir={}", target.display()).into());
         }
-        compare(&example, neoctl_with(words, b"", &HashMap::new(), None), &names);
+        if !line.contains(" -o ") {
+            words.extend(options.iter().map(OsString::from));
+        }
+        check(&example, neoctl_with(words, b"", &HashMap::new(), None), &names);
     }
 }
 

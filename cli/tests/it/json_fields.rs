@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::examples::{META, all, needs_stores, run, run_live};
+use crate::examples::{META, all, needs_stores, run, run_backups, run_live};
 use crate::live::Live;
 use crate::real::Real;
 use crate::{promised, stores};
@@ -132,4 +132,11 @@ fn released_json_fields_of_stores_still_exist() {
         fields.read(&real.run(&example.replace("-o json ", "").replace(META, "-o json ")).1);
     }
     check("json-stores.txt", fields);
+}
+
+#[test]
+fn released_json_fields_of_backups_still_exist() {
+    let mut fields = Fields::default();
+    run_backups(&["-o", "json"], |_, (_, stdout, _), _| fields.read(&stdout));
+    check("json-backups.txt", fields);
 }
