@@ -24,6 +24,9 @@ else
 RUN_TESTS := $(CARGO) nextest run $(WORKSPACE)
 endif
 
+# The tests that cannot run on this machine.
+SKIP := $$(scripts/skipped-tests)
+
 # The rules rely on their order, also under `make -j`: what a build needs is installed, or refused,
 # before RocksDB compiles.
 .NOTPARALLEL:
@@ -77,7 +80,7 @@ screenshot: build ## Export docs/neotui.svg from a local cluster under load
 test: setup lint ## Set up, lint, and run the test suite
 	$(CARGO) test $(WORKSPACE) --no-run
 	@scripts/target-dir save debug
-	$(RUN_TESTS) --no-fail-fast
+	$(RUN_TESTS) --no-fail-fast -- $(SKIP)
 	$(CARGO) test $(WORKSPACE) --doc
 	$(CARGO) test $(WORKSPACE) --test rust_api
 	$(CARGO) package $(WORKSPACE) $(UNPUBLISHED:%=--exclude %) --no-verify --allow-dirty --quiet
@@ -93,7 +96,7 @@ test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 
 test-long: setup build previous-release ## Run the suite at full length in the release profile, then the long fault runs
 	@scripts/setup long
-	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast
+	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast -- $(SKIP)
 	$(MAKE) book test-package oracle crash histories chaos fuzz ARGS=
 
 test-package: ## Check that every crate builds from its .crate file alone
@@ -108,7 +111,8 @@ lint: ## Check formatting, lints, documentation and shell scripts
 	$(CARGO) fmt --all --check
 	$(CARGO) build --locked --package rust-librocksdb-sys
 	$(CARGO) clippy $(WORKSPACE) --all-targets --test rust_api -- -D warnings
-	RUSTDOCFLAGS='-D warnings' $(CARGO) doc $(WORKSPACE) --no-deps --document-private-items --quiet
+	RUSTDOC="$(CURDIR)/scripts/rustdoc" RUSTDOCFLAGS='-D warnings --document-hidden-items' \
+		$(CARGO) doc $(WORKSPACE) --no-deps --document-private-items --quiet
 
 fix: ## Format the sources
 	$(CARGO) fmt --all

@@ -4,3 +4,5 @@
 mod chapters;
 #[cfg(test)]
 mod mistakes;
+#[cfg(test)]
+mod pages;

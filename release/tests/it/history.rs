@@ -41,7 +41,10 @@ fn no_promised_line_was_removed() {
     let mut removed = removed_lines(&Path::new(env!("CARGO_MANIFEST_DIR")).join("promised"));
     removed.retain(|line| !LOST.contains(&line.as_str()));
     let removed = Vec::from_iter(removed).join("\n");
-    assert!(removed.is_empty(), "restore these lines of release/promised and their items:\n{removed}");
+    assert!(
+        removed.is_empty(),
+        "restore these lines of release/promised and their items:\n{removed}"
+    );
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod configuration;
 mod format_1;
 #[cfg(test)]
 mod history;
+#[cfg(test)]
 mod installation;
 #[cfg(test)]
 mod interface;

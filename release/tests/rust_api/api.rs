@@ -41,7 +41,8 @@ impl Api {
             let tokens: Vec<&Token> = item.tokens().collect();
             let is_impl = item.to_string().starts_with("impl");
             let is_inherent = is_impl && !of_traits.contains(&item.id().0);
-            let is_compilers = |it: &&Token| it.text().ends_with('!') || INCIDENTAL.contains(&it.text());
+            let is_compilers =
+                |it: &&Token| it.text().ends_with('!') || INCIDENTAL.contains(&it.text());
             let is_incidental = is_impl && tokens.iter().any(is_compilers);
             let follows = item.parent_id().is_some_and(|parent| of_traits.contains(&parent.0))
                 && item.to_string().starts_with("pub fn");

@@ -92,9 +92,12 @@ mod tests {
     fn api(source: &str, flags: &[&str]) -> Api {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("a.rs"), source).unwrap();
-        let mut rustdoc = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/rustdoc"));
+        let mut rustdoc =
+            Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/rustdoc"));
         rustdoc.arg(dir.path().join("a.rs")).args(["--edition=2024", "--cap-lints=allow"]);
-        assert!(rustdoc.args(flags).env("RUSTDOC_JSON_DIR", dir.path()).status().unwrap().success());
+        assert!(
+            rustdoc.args(flags).env("RUSTDOC_JSON_DIR", dir.path()).status().unwrap().success()
+        );
         let mut api = Api::default();
         api.read(&dir.path().join("a.json"));
         api

@@ -71,7 +71,8 @@ pub fn enter() -> io::Result<Option<ExitStatus>> {
 }
 
 /// Runs a test in namespaces of its own. `true` in the inner run, which is the one that tests; the
-/// outer one waits for it. `test` is the path of the calling test in its program.
+/// outer one waits for it. `test` is the path of the calling test in its program, as a literal:
+/// `scripts/skipped-tests` looks for it.
 pub fn test(test: &str) -> bool {
     if is_inside() {
         end_with_the_outer_program();
@@ -86,7 +87,7 @@ pub fn test(test: &str) -> bool {
             let is_fine = output.status.success() && said.contains("test result: ok. 1 passed");
             assert!(is_fine, "{test} ended with {}:\n{said}\n{complaint}", output.status);
         }
-        Ok(None) => eprintln!("not run: this machine gives no namespaces"),
+        Ok(None) => panic!("{test} needs `unshare --map-root-user`; `make test` skips it here"),
         Err(error) => panic!("{test} did not start: {error}"),
     }
     false

@@ -29,7 +29,7 @@ const SMALL: [&str; 8] = [
 /// A server whose data are on a disk of so many megabytes, and a file that takes sixty of them:
 /// without it there is room again. `None` in the outer run of a test ([`small_disk`]).
 fn on_small_disk(test: &str, megabytes: u32, reserve: &str) -> Option<(PathBuf, PathBuf, Server)> {
-    let disk = small_disk(&format!("disk::{test}"), megabytes)?;
+    let disk = small_disk(test, megabytes)?;
     let filler = disk.join("filler");
     std::fs::write(&filler, vec![1; 60 << 20]).unwrap();
     let options = [&SMALL[..], &["--disk-reserve", reserve]].concat();
@@ -63,7 +63,7 @@ fn assert_there(c: &mut Connection, keys: impl Iterator<Item = u64>) {
 
 #[test]
 fn below_the_reserve_writes_are_refused_and_all_else_goes_on() {
-    let test = "below_the_reserve_writes_are_refused_and_all_else_goes_on";
+    let test = "disk::below_the_reserve_writes_are_refused_and_all_else_goes_on";
     let Some((_disk, filler, mut server)) = on_small_disk(test, 160, "30mb") else { return };
     let mut c = server.connect().unwrap();
     check(&mut c, &[("SET counter 5", "OK"), ("RPUSH list a b c", "3")]);
@@ -111,7 +111,7 @@ fn below_the_reserve_writes_are_refused_and_all_else_goes_on() {
 /// Without a reserve the disk fills to the last byte, and the log itself finds no room.
 #[test]
 fn on_a_disk_that_is_really_full_nothing_acknowledged_is_lost() {
-    let test = "on_a_disk_that_is_really_full_nothing_acknowledged_is_lost";
+    let test = "disk::on_a_disk_that_is_really_full_nothing_acknowledged_is_lost";
     let Some((_disk, filler, mut server)) = on_small_disk(test, 128, "0") else { return };
     let mut c = server.connect().unwrap();
     let (acknowledged, error) = fill(&mut c);
@@ -137,7 +137,7 @@ fn on_a_disk_that_is_really_full_nothing_acknowledged_is_lost() {
 /// the next start.
 #[test]
 fn the_errors_of_a_full_disk_say_what_to_do() {
-    let test = "the_errors_of_a_full_disk_say_what_to_do";
+    let test = "disk::the_errors_of_a_full_disk_say_what_to_do";
     let Some((disk, filler, mut server)) = on_small_disk(test, 128, "0") else { return };
     let rest = disk.join("rest");
     let mut c = server.connect().unwrap();

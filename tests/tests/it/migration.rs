@@ -260,9 +260,8 @@ fn an_interrupted_import_shows_no_partial_key_and_can_be_repeated() {
 fn a_full_disk_stops_an_import() {
     let redis = redis_with(&[], &[&["SET a 1"]]);
     let space = rustix::fs::statvfs(redis.data()).unwrap();
-    if space.f_bavail * space.f_frsize >= 1_000_000_000_000 {
-        return eprintln!("skipped: the disk has more free space than any reserve");
-    }
+    let is_small = space.f_bavail * space.f_frsize < 1_000_000_000_000;
+    assert!(is_small, "the disk has more free space than any reserve; `make test` skips this here");
     let server = neokv(&["--disk-reserve", "1024gb"]);
     let mut connection = server.connect().unwrap();
     until("a refusal", || ask(&mut connection, "SET b 1").starts_with("-OOM"));

@@ -1,0 +1,33 @@
+//! Every page of the book is listed, and its links and quotes hold.
+
+use std::collections::BTreeSet;
+
+use neokv_book::page::Page;
+use neokv_book::{BOOK, check, root, site};
+
+use crate::chapters::{RUN, path};
+
+#[test]
+fn every_page_is_listed_and_run() {
+    let files = std::fs::read_dir(root().join(BOOK)).unwrap();
+    let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
+    let names = names.filter(|name| name.ends_with(".md") && name != "SUMMARY.md");
+    let pages: BTreeSet<String> = names.map(|name| format!("{BOOK}/{name}")).collect();
+    assert_eq!(pages, check::contents(root()).unwrap().into_iter().collect());
+    assert_eq!(pages, RUN.iter().chain(&["README"]).map(|name| path(name)).collect());
+}
+
+#[test]
+fn links_quotes_and_patches_are_current() {
+    let pages = check::contents(root()).unwrap().into_iter();
+    let faults = pages.flat_map(|path| check::faults(root(), &Page::read(root(), &path).unwrap()));
+    let faults: Vec<String> = faults.map(|fault| fault.to_string()).collect();
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn the_manual_has_no_broken_link() {
+    let content = "[README](../../README.md)";
+    let chapter = serde_json::json!({ "Chapter": { "source_path": "a.md", "content": content } });
+    site::preprocess(root(), &mut vec![chapter]).unwrap_or_else(|fault| panic!("{fault}"));
+}
