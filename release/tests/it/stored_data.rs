@@ -26,14 +26,32 @@ pub(crate) fn unpack(sample: &str) -> (TempDir, Value) {
     (dir, serde_json::from_slice(&expected).unwrap())
 }
 
+/// A string, with its bytes as Latin-1.
 fn text(reply: &Reply) -> String {
-    reply.as_text().unwrap_or_else(|| panic!("expected text, got {reply:?}")).to_owned()
+    match reply {
+        Reply::Bulk(bytes) => bytes.iter().copied().map(char::from).collect(),
+        Reply::Simple(text) => text.clone(),
+        _ => panic!("expected text, got {reply:?}"),
+    }
+}
+
+fn nested(reply: &Reply) -> Value {
+    match reply {
+        Reply::Array(replies) => replies.iter().map(nested).collect(),
+        Reply::Integer(number) => json!(number),
+        _ => json!(text(reply)),
+    }
 }
 
 /// A key in the form of `expected.json`.
 fn read_key(call: &mut impl FnMut(&[&str]) -> Reply, key: &str) -> Value {
     let kind = text(&call(&["TYPE", key]));
     let Reply::Integer(expiry) = call(&["PEXPIRETIME", key]) else { panic!("{key}: no expiry") };
+    if kind == "stream" {
+        let entries = nested(&call(&["XRANGE", key, "-", "+"]));
+        let pending = nested(&call(&["XPENDING", key, "g"]));
+        return json!({"type": kind, "value": entries, "pending": pending, "expires_at_ms": expiry});
+    }
     let mut texts = |words: &[&str]| match call(words) {
         Reply::Array(replies) => replies.iter().map(text).collect(),
         reply => vec![text(&reply)],
@@ -86,26 +104,55 @@ pub(crate) fn check_files(dir: &Path, expected: &Value) {
 #[test]
 fn a_standalone_directory_of_format_2_opens_whole() {
     let (dir, expected) = unpack("format-2-bd4e984-standalone");
-    let data = dir.path().join("data");
-    check_files(&data, &expected);
-    let mut server = Server::neokv_in(&data, &[]).unwrap();
+    check_standalone(&dir.path().join("data"), &expected);
+}
+
+#[test]
+fn a_standalone_directory_of_format_4_opens_whole() {
+    let (dir, expected) = unpack("format-4-668cd97-standalone");
+    check_standalone(&dir.path().join("data"), &expected);
+}
+
+#[test]
+fn a_backup_of_format_4_restores_whole() {
+    let (dir, expected) = unpack("format-4-668cd97-backup");
+    let mut neoctl = Command::new(built_binary("neoctl").unwrap());
+    neoctl.args(["--dir", "data", "restore", "backup", "-w"]).current_dir(&dir);
+    let output = neoctl.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    check_standalone(&dir.path().join("data"), &expected);
+}
+
+fn check_standalone(data: &Path, expected: &Value) {
+    check_files(data, expected);
+    let mut server = Server::neokv_in(data, &[]).unwrap();
     // The second round reads what this release has made of the directory.
     for _ in 0..2 {
         let mut connection = server.connect().unwrap();
-        check_keys(|words| connection.call(words).unwrap(), &expected);
+        check_keys(|words| connection.call(words).unwrap(), expected);
         server.restart().unwrap();
     }
     assert!(server.terminate().unwrap().success());
-    check_files(&data, &expected);
+    check_files(data, expected);
 }
 
 #[test]
 fn a_cluster_of_format_2_opens_whole() {
-    // The directories name the ports that the cluster had, so it gets a network of its own.
-    if !sandbox::test("stored_data::a_cluster_of_format_2_opens_whole") {
-        return;
+    if sandbox::test("stored_data::a_cluster_of_format_2_opens_whole") {
+        check_cluster("format-2-bd4e984-cluster");
     }
-    let (dir, expected) = unpack("format-2-bd4e984-cluster");
+}
+
+#[test]
+fn a_cluster_of_format_4_opens_whole() {
+    if sandbox::test("stored_data::a_cluster_of_format_4_opens_whole") {
+        check_cluster("format-4-668cd97-cluster");
+    }
+}
+
+/// The directories name the ports that the cluster had, so it needs a network of its own.
+fn check_cluster(sample: &str) {
+    let (dir, expected) = unpack(sample);
     let mut servers = Vec::new();
     for (name, line) in expected["commands"].as_object().unwrap() {
         let words = line.as_array().unwrap().iter().map(|word| word.as_str().unwrap());
@@ -143,11 +190,13 @@ fn a_cluster_of_format_2_opens_whole() {
     }
 }
 
-/// Unlike the test above, this one needs no namespaces.
+/// Unlike the tests above, this one needs no namespaces.
 #[test]
-fn every_directory_of_a_cluster_of_format_2_is_consistent() {
-    let (dir, _) = unpack("format-2-bd4e984-cluster");
-    for server in ["meta-1", "store-1", "store-2", "store-3"] {
-        inspect(&dir.path().join(server), &["verify"]);
+fn every_directory_of_a_released_cluster_is_consistent() {
+    for sample in ["format-2-bd4e984-cluster", "format-4-668cd97-cluster"] {
+        let (dir, _) = unpack(sample);
+        for server in ["meta-1", "store-1", "store-2", "store-3"] {
+            inspect(&dir.path().join(server), &["verify"]);
+        }
     }
 }

@@ -165,7 +165,7 @@ pub fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> io::Result<Summary> {
     let upgrades = plan.faults.contains(&MIXED_RELEASES);
     let release = if upgrades { Release::Previous } else { Release::Current };
     if upgrades && Release::previous_folder().is_none() {
-        tell("the previous release is not built: this one stands in for it, at format level 2");
+        tell("the previous release is not built: this one stands in for it, at its format level");
     }
     let meta_arguments = vec![format!("--initial-regions={}", plan.regions)];
     let options = Options { meta_arguments, store_arguments, release, ..Options::default() };

@@ -14,7 +14,7 @@ use super::stage::Stage;
 use crate::cluster::{Exit, Node, Release};
 
 /// The format level of the previous release, and the one of this release.
-const LEVELS: (u64, u64) = (2, neokv_encoding::level::MAX as u64);
+const LEVELS: (u64, u64) = (Release::PREVIOUS_LEVEL as u64, neokv_encoding::level::MAX as u64);
 
 /// Upgrades a cluster that runs the previous release.
 pub(super) fn upgrade(stage: &mut Stage<'_>) -> io::Result<()> {

@@ -12,10 +12,7 @@ use super::sandbox;
 use crate::process::{Server, built_binary};
 
 /// Where `scripts/previous-release` puts its programs, below the home directory.
-const PREVIOUS: &str = ".cache/neokv/releases/bd4e984";
-
-/// Options that the previous release does not know. Its programs are started without them.
-const NEW_OPTIONS: &[&str] = &["--format-level", "--hibernate-after", "--raft-log-retention"];
+const PREVIOUS: &str = ".cache/neokv/releases/668cd97";
 
 /// A member of a cluster, by its number in the order of first starts, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,12 +42,15 @@ pub enum Release {
 }
 
 impl Release {
+    /// The highest format level of the previous release.
+    pub const PREVIOUS_LEVEL: u32 = 4;
+
     /// The folder with the programs of the previous release, if `make previous-release` has run.
     pub fn previous_folder() -> Option<PathBuf> {
         Some(Path::new(&std::env::var_os("HOME")?).join(PREVIOUS)).filter(|it| it.is_dir())
     }
 
-    /// The command that starts a node at a place, and those of the arguments that it knows.
+    /// The command that starts a node at a place, and its arguments.
     pub(super) fn invocation<'a>(
         self,
         node: Node,
@@ -61,15 +61,11 @@ impl Release {
             Node::Meta(_) => "neometa",
             Node::Store(_) => "neostore",
         };
-        let mut arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
         let program = match Release::previous_folder().filter(|_| self == Release::Previous) {
-            Some(folder) => {
-                arguments.retain(|it| !NEW_OPTIONS.iter().any(|option| it.starts_with(option)));
-                folder.join(name)
-            }
+            Some(folder) => folder.join(name),
             None => built_binary(name)?,
         };
-        Ok((place.command(program.into()), arguments))
+        Ok((place.command(program.into()), arguments.iter().map(String::as_str).collect()))
     }
 }
 
@@ -107,8 +103,8 @@ impl Member {
             machine.iter().flat_map(Machine::environment).collect();
         let variables: Vec<(&str, &OsStr)> =
             variables.iter().map(|(name, value)| (*name, value.as_os_str())).collect();
-        let (command, known) = release.invocation(node, &place, &arguments)?;
-        let server = Server::member(command, &variables, &known, dir.as_deref())?;
+        let (command, words) = release.invocation(node, &place, &arguments)?;
+        let server = Server::member(command, &variables, &words, dir.as_deref())?;
         let (runs, is_replaced) = (true, false);
         Ok(Member { node, release, arguments, place, machine, address, server, runs, is_replaced })
     }
@@ -123,9 +119,9 @@ impl Member {
 
     /// Sets what the next start of its server runs.
     pub(super) fn prepare(&mut self, release: Release) -> io::Result<()> {
-        let (command, known) = release.invocation(self.node, &self.place, &self.arguments)?;
+        let (command, arguments) = release.invocation(self.node, &self.place, &self.arguments)?;
         self.server.set_command(command);
-        self.server.set_arguments(&known);
+        self.server.set_arguments(&arguments);
         Ok(())
     }
 

@@ -18,7 +18,7 @@ pub(super) fn start(network: &mut Network, options: &Options) -> io::Result<Vec<
     let mut arguments = members.collect::<io::Result<Vec<String>>>()?;
     arguments.push("--begin".to_owned());
     if options.release == Release::Previous {
-        arguments.push("--format-level=2".to_owned());
+        arguments.push(format!("--format-level={}", Release::PREVIOUS_LEVEL));
     }
     let start = |(number, place)| start_one(number, place, arguments.clone(), options);
     places.into_iter().enumerate().map(start).collect()

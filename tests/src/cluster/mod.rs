@@ -82,7 +82,7 @@ pub struct Options {
     pub store_launcher: Vec<OsString>,
     /// The certificates by which the meta servers are asked, if those arguments name any.
     pub tls: Option<TlsFiles>,
-    /// The release that its members run at first. [`Release::Previous`] implies format level 2.
+    /// The release that its members run at first. [`Release::Previous`] implies its format level.
     pub release: Release,
 }
 
