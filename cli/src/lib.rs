@@ -23,7 +23,8 @@
 //!
 //! # The modules
 //!
-//! Each module uses only those above it; a test of the workspace holds that.
+//! Each module uses only those above it; a test of the workspace holds that. All but
+//! [`environment`] are internal, and hidden from this documentation.
 //!
 //! | module | what it is |
 //! | --- | --- |
@@ -73,31 +74,53 @@
 //!
 //! It knows no internals of the Raft layer, so that it works on the directory of a dead node.
 
+#[doc(hidden)]
 pub mod args;
 mod backup;
+#[doc(hidden)]
 pub mod bytes_input;
+#[doc(hidden)]
 pub mod capture;
+#[doc(hidden)]
 pub mod cluster;
+#[doc(hidden)]
 pub mod code;
+#[doc(hidden)]
 pub mod command;
+#[doc(hidden)]
 pub mod completion;
 mod cut;
 mod deprecated;
 pub mod environment;
+#[doc(hidden)]
 pub mod error;
+#[doc(hidden)]
 pub mod guard;
+#[doc(hidden)]
 pub mod input;
+#[doc(hidden)]
 pub mod learn;
+#[doc(hidden)]
 pub mod load;
+#[doc(hidden)]
 pub mod output;
+#[doc(hidden)]
 pub mod playground;
+#[doc(hidden)]
 pub mod profile;
+#[doc(hidden)]
 pub mod recorded;
+#[doc(hidden)]
 pub mod redis;
+#[doc(hidden)]
 pub mod replay;
+#[doc(hidden)]
 pub mod survey;
+#[doc(hidden)]
 pub mod target;
+#[doc(hidden)]
 pub mod variables;
+#[doc(hidden)]
 pub mod watch;
 
 use std::ffi::OsString;
@@ -106,9 +129,12 @@ use std::process::ExitCode;
 
 use args::{Args, Command, Interactive, Raft};
 use clap::CommandFactory as _;
+#[doc(inline)]
 pub use code::Exit;
+#[doc(hidden)]
 pub use deprecated::*;
 pub use environment::Environment;
+#[doc(inline)]
 pub use error::CliError;
 use output::paint::Paints;
 

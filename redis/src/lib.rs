@@ -16,6 +16,9 @@
 //! [`error`], [`keyspace`], [`machine`], [`namespace`], [`number`] and [`stable_hash`] are those of
 //! [`neokv_commands`].
 //!
+//! To embed a server, load its options with [`config`] and open a [`node::Node`], as
+//! `examples/embedded.rs` does. The other modules are internal, and hidden from this documentation.
+//!
 //! # Modules
 //!
 //! A module uses only those above it in this list:
@@ -47,39 +50,68 @@
 //! [`Tx`](keyspace::Tx) or a [`Host`](host::Host). What a log entry does is a pure function of the
 //! state and the entry: no clock, no random source, no address of this process enters it.
 
+#[doc(hidden)]
 pub mod admin;
+#[doc(hidden)]
 pub mod cleaner;
+#[doc(hidden)]
 pub mod clients;
+#[doc(hidden)]
 pub mod clock;
+#[doc(hidden)]
 pub mod cluster;
+#[doc(hidden)]
 pub mod command;
 pub mod config;
+#[doc(hidden)]
 pub mod databases;
 mod deprecated;
+#[doc(hidden)]
 pub mod disk;
+#[doc(hidden)]
 pub mod evaluate;
+#[doc(hidden)]
 pub mod facts;
+#[doc(hidden)]
 pub mod host;
+#[doc(hidden)]
 pub mod identity;
+#[doc(hidden)]
 pub mod launch;
+#[doc(hidden)]
 pub mod metrics;
 pub mod node;
+#[doc(hidden)]
 pub mod notice;
+#[doc(hidden)]
 pub mod password;
+#[doc(hidden)]
 pub mod peers;
+#[doc(hidden)]
 pub mod process;
 pub mod programs;
+#[doc(hidden)]
 pub mod pubsub;
+#[doc(hidden)]
 pub mod quota;
+#[doc(hidden)]
 pub mod replay;
+#[doc(hidden)]
 pub mod schema;
+#[doc(hidden)]
 pub mod scripts;
+#[doc(hidden)]
 pub mod server;
+#[doc(hidden)]
 pub mod services;
+#[doc(hidden)]
 pub mod session;
+#[doc(hidden)]
 pub mod stats;
+#[doc(hidden)]
 pub mod topology;
 
+#[doc(hidden)]
 pub use neokv_commands::{error, keyspace, machine, namespace, number, stable_hash};
 
 #[cfg(test)]

@@ -15,7 +15,8 @@
 //!
 //! # The modules
 //!
-//! Each uses only those above it; a test of the workspace holds that.
+//! Each uses only those above it; a test of the workspace holds that. They are internal, and hidden
+//! from this documentation.
 //!
 //! | module | what it is |
 //! | --- | --- |
@@ -42,23 +43,33 @@
 
 mod args;
 mod content;
+#[doc(hidden)]
 pub mod export;
 mod findings;
 mod fuzzy;
 mod health;
 mod history;
+#[doc(hidden)]
 pub mod keymap;
 mod layout;
 mod menu;
+#[doc(hidden)]
 pub mod model;
+#[doc(hidden)]
 pub mod once;
+#[doc(hidden)]
 pub mod poll;
+#[doc(hidden)]
 pub mod query;
+#[doc(hidden)]
 pub mod screen;
 mod terminal;
 mod text;
+#[doc(hidden)]
 pub mod theme;
+#[doc(hidden)]
 pub mod update;
+#[doc(hidden)]
 pub mod view;
 
 use std::io::{self, IsTerminal as _, Write as _};
