@@ -85,6 +85,7 @@ Global options (run neoctl --help for the full list):
 #[command(
     name = "neoctl",
     version,
+    long_version = neokv_encoding::level::version(),
     before_help = EXAMPLES,
     after_help = AFTER,
     help_template = TEMPLATE,

@@ -50,6 +50,12 @@ pub const SHORT_RUNS: u32 = 4;
 #[doc(hidden)]
 pub const CORRECTIONS: u32 = 5;
 
+/// What `--version` prints after a program's name.
+#[doc(hidden)]
+pub fn version() -> String {
+    format!("{} (format levels {BASE} to {MAX})", env!("CARGO_PKG_VERSION"))
+}
+
 /// Whether this release reads and writes a level.
 pub fn is_supported(level: u32) -> bool {
     (BASE..=MAX).contains(&level)

@@ -44,7 +44,7 @@ const SECTIONS: [(&str, &str); 4] =
 /// NeoKV meta server: keeps the cluster's metadata and schedules replicas and leaders. Run three of
 /// them, on different machines.
 #[derive(Clone, Debug, Parser)]
-#[command(name = "neometa", version, max_term_width = 100)]
+#[command(name = "neometa", version, long_version = level::version(), max_term_width = 100)]
 pub struct Config {
     /// ID of this meta server. It must be one of the --member IDs
     #[arg(long, env = "NEOMETA_ID", value_name = "N", help_heading = CLUSTER)]
@@ -159,7 +159,7 @@ pub struct Config {
     )]
     pub labels: Vec<String>,
 
-    /// On-disk format level of a new cluster. 2 lets stores of the previous release join. For a
+    /// On-disk format level of a new cluster. 4 lets stores of the previous release join. For a
     /// running cluster, use `neoctl meta level`
     #[arg(
         long,

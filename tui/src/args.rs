@@ -29,6 +29,7 @@ Press ? for the keys, and q to quit.";
 #[command(
     name = "neotui",
     version,
+    long_version = neokv_encoding::level::version(),
     before_help = EXAMPLES,
     help_template = "{about}\n\n{before-help}{usage-heading} {usage}\n\n{all-args}",
     term_width = 80

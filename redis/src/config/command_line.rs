@@ -36,6 +36,7 @@ pub fn command(program: Program) -> Command {
     Command::new(program.name())
         .about(program.about())
         .version(env!("CARGO_PKG_VERSION"))
+        .long_version(neokv_encoding::level::version())
         .help_template("{about}\n\n{before-help}{usage-heading} {usage}\n\n{all-args}{after-help}")
         .before_help(program.examples())
         .after_help(AFTER)

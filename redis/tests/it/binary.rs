@@ -241,7 +241,7 @@ fn help_and_version_go_to_stdout() {
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
     assert!(stdout.contains("Examples:") && stdout.contains("NEOKV_PORT"), "{stdout}");
     let (code, stdout, _) = run(&["--version"], &[]);
-    assert_eq!((code, stdout), (Some(0), format!("neokv {}\n", env!("CARGO_PKG_VERSION"))));
+    assert_eq!((code, stdout), (Some(0), format!("neokv {}\n", neokv_encoding::level::version())));
 }
 
 #[test]

@@ -29,7 +29,9 @@ fn every_program_is_installed_with_its_manual_and_completions() {
     let read = |path: &str| std::fs::read_to_string(prefix.path().join(path)).unwrap();
     for name in ["neokv", "neostore", "neometa", "neoctl", "neotui"] {
         let program = prefix.path().join("bin").join(name);
-        assert!(run(Command::new(program).arg("--version")).starts_with(name));
+        let version = run(Command::new(program).arg("--version"));
+        let expected = format!("{name} {} (format levels 2 to 5)", env!("CARGO_PKG_VERSION"));
+        assert_eq!(version.trim_end(), expected);
         assert!(read(&format!("share/man/man1/{name}.1")).contains(r"\-\-dir"), "{name}");
         assert!(read(&format!("share/zsh/site-functions/_{name}")).starts_with("#compdef"));
         assert!(read(&format!("share/fish/vendor_completions.d/{name}.fish")).contains(name));
