@@ -12,7 +12,7 @@ fn read(file: &[u8]) -> Result<(), Error> {
     while let Some(record) = reader.next_record()? {
         let Record::Key(key) = record else { continue };
         let mut first = DumpBuilder::new(key.kind);
-        reader.elements(|element| {
+        reader.elements_lossy(|element| {
             first.push(element).expect("a decoded element can be encoded");
             Ok::<(), Error>(())
         })?;
@@ -27,7 +27,7 @@ fn read(file: &[u8]) -> Result<(), Error> {
 }
 
 fuzz_target!(|bytes: &[u8]| {
-    for header in [b"REDIS0012", b"VALKEY080"] {
+    for header in [b"REDIS0014", b"VALKEY080"] {
         let _refused = read(&[header, bytes].concat());
     }
 });

@@ -6,10 +6,10 @@ pub(crate) mod unsupported;
 use std::io::BufRead;
 
 use crate::error::Error;
-use crate::format::{VALKEY_VERSION, types};
+use crate::format::{REDIS_8_6_VERSION, REDIS_8_8_VERSION, VALKEY_VERSION, is_since, types};
 use crate::input::Input;
 use crate::packed::{Item, Items, Layout};
-use crate::value::{Element, Kind, Unsupported};
+use crate::value::{Difference, Element, Kind, Unsupported};
 
 /// The receiver of elements.
 pub(crate) type Visit<'v, E> = &'v mut dyn FnMut(Element<'_>) -> Result<(), E>;
@@ -17,6 +17,8 @@ pub(crate) type Visit<'v, E> = &'v mut dyn FnMut(Element<'_>) -> Result<(), E>;
 /// How the value that comes next is stored.
 pub(crate) struct Encoding {
     pub kind: Kind,
+    /// Whether a stream with a wrong length is corrupt, instead of being recounted.
+    pub checks_length: bool,
     container: Container,
 }
 
@@ -61,6 +63,15 @@ pub(crate) fn begin(
         types::STREAM_1 | types::STREAM_2 | types::STREAM_3 => {
             (Kind::Stream, Container::Stream(type_byte))
         }
+        types::STREAM_4 if is_since(version, REDIS_8_6_VERSION) => {
+            (Kind::Stream, Container::Stream(type_byte))
+        }
+        types::STREAM_5 if is_since(version, REDIS_8_8_VERSION) => {
+            (Kind::Stream, Container::Stream(type_byte))
+        }
+        types::ARRAY if is_since(version, REDIS_8_8_VERSION) => {
+            return unsupported::array(input).map(Err);
+        }
         types::MODULE => return Ok(Err(Unsupported::ModuleValue(unsupported::module(input)?))),
         types::HASH_EXPIRING_EARLY if version == VALKEY_VERSION => {
             return unsupported::valkey_hash(input).map(Err);
@@ -82,13 +93,22 @@ pub(crate) fn begin(
         }
         _ => return Err(Error::UnknownType(type_byte)),
     };
-    Ok(Ok(Encoding { kind, container }))
+    Ok(Ok(Encoding { kind, checks_length: false, container }))
 }
 
-/// Reads a value to its end.
+/// Fails if a part of a value was left out.
+pub(crate) fn require_whole(differences: Vec<Difference>) -> Result<(), Error> {
+    differences.into_iter().try_for_each(|difference| match difference {
+        Difference::LeftOut(what) => Err(Error::Unsupported(what)),
+        _ => Ok(()),
+    })
+}
+
+/// Reads a value to its end, and adds to `differences`.
 pub(crate) fn elements<E: From<Error>>(
     input: &mut Input<impl BufRead>,
     encoding: &Encoding,
+    differences: &mut Vec<Difference>,
     visit: Visit<'_, E>,
 ) -> Result<(), E> {
     let (mut first, mut second) = (Vec::new(), Vec::new());
@@ -117,7 +137,9 @@ pub(crate) fn elements<E: From<Error>>(
                 _ => Err(Error::Corrupt("unknown type of quicklist node").into()),
             }
         }),
-        Container::Stream(type_byte) => stream::elements(input, type_byte, visit),
+        Container::Stream(type_byte) => {
+            stream::elements(input, type_byte, encoding.checks_length, differences, visit)
+        }
     }
 }
 

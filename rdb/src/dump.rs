@@ -1,17 +1,18 @@
 //! The payloads of DUMP and RESTORE: one value, without its key and expiry.
 
 use crate::checksum::CRC;
-use crate::decode::{self, Encoding};
+use crate::decode::{self, Encoding, unsupported};
 use crate::encode::Encoder;
 use crate::error::Error;
-use crate::format::{VERSION, check_version};
+use crate::format::{REDIS_8_6_VERSION, VERSION, check_version, is_since, opcodes};
 use crate::input::Input;
-use crate::value::{Element, Kind, StreamInfo};
+use crate::value::{Difference, Element, Kind, StreamInfo};
 
 /// A payload whose version, checksum and type are good.
 pub struct Dump<'a> {
     encoding: Encoding,
     input: Input<&'a [u8]>,
+    differences: Vec<Difference>,
 }
 
 impl<'a> Dump<'a> {
@@ -21,16 +22,36 @@ impl<'a> Dump<'a> {
     /// # Errors
     /// [`Error::Checksum`] or [`Error::Version`] for a wrong footer, others for a wrong type.
     pub fn parse(payload: &'a [u8], limit: usize) -> Result<Dump<'a>, Error> {
+        Dump::open(payload, limit, false)
+    }
+
+    /// Like [`Dump::parse`], but accepts only what RESTORE does at format level 4: no version of
+    /// Redis above 12, and no stream with a wrong length.
+    #[doc(hidden)]
+    pub fn parse_at_level_4(payload: &'a [u8], limit: usize) -> Result<Dump<'a>, Error> {
+        Dump::open(payload, limit, true)
+    }
+
+    fn open(payload: &'a [u8], limit: usize, is_level_4: bool) -> Result<Dump<'a>, Error> {
         let (covered, checksum) = payload.split_last_chunk().ok_or(Error::Checksum)?;
         let (body, version) = covered.split_last_chunk().ok_or(Error::Checksum)?;
         if CRC.checksum(covered) != u64::from_le_bytes(*checksum) {
             return Err(Error::Checksum);
         }
         let version = check_version(u16::from_le_bytes(*version))?;
+        if is_level_4 && is_since(version, REDIS_8_6_VERSION) {
+            return Err(Error::Version(version));
+        }
         let mut input = Input { source: body, limit };
-        let type_byte = input.byte()?;
+        let (mut type_byte, mut differences) = (input.byte()?, Vec::new());
+        if type_byte == opcodes::KEY_METADATA && is_since(version, REDIS_8_6_VERSION) {
+            differences = unsupported::key_metadata(&mut input)?;
+            type_byte = input.byte()?;
+        }
         let encoding = decode::begin(&mut input, type_byte, version)?;
-        Ok(Dump { encoding: encoding.map_err(Error::Unsupported)?, input })
+        let mut encoding = encoding.map_err(Error::Unsupported)?;
+        encoding.checks_length = is_level_4;
+        Ok(Dump { encoding, input, differences })
     }
 
     /// The type of the value.
@@ -42,14 +63,25 @@ impl<'a> Dump<'a> {
     /// Hands `visit` the elements.
     ///
     /// # Errors
-    /// The value is corrupt, or `visit` fails.
+    /// The value is corrupt, a part of it is [unsupported](Error::Unsupported), or `visit` fails.
     pub fn elements<E: From<Error>>(
+        self,
+        visit: impl FnMut(Element<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
+        Ok(decode::require_whole(self.elements_lossy(visit)?)?)
+    }
+
+    /// Hands `visit` the elements, and returns how they differ from the stored value.
+    ///
+    /// # Errors
+    /// The value is corrupt, or `visit` fails.
+    pub fn elements_lossy<E: From<Error>>(
         mut self,
         mut visit: impl FnMut(Element<'_>) -> Result<(), E>,
-    ) -> Result<(), E> {
-        decode::elements(&mut self.input, &self.encoding, &mut visit)?;
+    ) -> Result<Vec<Difference>, E> {
+        decode::elements(&mut self.input, &self.encoding, &mut self.differences, &mut visit)?;
         if self.input.source.is_empty() {
-            return Ok(());
+            return Ok(self.differences);
         }
         Err(Error::Corrupt("more data follows the value").into())
     }

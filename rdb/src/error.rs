@@ -15,7 +15,7 @@ pub enum Error {
     #[error("not an RDB file: it does not begin with REDIS or VALKEY and a version")]
     NotRdb,
     /// The input was written by a newer server.
-    #[error("RDB version {0} is not supported; versions 1 to 12 and Valkey's 80 are")]
+    #[error("RDB version {0} is not supported; versions 1 to 14 and Valkey's 80 are")]
     Version(u16),
     /// The input ends early, or a length in it is false.
     #[error("the data is truncated, or a length in it is corrupt")]
@@ -32,7 +32,7 @@ pub enum Error {
     /// Something that must be in memory at once exceeds the limit, which is this many bytes.
     #[error("an element exceeds the limit of {0} bytes, or its length is corrupt")]
     TooLarge(usize),
-    /// A payload holds a value without elements. A file reports it as a record instead.
+    /// A value, or a part of one, has no elements. A file reports a whole value as a record.
     #[error("{0} is not supported")]
     Unsupported(Unsupported),
     /// The elements given to a writer do not match their value's type, size or order.

@@ -10,11 +10,20 @@ pub(crate) const MAGIC: &[u8] = b"REDIS0010";
 pub(crate) const VALKEY_VERSION: u16 = 80;
 /// Files end with a checksum from this version on.
 pub(crate) const CHECKSUM_VERSION: u16 = 5;
+/// Redis 8.6 adds idempotent producers to streams, and module metadata to keys.
+pub(crate) const REDIS_8_6_VERSION: u16 = 13;
+/// Redis 8.8 adds XNACK and arrays.
+pub(crate) const REDIS_8_8_VERSION: u16 = 14;
+
+/// Whether a version is this one of Redis, or a later one.
+pub(crate) fn is_since(version: u16, first: u16) -> bool {
+    (first..VALKEY_VERSION).contains(&version)
+}
 
 /// Refuses a version that may hold unknown encodings.
 pub(crate) fn check_version(version: u16) -> Result<u16> {
     match version {
-        1..=12 | VALKEY_VERSION => Ok(version),
+        1..=REDIS_8_8_VERSION | VALKEY_VERSION => Ok(version),
         _ => Err(Error::Version(version)),
     }
 }
@@ -50,10 +59,17 @@ pub(crate) mod types {
     /// From here on, the earliest expiry precedes the fields.
     pub const HASH_EXPIRING: u8 = 24;
     pub const HASH_LISTPACK_EXPIRING: u8 = 25;
+    /// Adds the state of idempotent producers.
+    pub const STREAM_4: u8 = 26;
+    /// Adds the pending entries that XNACK has released.
+    pub const STREAM_5: u8 = 27;
+    pub const ARRAY: u8 = 28;
 }
 
 /// The bytes that introduce something other than a key.
 pub(crate) mod opcodes {
+    /// Precedes the type byte, in a payload too. Valkey gives this number another meaning.
+    pub const KEY_METADATA: u8 = 243;
     pub const SLOT_INFO: u8 = 244;
     pub const FUNCTIONS: u8 = 245;
     pub const MODULE_AUX: u8 = 247;

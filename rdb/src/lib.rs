@@ -28,7 +28,7 @@
 //! # Ok::<(), Error>(())
 //! ```
 //!
-//! It reads RDB versions 1 to 12 (Redis up to 7.4, Valkey up to 8) and 80 (Valkey 9), and writes
+//! It reads RDB versions 1 to 14 (Redis up to 8.8, Valkey up to 8) and 80 (Valkey 9), and writes
 //! version 10, which Redis 7.0 and everything later loads.
 //!
 //! # Limits
@@ -43,7 +43,7 @@
 //!
 //! A string value has no limit, because it arrives in parts. Repeated fields and members are not
 //! detected, as that takes memory for the whole key. What has no [`Element`] is reported as
-//! [`Unsupported`].
+//! [`Unsupported`], and a value that is repaired or lacks a part as a [`Difference`].
 //!
 //! RESTORE decodes payloads during apply. A change to what [`Dump`] accepts or yields therefore
 //! needs a new format level.
@@ -80,5 +80,7 @@ mod writer;
 pub use dump::{Dump, DumpBuilder};
 pub use error::Error;
 pub use reader::{Reader, Record};
-pub use value::{Consumer, Element, Group, Id, Key, Kind, Pending, StreamInfo, Unsupported};
+pub use value::{
+    Consumer, Difference, Element, Group, Id, Key, Kind, Pending, StreamInfo, Unsupported,
+};
 pub use writer::Writer;

@@ -5,9 +5,11 @@ use std::io::Read;
 use crate::checksum::Checksummed;
 use crate::decode::{self, Encoding, unsupported};
 use crate::error::Error;
-use crate::format::{CHECKSUM_VERSION, VALKEY_VERSION, check_version, opcodes};
+use crate::format::{
+    CHECKSUM_VERSION, REDIS_8_6_VERSION, VALKEY_VERSION, check_version, is_since, opcodes,
+};
 use crate::input::Input;
-use crate::value::{Element, Key, Unsupported};
+use crate::value::{Difference, Element, Key, Unsupported};
 
 /// Length of the random mark that ends a transfer to a replica.
 const MARK_BYTES: usize = 40;
@@ -32,8 +34,9 @@ pub struct Reader<R> {
     input: Input<Checksummed<R>>,
     version: u16,
     database: u64,
-    /// The encoding of the value that comes next, if one does.
-    value: Option<Encoding>,
+    /// The encoding of the value that comes next, if one does, and the metadata of its key.
+    value: Option<(Encoding, Vec<Difference>)>,
+    is_aof_base: bool,
     has_ended: bool,
 }
 
@@ -52,12 +55,25 @@ impl<R: Read> Reader<R> {
         if valkey.is_some() != (version == VALKEY_VERSION) {
             return Err(Error::NotRdb);
         }
-        Ok(Reader { input, version, database: 0, value: None, has_ended: false })
+        Ok(Reader {
+            input,
+            version,
+            database: 0,
+            value: None,
+            is_aof_base: false,
+            has_ended: false,
+        })
     }
 
     /// The RDB version of the file.
     pub fn version(&self) -> u16 {
         self.version
+    }
+
+    /// Whether the file says that it is the base or preamble of an append-only file, whose later
+    /// writes it lacks. Known once [`Reader::next_record`] has been called.
+    pub fn is_aof_base(&self) -> bool {
+        self.is_aof_base
     }
 
     /// How many bytes have been decoded.
@@ -71,8 +87,8 @@ impl<R: Read> Reader<R> {
     /// # Errors
     /// The input is corrupt, truncated or unreadable.
     pub fn next_record(&mut self) -> Result<Option<Record>, Error> {
-        self.elements(|_| Ok::<(), Error>(()))?;
-        let mut expire_ms = None;
+        self.elements_lossy(|_| Ok::<(), Error>(()))?;
+        let (mut expire_ms, mut metadata) = (None, Vec::new());
         while !self.has_ended {
             let input = &mut self.input;
             match input.byte()? {
@@ -83,7 +99,10 @@ impl<R: Read> Reader<R> {
                     let seconds = u64::try_from(i32::from_le_bytes(input.array()?)).unwrap_or(0);
                     expire_ms = Some(seconds.saturating_mul(1000));
                 }
-                opcodes::AUX => (0..2).try_for_each(|_| input.skip_string())?,
+                opcodes::AUX => self.aux()?,
+                opcodes::KEY_METADATA if is_since(self.version, REDIS_8_6_VERSION) => {
+                    metadata = unsupported::key_metadata(input)?;
+                }
                 opcodes::RESIZE => (0..2).try_for_each(|_| input.length().map(drop))?,
                 opcodes::SLOT_INFO => (0..3).try_for_each(|_| input.length().map(drop))?,
                 opcodes::IDLE => input.length().map(drop)?,
@@ -97,7 +116,7 @@ impl<R: Read> Reader<R> {
                     return Ok(Some(Record::Unsupported { what, key: None }));
                 }
                 opcode @ 0x80.. => return Err(Error::UnknownType(opcode)),
-                type_byte => return self.key(type_byte, expire_ms).map(Some),
+                type_byte => return self.key(type_byte, expire_ms, metadata).map(Some),
             }
         }
         Ok(None)
@@ -106,13 +125,27 @@ impl<R: Read> Reader<R> {
     /// Hands `visit` the elements of the key that was returned last. A collection may have none.
     ///
     /// # Errors
-    /// The input is corrupt, truncated or unreadable, or `visit` fails.
+    /// The input is corrupt, truncated or unreadable, a part of the value is
+    /// [unsupported](Error::Unsupported), or `visit` fails.
     pub fn elements<E: From<Error>>(
         &mut self,
-        mut visit: impl FnMut(Element<'_>) -> Result<(), E>,
+        visit: impl FnMut(Element<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let Some(encoding) = self.value.take() else { return Ok(()) };
-        decode::elements(&mut self.input, &encoding, &mut visit)
+        Ok(decode::require_whole(self.elements_lossy(visit)?)?)
+    }
+
+    /// Like [`Reader::elements`], but returns how the elements differ from the stored value, so an
+    /// unsupported part is no error.
+    ///
+    /// # Errors
+    /// The input is corrupt, truncated or unreadable, or `visit` fails.
+    pub fn elements_lossy<E: From<Error>>(
+        &mut self,
+        mut visit: impl FnMut(Element<'_>) -> Result<(), E>,
+    ) -> Result<Vec<Difference>, E> {
+        let Some((encoding, mut differences)) = self.value.take() else { return Ok(Vec::new()) };
+        decode::elements(&mut self.input, &encoding, &mut differences, &mut visit)?;
+        Ok(differences)
     }
 
     /// Checks that the input ends after the last record. Only the mark that `redis-cli --rdb -`
@@ -130,11 +163,36 @@ impl<R: Read> Reader<R> {
         Err(Error::Corrupt("more data follows the checksum, as in an append-only file"))
     }
 
-    fn key(&mut self, type_byte: u8, expire_ms: Option<u64>) -> Result<Record, Error> {
+    /// Reads a name and a value that describe the file. Either may have any length.
+    fn aux(&mut self) -> Result<(), Error> {
+        // Redis 7.0 renamed the field.
+        let is_flag = self.is_one_of(&[b"aof-base", b"aof-preamble"])?;
+        let is_set = self.is_one_of(&[b"1"])?;
+        self.is_aof_base |= is_flag && is_set;
+        Ok(())
+    }
+
+    /// Skips a string, and returns whether it is one of these short ones.
+    fn is_one_of(&mut self, strings: &[&[u8]]) -> Result<bool, Error> {
+        let mut is_found = None;
+        self.input.string_parts(|part| {
+            is_found.get_or_insert_with(|| strings.contains(&part));
+            Ok::<(), Error>(())
+        })?;
+        Ok(is_found == Some(true))
+    }
+
+    fn key(
+        &mut self,
+        type_byte: u8,
+        expire_ms: Option<u64>,
+        metadata: Vec<Difference>,
+    ) -> Result<Record, Error> {
         let (database, name) = (self.database, self.input.string()?);
         Ok(match decode::begin(&mut self.input, type_byte, self.version)? {
             Ok(encoding) => {
-                let kind = self.value.insert(encoding).kind;
+                let kind = encoding.kind;
+                self.value = Some((encoding, metadata));
                 Record::Key(Key { database, name, expire_ms, kind })
             }
             Err(what) => Record::Unsupported { what, key: Some((database, name)) },

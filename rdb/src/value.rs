@@ -146,6 +146,13 @@ pub enum Unsupported {
     Functions(String),
     /// A hash in which fields have their own expiry.
     FieldExpiry,
+    /// A value of the array type of Redis 8.8.
+    Array,
+    /// The part of a stream that detects repeated `XADD … IDMP`: the ids that it remembers, or
+    /// settings other than the defaults of Redis.
+    IdempotentProducers,
+    /// What a module has attached to a key, under the class with this name.
+    KeyMetadata(String),
 }
 
 impl fmt::Display for Unsupported {
@@ -155,6 +162,44 @@ impl fmt::Display for Unsupported {
             Unsupported::ModuleData(name) => write!(f, "auxiliary data of module type {name}"),
             Unsupported::Functions(name) => write!(f, "function library {name}"),
             Unsupported::FieldExpiry => f.write_str("a hash with field expiry"),
+            Unsupported::Array => f.write_str("a value of type array"),
+            Unsupported::IdempotentProducers => {
+                f.write_str("the idempotent producer state (IDMP) of a stream")
+            }
+            Unsupported::KeyMetadata(name) => write!(f, "key metadata of module class {name}"),
+        }
+    }
+}
+
+/// A way in which the elements of a value differ from what was stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Difference {
+    /// This part of the value has no elements.
+    LeftOut(Unsupported),
+    /// The stored length of a stream is not the number of its entries.
+    Recounted {
+        /// The length that was stored.
+        stored: u64,
+        /// The number of entries.
+        counted: u64,
+    },
+    /// This many pending entries had no owner, because XNACK had released them. They belong to a
+    /// consumer with an empty name, which is how Redis lists them, and can be claimed at once.
+    Released(u64),
+}
+
+impl fmt::Display for Difference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Difference::LeftOut(what) => write!(f, "{what} is left out"),
+            Difference::Recounted { stored, counted } => {
+                write!(f, "the stored stream length is {stored}; corrected to {counted}")
+            }
+            Difference::Released(count) => write!(
+                f,
+                "pending entries released by XNACK ({count}) now belong to the consumer \"\""
+            ),
         }
     }
 }

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use neokv_encoding::metadata::DataType;
 use neokv_encoding::stream::{self, Id, State, Subkey};
-use neokv_encoding::{double, key};
+use neokv_encoding::{double, key, level};
 use neokv_rdb::{Dump, Element, Group, Kind};
 
 use super::{Collection, MAX_STRING, Tx};
@@ -36,7 +36,11 @@ fn bad_format() -> CommandError {
 impl Tx<'_> {
     /// Checks a payload, whose elements may each take half of what the command may write.
     pub(crate) fn open_dump<'p>(&self, payload: &'p [u8]) -> Result<Dump<'p>, CommandError> {
-        Ok(Dump::parse(payload, usize::try_from(self.left() / 2).unwrap_or(usize::MAX))?)
+        let limit = usize::try_from(self.left() / 2).unwrap_or(usize::MAX);
+        if self.level() < level::CORRECTIONS {
+            return Ok(Dump::parse_at_level_4(payload, limit)?);
+        }
+        Ok(Dump::parse(payload, limit)?)
     }
 
     /// Stores a payload under `key`, with an expiry that is 0 or in the future. It replaces what is

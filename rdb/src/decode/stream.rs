@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! stream  count · (base id · node)* · length · last id · [first id · max deleted id · added] ·
-//!         count · group*
+//!         count · group* · [idmp]
 //! node    a listpack: live · deleted · count · field* · 0 · entry*
 //! entry   flags · ms offset · seq offset · (value* | count · (field · value)*) · items before
 //! group   name · last id · [entries read] · count · (id · time · deliveries)* ·
-//!         count · (name · seen time · [active time] · count · id*)*
+//!         count · (name · seen time · [active time] · count · id*)* · [count · released id*]
+//! idmp    seconds · size · count · (producer · count · (token · id)*)* · added · duplicates
 //! ```
 
 use std::collections::BTreeSet;
@@ -17,7 +18,7 @@ use crate::error::Error;
 use crate::format::{ENTRY_DELETED, ENTRY_SAME_FIELDS, types};
 use crate::input::Input;
 use crate::packed::{Item, Items, Layout};
-use crate::value::{Consumer, Element, Group, Id, Pending, StreamInfo};
+use crate::value::{Consumer, Difference, Element, Group, Id, Pending, StreamInfo, Unsupported};
 
 /// Memory that each field and value of an entry counts as, besides its bytes.
 const WORD_BYTES: u64 = 32;
@@ -25,6 +26,8 @@ const WORD_BYTES: u64 = 32;
 const MEMBER_BYTES: u64 = 64;
 /// The owner of a pending entry that no consumer has listed yet.
 const NO_OWNER: usize = usize::MAX;
+/// The defaults of `stream-idmp-duration` and `stream-idmp-maxsize`, which every stream stores.
+const IDMP_DEFAULTS: (u64, u64) = (100, 100);
 
 const MALFORMED: Error = Error::Corrupt("malformed stream node");
 const INCONSISTENT: Error = Error::Corrupt("the consumers and pending entries of a group disagree");
@@ -40,6 +43,8 @@ struct Seen {
 pub(super) fn elements<E: From<Error>>(
     input: &mut Input<impl BufRead>,
     type_byte: u8,
+    checks_length: bool,
+    differences: &mut Vec<Difference>,
     visit: Visit<'_, E>,
 ) -> Result<(), E> {
     let (mut seen, mut buffer) = (Seen::default(), Vec::new());
@@ -49,23 +54,49 @@ pub(super) fn elements<E: From<Error>>(
         node(input, Id::from_bytes(base), items, &mut seen, visit)?;
     }
     let (length, last_id) = (input.length()?, id(input)?);
-    if length != seen.count || last_id < seen.last {
+    if (checks_length && length != seen.count) || last_id < seen.last {
         return Err(Error::Corrupt("the length or last id of a stream is wrong").into());
     }
-    let mut info = StreamInfo { last_id, entries_added: length, ..StreamInfo::default() };
+    if length != seen.count {
+        differences.push(Difference::Recounted { stored: length, counted: seen.count });
+    }
+    let mut info = StreamInfo { last_id, entries_added: seen.count, ..StreamInfo::default() };
     if type_byte != types::STREAM_1 {
         let _first_id = id(input)?;
         (info.max_deleted, info.entries_added) = (id(input)?, input.length()?);
     }
     info.groups = input.length()?;
     visit(Element::Stream(info))?;
-    (0..info.groups).try_for_each(|_| {
-        let mut group = group(input, type_byte)?;
+    let mut released = 0;
+    for _ in 0..info.groups {
+        let mut group = group(input, type_byte, &mut released)?;
         if type_byte == types::STREAM_1 {
             group.entries_read = position(group.last_delivered, &seen, last_id);
         }
-        visit(Element::Group(&group))
-    })
+        visit(Element::Group(&group))?;
+    }
+    if released > 0 {
+        differences.push(Difference::Released(released));
+    }
+    if type_byte >= types::STREAM_4 && skip_idmp(input)? {
+        differences.push(Difference::LeftOut(Unsupported::IdempotentProducers));
+    }
+    Ok(())
+}
+
+/// Skips the state of idempotent producers, and returns whether it is in use.
+fn skip_idmp(input: &mut Input<impl BufRead>) -> Result<bool, Error> {
+    let mut is_used = (input.length()?, input.length()?) != IDMP_DEFAULTS;
+    for _ in 0..input.length()? {
+        input.skip_string()?;
+        for _ in 0..input.length()? {
+            input.skip_string()?;
+            id(input)?;
+            is_used = true;
+        }
+    }
+    let (_added, _duplicates) = (input.length()?, input.length()?);
+    Ok(is_used)
 }
 
 fn node<E: From<Error>>(
@@ -133,7 +164,12 @@ fn position(id: Id, seen: &Seen, last_id: Id) -> Option<u64> {
     (id <= seen.first).then_some(u64::from(id == seen.first))
 }
 
-fn group(input: &mut Input<impl BufRead>, type_byte: u8) -> Result<Group, Error> {
+/// Reads a group, and adds its pending entries without an owner to `released`.
+fn group(
+    input: &mut Input<impl BufRead>,
+    type_byte: u8,
+    released: &mut u64,
+) -> Result<Group, Error> {
     let mut group = Group { name: input.string()?, last_delivered: id(input)?, ..Group::default() };
     if type_byte != types::STREAM_1 {
         group.entries_read = Some(input.length()?).filter(|read| *read != u64::MAX);
@@ -153,17 +189,19 @@ fn group(input: &mut Input<impl BufRead>, type_byte: u8) -> Result<Group, Error>
         let consumer = Consumer { name: input.string()?, seen_ms: input.time()? };
         bytes = bytes.saturating_add(MEMBER_BYTES).saturating_add(consumer.name.len() as u64);
         input.check(bytes)?;
-        if type_byte == types::STREAM_3 {
+        if type_byte >= types::STREAM_3 {
             let _active_ms = input.time()?;
         }
-        for _ in 0..input.length()? {
-            let id = Id::from_bytes(input.array()?);
-            let at = group.pending.binary_search_by_key(&id, |pending| pending.id).ok();
-            let pending = at.and_then(|at| group.pending.get_mut(at));
-            let pending = pending.filter(|it| it.consumer == NO_OWNER).ok_or(INCONSISTENT)?;
-            pending.consumer = group.consumers.len();
-        }
+        assign(input, &mut group.pending, group.consumers.len())?;
         group.consumers.push(consumer);
+    }
+    if type_byte >= types::STREAM_5 {
+        let unnamed = group.consumers.iter().position(|consumer| consumer.name.is_empty());
+        let count = assign(input, &mut group.pending, unnamed.unwrap_or(group.consumers.len()))?;
+        if count > 0 && unnamed.is_none() {
+            group.consumers.push(Consumer::default());
+        }
+        *released = released.saturating_add(count);
     }
     let names: BTreeSet<&[u8]> = group.consumers.iter().map(|it| &it.name[..]).collect();
     if names.len() < group.consumers.len() || group.pending.iter().any(|it| it.consumer == NO_OWNER)
@@ -171,4 +209,20 @@ fn group(input: &mut Input<impl BufRead>, type_byte: u8) -> Result<Group, Error>
         return Err(INCONSISTENT);
     }
     Ok(group)
+}
+
+/// Reads a list of ids, gives those pending entries to `owner`, and returns their number.
+fn assign(
+    input: &mut Input<impl BufRead>,
+    pending: &mut [Pending],
+    owner: usize,
+) -> Result<u64, Error> {
+    let count = input.length()?;
+    for _ in 0..count {
+        let id = Id::from_bytes(input.array()?);
+        let at = pending.binary_search_by_key(&id, |entry| entry.id).ok();
+        let entry = at.and_then(|at| pending.get_mut(at));
+        entry.filter(|entry| entry.consumer == NO_OWNER).ok_or(INCONSISTENT)?.consumer = owner;
+    }
+    Ok(count)
 }

@@ -2,7 +2,8 @@
 
 use neokv_rdb::Error;
 
-use crate::encodings::records;
+use crate::encodings::{NODE, records};
+use crate::redis_8::REDIS_8_8;
 use crate::round_trip::random_file;
 use crate::support::{file, read};
 
@@ -12,9 +13,10 @@ fn every_encoding() -> Vec<u8> {
 
 #[test]
 fn truncation_at_every_offset_is_refused() {
-    let whole = every_encoding();
-    for length in 0..whole.len() {
-        assert!(matches!(read(&whole[..length]), Err(Error::Truncated)), "{length}");
+    for whole in [&every_encoding(), REDIS_8_8] {
+        for length in 0..whole.len() {
+            assert!(matches!(read(&whole[..length]), Err(Error::Truncated)), "{length}");
+        }
     }
 }
 
@@ -30,8 +32,8 @@ fn every_changed_byte_is_refused() {
 
 #[test]
 fn random_damage_without_a_checksum_never_panics() {
-    let (whole, mut random) = (every_encoding(), fastrand::Rng::with_seed(1));
-    for _ in 0..20_000 {
+    let (files, mut random) = ([every_encoding(), REDIS_8_8.to_vec()], fastrand::Rng::with_seed(1));
+    for whole in files.iter().cycle().take(30_000) {
         let mut changed = whole.clone();
         for _ in 0..random.usize(1..4) {
             let byte = random.u8(..);
@@ -63,7 +65,8 @@ fn false_lengths_and_broken_rules_are_named() {
         ("0b 016b 08 02000000 ffffffff".into(), "intset"),
         ("0b 016b 08 00000000 01000000".into(), "intset"),
         ("05 016b 01 0161 000000000000f87f".into(), "not a number"),
-        ("13 016b 00 01 0000".into(), "length or last id"),
+        (format!("13 016b {NODE} 02 0200"), "length or last id"),
+        ("1a 016b".into(), "unknown type or opcode 26"),
         (format!("{group} {huge}"), "exceeds the limit"),
         (format!("{group} {pending} 00"), "disagree"),
         (format!("{group} 00 01 0163 0000000000000000 01 {id}"), "disagree"),
@@ -83,7 +86,7 @@ fn the_header_and_the_end_are_checked() {
     for header in ["REDIS00x9", "VALKEY012", "REDIS0080", "*1\r\n$4\r\nPING"] {
         assert!(matches!(read(header.as_bytes()), Err(Error::NotRdb)), "{header}");
     }
-    assert!(matches!(read(b"REDIS0013"), Err(Error::Version(13))));
+    assert!(matches!(read(b"REDIS0015"), Err(Error::Version(15))));
     assert!(read(b"REDIS0004\xff").is_ok());
     assert!(read(&[file(""), vec![b'e'; 40]].concat()).is_ok());
 }

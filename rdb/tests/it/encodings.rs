@@ -1,13 +1,13 @@
 //! Exact bytes of every encoding. Those named after a server are what it made of our own data.
 
-use neokv_rdb::{Dump, DumpBuilder, Element, Error, Id, Key, Kind, StreamInfo, Writer};
+use neokv_rdb::{Dump, DumpBuilder, Element, Error, Id, Key, Kind, Reader, StreamInfo, Writer};
 
 use crate::support::{LIMIT, bytes, file, read};
 
 /// The node of a stream with the entries 1-1 and 3-0, and a deleted one between them.
-const NODE: &str = "01 10 00000000000000010000000000000001 39 39000000 1600 0201 0101 0101 816602 \
-    0001 0201 0001 0001 817602 0401 0301 0101 dfff02 817702 0401 0001 0201 dfff02 0101 816702 0701 \
-    0601 ff";
+pub const NODE: &str = "01 10 00000000000000010000000000000001 39 39000000 1600 0201 0101 0101 \
+    816602 0001 0201 0001 0001 817602 0401 0301 0101 dfff02 817702 0401 0001 0201 dfff02 0101 \
+    816702 0701 0601 ff";
 const PENDING: &str = "01 00000000000000010000000000000001 0500000000000000 02 01 0163";
 const OWNED: &str = "01 00000000000000010000000000000001";
 const SEEN: &str = "64da35b3a2010000";
@@ -93,6 +93,31 @@ fn opcodes_apply_to_the_following_key_or_are_reported() {
     let keys = ["3/a@5 String ", "3/b String ", "3/c@2000 String ", "3/d@0 String "];
     let others = ["function library lib", "auxiliary data of module type ReJSON-RL"];
     assert_eq!(read(&file(&records)).unwrap(), [&keys[..], &others].concat());
+}
+
+#[test]
+fn a_stream_with_a_wrong_length_is_recounted() {
+    for stored in [0, 9] {
+        let expected = format!(
+            "0/k Stream 1-1:f,v 3-0:g,7 last=3 deleted=0 added=2 \
+             (the stored stream length is {stored}; corrected to 2)"
+        );
+        assert_eq!(read(&file(&format!("0f 016b {NODE} 0{stored} 0300 00"))).unwrap(), [expected]);
+    }
+}
+
+#[test]
+fn the_base_of_an_append_only_file_is_recognised() {
+    for (name, value, expected) in [
+        ("aof-base", "c001", true),
+        ("aof-preamble", "c001", true),
+        ("aof-base", "c000", false),
+        ("repl-stream-db", "c001", false),
+    ] {
+        let file = file(&format!("fa {:02x} {} {value}", name.len(), hex::encode(name)));
+        let mut reader = Reader::new(&file[..], LIMIT).unwrap();
+        assert_eq!((reader.next_record().unwrap(), reader.is_aof_base()), (None, expected));
+    }
 }
 
 #[test]

@@ -5,6 +5,8 @@ mod damage;
 #[cfg(test)]
 mod encodings;
 #[cfg(test)]
+mod redis_8;
+#[cfg(test)]
 mod round_trip;
 #[cfg(test)]
 mod support;

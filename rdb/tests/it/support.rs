@@ -49,11 +49,11 @@ pub fn read(file: &[u8]) -> Result<Vec<String>, Error> {
                 format!("{database}/{} {what}", name.escape_ascii())
             }
         };
-        reader.elements(|element| {
+        let differences = reader.elements_lossy(|element| {
             line = format!("{line} {}", show(element));
             Ok::<(), Error>(())
         })?;
-        lines.push(line);
+        lines.push(differences.iter().fold(line, |line, it| format!("{line} ({it})")));
     }
     reader.expect_end().map(|()| lines)
 }

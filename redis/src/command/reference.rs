@@ -84,7 +84,8 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ("dump", "Payloads have RDB version 10 and are not compressed, so their bytes differ."),
     (
         "restore",
-        "Accepts RDB versions up to 12 and Valkey's 80, but no module values or hash field expiry. \
+        "Accepts RDB versions up to 14 (12 below format level 5) and Valkey's 80, but no \
+         [unsupported data](migrate.md#unsupported-and-converted-data). \
          `IDLETIME` and `FREQ` have no effect. `APPEND offset` adds the payload to an existing \
          value of that size, and does nothing if the value is already larger.",
     ),

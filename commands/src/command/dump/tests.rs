@@ -87,3 +87,70 @@ fn a_piece_is_appended_once_and_only_in_its_place() {
     }
     bench.check(&[("XLEN x", "2"), ("XADD x 2-* f v", "\"2-1\"")]);
 }
+
+/// Payloads of Redis 8.6.2 and 8.8.0.
+const STRING_13: &str = "000268690d000dc2165b89846cd4";
+const STRING_14: &str = "000268690e00dd304797dd020f65";
+const TAGGED: &str = "f30118b5af4d020500000268690e0040c2814d8f86ede2";
+const ARRAY: &str = "1c02010100030178010301790e0021b8c0770b60db3e";
+const IDMP: &str = "1a0110000001a2b6f8f3d400000000000000001d1d0000000a00010100010101816602000102010\
+    00100018176020401ff0181000001a2b6f8f3d40081000001a2b6f8f3d40000000100406440640101700101618100\
+    0001a2b6f8f3d40001010d00404948b85919d77a";
+/// After `XNACK k g FATAL` for 1-1, and `XNACK k g FAIL` for 2-0.
+const RELEASED: &str = "\
+    1b01100000000000000001000000000000000129290000000f000201000101018166020001020100010001817602\
+    040102010101dfff028177020401ff02020001010000020101670200020200000000000000010000000000000001\
+    0000000000000000817fffffffffffffff0000000000000002000000000000000000000000000000000101016320\
+    f4f8b6a201000020f4f8b6a201000000020000000000000002000000000000000000000000000000010000000000\
+    000001406440640000000e008365c2ae6a031b7b";
+/// A stream of one entry with a stored length of 3, which Redis 7.0 restores and dumps.
+const MISCOUNTED: &str = "\
+    130110000000000000000100000000000000011d1d0000000a000101000101018166020001020100010001817602\
+    0401ff0301010101000001000a00330f9d312875e699";
+
+fn restore_hex(bench: &mut Bench, digits: &str) -> String {
+    let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
+    run(bench, "RESTORE k 0 P REPLACE", &(0..digits.len()).step_by(2).map(byte).collect::<Vec<_>>())
+}
+
+#[test]
+fn payloads_of_redis_8_are_restored_or_refused_by_name() {
+    let mut bench = Bench::new();
+    for string in [STRING_13, STRING_14] {
+        assert_eq!(restore_hex(&mut bench, string), "OK");
+    }
+    for (payload, name) in [(TAGGED, "class Ta_1"), (ARRAY, "type array"), (IDMP, "IDMP")] {
+        let refused = restore_hex(&mut bench, payload);
+        assert!(refused.starts_with("ERR Bad data format") && refused.contains(name), "{refused}");
+    }
+    bench.check(&[("GET k", "\"hi\"")]);
+    assert_eq!(restore_hex(&mut bench, MISCOUNTED), "OK");
+    bench.check(&[("XLEN k", "1")]);
+}
+
+#[test]
+fn released_entries_can_be_claimed_at_once() {
+    let mut bench = Bench::new();
+    assert_eq!(restore_hex(&mut bench, RELEASED), "OK");
+    bench.run("XAUTOCLAIM k g d 3600000 0");
+    let claimed = r#"[["1-1", "d", 0, 9223372036854775807], ["2-0", "d", 0, 2]]"#;
+    bench.check(&[("XPENDING k g - + 9", claimed)]);
+    bench.run("XREADGROUP GROUP g d STREAMS k 0");
+    bench.check(&[("XPENDING k g - + 1", r#"[["1-1", "d", 0, 9223372036854775807]]"#)]);
+
+    bench.level = neokv_encoding::level::APPLICATIONS;
+    bench.run("XCLAIM k g d 0 1-1");
+    bench.check(&[("XPENDING k g - + 1", r#"[["1-1", "d", 0, -9223372036854775808]]"#)]);
+}
+
+#[test]
+fn level_4_refuses_what_its_release_refuses() {
+    let mut bench = Bench::new();
+    bench.level = neokv_encoding::level::APPLICATIONS;
+    for payload in [STRING_13, STRING_14, TAGGED, ARRAY, IDMP, RELEASED] {
+        let refused = restore_hex(&mut bench, payload);
+        assert_eq!(refused, "ERR DUMP payload version or checksum are wrong");
+    }
+    assert_eq!(restore_hex(&mut bench, MISCOUNTED), "ERR Bad data format");
+    bench.check(&[("DBSIZE", "0")]);
+}

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use neokv_encoding::key::prefix_end;
+use neokv_encoding::level;
 use neokv_encoding::stream::{Consumer, Group, Id, Pending, Subkey};
 use neokv_engine::Direction;
 
@@ -17,6 +18,13 @@ use crate::keyspace::{Collection, ReplyLimit, Tx, View};
 
 /// How many pending entries are held in memory while all of them are released.
 const PAGE: usize = 100;
+
+/// The next delivery count. It stops at `i64::MAX`, with which `XNACK … FATAL` of Redis marks an
+/// entry, because a greater one would be reported as negative.
+pub(super) fn one_more_delivery(tx: &Tx<'_>, deliveries: u64) -> u64 {
+    let is_maximum = deliveries == i64::MAX.cast_unsigned() && tx.level() >= level::CORRECTIONS;
+    deliveries.wrapping_add(u64::from(!is_maximum))
+}
 
 /// A group. Changes to `row` and to its consumers are stored by [`OpenGroup::save`].
 pub(super) struct OpenGroup<'a> {

@@ -5,7 +5,7 @@ use neokv_encoding::stream::{Id, Pending};
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
-use super::open_group::OpenGroup;
+use super::open_group::{OpenGroup, one_more_delivery};
 use super::open_stream::{INCONSISTENT, OpenStream, counted_id, entry_reply, id_reply};
 use super::parse::{self, Ids, at_least_zero, integer_or, refusal};
 use crate::command::args::{self, is};
@@ -170,7 +170,8 @@ impl<'a> Claim<'a> {
         id: Id,
         old: Option<&Pending>,
     ) -> CommandResult {
-        let counted = old.map_or(1, |old| old.deliveries).wrapping_add(u64::from(!self.just_id));
+        let before = old.map_or(1, |old| old.deliveries);
+        let counted = if self.just_id { before } else { one_more_delivery(tx, before) };
         let new = Pending {
             delivered_ms: self.delivered_ms,
             deliveries: self.deliveries.unwrap_or(counted),

@@ -8,7 +8,7 @@ use neokv_encoding::stream::{Id, Pending};
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
-use super::open_group::OpenGroup;
+use super::open_group::{OpenGroup, one_more_delivery};
 use super::open_stream::{INCONSISTENT, OpenStream, counted_id, entry_reply};
 use super::parse::{self, refusal};
 use crate::command::args::{self, is};
@@ -274,7 +274,7 @@ impl Delivery<'_> {
             Ok((entries.len() as u64) < self.request.count)
         })?;
         for (id, old) in repeated {
-            let (delivered_ms, deliveries) = (tx.now_ms(), old.deliveries.wrapping_add(1));
+            let (delivered_ms, deliveries) = (tx.now_ms(), one_more_delivery(tx, old.deliveries));
             group.assign(
                 tx,
                 id,
