@@ -85,9 +85,10 @@ codes! {
          an id as confirmation; pass --yes in scripts. --dry-run prints the plan and needs \
          neither flag.";
     RDB = "NEO-U-0005", NotUnderstood, "The RDB data is corrupt or not supported",
-        "import reads the data of Redis up to 7.4 and of Valkey, except module data, functions and \
-         hash field expiry. A regular file is checked before anything is written. From a pipe or a \
-         server, keys before the error may have been imported.";
+        "import reads RDB data of Redis up to 8.8 and of Valkey, but no append-only file; \
+         docs/migrate.md lists the data that NeoKV cannot store. A regular file is checked before \
+         anything is written. From a pipe or a server, keys before the error may have been \
+         imported.";
     CANNOT_OPEN = "NEO-D-0001", CannotOpen, "Failed to open or read the data directory",
         "--dir takes the same path as the server's --dir. You need read access to it, and neoctl \
          must support its format. The server may be running, unless you use --replay.";

@@ -19,7 +19,7 @@ pub enum Transfer {
 Examples:
   neoctl import dump.rdb --dry-run    check the file; write nothing
   neoctl import dump.rdb -w
-  zcat dump.rdb.gz | neoctl import - -w")]
+  zstdcat dump.rdb.zst | neoctl import - -w")]
     Import(Box<Import>),
     /// Export the keys of a namespace as an RDB file that Redis and Valkey load
     #[command(help_template = TEMPLATE, before_help = "\
@@ -31,16 +31,19 @@ Examples:
 /// Arguments of `import`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Import {
-    /// RDB file, or - for stdin
+    /// RDB file, plain or gzip, or - for stdin
     #[arg(value_name = "FILE", value_parser = input::path())]
     #[arg(required_unless_present = "from", conflicts_with = "from")]
     pub(crate) file: Option<PathBuf>,
     /// Keep keys that already exist, instead of replacing them
     #[arg(long)]
     pub(crate) keep_existing: bool,
-    /// Leave out and list module data, functions and hashes with field expiry, instead of stopping
+    /// Leave out and list what NeoKV cannot store, such as module data, instead of stopping
     #[arg(long)]
     pub(crate) skip_unsupported: bool,
+    /// Accept a source that may lack writes: a replica without its master, or the base of an AOF
+    #[arg(long)]
+    pub(crate) allow_stale: bool,
     /// Import only this database of the source
     #[arg(long, value_name = "N")]
     pub(crate) database: Option<u64>,
@@ -64,6 +67,9 @@ pub struct Import {
     #[arg(long, value_name = "FILE", value_parser = input::path())]
     #[arg(requires = "from", help_heading = LIVE)]
     pub(crate) from_ca: Option<PathBuf>,
+    /// Accept any certificate that --from-ca has signed, whichever host it names
+    #[arg(long, requires = "from_ca", help_heading = LIVE)]
+    pub(crate) from_skip_hostname_check: bool,
     /// Client certificate, for a source that requires one (PEM)
     #[arg(long, value_name = "FILE", value_parser = input::path())]
     #[arg(requires_all = ["from", "from_key"], help_heading = LIVE)]

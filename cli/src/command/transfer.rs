@@ -1,11 +1,12 @@
 //! `import` and `export`: moving data in from Redis, and out again.
 //!
 //! ```text
-//! import   file, or `live` server ──► loader ──► sender ──► the Redis ports of the leaders
+//! import   `file`, or `live` server ──► loader ──► sender ──► the Redis ports of the leaders
 //! export   stored rows ──► neokv_commands::keyspace::export ──► file
 //! ```
 
 mod export;
+mod file;
 mod import;
 mod live;
 mod loader;

@@ -3,17 +3,21 @@
 //! Its options are apart from `--tls-ca` and its like, because a cluster may have one authority for
 //! its own servers and another one for its clients, or only one of the two.
 
+mod verifier;
+
 use std::io;
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use tokio_rustls::rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
+use tokio_rustls::rustls::{self, ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
+use self::verifier::AnyName;
 use crate::error::CliError;
 use crate::input::{self, SecretFile};
 
@@ -47,6 +51,8 @@ pub struct Options {
     #[arg(long, global = true, value_name = "FILE", value_parser = input::secret_file())]
     #[arg(help_heading = HEADING, display_order = ORDER + 4)]
     pub(super) password_file: Option<SecretFile>,
+    #[arg(skip)]
+    skips_hostname_check: bool,
 }
 
 impl Options {
@@ -57,6 +63,11 @@ impl Options {
         redis_key: Option<PathBuf>,
     ) -> Options {
         Options { redis_ca, redis_cert, redis_key, ..Options::default() }
+    }
+
+    /// The same, but if `skips`, a certificate of the CA is accepted whichever host it names.
+    pub(crate) fn skipping_hostname_check(self, skips: bool) -> Options {
+        Options { skips_hostname_check: skips, ..self }
     }
 }
 
@@ -82,20 +93,28 @@ impl Connector {
                 ));
             }
         };
-        let mut authorities = RootCertStore::empty();
-        for authority in certificates(file)? {
-            authorities.add(authority).map_err(|why| unusable(file, why))?;
+        let (trusted, mut roots) = (certificates(file)?, RootCertStore::empty());
+        for authority in &trusted {
+            roots.add(authority.clone()).map_err(|why| unusable(file, why))?;
         }
-        let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let provider = Arc::new(ring::default_provider());
+        let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
-            .map_err(|why| CliError::local("configure TLS", why))?
-            .with_root_certificates(authorities);
+            .map_err(|why| CliError::local("configure TLS", why))?;
+        let config = if options.skips_hostname_check {
+            let algorithms = provider.signature_verification_algorithms;
+            let verifier = Arc::new(AnyName { trusted, roots, algorithms });
+            config.dangerous().with_custom_certificate_verifier(verifier)
+        } else {
+            config.with_root_certificates(roots)
+        };
         let config = match own {
             None => config.with_no_client_auth(),
             Some((own, file)) => {
                 let key = PrivateKeyDer::from_pem_file(file).map_err(|why| unusable(file, why))?;
-                let config = config.with_client_auth_cert(certificates(own)?, key);
-                config.map_err(|why| unusable(file, why))?
+                let own = identity(certificates(own)?, key, &provider);
+                let own = SingleCertAndKey::from(own.map_err(|why| unusable(file, why))?);
+                config.with_client_cert_resolver(Arc::new(own))
             }
         };
         Ok(Some(Connector { config: Arc::new(config), name: name.clone() }))
@@ -113,6 +132,25 @@ impl Connector {
         let session = ClientConnection::new(Arc::clone(&self.config), name);
         Ok(StreamOwned::new(session.map_err(io::Error::other)?, socket))
     }
+}
+
+/// A client certificate with its key. rustls cannot check that a version 1 certificate matches the
+/// key, so that is left to the server.
+fn identity(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, rustls::Error> {
+    if chain.first().is_some_and(verifier::is_version_1) {
+        return Ok(CertifiedKey::new(chain, provider.key_provider.load_private_key(key)?));
+    }
+    CertifiedKey::from_der(chain, key, provider)
+}
+
+/// Whether a failed handshake is one that may succeed without the hostname check.
+pub(crate) fn is_name_error(why: &str) -> bool {
+    let causes = ["not valid for name", "UnsupportedCertVersion", "CaUsedAsEndEntity"];
+    causes.iter().any(|cause| why.contains(cause))
 }
 
 /// Those in a file, at least one.

@@ -1,6 +1,9 @@
 //! Moving data in from `redis-server` and out again: import, export, `redis-cli --rdb`, DUMP and
 //! RESTORE. Redis itself decides whether two data sets are equal.
 
+mod sources;
+mod tls;
+
 use std::io::Write as _;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};

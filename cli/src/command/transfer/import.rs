@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{Read, Seek as _};
+use std::io::Seek as _;
 use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
 
 use serde::Serialize;
 
+use super::file;
 use super::live::Live;
-use super::loader::{Counts, Failure, Loader, Output};
+use super::loader::{Counts, Loader, Output};
 use super::sender::{Batch, Sender, Stores};
 use super::status::Status;
 use super::url::Url;
@@ -154,10 +155,10 @@ impl Job {
                 let mut file: &File = file;
                 file.rewind()
                     .map_err(|why| CliError::local(format!("read {}", self.place), why))?;
-                self.read_file(&mut loader, file, Some(*length))
+                file::read(&mut loader, file, &self.place, Some(*length))
             }
-            Input::Pipe(pipe) => self.read_file(&mut loader, pipe, None),
-            Input::Stdin => self.read_file(&mut loader, &mut *environment.stdin, None),
+            Input::Pipe(pipe) => file::read(&mut loader, pipe, &self.place, None),
+            Input::Stdin => file::read(&mut loader, &mut *environment.stdin, &self.place, None),
             Input::Live(live) => live.copy(&mut loader),
         }?;
         if let Some(output) = &mut loader.output {
@@ -165,16 +166,6 @@ impl Job {
             loader.counts.kept = output.kept;
         }
         Ok(std::mem::take(&mut loader.counts))
-    }
-
-    fn read_file(
-        &self,
-        loader: &mut Loader<'_, '_>,
-        file: impl Read,
-        length: Option<u64>,
-    ) -> Result<(), CliError> {
-        let ended = loader.file(file, &self.place, length)?.expect_end();
-        ended.map_err(|error| Failure::Input(error).locate(&self.place, "at the end"))
     }
 
     fn answer(&self, counts: Counts) -> Imported {
@@ -202,6 +193,9 @@ fn open(path: &Path) -> Result<Input, CliError> {
     let failed = |why: std::io::Error| CliError::local(format!("open {}", path.display()), why);
     let file = File::open(path).map_err(failed)?;
     let metadata = file.metadata().map_err(failed)?;
+    if metadata.is_dir() {
+        return Err(file::directory(path));
+    }
     Ok(if metadata.is_file() { Input::File(file, metadata.len()) } else { Input::Pipe(file) })
 }
 

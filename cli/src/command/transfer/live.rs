@@ -3,7 +3,7 @@
 //! A server sends the snapshot that it would send a replica. Hosted servers often refuse that, and
 //! are read with SCAN and DUMP instead, which is no snapshot.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::ffi::OsStringExt as _;
@@ -34,6 +34,9 @@ const SCAN_COUNT: &str = "256";
 
 /// Longest line that is read as the answer to SYNC.
 const LINE_BYTES: usize = 1024;
+
+const USE_MASTER: &str =
+    "import from the master, or wait until INFO on the replica shows master_link_status:up";
 
 /// A server to copy, or one node of a cluster.
 pub(super) struct Live {
@@ -76,6 +79,7 @@ impl Live {
             }
         };
         let tls = tls::Options::of_files(ca, options.from_cert.clone(), options.from_key.clone());
+        let tls = tls.skipping_hostname_check(options.from_skip_hostname_check);
         let credentials = Credentials::of_user(user, password, &tls)?;
         Ok(Live { url, credentials, timeout: timeout.max(MIN_REPLY_TIMEOUT) })
     }
@@ -123,8 +127,9 @@ impl Live {
     }
 
     fn copy_server(&self, address: &str, loader: &mut Loader<'_, '_>) -> Result<(), CliError> {
+        let mut server = self.open(address)?;
+        server.check(loader)?;
         if !loader.options.scan {
-            let mut server = self.open(address)?;
             match server.request_snapshot() {
                 Ok(mut snapshot) => return loader.file(&mut snapshot, address, None).map(drop),
                 Err(why) => loader.status.note(&format!(
@@ -132,7 +137,10 @@ impl Live {
                 )),
             };
         }
-        self.open(address)?.scan(loader)
+        let mut server = self.open(address)?;
+        server.scan(loader)?;
+        // A replica may have lost its master meanwhile, and may have been emptied for a resync.
+        if loader.options.allow_stale { Ok(()) } else { server.check(loader) }
     }
 
     fn open<'a>(&self, address: &'a str) -> Result<Server<'a>, CliError> {
@@ -163,6 +171,25 @@ impl Server<'_> {
 
     fn info(&mut self, section: &str) -> Result<String, CliError> {
         Ok(self.call(&["INFO", section])?.as_text().unwrap_or_default().to_owned())
+    }
+
+    /// Refuses a server that would answer with fewer keys than the data set has.
+    fn check(&mut self, loader: &mut Loader<'_, '_>) -> Result<(), CliError> {
+        let info = self.info("default")?;
+        let has = |field: &str| info.lines().any(|line| line == field);
+        if has("loading:1") || has("async_loading:1") {
+            return Err(failed(self.address, "LOADING the server is still loading its data"));
+        }
+        if has("redis_mode:sentinel") || has("server_mode:sentinel") {
+            let hint = "name the master in --from; SENTINEL MASTERS lists its address";
+            return Err(failed_with(self.address, "this is a Sentinel, which has no keys", hint));
+        }
+        if has("master_link_status:down") {
+            let why = "this is a replica whose link to its master is down, so its keys may be \
+                       old or missing";
+            return loader.stale(&Code::REDIS, self.address, why, USE_MASTER);
+        }
+        Ok(())
     }
 
     /// Asks for an RDB file, and returns the input at its first byte. The file itself tells where
@@ -199,7 +226,10 @@ impl Server<'_> {
                 loader.unsupported(&Unsupported::Functions(name.to_owned()), None, self.address)?;
             }
         }
-        for (database, keys) in self.info("keyspace")?.lines().filter_map(database_size) {
+        // A proxy may have keys, and list no database.
+        let mut databases = BTreeMap::from([(0, 0)]);
+        databases.extend(self.info("keyspace")?.lines().filter_map(database_size));
+        for (database, keys) in databases {
             if loader.is_selected(database) {
                 self.scan_database(database, loader)?;
             } else {
@@ -258,7 +288,7 @@ impl Server<'_> {
         let loaded = match Dump::parse(payload, loader.options.max_element_size) {
             Ok(dump) => {
                 let key = Key { database, name: name.to_vec(), expire_ms, kind: dump.kind() };
-                loader.key(&key, |visit| dump.elements(visit))
+                loader.key(&key, self.address, |visit| dump.elements_lossy(visit))
             }
             Err(neokv_rdb::Error::Unsupported(what)) => {
                 return loader.unsupported(&what, Some((database, name.to_vec())), self.address);
@@ -293,11 +323,26 @@ fn of_source(error: CliError) -> CliError {
 }
 
 fn failed(address: &str, why: impl ToString) -> CliError {
+    let why = why.to_string();
+    let hint = if why.starts_with("LOADING") {
+        "wait until INFO on the source shows loading:0, then run the import again"
+    } else if why.starts_with("MASTERDOWN") {
+        USE_MASTER
+    } else if tls::is_name_error(&why) {
+        "use a host name that the certificate lists; if it has no subject alternative name, add \
+         --from-ca FILE --from-skip-hostname-check"
+    } else {
+        "test the URL with redis-cli -u, then run the import again"
+    };
+    failed_with(address, &why, hint)
+}
+
+fn failed_with(address: &str, why: &str, hint: &'static str) -> CliError {
     CliError::Transfer {
         code: &Code::REDIS,
         what: "failed to read from the source",
         place: address.to_owned(),
-        why: why.to_string(),
-        hint: "test the URL with redis-cli -u, then run the import again",
+        why: why.to_owned(),
+        hint,
     }
 }

@@ -14,7 +14,7 @@ use std::io::Read;
 use std::sync::mpsc::SyncSender;
 
 use neokv_encoding::slot::slot_of;
-use neokv_rdb::{DumpBuilder, Element, Key, Kind, Reader, Record, Unsupported};
+use neokv_rdb::{Difference, DumpBuilder, Element, Key, Kind, Reader, Record, Unsupported};
 use sha2::{Digest as _, Sha256};
 
 use super::sender::{Batch, Sender};
@@ -40,6 +40,20 @@ const QUEUED_BYTES: usize = 1 << 20;
 /// Milliseconds that a temporary key outlives its latest piece.
 const TEMPORARY_TTL: &[u8] = b"3600000";
 
+/// The cause of an I/O error that is a fault of compressed data, and not of the system.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BadGzip {
+    #[error("the gzip data is truncated")]
+    Truncated,
+    #[error("the gzip data is corrupt: {0}")]
+    Corrupt(std::io::Error),
+}
+
+/// What to do instead of importing any part of an append-only file.
+pub(super) const INSTEAD_OF_AOF: &str = "import from the running server with --from, or run SAVE \
+    on it and import its dump.rdb; if it is gone, first start redis-server --appendonly yes on a \
+    copy of its data directory";
+
 /// Why a source was not read to its end.
 pub(super) enum Failure {
     /// Its bytes are wrong, or cannot be read.
@@ -62,16 +76,20 @@ impl From<CliError> for Failure {
 impl Failure {
     /// The error for the source `place`. `at` says how far that was read.
     pub(super) fn locate(self, place: &str, at: &str) -> CliError {
-        use neokv_rdb::Error::{Io, TooLarge, UnknownType, Version};
+        use neokv_rdb::Error::{Io, NotRdb, TooLarge, UnknownType, Version};
         let error = match self {
             Failure::Input(error) => error,
             Failure::Other(error) => return error,
         };
         let (code, hint): (&'static Code, &'static str) = match error {
+            Io(ref error) if error.get_ref().is_some_and(|cause| cause.is::<BadGzip>()) => {
+                (&Code::RDB, "check the file with gzip -t, or copy the source again")
+            }
+            NotRdb => (&Code::RDB, "unpack an archive, or any compression but gzip, first"),
             Io(_) => (&Code::SYSTEM, "fix the cause above, then run the import again"),
             TooLarge(_) => (&Code::RDB, "if the source is intact, raise --max-element-size"),
             Version(_) | UnknownType(_) => {
-                (&Code::RDB, "use data of Redis 7.4, Valkey 9.1 or an earlier release")
+                (&Code::RDB, "use data of Redis 8.8, Valkey 9.1 or an earlier release")
             }
             _ => (&Code::RDB, "check a file with redis-check-rdb, or copy the source again"),
         };
@@ -142,20 +160,67 @@ impl Loader<'_, '_> {
         let reader = Reader::new(source, self.options.max_element_size);
         let mut reader = reader.map_err(|error| Failure::Input(error).locate(place, "byte 0"))?;
         let total = length.map(|length| format!(" of {}", Size(length))).unwrap_or_default();
+        let mut is_first = true;
         loop {
             let offset = reader.offset();
             self.progress(|| format!("{}{total}", Size(offset)));
             let at = || format!("after byte {offset}");
-            match reader.next_record().map_err(|it| Failure::Input(it).locate(place, &at()))? {
+            let record = reader.next_record();
+            let record = record.map_err(|it| Failure::Input(it).locate(place, &at()))?;
+            if std::mem::take(&mut is_first) && (reader.is_aof_base() || self.is_named_aof_base()) {
+                self.aof_base(place)?;
+            }
+            match record {
                 None => return Ok(reader),
                 Some(Record::Unsupported { what, key }) => self.unsupported(&what, key, place)?,
                 Some(Record::Key(key)) => {
-                    self.key(&key, |visit| reader.elements(visit)).map_err(|failure| {
-                        failure
-                            .locate(place, &format!("key {}, {}", escape::quoted(&key.name), at()))
-                    })?;
+                    self.key(&key, place, |visit| reader.elements_lossy(visit)).map_err(
+                        |failure| {
+                            failure.locate(
+                                place,
+                                &format!("key {}, {}", escape::quoted(&key.name), at()),
+                            )
+                        },
+                    )?;
                 }
             }
+        }
+    }
+
+    /// A replica may keep the snapshot of its master as its base, and that has no mark inside.
+    fn is_named_aof_base(&self) -> bool {
+        let name = self.options.file.as_deref().and_then(|file| file.file_name()?.to_str());
+        let stem = name.and_then(|name| name.trim_end_matches(".gz").strip_suffix(".base.rdb"));
+        let sequence = stem.and_then(|stem| stem.rsplit_once('.'));
+        sequence.is_some_and(|(_, sequence)| sequence.parse::<u64>().is_ok())
+    }
+
+    fn aof_base(&mut self, place: &str) -> Result<(), CliError> {
+        let why = "this is the base of an append-only file, and lacks the writes since its last \
+                   rewrite";
+        self.stale(&Code::RDB, place, why, INSTEAD_OF_AOF)
+    }
+
+    /// Stops the import of a source that may lack writes, or warns of it.
+    pub(super) fn stale(
+        &mut self,
+        code: &'static Code,
+        place: &str,
+        why: &str,
+        hint: &'static str,
+    ) -> Result<(), CliError> {
+        if self.options.allow_stale {
+            self.note(&format!("{place}: {why}"));
+            return Ok(());
+        }
+        let (place, why) = (place.to_owned(), format!("{why} (--allow-stale accepts that)"));
+        Err(CliError::Transfer { code, what: "the source may lack data", place, why, hint })
+    }
+
+    fn note(&mut self, text: &str) {
+        // A check before the import proper would list everything twice.
+        if self.output.is_some() || self.options.is_dry_run {
+            self.status.note(text);
         }
     }
 
@@ -181,11 +246,32 @@ impl Loader<'_, '_> {
                 self.counts.other_databases += 1;
                 return Ok(());
             }
-            Some((database, name)) => {
-                format!("key {} of database {database}, {what}", escape::quoted(&name))
-            }
+            Some((database, name)) => format!("{}, {what}", key_in_words(database, &name)),
             None => what.to_string(),
         };
+        self.leave_out(why, place)
+    }
+
+    /// Stops the import, or lists how a key differs from its source.
+    fn report(
+        &mut self,
+        key: &Key,
+        differences: Vec<Difference>,
+        place: &str,
+    ) -> Result<(), CliError> {
+        for difference in differences {
+            let key = key_in_words(key.database, &key.name);
+            match difference {
+                Difference::LeftOut(what) => {
+                    self.leave_out(format!("{what}, from {key}"), place)?
+                }
+                _ => self.note(&format!("{key}: {difference}")),
+            }
+        }
+        Ok(())
+    }
+
+    fn leave_out(&mut self, why: String, place: &str) -> Result<(), CliError> {
         if !self.options.skip_unsupported {
             return Err(CliError::Transfer {
                 code: &Code::RDB,
@@ -196,10 +282,7 @@ impl Loader<'_, '_> {
             });
         }
         self.counts.unsupported += 1;
-        // A check before the import proper would list everything twice.
-        if self.output.is_some() || self.options.is_dry_run {
-            self.status.note(&format!("left out {why}"));
-        }
+        self.note(&format!("left out {why}"));
         Ok(())
     }
 
@@ -207,7 +290,8 @@ impl Loader<'_, '_> {
     pub(super) fn key(
         &mut self,
         key: &Key,
-        read: impl FnOnce(Visit<'_>) -> Result<(), Failure>,
+        place: &str,
+        read: impl FnOnce(Visit<'_>) -> Result<Vec<Difference>, Failure>,
     ) -> Result<(), Failure> {
         if !self.is_selected(key.database) {
             self.counts.other_databases += 1;
@@ -220,11 +304,11 @@ impl Loader<'_, '_> {
         let (options, mut is_empty) = (self.options, true);
         let database = options.into_database.unwrap_or(key.database);
         let is_new_database = self.counts.databases.insert(database);
-        if let Some(output) = &mut self.output {
+        let mut value = Value::new(key, database);
+        let differences = if let Some(output) = &mut self.output {
             if is_new_database {
                 output.sender.probe(database)?;
             }
-            let mut value = Value::new(key, database);
             let status = &mut self.status;
             read(&mut |element: Element<'_>| -> Result<(), Failure> {
                 if value.is_full(options) && element.size() > 0 {
@@ -233,16 +317,17 @@ impl Loader<'_, '_> {
                     value.send_piece(output, options)?;
                 }
                 value.push(element, std::mem::take(&mut is_empty))
-            })?;
-            // Redis drops an empty collection too.
-            if !is_empty {
-                value.finish(output, options)?;
-            }
+            })?
         } else {
             read(&mut |_: Element<'_>| -> Result<(), Failure> {
                 is_empty = false;
                 Ok(())
-            })?;
+            })?
+        };
+        self.report(key, differences, place)?;
+        // Redis drops an empty collection too.
+        if let Some(output) = self.output.as_mut().filter(|_| !is_empty) {
+            value.finish(output, options)?;
         }
         self.counts.keys += u64::from(!is_empty);
         Ok(())
@@ -367,6 +452,10 @@ impl<'k> Value<'k> {
         }
         Ok(())
     }
+}
+
+fn key_in_words(database: u64, name: &[u8]) -> String {
+    format!("key {} of database {database}", escape::quoted(name))
 }
 
 /// A name in the slot of `key`. The key itself cannot be the hash tag, as it may contain braces.
