@@ -21,9 +21,8 @@ pub struct Findings {
     /// Whether there is nothing worse than a note.
     is_well: bool,
     findings: Vec<FindingView>,
-    /// What was not looked at, and who does that.
-    #[serde(skip)]
-    further: &'static str,
+    /// What `is_well` says nothing about, each with the command that checks it.
+    unchecked: &'static [&'static str],
 }
 
 #[derive(Debug, Serialize)]
@@ -37,7 +36,7 @@ struct FindingView {
 #[must_use]
 pub fn of(source: &Source) -> Findings {
     let findings = doctor::examine(source).into_iter().chain(stale(source)).collect();
-    Findings::new(findings, "Keys were not checked; run neoctl verify to check them.")
+    Findings::new(findings, &["Keys were not checked; run neoctl verify to check them."])
 }
 
 /// A directory that the cluster has refused. Its server does not run, so its files are the source.
@@ -52,7 +51,7 @@ fn stale(source: &Source) -> Option<Finding> {
 /// Tells why there is nothing to examine.
 #[must_use]
 pub fn of_failure(error: &CliError) -> Findings {
-    Findings::new(vec![failure(error)], "No further checks could be run.")
+    Findings::new(vec![failure(error)], &["No further checks could be run."])
 }
 
 /// An error as a finding.
@@ -62,7 +61,7 @@ pub(super) fn failure(error: &CliError) -> Finding {
 }
 
 impl Findings {
-    pub(super) fn new(mut findings: Vec<Finding>, further: &'static str) -> Findings {
+    pub(super) fn new(mut findings: Vec<Finding>, unchecked: &'static [&'static str]) -> Findings {
         findings.sort_by_key(|finding| finding.severity);
         let is_well = findings.iter().all(|finding| finding.severity == Severity::Note);
         let view = |Finding { severity, what, next }| FindingView {
@@ -70,7 +69,7 @@ impl Findings {
             what,
             next,
         };
-        Findings { is_well, findings: findings.into_iter().map(view).collect(), further }
+        Findings { is_well, findings: findings.into_iter().map(view).collect(), unchecked }
     }
 }
 
@@ -94,7 +93,7 @@ impl Answer for Findings {
         if self.is_well {
             page.text("No problems found.");
         }
-        page.dim(self.further);
+        self.unchecked.iter().for_each(|line| page.dim(line));
     }
 
     fn is_negative(&self) -> bool {

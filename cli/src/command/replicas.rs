@@ -95,7 +95,7 @@ pub(super) fn check(survey: &Survey) -> Findings {
     }));
     Findings::new(
         findings,
-        "Replica data was not compared; run neoctl region consistency to compare it.",
+        &["Replica data was not compared; run neoctl region consistency to compare it."],
     )
 }
 

@@ -73,6 +73,9 @@ fn keys_that_disagree_with_their_rows_are_found() {
         "counts 2 elements, but 1 are stored",
         without(Subkey, user("colours").subkey(version(), b"blue")),
     );
+    finds("counts 2 elements, but 3 are stored", |batch| {
+        batch.put(Subkey, user("colours").subkey(version(), b"revived"), b"")
+    });
     finds(
         "\"bob\": the member is missing from the score index",
         without(ZsetScore, board.score(version(), 10.0, b"bob")),

@@ -317,9 +317,12 @@ pub fn doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, Cl
         Ok(known) => found.extend(findings::of_cluster(known)),
         Err(error) => found.push(doctor::failure(error)),
     }
-    let further = "Replica data was not compared; run neoctl region consistency to compare it.";
+    let unchecked = &[
+        "Keys were not checked; run neoctl verify --store ID to check them.",
+        "Replica data was not compared; run neoctl region consistency to compare it.",
+    ];
     let header = header(&cluster, known.as_ref().ok(), environment);
-    print(&Findings::new(found, further), Some(&header), &args.output, environment)
+    print(&Findings::new(found, unchecked), Some(&header), &args.output, environment)
 }
 
 /// The cluster that the command line or the environment names.
