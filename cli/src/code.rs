@@ -136,6 +136,10 @@ codes! {
     NEWER_BACKUP = "NEO-B-0005", NotUnderstood, "A newer release wrote the backup",
         "Every release restores the backups of earlier ones, but not the reverse. Upgrade neoctl, \
          and the servers that the backup is restored into.";
+    UNFIT = "NEO-B-0006", Refused, "The backup does not fit the cluster",
+        "Nothing was changed. The cluster's namespaces must not use the names or tokens of the \
+         backup's other namespaces, and databases other than 0 need stores that run with \
+         --cluster-mode=no.";
     SYSTEM = "NEO-S-0001", CannotOpen, "I/O or network error",
         "A system call failed, for example because the disk is full or too many files are open. A \
          broken output pipe (for example, when piping to head) is not treated as an error.";

@@ -17,8 +17,8 @@
 //! clients of a namespace that was removed, or got another token, have to authenticate anew.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, RwLock};
 
 use arc_swap::ArcSwap;
 use neokv_encoding::meta::proto;
@@ -87,6 +87,8 @@ pub struct Schema {
     is_loading: AtomicBool,
     /// The backup that is being restored, once a restart would know of it too; else empty.
     restoring: ArcSwap<String>,
+    /// Shared while restored rows are written, and exclusive while a Region is cleared for them.
+    pub(crate) restore_lock: RwLock<()>,
 }
 
 /// The schema of one instant.
@@ -128,7 +130,7 @@ impl Schema {
     #[must_use]
     pub fn new(password: Option<Password>) -> Schema {
         let (known, version, refuses_unknown_secrets, databases) = Default::default();
-        let (is_loading, restoring) = Default::default();
+        let (is_loading, restoring, restore_lock) = Default::default();
         Schema {
             password,
             known,
@@ -137,6 +139,7 @@ impl Schema {
             databases,
             is_loading,
             restoring,
+            restore_lock,
         }
     }
 

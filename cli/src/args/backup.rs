@@ -70,7 +70,8 @@ pub struct OneBackup {
     /// Where from
     #[command(flatten)]
     pub at: BackupLocation,
-    /// Id or number of the backup [default: the newest]
+    /// Id or number of the backup [default: the newest; with backups of several servers, verify
+    /// checks the newest of each, and restore requires this option]
     #[arg(long, value_name = "ID")]
     pub backup: Option<String>,
 }

@@ -1,5 +1,6 @@
 //! Which backups a location holds, and reading them.
 
+use std::collections::HashSet;
 use std::fmt;
 
 use neokv_encoding::DecodeError;
@@ -151,27 +152,51 @@ pub(crate) fn ids(location: &Location) -> Result<Vec<BackupId>, CliError> {
     Ok(ids)
 }
 
-/// The backup with this id or number; without one, the newest.
+/// The newest backup of each cluster or standalone server, newest first. There is at least one.
+pub(crate) fn newest_of_each(location: &Location) -> Result<Vec<BackupId>, CliError> {
+    let (mut ids, mut sources) = (ids(location)?, HashSet::new());
+    ids.reverse();
+    ids.retain(|id| sources.insert(id.source.clone()));
+    if ids.is_empty() { Err(missing(location, None)) } else { Ok(ids) }
+}
+
+/// The backup with this id or number; without one, the newest, if all are of the same source.
 pub(crate) fn choose(location: &Location, asked: Option<&str>) -> Result<BackupId, CliError> {
-    let mut ids = ids(location)?;
-    let why = match ids.last() {
+    let Some(asked) = asked else {
+        return match &newest_of_each(location)?[..] {
+            [only] => Ok(only.clone()),
+            several => {
+                let ids: Vec<String> = several.iter().map(BackupId::to_string).collect();
+                let why = format!(
+                    "the location holds backups of {} servers or clusters; their newest are {}",
+                    ids.len(),
+                    ids.join(", ")
+                );
+                let hint = "choose one with --backup ID; see neoctl backup list LOCATION";
+                Err(CliError::usage("the backup is ambiguous", why, hint))
+            }
+        };
+    };
+    let ids = ids(location)?;
+    let is_asked = |id: &&BackupId| id.to_string() == asked || asked.parse() == Ok(id.number);
+    match ids.iter().filter(is_asked).collect::<Vec<_>>()[..] {
+        [] => Err(missing(location, ids.last())),
+        [only] => Ok(only.clone()),
+        ref several => {
+            let why = format!("{} backups have the number {asked}", several.len());
+            Err(CliError::usage("the backup is ambiguous", why, "use its full id"))
+        }
+    }
+}
+
+fn missing(location: &Location, newest: Option<&BackupId>) -> CliError {
+    let why = match newest {
         Some(newest) => format!("no backup has that id or number; the newest is {newest}"),
         None => "the location holds no complete backup".into(),
     };
-    if let Some(asked) = asked {
-        ids.retain(|id| id.to_string() == asked || asked.parse() == Ok(id.number));
-        if ids.len() > 1 {
-            let why = format!("{} backups have the number {asked}", ids.len());
-            return Err(CliError::usage("the backup is ambiguous", why, "use its full id"));
-        }
-    }
-    ids.pop().ok_or_else(|| CliError::Transfer {
-        code: &Code::MISSING,
-        what: "there is no such backup",
-        place: location.name.clone(),
-        why,
-        hint: "neoctl backup list LOCATION",
-    })
+    let (code, what) = (&Code::MISSING, "there is no such backup");
+    let hint = "neoctl backup list LOCATION";
+    CliError::Transfer { code, what, place: location.name.clone(), why, hint }
 }
 
 pub(super) fn corrupt(location: &Location, path: &str, why: String) -> CliError {

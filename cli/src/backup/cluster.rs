@@ -1,7 +1,7 @@
 //! Restores a backup into a new, running cluster.
 //!
 //! 1. The meta servers record the restore, and every store starts to refuse data commands.
-//! 2. The cluster is confirmed empty.
+//! 2. The cluster is confirmed to have no keys, and what deleted keys have left is cleared.
 //! 3. Namespaces and settings are set.
 //! 4. The rows go through the Raft log of whichever Region has their slots. Regions split and move
 //!    meanwhile as under any other load, so the size of the cluster does not matter.
@@ -10,25 +10,25 @@
 //! Every step can be repeated, so a restore that was interrupted is run again from the start.
 
 use std::collections::btree_map::{BTreeMap, Entry};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use neokv_encoding::backup::file::DataFile;
 use neokv_encoding::backup::proto::BackupManifest;
 use neokv_encoding::backup::rows;
 use neokv_encoding::family::Family;
-use neokv_encoding::key::slot_bounds;
-use neokv_encoding::level;
 use neokv_encoding::meta::proto;
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::KeyRange;
+use neokv_inspect::key_list::Part;
 use neokv_inspect::online::{Restore, Session};
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{ChangeSettings, DescribeReply, PutNamespace};
+use neokv_redis::server::restore::CLEAR;
 
 use super::bar::Bar;
 use super::catalog::Backup;
 use super::location::Location;
+use super::preflight::{self, Contents};
+use super::retry::{AGAIN, retry};
 use super::workers::{self, Job};
 use crate::code::Code;
 use crate::cut::{self, Cut};
@@ -39,48 +39,33 @@ use crate::target::{self, Target};
 /// A log entry is closed once its rows have this many bytes.
 const ENTRY_BYTES: usize = 512 << 10;
 
-/// Pause before a step is tried again.
-const RETRY: Duration = Duration::from_millis(100);
-
-/// Refuses a cluster that cannot take the backup. Returns whether its rows are being loaded.
-pub(crate) fn check(target: &Target, backup: &Backup) -> Result<bool, CliError> {
-    let cluster = target.open_cluster()?.describe()?.cluster.unwrap_or_default();
-    let (has, needs) = (level::of_field(cluster.level), backup.manifest.level.max(level::RESTORE));
-    if has < needs {
-        let why = format!("the cluster is at format level {has}, and the restore needs {needs}");
-        let hint = format!("neoctl meta level {needs} -w");
-        return Err(CliError::usage("the format level is too low", why, hint));
-    }
-    match cluster.restore.filter(|restore| restore.is_loading) {
-        Some(restore) if restore.backup == backup.id.to_string() => Ok(true),
-        Some(other) => Err(not_empty(target, format!("it holds part of backup {}", other.backup))),
-        None => check_empty(target).map(|()| false),
-    }
-}
-
 /// Carries out all steps.
 pub(crate) fn restore(
     target: &Target,
     (location, backup): (&Location, &Backup),
+    contents: &Contents,
     bar: &mut Bar<'_>,
     token: &WriteToken,
 ) -> Result<(), CliError> {
     let (cluster, id) = (target.open_cluster()?, backup.id.to_string());
     let change = |change| cluster.change_step(change, token);
     let state = |is_loading| proto::Restore { backup: id.clone(), is_loading };
-    if !check(target, backup)? {
+    // The stores refuse clients after the first change, so no later error may say that nothing was
+    // changed, unless that change was taken back.
+    let unfinished = |error| unfinished(target, error);
+    if !preflight::check(target, backup, contents)? {
         bar.say("waiting for the stores to refuse clients");
         change(Change::Restore(state(false)))?;
-        // A client may have written since the first check.
         let ready = retry(target, || all_stores_say(target, &id, |_| true));
-        if let Err(error) = ready.and_then(|()| check_empty(target)) {
+        if let Err(error) = ready.and_then(|()| clear(target, &id)) {
             // Refused if the rows are those of a second run of this restore.
-            change(Change::EndRestore(state(false)))?;
+            change(Change::EndRestore(state(false))).map_err(unfinished)?;
+            wait_until_served(target);
             return Err(error);
         }
-        change(Change::Restore(state(true)))?;
+        change(Change::Restore(state(true))).map_err(unfinished)?;
     }
-    schema_changes(&backup.manifest).into_iter().try_for_each(change)?;
+    schema_changes(&backup.manifest).into_iter().try_for_each(change).map_err(unfinished)?;
 
     // Metadata first: without it, compaction would drop the other rows as orphans.
     let is_metadata = |(_, file): &Job<'_>| file.family == Family::Metadata.name();
@@ -88,31 +73,67 @@ pub(crate) fn restore(
     for (jobs, activity) in [(first, "restoring keys"), (rest, "restoring elements")] {
         workers::for_each(&jobs, (activity, bar), |loader: &mut Loader, job| {
             loader.load(target, &id, job.0.clock, &backup.read_file(location, job)?)
-        })?;
+        })
+        .map_err(unfinished)?;
     }
-    change(Change::EndRestore(state(true)))?;
-    // The restore is complete either way: a store that is down serves when it is back.
-    let is_running = |silent_ms| silent_ms < 3000;
-    let _served = retry(target, || all_stores_say(target, "", is_running));
+    change(Change::EndRestore(state(true))).map_err(unfinished)?;
+    wait_until_served(target);
     Ok(())
 }
 
-fn check_empty(target: &Target) -> Result<(), CliError> {
-    Cut::take_as_it_is(target, cut::MAX_PAUSE)?.keyspace.read(|parts| {
-        for (source, slots) in parts {
-            let (start, end) = slot_bounds(*slots);
-            if !source.live_rows(Family::Metadata, KeyRange::new(start, end))?.rows.is_empty() {
-                return Err(not_empty(target, format!("it holds keys in slots {slots}")));
-            }
-        }
-        Ok(())
-    })
+/// Cannot fail, because the restore has ended either way: a store that is down serves when it is
+/// back.
+fn wait_until_served(target: &Target) {
+    let is_running = |silent_ms| silent_ms < 3000;
+    let _served = retry(target, || all_stores_say(target, "", is_running));
 }
 
-fn not_empty(target: &Target, why: String) -> CliError {
-    let (code, what) = (&Code::NOT_EMPTY, "the cluster is not empty");
-    let hint = "restore into a new cluster; see docs/backup.md";
-    CliError::Transfer { code, what, place: target.place(), why, hint }
+/// Deletes the rows that deleted keys have left. The backup may bring back their versions, and they
+/// would be part of the restored keys. Refuses if a client has written since the first check.
+fn clear(target: &Target, backup: &str) -> Result<(), CliError> {
+    let mut cleared = Vec::new();
+    let mut attempt = || {
+        let cut = Cut::take_as_it_is(target, cut::MAX_PAUSE)?;
+        cut.keyspace.read(|parts| {
+            preflight::check_empty(target, &cut.cluster.clone().unwrap_or_default(), parts)?;
+            // One Region that splits or moves does not hold up the others.
+            let mut outcome = Ok(());
+            for part in parts {
+                if cleared.contains(&part.1) {
+                    continue;
+                }
+                match clear_region(backup, part) {
+                    Ok(()) => cleared.push(part.1),
+                    failed => outcome = failed,
+                }
+            }
+            Ok(outcome)
+        })
+    };
+    retry(target, || match attempt() {
+        Ok(outcome) => outcome.map(Ok),
+        Err(error @ CliError::Inspect(_)) => Err(error.in_one_line()),
+        Err(error) => Ok(Err(error)),
+    })?
+}
+
+/// The store refuses if the Region is no longer as the cut shows it.
+fn clear_region(backup: &str, (source, slots): &Part<'_>) -> Result<(), String> {
+    let region = source.region_of(slots.start);
+    let found = region.and_then(|it| Some((it.descriptor()?, it.applied()?.clock)));
+    let Some(((descriptor, clock), session)) = found.zip(source.session.as_ref()) else {
+        return Err(format!("failed to read the Region of slots {slots}"));
+    };
+    let rows = descriptor.encode().into();
+    let request = Restore { backup: backup.into(), family: CLEAR.into(), rows, clock };
+    session.restore(request).map_err(|error| format!("{}: {}", error.place(), error.why()))
+}
+
+/// The error of a restore that has left the cluster refusing clients.
+fn unfinished(target: &Target, error: CliError) -> CliError {
+    let why = if error.code() == Code::UNFINISHED { error.why() } else { error.in_one_line() };
+    let what = "the restore did not finish, and clients get LOADING until it does";
+    CliError::Transfer { code: &Code::UNFINISHED, what, place: target.place(), why, hint: AGAIN }
 }
 
 /// Checks that stores accept rows of this backup, or with an empty id that they serve. `is_asked`
@@ -150,23 +171,6 @@ fn schema_changes(manifest: &BackupManifest) -> Vec<Change> {
 
 fn describe(target: &Target) -> Result<DescribeReply, String> {
     target.open_cluster().and_then(|it| it.describe()).map_err(|error| error.in_one_line())
-}
-
-/// Repeats a step until it succeeds, or has failed for too long.
-fn retry<T>(target: &Target, mut step: impl FnMut() -> Result<T, String>) -> Result<T, CliError> {
-    let give_up = Instant::now() + cut::patience(target);
-    loop {
-        match step() {
-            Ok(done) => return Ok(done),
-            Err(why) if Instant::now() >= give_up => {
-                let (code, what) = (&Code::UNFINISHED, "the restore did not finish");
-                let hint = "fix the cause (see neoctl doctor), then run the same command again";
-                return Err(CliError::Transfer { code, what, place: target.place(), why, hint });
-            }
-            Err(why) => tracing::debug!("retrying: {why}"),
-        }
-        std::thread::sleep(RETRY);
-    }
 }
 
 /// One thread's way to the leaders. Any failure makes it look them up again.

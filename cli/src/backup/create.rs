@@ -8,8 +8,8 @@ use neokv_encoding::backup::proto::{BackupManifest, BackupNamespace, BackupRegio
 use neokv_encoding::backup::{manifest, rows};
 use neokv_encoding::family::Family;
 use neokv_encoding::key::slot_bounds;
-use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::record::Kind;
+use neokv_encoding::meta::{Name, Stored};
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_encoding::slot_stats::SlotStats;
 use neokv_engine::KeyRange;
@@ -19,7 +19,7 @@ use neokv_inspect::{InspectError, Source};
 
 use super::bar::Bar;
 use super::catalog::{self, Backup, BackupId};
-use super::location::Location;
+use super::location::{Location, MANIFESTS};
 use super::lock::Lock;
 use super::upload::Uploader;
 use crate::cut::Cut;
@@ -93,15 +93,27 @@ fn commit(
     bar: &mut Bar<'_>,
 ) -> Result<Backup, CliError> {
     // The first lock may have expired while this process was suspended, and let a prune in.
-    let _lock = Lock::shared(location, bar)?;
+    let lock = Lock::shared(location, bar)?;
     let backup = Backup { id: BackupId::after(&catalog::ids(location)?, &manifest), manifest };
-    let present = Uploader::new(location)?;
-    if let Some((_, file)) = backup.files().find(|(_, file)| !present.has(file)) {
-        let why = "the file was deleted or changed while the backup was being written".into();
-        return Err(catalog::corrupt(location, &catalog::data_path(file), why));
-    }
+    missing_file(location, &backup)?.map_or(Ok(()), Err)?;
     location.put(&backup.id.path(), manifest::encode(&backup.manifest))?;
+    // Retries can outlast this lock too. A prune that starts from now on sees the manifest.
+    if lock.check().is_err() {
+        let _lock = Lock::shared(location, bar)?;
+        if let Some(error) = missing_file(location, &backup)? {
+            location.delete(MANIFESTS, &[backup.id.to_string()])?;
+            return Err(error);
+        }
+    }
     Ok(backup)
+}
+
+/// An error that names the first file that the location lacks.
+fn missing_file(location: &Location, backup: &Backup) -> Result<Option<CliError>, CliError> {
+    let present = Uploader::new(location)?;
+    let why = "the file was deleted or changed while the backup was being written";
+    let missing = backup.files().find(|(_, file)| !present.has(file));
+    Ok(missing.map(|(_, file)| catalog::corrupt(location, &catalog::data_path(file), why.into())))
 }
 
 struct Copier<'l> {
@@ -239,21 +251,25 @@ fn last_regions(location: &Location, source: u64) -> Result<Vec<BackupRegion>, C
     Ok(last.filter(|last| last.source == source).map(|last| last.regions).unwrap_or_default())
 }
 
-/// The namespaces with their token hashes, which only the meta servers' own records have.
-fn namespaces(target: &Target, leader: u64) -> Result<Vec<BackupNamespace>, CliError> {
+/// The meta leader's own records. Unlike its description of the cluster, they have token hashes.
+pub(super) fn meta_records(target: &Target, leader: u64) -> Result<Vec<(Name, Stored)>, CliError> {
     let failed = |why: &str| InspectError::Server { place: target.place(), why: why.into() };
     let statuses = target.open_cluster()?.all_statuses();
     let found = statuses.into_iter().find(|(_, it)| it.as_ref().is_ok_and(|it| it.id == leader));
     let (address, _) = found.ok_or_else(|| failed("the meta leader does not respond"))?;
     let (source, _) = target.at_server(address).open(About::Store, 0)?;
     let records = neokv_inspect::meta::records(&source).filter(|it| it.problems.is_empty());
-    let records = records.ok_or_else(|| failed("failed to read the meta leader's records"))?;
-    let found =
-        records.records.into_iter().filter_map(|(name, stored)| match (name, stored.record.kind) {
+    Ok(records.ok_or_else(|| failed("failed to read the meta leader's records"))?.records)
+}
+
+fn namespaces(target: &Target, leader: u64) -> Result<Vec<BackupNamespace>, CliError> {
+    let found = meta_records(target, leader)?.into_iter().filter_map(|(name, stored)| {
+        match (name, stored.record.kind) {
             (Name::Namespace(id), Some(Kind::Namespace(namespace))) => {
                 Some(BackupNamespace { id, namespace: Some(namespace) })
             }
             _ => None,
-        });
+        }
+    });
     Ok(found.collect())
 }

@@ -13,11 +13,12 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{ClientConfigKey, ObjectStore, ObjectStoreExt as _};
+use object_store::{ObjectStore, ObjectStoreExt as _};
 use reqwest::Url;
 use tokio::runtime::{Builder, Runtime};
 use tokio::task::JoinHandle;
 
+use super::s3;
 use crate::code::Code;
 use crate::error::CliError;
 
@@ -123,12 +124,29 @@ impl Location {
 
     /// Deletes files of a folder. One that is gone already is no error.
     pub(super) fn delete(&self, folder: &str, names: &[String]) -> Result<(), CliError> {
+        self.delete_unless(folder, names, std::future::pending()).map(drop)
+    }
+
+    /// As [`Location::delete`], but stops retrying when `cancel` completes, and then returns false.
+    pub(super) fn delete_unless(
+        &self,
+        folder: &str,
+        names: &[String],
+        cancel: impl Future<Output = ()>,
+    ) -> Result<bool, CliError> {
         let paths: Vec<_> = names.iter().map(|name| Ok(Path::from(folder).join(&**name))).collect();
         let deleted = self.store.delete_stream(futures_util::stream::iter(paths).boxed());
-        let outcomes: Vec<_> = self.runtime.block_on(deleted.collect());
+        let outcomes: Option<Vec<_>> = self.runtime.block_on(async {
+            tokio::select! {
+                biased;
+                () = cancel => None,
+                outcomes = deleted.collect() => Some(outcomes),
+            }
+        });
+        let Some(outcomes) = outcomes else { return Ok(false) };
         let mut errors = outcomes.into_iter().filter_map(Result::err);
         let error = errors.find(|error| !matches!(error, object_store::Error::NotFound { .. }));
-        error.map_or(Ok(()), |error| Err(self.failed(folder, &error)))
+        error.map_or(Ok(true), |error| Err(self.failed(folder, &error)))
     }
 
     /// Makes the deletions in a folder durable, and removes the temporary files that killed
@@ -218,11 +236,8 @@ fn bucket(url: &str) -> Result<Arc<dyn ObjectStore>, CliError> {
     let _installed_before =
         tokio_rustls::rustls::crypto::ring::default_provider().install_default();
     let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
-    // Whoever writes http:// means it, and may have no CA certificates installed.
     let is_plain = check_variables(&builder)?.is_some_and(|url| url.scheme() == "http");
-    let no_certificates = AmazonS3ConfigKey::Client(ClientConfigKey::NoSystemCertificates);
-    let builder = if is_plain { builder.with_config(no_certificates, "true") } else { builder };
-    let store = builder.with_allow_http(is_plain).build();
+    let store = s3::configure(builder, is_plain)?.build();
     let store = store.map_err(|error| failed(url.into(), &error))?;
     Ok(Arc::new(PrefixStore::new(store, prefix)))
 }

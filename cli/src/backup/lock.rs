@@ -31,6 +31,8 @@ const EXPIRY: Duration = Duration::from_secs(60);
 /// The age at which its holder stops relying on it.
 const TRUSTED_MS: u64 = 30_000;
 
+const LAPSED: &str = "the lock could not be renewed in time";
+
 /// A lock file, removed when this is dropped.
 pub(super) struct Lock<'l> {
     location: &'l Location,
@@ -68,7 +70,18 @@ impl<'l> Lock<'l> {
         if is_trusted(&self.renewed_ms) {
             return Ok(());
         }
-        Err(self.failed("the lock could not be renewed in time"))
+        Err(self.failed(LAPSED))
+    }
+
+    /// Deletes files only while the lock holds: later, a new backup may rely on them.
+    pub(super) fn delete(&self, folder: &str, names: &[String]) -> Result<(), CliError> {
+        let lapse = async {
+            while is_trusted(&self.renewed_ms) {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        };
+        let is_done = self.location.delete_unless(folder, names, lapse)?;
+        if is_done { Ok(()) } else { Err(self.failed(LAPSED)) }
     }
 
     fn write(location: &'l Location, kind: &str) -> Result<Lock<'l>, CliError> {
@@ -115,7 +128,10 @@ impl Drop for Lock<'_> {
             renewing.abort();
             self.location.join(renewing);
         }
-        let _expires_otherwise = self.location.delete(LOCKS, std::slice::from_ref(&self.name));
+        let (name, give_up) = (std::slice::from_ref(&self.name), async {
+            tokio::time::sleep(RENEW).await;
+        });
+        let _expires_otherwise = self.location.delete_unless(LOCKS, name, give_up);
     }
 }
 

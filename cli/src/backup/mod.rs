@@ -9,12 +9,15 @@
 //! | file | job |
 //! | --- | --- |
 //! | [`bar`] | the progress bar |
+//! | [`s3`] | retries, timeouts and certificates for a bucket |
 //! | [`location`] | a directory or a bucket |
 //! | [`catalog`] | which backups a location holds, and reading them |
 //! | [`lock`] | keeps `prune` from deleting what a running `create` needs |
 //! | [`upload`], [`create`] | from a cut to files |
 //! | [`prune`] | deleting backups, and the files that no other needs |
 //! | [`workers`] | work on all files of a backup, a few at a time |
+//! | [`retry`] | repeating a step of a restore |
+//! | [`preflight`] | whether a cluster can take a backup |
 //! | [`standalone`], [`cluster`] | restoring into a directory, and into a cluster |
 
 pub(crate) mod bar;
@@ -23,7 +26,10 @@ pub(crate) mod cluster;
 pub(crate) mod create;
 pub(crate) mod location;
 mod lock;
+pub(crate) mod preflight;
 pub(crate) mod prune;
+mod retry;
+mod s3;
 pub(crate) mod standalone;
 mod upload;
 pub(crate) mod workers;

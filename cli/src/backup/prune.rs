@@ -9,13 +9,13 @@ use crate::code::Code;
 use crate::error::CliError;
 use crate::guard::WriteToken;
 
-/// Files that are deleted between two checks of the lock.
+/// Files that are deleted at once.
 const BATCH: usize = 256;
 
 /// All but the newest `keep` backups of each cluster or standalone server.
 pub(crate) fn all_but(location: &Location, keep: u32) -> Result<Vec<BackupId>, CliError> {
     // Without any manifest, this is a wrong path or a partial copy, and every file looks unused.
-    catalog::choose(location, None)?;
+    catalog::newest_of_each(location)?;
     let (mut ids, mut seen) = (catalog::ids(location)?, HashMap::<String, u32>::new());
     ids.reverse();
     ids.retain(|id| {
@@ -48,8 +48,7 @@ pub(crate) fn prune(
     let is_ours = |name: &str| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
     unused.retain(|file| is_ours(&file.name) && !needed.contains(&file.name));
     for batch in unused.chunks(BATCH) {
-        lock.check()?;
-        location.delete(DATA, &batch.iter().map(|file| file.name.clone()).collect::<Vec<_>>())?;
+        lock.delete(DATA, &batch.iter().map(|file| file.name.clone()).collect::<Vec<_>>())?;
     }
     lock.check()?;
     location.tidy(DATA, is_ours)?;

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::args::{self, Args, CreateBackup, OneBackup, PruneBackups};
 use crate::backup::bar::Bar;
-use crate::backup::catalog::{self, Backup};
+use crate::backup::catalog::{self, Backup, BackupId};
 use crate::backup::location::{Access, Location};
 use crate::backup::{create, prune, workers};
 use crate::code::{Code, Exit};
@@ -82,7 +82,8 @@ impl Listed for BackupView {
     const TITLES: &'static [&'static str] =
         &["id", "as of", "source", ">Regions", ">keys", ">size"];
     const NONE: &'static str = "The location holds no complete backup.";
-    const REMARK: &'static str = "Sizes include the files that backups share.";
+    const REMARK: &'static str =
+        "An id ends with that of its source. Sizes include the files that backups share.";
 
     fn cells(&self) -> Vec<String> {
         let (time, size) = (self.time.second(), Size(self.bytes.0));
@@ -172,6 +173,9 @@ fn run_create(
 struct Verified {
     backup: BackupView,
     files: usize,
+    /// The newest backups of the location's other clusters and standalone servers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    others: Vec<Verified>,
     #[serde(skip)]
     problems: Vec<String>,
 }
@@ -187,25 +191,42 @@ impl Answer for Verified {
         });
         self.backup.page(&[("files", self.files.to_string(), "")], page);
         self.problems.iter().for_each(|problem| page.problem(problem));
+        for other in &self.others {
+            page.blank();
+            other.page(page);
+        }
     }
 
     fn problems(&self) -> Vec<String> {
-        self.problems.clone()
+        self.problems.iter().cloned().chain(self.others.iter().flat_map(Self::problems)).collect()
     }
 }
 
+/// Without an id it takes the newest backup of each source, so that none hides behind another's.
 fn verify(asked: &OneBackup, environment: &mut Environment<'_>) -> Result<Verified, CliError> {
     let location = Location::open(&asked.at.location, Access::Existing)?;
-    let backup = Backup::read(&location, catalog::choose(&location, asked.backup.as_deref())?)?;
+    let mut ids = match asked.backup.as_deref() {
+        None => catalog::newest_of_each(&location)?,
+        id => vec![catalog::choose(&location, id)?],
+    };
+    let mut bar = Bar::new(environment);
+    let newest = verify_one(&location, ids.remove(0), &mut bar)?;
+    let others = ids.into_iter().map(|id| verify_one(&location, id, &mut bar));
+    Ok(Verified { others: others.collect::<Result<_, _>>()?, ..newest })
+}
+
+fn verify_one(location: &Location, id: BackupId, bar: &mut Bar<'_>) -> Result<Verified, CliError> {
+    let backup = Backup::read(location, id)?;
     let (jobs, problems): (Vec<_>, _) = (backup.files().collect(), Mutex::new(Vec::new()));
-    workers::for_each(&jobs, ("verifying", &mut Bar::new(environment)), |(), job| {
-        let problem = unless_corrupt(backup.read_file(&location, job))?.err();
+    workers::for_each(&jobs, ("verifying", bar), |(), job| {
+        let problem = unless_corrupt(backup.read_file(location, job))?.err();
         problems.lock().unwrap_or_else(PoisonError::into_inner).extend(problem);
         Ok(())
     })?;
     let mut problems = problems.into_inner().unwrap_or_else(PoisonError::into_inner);
     problems.sort();
-    Ok(Verified { backup: BackupView::from(&backup), files: jobs.len(), problems })
+    let files = jobs.len();
+    Ok(Verified { backup: BackupView::from(&backup), files, others: Vec::new(), problems })
 }
 
 /// What was deleted.

@@ -8,6 +8,7 @@ use crate::args::{Args, OneBackup};
 use crate::backup::bar::Bar;
 use crate::backup::catalog::{self, Backup};
 use crate::backup::location::{Access, Location};
+use crate::backup::preflight::{self, Contents};
 use crate::backup::{cluster, standalone, workers};
 use crate::code::Exit;
 use crate::environment::Environment;
@@ -51,8 +52,9 @@ pub(super) fn run(
     }
     let location = Location::open(&asked.at.location, Access::Existing)?;
     let backup = Backup::read(&location, catalog::choose(&location, asked.backup.as_deref())?)?;
+    let contents = Contents::read((&location, &backup), &mut Bar::new(environment))?;
     let kind = match is_cluster {
-        true => cluster::check(target, &backup).map(|_| "cluster"),
+        true => preflight::check(target, &backup, &contents).map(|_| "cluster"),
         false => standalone::check(&target.dir).map(|()| "directory"),
     }?;
     let (id, keys, place) = (&backup.id, backup.keys(), target.place());
@@ -66,11 +68,11 @@ pub(super) fn run(
         backup.read_file(&location, job).map(drop)
     })?;
     let notes = if is_cluster {
-        cluster::restore(target, (&location, &backup), &mut bar, &token)?;
+        cluster::restore(target, (&location, &backup), &contents, &mut bar, &token)?;
         Vec::new()
     } else {
         standalone::restore(&target.dir, (&location, &backup), &mut bar, &token)?;
-        standalone_notes(&backup.manifest, &place)
+        standalone_notes(&backup.manifest, &contents, &place)
     };
     drop(bar);
     let restored = Restored { backup: BackupView::from(&backup), target: place, notes };
@@ -78,7 +80,7 @@ pub(super) fn run(
 }
 
 /// What a standalone server does not take over from a cluster, and how to start it.
-fn standalone_notes(manifest: &BackupManifest, dir: &str) -> Vec<String> {
+fn standalone_notes(manifest: &BackupManifest, contents: &Contents, dir: &str) -> Vec<String> {
     let named = manifest.namespaces.iter().filter_map(|it| Some((it.id, it.namespace.as_ref()?)));
     let mut notes: Vec<String> = named
         .filter_map(|(id, namespace)| match id {
@@ -91,6 +93,9 @@ fn standalone_notes(manifest: &BackupManifest, dir: &str) -> Vec<String> {
             )),
         })
         .collect();
+    notes.extend(contents.other_databases().map(|databases| {
+        format!("do not use --cluster-mode, which would hide the keys in {databases}")
+    }));
     notes.push(format!("start the server with neokv --dir {dir}"));
     notes
 }

@@ -96,7 +96,7 @@ impl Traffic for Context {
     }
 
     fn restore(&self, rows: inspection::Restore) -> Result<(), String> {
-        super::restore::write(self, rows)
+        super::restore::handle(self, rows).map_err(|error| error.to_string())
     }
 
     fn latency(&self) -> Option<&Histogram> {

@@ -57,7 +57,7 @@
 //! | [`sync`] | SYNC, for `redis-cli --rdb` |
 //! | [`admin`] | the slow log, MONITOR, CLIENT PAUSE and SWAPDB |
 //! | [`remote`] | running it on the node that leads the Region |
-//! | [`restore`] | rows of a backup, into the log |
+//! | [`restore`] | clearing a Region, and writing rows of a backup to it |
 //! | [`buffers`], [`output`], [`pressure`] | bytes and their bounds |
 //! | [`host`], [`report`] | what commands hear about the process |
 
@@ -88,7 +88,8 @@ mod region_read;
 pub mod remote;
 mod replicated;
 pub mod report;
-mod restore;
+#[doc(hidden)]
+pub mod restore;
 mod round;
 pub mod routing;
 mod scan;

@@ -74,7 +74,7 @@ impl Meta {
     }
 
     /// A change may come twice, so it is sent again if it is not known whether it was made.
-    fn change(&self, change: Change) -> io::Result<()> {
+    pub fn change(&self, change: Change) -> io::Result<()> {
         let send = || self.runtime.block_on(self.client.change(change.clone()));
         let sent = match send() {
             Err(MetaError::Unknown { .. }) => send(),

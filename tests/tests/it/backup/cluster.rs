@@ -17,20 +17,20 @@ use crate::scenario::{Scenario, repeating};
 use crate::support::{ask, neokv, noise, number, show, until};
 
 /// Any store serves any key of any database.
-const ONE_ENDPOINT: [&str; 2] = ["--proxy", "--cluster-mode=no"];
+pub(super) const ONE_ENDPOINT: [&str; 2] = ["--proxy", "--cluster-mode=no"];
 
 /// Unoptimised servers on a busy machine are slow to drain their writes.
-const PATIENT: &str = "--max-pause 2s --timeout 30s";
+pub(super) const PATIENT: &str = "--max-pause 2s --timeout 30s";
 
-fn connect(cluster: &Cluster) -> Connection {
+pub(super) fn connect(cluster: &Cluster) -> Connection {
     Connection::open_at(cluster.address(0).unwrap(), PATIENCE).unwrap()
 }
 
-fn on(cluster: &Cluster, words: &str) -> String {
+pub(super) fn on(cluster: &Cluster, words: &str) -> String {
     format!("--meta {} {words}", cluster.meta_addresses())
 }
 
-fn restore_record(cluster: &Cluster) -> Option<Restore> {
+pub(super) fn restore_record(cluster: &Cluster) -> Option<Restore> {
     cluster.meta().describe().unwrap().cluster.unwrap().restore
 }
 
@@ -80,7 +80,7 @@ fn from_three_stores_to_five_to_a_standalone_server() {
     drop(five);
 
     let dir = path(folder.path(), "restored");
-    let output = neoctl(&format!("--dir {dir} restore {location} -w")).output().unwrap();
+    let output = neoctl(&format!("--dir {dir} restore {location} --backup 2 -w")).output().unwrap();
     assert!(String::from_utf8_lossy(&output.stdout).contains("namespace 7 (shop)"), "{output:?}");
     let alone = Server::neokv_in(dir.as_ref(), &[]).unwrap();
     assert_eq!(digest(&mut alone.connect().unwrap()), expected);

@@ -1,7 +1,10 @@
 //! `neoctl backup` and `neoctl restore`, on real servers.
 
+mod bucket;
 mod cluster;
+mod s3;
 mod standalone;
+mod target;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -42,9 +45,15 @@ fn run(line: &str) -> Json {
 
 #[track_caller]
 fn fails(line: &str, exit: i32, words: &str) {
-    let output = neoctl(line).output().unwrap();
+    exits(&mut neoctl(line), exit, words);
+}
+
+#[track_caller]
+fn exits(command: &mut Command, exit: i32, words: &str) {
+    let output = command.output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert!(output.status.code() == Some(exit) && said.contains(words), "{line}: {said}");
+    let found = output.status.code();
+    assert!(found == Some(exit) && said.contains(words), "{command:?}: {found:?}: {said}");
 }
 
 /// A path in a temporary folder, as a word of a command line.

@@ -59,7 +59,34 @@ fn every_key_comes_back_in_its_database_and_deleted_ones_stay_out() {
     let source =
         |dir| id(dir)["backup"]["id"].as_str().unwrap().rsplit('-').next().map(String::from);
     assert_ne!(source(dir.as_ref()), source(server.data()), "it has a new identity");
-    fails(&format!("--dir {dir} restore {location} -w"), 4, "the directory is not empty");
+    fails(&format!("--dir {dir} restore {location} --backup 1 -w"), 4, "directory is not empty");
+}
+
+#[test]
+fn backups_of_two_servers_in_one_location_are_kept_apart() {
+    let folder = tempfile::tempdir().unwrap();
+    let ((first, location), second) = (backed_up(folder.path(), 0), neokv(&[]));
+    let only_of_first = files(&location, "data");
+    say(&mut second.connect().unwrap(), "SET other 1");
+    let ids = [&first, &second, &second]
+        .map(|server| run(&create(server, &location))["backup"]["id"].as_str().unwrap().to_owned());
+    let dir = path(folder.path(), "restored");
+    let restore = format!("--dir {dir} restore {location}");
+    for mode in ["--dry-run", "-w"] {
+        fails(&format!("{restore} {mode}"), 2, &format!("newest are {}, {}", ids[2], ids[0]));
+    }
+    run(&format!("backup prune {location} --keep 1 -w --yes"));
+    let verified = run(&format!("backup verify {location}"));
+    assert_eq!(
+        [&verified["backup"]["id"], &verified["others"][0]["backup"]["id"]],
+        [&ids[2], &ids[0]]
+    );
+    run(&format!("{restore} --backup {} -w", ids[0]));
+    assert_eq!(digest(&mut serve(&dir).connect().unwrap()), digest(&mut first.connect().unwrap()));
+
+    fs::remove_file(&only_of_first[0]).unwrap();
+    fails(&format!("backup verify {location}"), 5, &format!("{} cannot be restored", ids[0]));
+    run(&format!("backup verify {location} --backup {}", ids[2]));
 }
 
 #[test]

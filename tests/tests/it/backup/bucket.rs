@@ -1,0 +1,137 @@
+//! An S3 bucket on loopback that can be slow or refuse, which no real one does on request.
+
+use std::collections::BTreeMap;
+use std::io::{self, BufRead as _, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use tokio_rustls::rustls::{ServerConfig, ServerConnection, StreamOwned};
+
+use super::neoctl;
+
+/// The location that [`Bucket::neoctl`] reaches.
+pub const LOCATION: &str = "s3://bucket";
+
+/// Bodies move in pieces of this many bytes.
+const PIECE: usize = 4000;
+
+/// Given the method and the key, returns the status and the code of an error to reply with.
+type Refusal = dyn Fn(&str, &str) -> Option<(u16, &'static str)> + Send + Sync;
+
+/// How a bucket behaves.
+#[derive(Default)]
+pub struct Options {
+    pub refusal: Option<Box<Refusal>>,
+    /// The pause before each [`PIECE`].
+    pub pause: Duration,
+    pub tls: Option<Arc<ServerConfig>>,
+}
+
+pub struct Bucket {
+    endpoint: String,
+}
+
+struct State {
+    options: Options,
+    objects: Mutex<BTreeMap<String, Vec<u8>>>,
+}
+
+impl Bucket {
+    pub fn start(options: Options) -> Bucket {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let scheme = if options.tls.is_some() { "https" } else { "http" };
+        let endpoint = format!("{scheme}://{}", listener.local_addr().unwrap());
+        let state = Arc::new(State { options, objects: Mutex::default() });
+        std::thread::spawn(move || {
+            for socket in listener.incoming().flatten() {
+                let state = Arc::clone(&state);
+                std::thread::spawn(move || match state.options.tls.clone() {
+                    Some(tls) => {
+                        state.serve(StreamOwned::new(ServerConnection::new(tls).unwrap(), socket))
+                    }
+                    None => state.serve(socket),
+                });
+            }
+        });
+        Bucket { endpoint }
+    }
+
+    /// `neoctl` with no other endpoint, proxy or source of credentials than this bucket's.
+    pub fn neoctl(&self, line: &str) -> Command {
+        let mut command = neoctl(line);
+        command.env_clear().env("AWS_ENDPOINT_URL", &self.endpoint);
+        command.env("AWS_ACCESS_KEY_ID", "test").env("AWS_SECRET_ACCESS_KEY", "test");
+        command
+    }
+}
+
+impl State {
+    fn serve(&self, socket: impl Read + Write) -> io::Result<()> {
+        let mut socket = BufReader::new(socket);
+        loop {
+            let lines = socket.by_ref().lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let Some(first) = head.first() else { return Ok(()) };
+            let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
+            let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+            for piece in body.chunks_mut(PIECE) {
+                std::thread::sleep(self.options.pause);
+                socket.read_exact(piece)?;
+            }
+            let words: Vec<&str> = first.split(' ').collect();
+            let (status, body) = self.reply(words[0], words[1], body);
+            let head = format!(
+                "HTTP/1.1 {status} -\r\nContent-Length: {}\r\nETag: \"1\"\r\n\
+                 Last-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\r\n",
+                body.len()
+            );
+            for piece in [head.as_bytes(), &body].concat().chunks(PIECE) {
+                std::thread::sleep(self.options.pause);
+                socket.get_mut().write_all(piece)?;
+            }
+            socket.get_mut().flush()?;
+        }
+    }
+
+    fn reply(&self, method: &str, target: &str, body: Vec<u8>) -> (u16, Vec<u8>) {
+        let error = |status, code| (status, format!("<Error><Code>{code}</Code></Error>").into());
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let key = path.trim_start_matches("/bucket").trim_start_matches('/');
+        if let Some((status, code)) = self.options.refusal.as_ref().and_then(|it| it(method, key)) {
+            return error(status, code);
+        }
+        let mut objects = self.objects.lock().unwrap();
+        match (method, key) {
+            ("PUT", _) => {
+                objects.insert(key.into(), body);
+                (200, Vec::new())
+            }
+            ("POST", "") => {
+                let body = String::from_utf8(body).unwrap();
+                let keys = body.split("<Key>").filter_map(|it| Some(it.split_once("</Key>")?.0));
+                let deleted = keys.map(|key| {
+                    objects.remove(key);
+                    format!("<Deleted><Key>{key}</Key></Deleted>")
+                });
+                (200, format!("<DeleteResult>{}</DeleteResult>", String::from_iter(deleted)).into())
+            }
+            ("GET", "") => {
+                let prefix = query.split('&').find_map(|it| it.strip_prefix("prefix=")).unwrap();
+                let prefix = prefix.replace("%2F", "/");
+                let found = objects.iter().filter(|(key, _)| key.starts_with(&prefix));
+                let listed = String::from_iter(found.map(|(key, bytes)| {
+                    format!(
+                        "<Contents><Key>{key}</Key><Size>{}</Size>\
+                         <LastModified>2026-01-01T00:00:00Z</LastModified></Contents>",
+                        bytes.len()
+                    )
+                }));
+                (200, format!("<ListBucketResult>{listed}</ListBucketResult>").into())
+            }
+            ("GET", _) => objects.get(key).map_or(error(404, "NoSuchKey"), |it| (200, it.clone())),
+            _ => error(501, "NotImplemented"),
+        }
+    }
+}
