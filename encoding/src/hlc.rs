@@ -1,5 +1,5 @@
-//! The hybrid logical clock: 48 bits of milliseconds since 1970, then 16 bits of counter, in one
-//! u64.
+//! The hybrid logical clock: 5 bits of era, 43 bits of milliseconds since 1970, then 16 bits of
+//! counter, in one u64.
 //!
 //! ```text
 //! hlc  018bcfe568000003

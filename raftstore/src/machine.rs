@@ -50,8 +50,8 @@ use neokv_engine::{Batch, Engine, EngineError, KeyRange, RowKeys};
 /// number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stamp {
-    /// Hybrid logical clock: 48 bit milliseconds, 16 bit counter. Grows strictly within one
-    /// leadership.
+    /// Hybrid logical clock: 5 bit era, 43 bit milliseconds, 16 bit counter. Grows strictly within
+    /// one leadership.
     pub hlc: u64,
     /// Seed of the random numbers that the commands of this entry may need.
     pub seed: u64,
