@@ -184,7 +184,15 @@ pub struct Config {
 
     /// Start even if the data directory is an old copy. Use it once, and only if no better member
     /// is left: metadata changes can be lost
-    #[arg(long)]
+    #[arg(
+        long,
+        value_name = "yes|no",
+        action = ArgAction::Set,
+        num_args = 0..=1,
+        default_value = "no",
+        default_missing_value = "yes",
+        value_parser = parse_bool
+    )]
     pub trust_directory: bool,
 
     /// Shared secret that authenticates stores, meta servers and tools to each other. Prefer
@@ -207,7 +215,6 @@ pub struct Config {
         help_heading = CLUSTER,
         action = ArgAction::Set,
         num_args = 0..=1,
-        require_equals = true,
         default_value = "no",
         default_missing_value = "yes",
         value_parser = parse_bool

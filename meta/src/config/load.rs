@@ -397,6 +397,16 @@ mod tests {
     }
 
     #[test]
+    fn a_boolean_flag_stands_alone_or_takes_a_word() {
+        for (value, expected) in [("", true), (" yes", true), (" no", false), ("=no", false)] {
+            let words = format!("--cluster-secret-optional{value} --trust-directory{value}");
+            let config = serve(&format!("{words} {MEMBER}"), &[]);
+            assert_eq!([config.cluster_secret_optional, config.trust_directory], [expected; 2]);
+        }
+        assert!(!serve(MEMBER, &[]).trust_directory);
+    }
+
+    #[test]
     fn durations_follow_the_common_grammar() {
         for (text, seconds) in
             [("30", 30), ("30s", 30), ("5min", 300), ("1.5h", 5400), ("1h30m", 5400)]

@@ -61,15 +61,13 @@ fn argument(program: Program, option: &'static ConfigOption) -> Arg {
     let argument = Arg::new(option.name)
         .long(option.name)
         .value_name(option.kind.placeholder())
-        .allow_hyphen_values(true)
         .help_heading(option.group.heading())
         .help(option.help)
         .long_help(long_help(program, option));
     match option.kind {
-        OptionKind::Flag => {
-            argument.num_args(0..=1).require_equals(true).default_missing_value("yes")
-        }
-        _ => argument.num_args(1),
+        // The value is optional, so a word with a leading hyphen is the next flag.
+        OptionKind::Flag => argument.num_args(0..=1).default_missing_value("yes"),
+        _ => argument.num_args(1).allow_hyphen_values(true),
     }
 }
 
