@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use neokv_inspect::online::Clients;
+use neokv_options::has_outer_whitespace;
 use neokv_resp::client::{Decoder, Value, encode_command};
 
 use crate::environment::Environment;
@@ -129,7 +130,11 @@ impl Connection {
         };
         let Value::Error(why) = first else { return Ok(self) };
         // A server without AUTH repeats the arguments of the unknown command.
-        Err(failed(&self.address, why.split(", with args").next().unwrap_or_default()))
+        let mut why = why.split(", with args").next().unwrap_or_default().to_owned();
+        if password.is_some_and(|it| has_outer_whitespace(&String::from_utf8_lossy(it))) {
+            why.push_str(" (the password starts or ends with whitespace, which was sent too)");
+        }
+        Err(failed(&self.address, why))
     }
 
     /// Sends a command, and waits for its reply.

@@ -36,5 +36,8 @@ mod value;
 
 pub use file::{ConfigFile, FileError, MAX_CONFIG_BYTES, nearest, toml_comment, toml_string};
 pub use path::{expand_home, unexpanded_home_warning};
-pub use secret::{MAX_SECRET_BYTES, SecretError, check_secret, hide_stray_argument, read_secret};
+pub use secret::{
+    MAX_SECRET_BYTES, SecretError, check_secret, has_outer_whitespace, hide_stray_argument,
+    read_secret,
+};
 pub use value::{ValueError, parse_bool, parse_duration, parse_size};

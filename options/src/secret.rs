@@ -3,6 +3,8 @@
 //! A line ending or a byte order mark is invisible, and nobody types it at a prompt. In a file it
 //! belongs to the file format and is dropped. In a flag or a variable it may be intended, so it is
 //! never dropped: [`check_secret`] reports it, and the caller warns or refuses.
+//!
+//! Spaces around a secret may be intended in a file too, so they are kept, and the caller warns.
 
 use std::ffi::OsString;
 use std::io;
@@ -44,24 +46,30 @@ pub enum SecretError {
     LineEnding,
 }
 
-/// Reads a secret from a file of one line, without the byte order mark and the line ending.
+/// Reads a secret from a file of one line, without the byte order mark, the line ending and any
+/// blank lines. Spaces on the line itself are part of the secret.
 ///
 /// # Errors
-/// The file is unreadable, too large, not UTF-8, blank, or has more than one line.
+/// The file is unreadable, too large, not UTF-8, blank, or has more than one line of text.
 pub fn read_secret(path: &Path) -> Result<String, SecretError> {
     let text = read_text(path, MAX_SECRET_BYTES).map_err(|error| match error {
         ReadError::Io(error) => SecretError::Io(error),
         ReadError::TooLarge => SecretError::TooLarge,
         ReadError::NotUtf8 => SecretError::NotUtf8,
     })?;
-    let secret = text.trim_end_matches(LINE_ENDINGS);
-    if secret.trim().is_empty() {
-        return Err(SecretError::Empty);
-    }
-    if secret.contains(LINE_ENDINGS) {
+    let mut lines = text.split(LINE_ENDINGS).filter(|line| !line.trim().is_empty());
+    let secret = lines.next().ok_or(SecretError::Empty)?;
+    if lines.next().is_some() {
         return Err(SecretError::MultipleLines);
     }
     Ok(secret.to_owned())
+}
+
+/// Whether a secret starts or ends with whitespace, which its owner has probably not noticed.
+#[doc(hidden)]
+#[must_use]
+pub fn has_outer_whitespace(secret: &str) -> bool {
+    secret.trim() != secret
 }
 
 /// Checks a secret from a flag, a variable or a configuration file.

@@ -1,26 +1,37 @@
 //! The password that clients give with AUTH and HELLO.
 
-use subtle::ConstantTimeEq;
+use subtle::{Choice, ConstantTimeEq};
 
 /// A password, compared in a time that tells nothing about it: neither where two differ nor how
 /// long it is.
-pub struct Password(Box<[u8]>);
+pub struct Password(Vec<Box<[u8]>>);
 
 impl Password {
     /// `None` for the empty password, which asks for none.
     #[must_use]
     pub fn new(text: &str) -> Option<Password> {
-        (!text.is_empty()).then(|| Password(text.as_bytes().into()))
+        (!text.is_empty()).then(|| Password(vec![text.as_bytes().into()]))
+    }
+
+    /// The password on the line of a file. Whitespace around it is usually an accident, but clients
+    /// may have been set up to send it, so the password matches both with and without it.
+    pub(crate) fn from_line(line: &str) -> Option<Password> {
+        let mut password = Password::new(line)?;
+        password.0.extend(Password::new(line.trim()).into_iter().flat_map(|trimmed| trimmed.0));
+        Some(password)
     }
 
     /// Whether `attempt` is the password.
     #[must_use]
     pub fn matches(&self, attempt: &[u8]) -> bool {
-        // Slices of different lengths are told apart at once, so the attempt is brought to the
-        // password's length first.
-        let fitted: Vec<u8> =
-            attempt.iter().copied().chain(std::iter::repeat(0)).take(self.0.len()).collect();
-        (self.0.ct_eq(&fitted) & self.0.len().ct_eq(&attempt.len())).into()
+        let matches = self.0.iter().fold(Choice::from(0), |matches, spelling| {
+            // Slices of different lengths are told apart at once, so the attempt is brought to the
+            // password's length first.
+            let fitted: Vec<u8> =
+                attempt.iter().copied().chain(std::iter::repeat(0)).take(spelling.len()).collect();
+            matches | (spelling.ct_eq(&fitted) & spelling.len().ct_eq(&attempt.len()))
+        });
+        matches.into()
     }
 }
 

@@ -180,13 +180,20 @@ fn a_password_comes_from_a_file_and_is_never_changed_silently() {
     let (real, folder) = (Real::alone(&["--requirepass=hunter2"]), tempfile::tempdir().unwrap());
     let file = folder.path().join("password");
     let line = format!("--password-file {} trace GET a", file.display());
-    for (content, expected) in
-        [("hunter2\n", 0), ("\u{feff}hunter2\r\n", 0), ("hunter2\nmore\n", 2), ("", 2)]
-    {
+    for (content, expected) in [
+        ("hunter2\n", 0),
+        ("hunter2\n  \n", 0),
+        ("\u{feff}hunter2\r\n", 0),
+        ("hunter2\nmore\n", 2),
+        ("", 2),
+    ] {
         std::fs::write(&file, content).unwrap();
         let (exit, printed) = outcome(real.command(&line).env("NEOKV_PASSWORD", "another"));
         assert!(exit == expected && !printed.contains("hunter2"), "{content:?}: {printed}");
     }
+    std::fs::write(&file, "hunter2 \n").unwrap();
+    let (exit, printed) = outcome(&mut real.command(&line));
+    assert!(exit != 0 && printed.contains("whitespace"), "{printed}");
     for password in ["hunter2\n", "\u{feff}hunter2"] {
         let (exit, printed) = outcome(real.command("trace GET a").env("NEOKV_PASSWORD", password));
         assert!(exit != 0 && printed.contains("note: NEOKV_PASSWORD"), "{printed}");
@@ -204,7 +211,10 @@ fn a_token_comes_from_a_file_and_is_never_changed_silently() {
         "{printed}"
     );
     let file = folder.path().join("token");
-    // The second file replaces the token of the namespace that the first has created.
+    std::fs::write(&file, "sesame \n").unwrap();
+    let (exit, printed) = outcome(real.command(put).arg("--token-file").arg(&file));
+    assert!(exit == 0 && printed.contains("ends with whitespace"), "{printed}");
+    // Each file replaces the token of the namespace that the first has created.
     for token in ["sesame", "barley"] {
         std::fs::write(&file, format!("\u{feff}{token}\r\n")).unwrap();
         real.says(&format!("{put} --token-file {}", file.display()), 0, "The token is set");

@@ -25,6 +25,13 @@ fn a_password_file_loses_only_its_bom_and_line_ending() {
 }
 
 #[test]
+fn blank_lines_in_a_password_file_are_ignored() {
+    for text in ["a b\n  \n", "a b\r\n\t\r\n", "a b\n ", "\na b\n", "\u{feff} \r\na b\r\r"] {
+        assert_eq!(read_secret(file(text).path()).unwrap(), "a b", "{text:?}");
+    }
+}
+
+#[test]
 fn an_unusable_password_file_is_refused_without_its_contents() {
     let long = "hunter2".repeat(10_000);
     let cases: [(&[u8], &str); 5] = [

@@ -121,9 +121,7 @@ pub fn load_for(
         });
     }
     let mut notes = notes(program, &config, &variables);
-    if let Err(why) = neokv_options::check_secret(&config.requirepass) {
-        notes.push(format!("requirepass: {why}, unless clients also send that character"));
-    }
+    notes.extend(secrets::password_warning(&config));
     list.retain(|setting| program.has(setting.option));
     let settings = Settings { program, config, list, notes };
     Ok(if matches.get_flag(command_line::PRINT_CONFIG) {

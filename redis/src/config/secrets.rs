@@ -4,10 +4,11 @@
 //! them, and both in one layer are an error. An empty secret never overrides a file: that would
 //! turn authentication off unnoticed.
 
-use neokv_options::{check_secret, read_secret};
+use neokv_options::{check_secret, has_outer_whitespace, read_secret};
 
 use super::error::ConfigError;
 use super::load::Setting;
+use super::options::Config;
 use super::source::Source;
 use super::value::OptionValue;
 
@@ -26,6 +27,23 @@ pub(super) fn resolve(list: &mut [Setting]) -> Result<(), ConfigError> {
         resolve_pair(secret, file)?;
     }
     Ok(())
+}
+
+/// The warning for a password with characters that its owner cannot see, if it has any.
+pub(super) fn password_warning(config: &Config) -> Option<String> {
+    if let Err(why) = check_secret(&config.requirepass) {
+        return Some(format!("requirepass: {why}, unless clients also send that character"));
+    }
+    has_outer_whitespace(&config.requirepass).then(|| match &config.requirepass_file {
+        Some(path) => format!(
+            "requirepass-file: the password in {} starts or ends with whitespace; accepting it \
+             both with and without that whitespace",
+            path.display()
+        ),
+        None => "requirepass: the password starts or ends with whitespace; remove it, unless \
+                 clients also send it"
+            .to_owned(),
+    })
 }
 
 fn resolve_pair(secret: &mut Setting, file: &mut Setting) -> Result<(), ConfigError> {

@@ -96,6 +96,10 @@ fn flags_stand_alone_or_take_a_word() {
     assert!(serve(&["--cluster-mode"], &[]).expect("loads").config.cluster_mode);
     assert!(!serve(&["--cluster-mode=no"], &[]).expect("loads").config.cluster_mode);
     assert!(serve(&[], &[("NEOKV_CLUSTER_MODE", "on")]).expect("loads").config.cluster_mode);
+    let config = serve_store(&["--proxy", "--cluster-mode", "no"]).expect("loads").config;
+    assert_eq!((config.proxy, config.cluster_mode), (true, false));
+    let error = serve(&["--cluster-mode", "maybe"], &[]).expect_err("no boolean").to_string();
+    assert!(error.contains("invalid value 'maybe' for cluster-mode"), "{error}");
 }
 
 #[test]
@@ -273,7 +277,11 @@ fn precedence_decides_between_a_password_and_its_file() {
 
 #[test]
 fn a_password_with_an_invisible_character_is_kept_with_a_warning() {
-    for (password, why) in [("hunter2\n", "newline"), ("\u{feff}hunter2", "byte order mark")] {
+    for (password, why) in [
+        ("hunter2\n", "newline"),
+        ("\u{feff}hunter2", "byte order mark"),
+        ("hunter2 ", "whitespace"),
+    ] {
         let settings = serve(&["--requirepass", password], &[]).unwrap();
         let notes = settings.notes.join("\n");
         assert_eq!(settings.config.requirepass, password);

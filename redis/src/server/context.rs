@@ -107,7 +107,10 @@ impl Context {
             source;
         let config = &settings.config;
         let names = || table::all().map(|command| command.name);
-        let schema = Schema::new(Password::new(&config.requirepass));
+        let schema = Schema::new(match config.requirepass_file {
+            Some(_) => Password::from_line(&config.requirepass),
+            None => Password::new(&config.requirepass),
+        });
         let peers = Peers::new(store.config(), Arc::downgrade(&topology), Arc::clone(&transport));
         let services = Arc::new(Services {
             databases: schema.databases(),

@@ -72,6 +72,24 @@ fn without_the_password_nothing_is_served() {
 }
 
 #[test]
+fn whitespace_in_a_password_file_is_reported_and_locks_nobody_out() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (content, line) in
+        [("sesame \n", "sesame "), ("\tsesame", "\tsesame"), ("sesame\n  \n", "sesame")]
+    {
+        std::fs::write(&file, content).unwrap();
+        let server = neokv(&["--requirepass-file", file.path().to_str().unwrap()]);
+        let mut client = server.connect().unwrap();
+        let attempts = ["sesame", line, "sesame  ", ""];
+        let refused = attempts.map(|it| client.call(&["AUTH", it]).unwrap().is_error());
+        assert_eq!(refused, [false, false, true, true], "{content:?}");
+        let log = server.log();
+        assert_eq!(log.contains("whitespace"), line != "sesame", "{log}");
+        assert!(!log.contains("sesame"), "{log}");
+    }
+}
+
+#[test]
 fn the_password_is_told_to_nobody() {
     let server = neokv(&["--requirepass", "sesame-open"]);
     let mut c = server.connect().unwrap();

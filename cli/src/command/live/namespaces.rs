@@ -159,6 +159,9 @@ fn token(flags: &CommandFlags, environment: &mut Environment<'_>) -> Result<Stri
             hint: format!("use --token-file, set {TOKEN}, or pass the token on standard input"),
         });
     }
+    if neokv_options::has_outer_whitespace(&token) {
+        environment.note("the token starts or ends with whitespace, which clients must send too");
+    }
     Ok(token)
 }
 
