@@ -283,6 +283,8 @@ pub fn run(args: &Args, port: u16, environment: &mut Environment<'_>) -> Result<
         return Err(CliError::usage("failed to start the cluster", why, "choose another --port"));
     }
     environment.note(&format!("starting three meta servers and three stores in {}", dir.display()));
+    neokv_engine::permissions::create_private_dir(&dir)
+        .map_err(|why| CliError::local(format!("create {}", dir.display()), why))?;
     let mut playground = Playground::new(dir, port, None);
     playground.start_cluster(3, 1)?;
     for name in &playground.restarted {

@@ -217,11 +217,14 @@ impl From<rocksdb::Error> for EngineError {
     }
 }
 
-/// What to do about an IO error. Running out of file descriptors is no fault of the disk.
+/// What to do about an IO error. Missing file descriptors or rights are no fault of the disk.
 fn io_advice(detail: &str) -> &'static str {
-    match detail.contains("Too many open files") {
-        true => "raise the open file limit (ulimit -n, LimitNOFILE)",
-        false => "check the disk and the system log",
+    if detail.contains("Too many open files") {
+        "raise the open file limit (ulimit -n, LimitNOFILE)"
+    } else if detail.contains("Permission denied") {
+        "run this as the user who owns the directory"
+    } else {
+        "check the disk and the system log"
     }
 }
 

@@ -36,6 +36,7 @@
 //! | `error`, `options`, `range`, `per_family` | what every other module speaks of |
 //! | [`histogram`] | latency distributions |
 //! | [`families`], `db` | RocksDB, opened and tuned |
+//! | `permissions` | who may read a store's files |
 //! | [`staging`] | a store that is being restored |
 //! | `marker`, `copy` | which directory is a store, the lock on it, and a copy of it |
 //! | [`wal`], [`recovery`], `synced` | what of the log is on the disk, before and after a crash |
@@ -104,6 +105,8 @@ mod options;
 pub mod orphans;
 mod overlay;
 mod per_family;
+#[doc(hidden)]
+pub mod permissions;
 mod prefetch;
 mod range;
 mod read;

@@ -6,7 +6,7 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read as _, Write as _};
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -17,6 +17,7 @@ use neokv_encoding::synced::Tag;
 use rustix::fs::{FlockOperation, flock};
 
 use crate::error::{EngineError, Result};
+use crate::permissions::{PRIVATE_FILE, create_private_dir};
 use crate::staging;
 
 /// Where the system gives random bytes.
@@ -64,7 +65,7 @@ pub(crate) fn claim(dir: &Path) -> Result<DirLock> {
         let path = path.to_path_buf();
         move |error| EngineError::from_io(&path, error)
     };
-    std::fs::create_dir_all(dir).map_err(io(dir))?;
+    create_private_dir(dir).map_err(io(dir))?;
     staging::refuse_unfinished(dir)?;
     let path = dir.join(marker::FILE_NAME);
     if !path.exists() {
@@ -75,6 +76,7 @@ pub(crate) fn claim(dir: &Path) -> Result<DirLock> {
         .write(true)
         .create(true)
         .truncate(false)
+        .mode(PRIVATE_FILE)
         .open(&path)
         .map_err(io(&path))?;
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {

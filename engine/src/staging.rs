@@ -9,14 +9,15 @@
 //!
 //! Renaming the directory itself would be simpler, but `DIR` may be a mount point.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 
 use crate::error::{EngineError, Result};
+use crate::permissions::{PRIVATE_FILE, create_private_dir};
 
 /// The subdirectory in which the store is built.
 const STAGING: &str = "neokv-restoring";
@@ -57,7 +58,7 @@ impl Staging {
     /// Those of [`Staging::check`]; or another attempt is running, or `dir` is not writable.
     pub fn begin(dir: &Path) -> Result<Staging> {
         let io = |error| EngineError::from_io(dir, error);
-        fs::create_dir_all(dir).map_err(io)?;
+        create_private_dir(dir).map_err(io)?;
         let lock = File::open(dir).map_err(io)?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive)
             .map_err(|_| EngineError::Locked { dir: dir.into() })?;
@@ -83,7 +84,7 @@ impl Staging {
     /// Empties the staging directory. It stays, so that the rest is never taken for a store.
     fn reset(&self) -> io::Result<()> {
         let staging = self.path();
-        fs::create_dir_all(&staging)?;
+        create_private_dir(&staging)?;
         for name in names(&staging)? {
             // The link first: only the staged file proves that it is ours.
             if is_linked(&self.dir, &name) {
@@ -99,6 +100,8 @@ impl Staging {
     fn link_and_rename(&self) -> io::Result<()> {
         let staging = self.path();
         for name in names(&staging)?.into_iter().filter(|name| staging.join(name).is_file()) {
+            // The directory itself may have existed, and be open to other users.
+            fs::set_permissions(staging.join(&name), Permissions::from_mode(PRIVATE_FILE))?;
             sync(&staging.join(&name))?;
             fs::hard_link(staging.join(&name), self.dir.join(&name))?;
         }

@@ -53,6 +53,7 @@ fn run_with<F>(mut settings: Settings, serve: impl FnOnce(Settings) -> F) -> Exi
 where
     F: Future<Output = Result<(), NodeError>>,
 {
+    neokv_engine::permissions::restrict_umask(&settings.config.dir);
     process::init_logging(&settings.config);
     process::usage::return_memory_soon();
     fit_clients(&mut settings, OpenFiles::raise());

@@ -81,6 +81,7 @@ fn run(
 
 /// Opens the directory of a stopped store for writing. The caller has seen that it holds one.
 pub(super) fn claim(dir: &Path, _: &WriteToken) -> Result<Engine, CliError> {
+    neokv_engine::permissions::restrict_umask(dir);
     Engine::open(dir, &Options::default()).map_err(|source| match source {
         EngineError::Locked { .. } => in_use(dir),
         source => InspectError::Open { place: dir.display().to_string(), source }.into(),

@@ -1,9 +1,10 @@
 //! One server as a process, and a folder for throw-away ones. Neither outlives this program,
 //! however it ends.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io;
 use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -80,7 +81,7 @@ impl Process {
     }
 
     fn spawn_as(&self, mut command: Command) -> io::Result<Child> {
-        fs::create_dir_all(&self.folder)?;
+        neokv_engine::permissions::create_private_dir(&self.folder)?;
         // They are meant for this program, or for other servers.
         for (name, _) in
             std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"NEO"))
@@ -166,7 +167,10 @@ impl Scratch {
             .into_iter()
             .find_map(|port| Some((port, claim(port)?)))
             .ok_or(io::ErrorKind::AddrInUse)?;
-        let dir = TempDir::with_prefix("neokv-playground-")?;
+        let dir = tempfile::Builder::new()
+            .prefix("neokv-playground-")
+            .permissions(Permissions::from_mode(0o700))
+            .tempdir()?;
         let mut cleaner = Command::new("sh");
         cleaner
             .args(["-c", "read line; sleep 1; rm -rf -- \"$0\""])

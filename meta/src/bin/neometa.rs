@@ -42,6 +42,7 @@ fn main() -> ExitCode {
         // Help and version go to stdout with code 0, errors to stderr with code 2.
         Err(error) => error.exit(),
     };
+    neokv_engine::permissions::restrict_umask(&config.dir);
     // What the libraries say is for developers: a member that is away is a page a minute.
     let libraries = if config.log >= tracing::Level::DEBUG { "warn" } else { "error" };
     let filter = format!(

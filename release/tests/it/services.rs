@@ -54,6 +54,7 @@ fn start_unit(name: &str, arguments: &str) -> Service {
     let unit = fs::read_to_string(format!("{PREFIX}/lib/systemd/system/{name}.service")).unwrap();
     let setting = |key: &str| unit.lines().find_map(|it| it.strip_prefix(key)?.strip_prefix('='));
     assert_eq!(setting("ProtectSystem"), Some("strict"));
+    assert_eq!([setting("StateDirectoryMode"), setting("UMask")], [Some("0700"), Some("0077")]);
     let script = format!(
         "cd {}; set -a; . {}; exec {} {arguments}",
         setting("WorkingDirectory").unwrap_or("/"),

@@ -49,6 +49,8 @@ mod offline;
 #[cfg(test)]
 mod oracle;
 #[cfg(test)]
+mod permissions;
+#[cfg(test)]
 mod planted;
 #[cfg(test)]
 mod prefetch;
