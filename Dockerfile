@@ -11,9 +11,15 @@ ADD dist/neokv-*-linux.tar.gz /unpacked/
 RUN mv /unpacked/neokv-* /unpacked/local
 
 FROM ${BASE}
+# neoctl verifies S3 and rediss:// servers against the system's CA certificates.
+RUN apt-get update \
+    && apt-get install -y --no-install-recommends ca-certificates \
+    && rm -rf /var/lib/apt/lists/*
 COPY --from=unpacked /unpacked/local/bin/ /usr/local/bin/
+COPY --from=unpacked /unpacked/local/share/doc/neokv/LICENSE \
+    /unpacked/local/share/doc/neokv/THIRD-PARTY-NOTICES* /usr/local/share/doc/neokv/
 RUN useradd --system --user-group --home-dir /var/lib/neokv neokv \
-    && install -d -o neokv -g neokv /var/lib/neokv
+    && install -d -m 700 -o neokv -g neokv /var/lib/neokv
 USER neokv
 WORKDIR /var/lib/neokv
 VOLUME /var/lib/neokv

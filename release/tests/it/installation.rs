@@ -22,6 +22,48 @@ pub fn install(prefix: &Path) {
     run(Command::new(sources().join("scripts/install")).arg(bin).arg(prefix));
 }
 
+/// Checks that a file has the notices of crates and of the C and C++ code in them.
+fn check_notices(path: &Path) {
+    let notices = std::fs::read_to_string(path).unwrap();
+    for (component, words) in [
+        ("tokio", "Tokio Contributors"),
+        ("openraft", "\nopenraft v"),
+        ("RocksDB", "Facebook, Inc."),
+        ("LevelDB, in RocksDB", "The LevelDB Authors"),
+        ("xxHash, in RocksDB", "xxHash - Extremely Fast Hash algorithm"),
+        ("Lua", "Lua.org, PUC-Rio"),
+        ("jemalloc", "Jason Evans"),
+        ("LZ4", "LZ4 Library"),
+        ("Zstandard", "For Zstandard software"),
+        ("ring", "Brian Smith"),
+    ] {
+        assert!(notices.contains(words), "{} lacks {component}", path.display());
+    }
+    // Neither what only tests use, nor the GPL, which some libraries offer as an alternative.
+    for words in ["\nproptest v", "\nredis v", "GNU GENERAL PUBLIC LICENSE\n"] {
+        assert!(!notices.contains(words), "{} has {words}", path.display());
+    }
+}
+
+#[test]
+fn a_crate_without_a_licence_text_fails_the_notices() {
+    let dir = tempfile::tempdir().unwrap();
+    let script = r#"mkdir -p project/scripts project/src other/src out; cp "$0" project/scripts
+        package() { printf '[package]\nname = "%s"\nversion = "1.0.0"\n' "$1"; }
+        package other >other/Cargo.toml; touch other/src/lib.rs project/src/lib.rs
+        package neoctl >project/Cargo.toml
+        printf '[dependencies]\nother.path = "../other"\n' >>project/Cargo.toml
+        "$CARGO" generate-lockfile --offline --manifest-path project/Cargo.toml
+        ! project/scripts/notices out 2>&1 || exit 1
+        ls out; echo 'Copyright Other' >other/LICENSE
+        project/scripts/notices out; cat out/THIRD-PARTY-NOTICES"#;
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).arg(sources().join("scripts/notices")).env("CARGO", env!("CARGO"));
+    let said = run(shell.current_dir(&dir));
+    assert!(said.contains("other v1.0.0 has no licence text"), "{said}");
+    assert!(said.contains("Copyright Other") && !said.contains("NOTICES\n"), "{said}");
+}
+
 #[test]
 fn every_program_is_installed_with_its_manual_and_completions() {
     let prefix = tempfile::Builder::new().prefix("my programs ").tempdir().unwrap();
@@ -43,6 +85,7 @@ fn every_program_is_installed_with_its_manual_and_completions() {
         let offered = run(Command::new("bash").args(["-c", script, name]).arg(prefix.path()));
         assert!(offered.split_whitespace().any(|word| word == "--dir"), "{name}: {offered}");
     }
+    check_notices(&prefix.path().join("share/doc/neokv/THIRD-PARTY-NOTICES"));
     assert!(read("share/man/man1/neoctl-raft-log.1").contains(".SH EXAMPLES"));
     let start = format!("ExecStart=\"{}/bin/neostore\" --config", prefix.path().display());
     assert!(read("lib/systemd/system/neostore.service").contains(&start));
@@ -66,8 +109,17 @@ fn the_tarball_and_the_deb_hold_a_server_that_runs() {
         let server = Server::neokv_at(&root.join("bin/neokv"), &[]).unwrap();
         assert_eq!(server.connect().unwrap().words("PING").unwrap().as_text(), Some("PONG"));
         assert!(root.join("lib/sysusers.d/neokv.conf").is_file());
+        check_notices(&root.join("share/doc/neokv/THIRD-PARTY-NOTICES"));
+        assert!(root.join("share/doc/neokv/THIRD-PARTY-NOTICES-rust.html").is_file());
     }
-    assert!(shell("dpkg-deb -f dist/*.deb Depends").contains("libstdc++6"));
+    check_notices(&dir.path().join("deb/usr/share/doc/neokv/copyright"));
+    let depends = shell("dpkg-deb -f dist/*.deb Depends");
+    assert!(depends.contains("libstdc++6") && depends.contains("ca-certificates"), "{depends}");
+    // The image takes its files from the tarball.
+    let dockerfile = std::fs::read_to_string(sources().join("Dockerfile")).unwrap();
+    let copied = dockerfile.split_whitespace().filter_map(|it| it.strip_prefix("/unpacked/local/"));
+    let copied: String = copied.map(|path| shell(&format!("ls tar/{path}"))).collect();
+    assert!(copied.contains("THIRD-PARTY-NOTICES\n"), "{copied}");
     let conffiles = "/etc/neokv/neokv.toml\n/etc/neokv/neometa.env\n/etc/neokv/neostore.toml\n";
     assert_eq!(shell("cat deb/DEBIAN/conffiles"), conffiles);
     let start = "grep -h ^ExecStart */lib/systemd/system/neometa* deb/usr/lib/systemd/*/neometa*";
