@@ -11,7 +11,8 @@ const INTRODUCTION: &str = include_str!("configuration.txt");
 
 /// One row of a Markdown table.
 fn row(cells: &[&str]) -> String {
-    format!("| {} |\n", cells.join(" | ").replace('|', "\\|"))
+    let cells: Vec<String> = cells.iter().map(|cell| cell.replace('|', "\\|")).collect();
+    format!("| {} |\n", cells.join(" | "))
 }
 
 /// The text as code, or a dash for none.

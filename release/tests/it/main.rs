@@ -1,6 +1,8 @@
 //! What a release ships works, and what earlier releases promised still holds.
 
 #[cfg(test)]
+mod command_lines;
+#[cfg(test)]
 mod configuration;
 #[cfg(test)]
 mod format_1;
@@ -10,6 +12,8 @@ mod history;
 mod installation;
 #[cfg(test)]
 mod interface;
+#[cfg(test)]
+mod pages;
 #[cfg(test)]
 mod promised;
 #[cfg(test)]
