@@ -32,6 +32,9 @@
 //!
 //! [`Limits`] bound its time and memory. Every recursion has a depth limit that fits a stack of
 //! 2 MiB. Lua's parser cannot be interrupted, so only the size of a source bounds its time.
+//!
+//! Stock Lua 5.1 hashes only 32 bytes of a string, so similar strings take quadratic time. The
+//! crate's build script makes it hash all of them, for every use of `mlua` in the program.
 
 mod convert;
 mod interpreter;
