@@ -129,7 +129,8 @@ pub enum CommandError {
 /// bytes, and line ends become blanks, because they would end the reply.
 pub fn shown(argument: &[u8]) -> String {
     let printable = argument.split(|byte| *byte == 0).next().unwrap_or_default();
-    String::from_utf8_lossy(printable.get(..128).unwrap_or(printable)).replace(['\r', '\n'], " ")
+    let cut = printable.get(..128).unwrap_or(printable);
+    neokv_resp::text::from_bytes(cut).replace(['\r', '\n'], " ")
 }
 
 impl CommandError {

@@ -27,6 +27,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use crate::ProtocolError;
 use crate::number::{parse_integer, put_length};
 use crate::reply::{Reply, put_bulk};
+use crate::text::{from_bytes, to_bytes};
 
 /// How deep a reply may nest. Redis's deepest (`COMMAND DOCS`) stays under ten.
 pub const MAX_DEPTH: usize = 64;
@@ -34,7 +35,8 @@ pub const MAX_DEPTH: usize = 64;
 /// Longest line of a reply (status, error, number) that is accepted, in bytes.
 pub const MAX_LINE: usize = 1 << 20;
 
-/// One reply, exactly as it was on the wire.
+/// One reply, exactly as it was on the wire. In a line, the code points U+10FF80 to U+10FFFF stand
+/// for the bytes 0x80 to 0xFF where those are not UTF-8.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Value {
     /// `+` a status.
@@ -192,7 +194,7 @@ enum Header {
 impl Header {
     fn parse(line: &[u8]) -> Result<Header, ProtocolError> {
         let (kind, text) = line.split_first().ok_or(ProtocolError::MalformedReply("type"))?;
-        let owned = || String::from_utf8_lossy(text).into_owned();
+        let owned = || from_bytes(text).into_owned();
         Ok(match kind {
             b'+' => Header::Value(Value::Simple(owned())),
             b'-' => Header::Value(Value::Error(owned())),
@@ -347,7 +349,7 @@ fn aggregate(kind: u8, items: Vec<Value>) -> Value {
 pub fn encode_value(value: &Value, out: &mut BytesMut) {
     let mut line = |kind: u8, text: &str| {
         out.put_u8(kind);
-        out.put_slice(text.as_bytes());
+        out.put_slice(&to_bytes(text));
         out.put_slice(b"\r\n");
     };
     match value {

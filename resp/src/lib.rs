@@ -57,7 +57,7 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | `error`, `number`, `double` | refusals, and numbers as texts |
+//! | `error`, `number`, `double`, `text` | refusals, and numbers and bytes as texts |
 //! | [`inline`] | commands as a person types them |
 //! | `parser` | from bytes to commands |
 //! | `reply` | from replies to bytes |
@@ -83,6 +83,8 @@ pub mod inline;
 mod number;
 mod parser;
 mod reply;
+#[doc(hidden)]
+pub mod text;
 
 pub use deprecated::*;
 pub use double::format_double;

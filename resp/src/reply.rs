@@ -10,7 +10,8 @@
 //!   an array of two-element arrays, and neither is a map: order matters and keys may repeat.
 //! * [`Reply::Error`] holds the whole line with its code (`ERR syntax error`). Line ends in it,
 //!   which may come from a client's own arguments, are written as blanks: otherwise a client could
-//!   forge replies.
+//!   forge replies. In it and in a status, the code points U+10FF80 to U+10FFFF stand for the bytes
+//!   0x80 to 0xFF, so that a line need not be UTF-8.
 
 mod bulks;
 
@@ -20,6 +21,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::double::format_double;
 use crate::number::{HEADER_MAX, put_header, put_length};
+use crate::text::to_bytes;
 
 pub use bulks::Bulks;
 
@@ -162,7 +164,7 @@ impl Reply {
             Reply::Verbatim(format, text) => put_verbatim(format, text, protocol, out),
             Reply::BigNumber(digits) if resp3 => put_line(b'(', digits, out),
             Reply::Decimal(digits) if resp3 => put_line(b',', digits, out),
-            Reply::BigNumber(digits) | Reply::Decimal(digits) => put_bulk(digits.as_bytes(), out),
+            Reply::BigNumber(digits) | Reply::Decimal(digits) => put_bulk(&to_bytes(digits), out),
         }
     }
 }
@@ -180,9 +182,9 @@ pub(crate) fn put_bulk(value: &[u8], out: &mut BytesMut) {
 fn put_line(kind: u8, text: &str, out: &mut BytesMut) {
     out.put_u8(kind);
     if text.bytes().any(|byte| byte == b'\r' || byte == b'\n') {
-        out.put_slice(text.trim_end_matches(['\r', '\n']).replace(['\r', '\n'], " ").as_bytes());
+        out.put_slice(&to_bytes(&text.trim_end_matches(['\r', '\n']).replace(['\r', '\n'], " ")));
     } else {
-        out.put_slice(text.as_bytes());
+        out.put_slice(&to_bytes(text));
     }
     out.put_slice(b"\r\n");
 }

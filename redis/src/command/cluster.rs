@@ -200,7 +200,7 @@ fn replicas(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 fn replicas_reply(cluster: &ClusterView, id: &[u8]) -> CommandResult {
     let is_named = |node: &NodeView| node.id.as_bytes().eq_ignore_ascii_case(id);
     let Some(master) = cluster.nodes.iter().position(is_named) else {
-        let id = String::from_utf8_lossy(id);
+        let id = neokv_resp::text::from_bytes(id);
         return Err(CommandError::custom(format!("ERR Unknown node {id}")));
     };
     let led = cluster.served.iter().filter(|region| region.leader == master);
