@@ -3,10 +3,10 @@
 
 use bytes::Bytes;
 use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
-use neokv_resp::{Reply, Shape, format_double};
+use neokv_resp::{Reply, Shape, format_double, text};
 
-use crate::native::{number, refuse, truncate};
-use crate::state::Budget;
+use crate::native::{line_value, number, refuse, truncate};
+use crate::state::{Budget, check, check_at};
 
 /// Deepest reply of a script. Writing and dropping a reply recurse too, and one that a
 /// store forwards must fit the 64 levels of the decoder.
@@ -24,8 +24,8 @@ impl ToLua<'_> {
         let resp3 = self.resp3;
         match reply {
             Reply::Ok => self.tagged("ok", "OK"),
-            Reply::Simple(text) => self.tagged("ok", &**text),
-            Reply::Error(text) => self.tagged("err", &**text),
+            Reply::Simple(text) => self.tagged("ok", line_value(self.lua, text)?),
+            Reply::Error(text) => self.tagged("err", line_value(self.lua, text)?),
             Reply::Integer(integer) => Ok(Value::Number(*integer as f64)),
             Reply::Bulk(bytes) => self.string(bytes),
             Reply::Nil | Reply::NilArray if resp3 => Ok(Value::Nil),
@@ -85,11 +85,8 @@ impl ToLua<'_> {
         self.collect(Shape::Array, pairs.chunks(1).map(|pair| self.flat(Shape::Array, pair)))
     }
 
-    fn collect(
-        self,
-        shape: Shape,
-        mut values: impl Iterator<Item = Result<Value>>,
-    ) -> Result<Value> {
+    fn collect(self, shape: Shape, values: impl Iterator<Item = Result<Value>>) -> Result<Value> {
+        let mut values = values.enumerate().map(|(at, value)| check_at(self.lua, at).and(value));
         if shape == Shape::Array || !self.resp3 {
             let table = self.lua.create_table_with_capacity(values.size_hint().0, 0)?;
             for (at, value) in values.enumerate() {
@@ -136,8 +133,7 @@ impl ToReply<'_> {
     }
 
     fn line(&mut self, text: &LuaString) -> Result<String> {
-        self.budget.charge(text.as_bytes().len())?;
-        Ok(line(&text.as_bytes()))
+        line(&mut self.budget, &text.as_bytes())
     }
 
     /// The reply for a table that stands for a single value.
@@ -167,6 +163,8 @@ impl ToReply<'_> {
     }
 
     fn aggregate(&mut self, table: &Table, depth: usize) -> Result<Reply> {
+        // Even an emptied table can take long to traverse, and a reply may hold it many times.
+        check(self.budget.lua)?;
         if let Value::Table(map) = table.raw_get("map")? {
             let pairs = map.pairs::<Value, Value>().map(|pair| {
                 let (key, value) = pair?;
@@ -187,7 +185,9 @@ impl ToReply<'_> {
 }
 
 /// Text for a one-line reply. As in Redis it ends at a zero byte.
-pub(crate) fn line(bytes: &[u8]) -> String {
+pub(crate) fn line(budget: &mut Budget<'_>, bytes: &[u8]) -> Result<String> {
     let bytes = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
-    String::from_utf8_lossy(bytes).replace(['\r', '\n'], " ")
+    // Only a byte that is not ASCII can grow, to four.
+    budget.charge(bytes.len() + 3 * bytes.iter().filter(|byte| !byte.is_ascii()).count())?;
+    Ok(text::from_bytes(bytes).replace(['\r', '\n'], " "))
 }

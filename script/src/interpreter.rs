@@ -15,10 +15,11 @@ use crate::limits::{Abort, KillSwitch, Limits};
 use crate::native::error_value;
 use crate::redis::{self, Host, sha1_hex};
 use crate::sandbox::Sandbox;
-use crate::state::{Budget, Run, check, with_run};
+use crate::state::{Budget, Run, check, guarded, with_run};
 use crate::{loader, numbers, shebang};
 
-/// Instructions between two looks at the limits. Few, since one may copy a huge string.
+/// Instructions between two looks at the limits. Making a long string causes one at once
+/// (`string_hash.c`).
 const HOOK_INSTRUCTIONS: u32 = 200;
 /// Most cached scripts.
 const CACHED_SCRIPTS: usize = 500;
@@ -170,7 +171,7 @@ impl Interpreter {
         let (succeeded, value): (bool, Value) = lua.scope(|scope| {
             for (name, raises) in [(call, true), (pcall, false)] {
                 let function = scope.create_function(move |lua, args| {
-                    redis::call(lua, &mut **host.borrow_mut(), args, raises)
+                    guarded(lua, || redis::call(lua, &mut **host.borrow_mut(), args, raises))
                 })?;
                 sandbox.redis.raw_set(name, function)?;
             }
@@ -197,7 +198,6 @@ impl Interpreter {
         let Some(text) = self.lua.coerce_string(message)? else {
             return Ok("ERR unknown error".to_owned());
         };
-        Budget::new(&self.lua).charge(text.as_bytes().len())?;
-        Ok(format!("{code}{}", line(&text.as_bytes())))
+        Ok(format!("{code}{}", line(&mut Budget::new(&self.lua), &text.as_bytes())?))
     }
 }

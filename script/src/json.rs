@@ -4,7 +4,10 @@
 mod decode;
 mod encode;
 
+use std::sync::{Arc, Mutex, PoisonError};
+
 use mlua::{Lua, Result, Table, Value};
+use neokv_resp::text;
 
 use crate::native::{Args, define};
 use crate::state::{JsonSettings, with_run};
@@ -46,40 +49,74 @@ const SETTINGS: &[(&str, &[(Kind, Field)])] = &[
     ),
 ];
 
+/// Where an instance of the library keeps its settings.
+#[derive(Clone)]
+enum Settings {
+    /// In the run, because the global `cjson` outlives it.
+    Global,
+    /// With the functions of one result of `cjson.new`.
+    Own(Arc<Mutex<JsonSettings>>),
+}
+
+impl Settings {
+    fn with<T>(&self, lua: &Lua, action: impl FnOnce(&mut JsonSettings) -> T) -> T {
+        match self {
+            Settings::Global => with_run(lua, |run| action(&mut run.json)),
+            Settings::Own(own) => action(&mut own.lock().unwrap_or_else(PoisonError::into_inner)),
+        }
+    }
+
+    /// The values for `encode` and `decode`, which take one argument.
+    fn for_call(&self, args: &Args<'_>) -> Result<JsonSettings> {
+        if args.len() != 1 {
+            return args.bad(1, "expected 1 argument");
+        }
+        Ok(self.with(args.lua, |json| *json))
+    }
+}
+
 pub(crate) fn library(lua: &Lua) -> Result<Table> {
+    instance(lua, &Settings::Global)
+}
+
+fn instance(lua: &Lua, settings: &Settings) -> Result<Table> {
     let cjson = lua.create_table_from([("_NAME", "cjson"), ("_VERSION", "2.1.0")])?;
     cjson.raw_set("null", Value::NULL)?;
-    define(lua, &cjson, "encode", |args| encode::encode(args.lua, args.get(1), settings(args)?))?;
-    define(lua, &cjson, "decode", |args| {
-        let settings = settings(args)?;
+    define(lua, &cjson, "new", |args| instance(args.lua, &Settings::Own(Arc::default())))?;
+    let (encoding, decoding) = (settings.clone(), settings.clone());
+    define(lua, &cjson, "encode", move |args| {
+        encode::encode(args.lua, args.get(1), encoding.for_call(args)?)
+    })?;
+    define(lua, &cjson, "decode", move |args| {
+        let settings = decoding.for_call(args)?;
         decode::decode(args.lua, &args.string(1)?.as_bytes(), settings)
     })?;
     for (name, fields) in SETTINGS {
+        let settings = settings.clone();
         define(lua, &cjson, name, move |args| {
             if args.len() > fields.len() {
                 return args.bad(fields.len() + 1, "found too many arguments");
             }
-            let values = fields.iter().zip(1..).map(|(field, at)| configure(args, at, *field));
+            let numbered = fields.iter().zip(1..);
+            let values = numbered.map(|(field, at)| configure(args, &settings, at, *field));
             values.collect::<Result<mlua::MultiValue>>()
         })?;
     }
     Ok(cjson)
 }
 
-/// The settings for `encode` and `decode`, which take one argument.
-fn settings(args: &Args<'_>) -> Result<JsonSettings> {
-    if args.len() != 1 {
-        return args.bad(1, "expected 1 argument");
-    }
-    Ok(with_run(args.lua, |run| run.json))
-}
-
-fn configure(args: &Args<'_>, at: usize, (kind, field): (Kind, Field)) -> Result<Value> {
+fn configure(
+    args: &Args<'_>,
+    settings: &Settings,
+    at: usize,
+    (kind, field): (Kind, Field),
+) -> Result<Value> {
     let value = match (args.get(at), kind) {
-        (Value::Nil, _) => with_run(args.lua, |run| *field(&mut run.json)),
+        (Value::Nil, _) => settings.with(args.lua, |json| *field(json)),
         (Value::Boolean(on), Kind::Switch(_)) => i64::from(*on),
         (_, Kind::Switch(names)) => {
-            let name = args.string(at)?.to_string_lossy();
+            let name = args.string(at)?.as_bytes();
+            let name = text::from_bytes(&name);
             match names.iter().zip(0..).find(|(known, _)| **known == name) {
                 Some((_, value)) => value,
                 None => return args.bad(at, &format!("invalid option '{name}'")),
@@ -90,7 +127,7 @@ fn configure(args: &Args<'_>, at: usize, (kind, field): (Kind, Field)) -> Result
             _ => return args.bad(1, &format!("expected integer between {low} and {high}")),
         },
     };
-    with_run(args.lua, |run| *field(&mut run.json) = value);
+    settings.with(args.lua, |json| *field(json) = value);
     match (kind, value) {
         (Kind::Range(..), _) => Ok(Value::Integer(value)),
         (_, 2) => args.lua.pack("null"),

@@ -15,7 +15,7 @@ pub enum Abort {
     TimeLimit,
     /// It needed more than [`Limits::memory`].
     MemoryLimit,
-    /// The host could not go on.
+    /// The host could not go on, or Rust code that the script called has panicked.
     Host,
 }
 

@@ -3,7 +3,7 @@
 use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
 
 use crate::native::{Args, MAX_RESULTS, define, fail, number, size, truncate};
-use crate::state::{Buffer, check};
+use crate::state::{Buffer, check, check_at};
 
 /// Tables below this depth are packed as nil, as in Redis, which also ends cycles.
 const PACK_DEPTH: usize = 16;
@@ -87,7 +87,10 @@ fn put_number(out: &mut Buffer<'_>, number: f64) -> Result<()> {
 
 fn put_table(out: &mut Buffer<'_>, table: &Table, depth: usize) -> Result<()> {
     let (mut count, mut greatest) = (0, 0);
+    // Even an emptied table can take long to traverse, and a value may hold it many times.
+    check(out.lua())?;
     for pair in table.pairs::<Value, Value>() {
+        check_at(out.lua(), count)?;
         let index = number(&pair?.0).filter(|key| *key >= 1.0 && *key < 1e18 && key.fract() == 0.0);
         greatest = greatest.max(index.map_or(usize::MAX, |index| size(truncate(index))));
         count += 1;
@@ -157,9 +160,7 @@ impl<'a> Reader<'a> {
 
     fn value(&mut self, depth: usize) -> Result<Value> {
         self.count += 1;
-        if self.count.is_multiple_of(4096) {
-            check(self.lua)?;
-        }
+        check_at(self.lua, self.count)?;
         let tag = self.unsigned(1)?;
         let count = match tag {
             0x80..=0x9f => tag & 15,

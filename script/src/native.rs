@@ -4,9 +4,10 @@
 //! an error passes it through [`error_value`] first.
 
 use mlua::{Error, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
+use neokv_resp::text::to_bytes;
 
 use crate::limits::Abort;
-use crate::state::abort;
+use crate::state::{abort, guarded};
 
 /// Most values that a function returns: the room of a C function on Lua's stack.
 pub(crate) const MAX_RESULTS: usize = 7999;
@@ -33,6 +34,11 @@ pub(crate) fn fail<T>(text: impl std::fmt::Display) -> Result<T> {
     Err(Error::runtime(text))
 }
 
+/// The Lua string for the text of a status or an error, which may stand for any bytes.
+pub(crate) fn line_value(lua: &Lua, text: &str) -> Result<Value> {
+    lua.create_string(to_bytes(text)).map(Value::String)
+}
+
 /// What a script sees of an error that was caught. Lack of memory cannot be caught.
 pub(crate) fn error_value(lua: &Lua, caught: Value) -> Result<Value> {
     let mut error = match &caught {
@@ -50,12 +56,14 @@ pub(crate) fn error_value(lua: &Lua, caught: Value) -> Result<Value> {
         return lua.unset_named_registry_value(THROWN).and(thrown);
     }
     if let Some(ErrorReply(text)) = error.downcast_ref() {
-        return lua.create_table_from([("err", text.as_str())]).map(Value::Table);
+        return lua.create_table_from([("err", line_value(lua, text)?)]).map(Value::Table);
     }
     match error {
         Error::MemoryError(_) => Err(abort(lua, Abort::MemoryLimit)),
         // `mlua` appends a traceback to errors that it caught from Lua.
-        Error::RuntimeError(text) => lua.pack(text.split("\nstack traceback:").next()),
+        Error::RuntimeError(text) => {
+            line_value(lua, text.split("\nstack traceback:").next().unwrap_or_default())
+        }
         other => lua.pack(other.to_string()),
     }
 }
@@ -77,7 +85,7 @@ pub(crate) fn define<R: IntoLuaMulti>(
     body: impl Fn(&Args<'_>) -> Result<R> + Send + 'static,
 ) -> Result<()> {
     let function = lua.create_function(move |lua, values: MultiValue| {
-        body(&Args { lua, values }).map_err(|error| locate(lua, error))
+        guarded(lua, || body(&Args { lua, values }).map_err(|error| locate(lua, error)))
     })?;
     library.raw_set(name, function)
 }

@@ -9,7 +9,7 @@ use neokv_resp::{Reply, format_double};
 
 use crate::convert::{ToLua, line};
 use crate::limits::Abort;
-use crate::native::{Args, define, number, refuse, truncate};
+use crate::native::{Args, define, line_value, number, refuse, truncate};
 use crate::state::{Budget, abort, check, with_run};
 
 /// Most lines that the scripts of a process log in a second.
@@ -41,12 +41,13 @@ pub(crate) fn call(
     args: MultiValue,
     raises: bool,
 ) -> Result<Value> {
-    check(lua)?;
     let mut budget = Budget::new(lua);
     let reply = match command(&mut budget, args)? {
         Ok(command) => host.call(command).map_err(|reason| abort(lua, reason))?,
         Err(text) => Reply::error(text),
     };
+    // The command may have taken long, and may be the script's last.
+    check(lua)?;
     match reply {
         Reply::Error(text) if raises => refuse(&text),
         reply => ToLua { lua, resp3: with_run(lua, |run| run.resp3) }.value(&reply),
@@ -130,10 +131,12 @@ fn tagged_reply(args: &Args<'_>, tag: &str) -> Result<Value> {
     if tag == "ok" {
         return to_lua.tagged(tag, text);
     }
-    let text = line(&text.as_bytes());
+    let mut budget = Budget::new(args.lua);
+    let text = line(&mut budget, &text.as_bytes())?;
     let text = text.strip_prefix('-').unwrap_or(&text);
     // A single word is a message without a code.
-    to_lua.tagged(tag, if text.contains(' ') { text.to_owned() } else { format!("ERR {text}") })
+    let code = if text.contains(' ') { "" } else { "ERR " };
+    to_lua.tagged(tag, line_value(args.lua, &format!("{code}{text}"))?)
 }
 
 fn log(args: &Args<'_>) -> Result<()> {

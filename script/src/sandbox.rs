@@ -5,9 +5,11 @@
 //! errors, are written in Lua: they pass on any number of values without converting them.
 
 use mlua::{Function, IntoLuaMulti, Lua, Result, Table, Value};
+use neokv_resp::text;
 
+use crate::limits::Abort;
 use crate::native::{PCALL, define, error_value, fail};
-use crate::state::{check, with_run};
+use crate::state::{abort, guarded, with_run};
 use crate::{json, loader, msgpack, numbers, redis, strings, structs};
 
 /// The chunk name of [`GUARDS`].
@@ -49,7 +51,9 @@ function globals.pairs(t) return pairs(behind[t] and copy(behind[t]) or t) end
 
 -- No hook runs inside a C loop, and a table with a few keys can have a length of billions.
 local function bounded(t)
-  if type(t) == 'table' and #t > 2^25 then error('table is too long') end
+  if type(t) ~= 'table' or #t <= 2^16 then return end
+  if #t > 2^25 then error('table is too long') end
+  check()
 end
 function table.insert(t, ...)
   if behind[t] then error(READONLY, 0) end
@@ -145,8 +149,6 @@ function globals.load(reader, name)
   return compile(source, name or '=(load)')
 end
 
-local cjson = globals.cjson
-function cjson.new() return copy(cjson) end
 globals.os = {clock = os.clock}
 string.dump = nil
 for name, value in next, globals do
@@ -190,8 +192,11 @@ impl Sandbox {
         globals.raw_set("struct", structs::library(lua)?)?;
         let guards = loader::load(lua, GUARDS.as_bytes(), NAME, &own)?.or_else(fail)?;
         guards.call::<()>((helpers(lua, proxy.clone())?, &globals, &proxy))?;
-        let (xpcall, handler) = (own.raw_get("xpcall")?, lua.create_function(note_failure)?);
-        Ok(Sandbox { proxy, globals, redis, xpcall, handler })
+        // An error in a handler would only call the handler again; an abort is noted in the run.
+        let handler = lua.create_function(|lua, error| {
+            Ok(guarded(lua, || note_failure(lua, error)).unwrap_or(Value::Nil))
+        })?;
+        Ok(Sandbox { proxy, globals, redis, xpcall: own.raw_get("xpcall")?, handler })
     }
 }
 
@@ -200,18 +205,18 @@ fn helpers(lua: &Lua, proxy: Table) -> Result<Table> {
     let rust = lua.create_table()?;
     define(lua, &rust, "begin_matches", strings::begin_matches)?;
     define(lua, &rust, "next_match", strings::next_match)?;
-    define(lua, &rust, "check", |args| check(args.lua))?;
+    // Every function checks the limits when it is called, which is all that this one is for.
+    define(lua, &rust, "check", |_| Ok(()))?;
     define(lua, &rust, "caught", |args| {
-        check(args.lua)?;
         relocate(args.lua, error_value(args.lua, args.get(1).clone())?, "")
     })?;
     define(lua, &rust, "readonly", |_| fail::<()>("Attempt to modify a readonly table"))?;
     define(lua, &rust, "missing", |args| {
-        let name = args.string(2)?.to_string_lossy();
+        let name = args.string(2)?.as_bytes();
+        let name = text::from_bytes(&name);
         fail::<()>(format!("Script attempted to access nonexistent global variable '{name}'"))
     })?;
     define(lua, &rust, "compile", move |args| {
-        check(args.lua)?;
         let source = args.string(1)?.as_bytes();
         let name = args.string(if args.get(2).is_nil() { 1 } else { 2 })?.as_bytes();
         // Messages show less of a name than this.
@@ -248,7 +253,7 @@ fn note_failure(lua: &Lua, error: Value) -> Result<Value> {
     // A tail call of a guard leaves no frame of the script.
     let (place, position) = frames.flatten().next().unzip();
     with_run(lua, |run| run.failed_at = place);
-    // An error in a handler would only call the handler again; the abort is noted in the run.
-    let error = error_value(lua, error).unwrap_or(Value::Nil);
-    relocate(lua, error, &position.unwrap_or_default())
+    // Only lack of memory makes this fail.
+    let relocated = relocate(lua, error_value(lua, error)?, &position.unwrap_or_default());
+    relocated.map_err(|_| abort(lua, Abort::MemoryLimit))
 }

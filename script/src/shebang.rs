@@ -1,6 +1,6 @@
 //! The first line of a script: `#!lua flags=no-writes,allow-oom`.
 
-use neokv_resp::Reply;
+use neokv_resp::{Reply, text};
 
 /// What a script declares about itself. The server enforces it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(crate) fn split(body: &[u8]) -> Result<(Flags, &[u8]), Reply> {
     }
     let end = body.iter().position(|byte| *byte == b'\n');
     let (line, source) = body.split_at(end.ok_or(Reply::error("ERR Invalid script shebang"))?);
-    let line = String::from_utf8_lossy(line);
+    let line = text::from_bytes(line);
     let mut words = line.split_ascii_whitespace();
     let refuse = |what: &str, word: &str| Err(Reply::error(format!("ERR {what}: {word}")));
     let engine = words.next().unwrap_or_default();

@@ -1,6 +1,7 @@
 //! What belongs to one run. All that a script can change outside its own values is in [`Run`],
 //! which is replaced as a whole, so nothing reaches the next script.
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
 use mlua::{Error, Lua, LuaString, Result};
@@ -20,6 +21,22 @@ pub(crate) struct JsonSettings {
     pub(crate) encode_invalid: i64,
     pub(crate) decode_invalid: i64,
     pub(crate) keep_buffer: i64,
+}
+
+impl Default for JsonSettings {
+    fn default() -> JsonSettings {
+        JsonSettings {
+            encode_depth: 1000,
+            decode_depth: 1000,
+            precision: 14,
+            sparse_ratio: 2,
+            sparse_safe: 10,
+            sparse_convert: 0,
+            encode_invalid: 0,
+            decode_invalid: 1,
+            keep_buffer: 1,
+        }
+    }
 }
 
 /// The state of the script that is running.
@@ -49,17 +66,7 @@ impl Run {
             resp3: false,
             random: 0,
             substitutions: 0,
-            json: JsonSettings {
-                encode_depth: 1000,
-                decode_depth: 1000,
-                precision: 14,
-                sparse_ratio: 2,
-                sparse_safe: 10,
-                sparse_convert: 0,
-                encode_invalid: 0,
-                decode_invalid: 1,
-                keep_buffer: 1,
-            },
+            json: JsonSettings::default(),
             failed_at: None,
             memory_limit,
             granted: 0,
@@ -88,6 +95,27 @@ pub(crate) fn check(lua: &Lua) -> Result<()> {
         run.abort.or(killed.then_some(Abort::Killed)).or(late.then_some(Abort::TimeLimit))
     });
     reason.map_or(Ok(()), |reason| Err(abort(lua, reason)))
+}
+
+/// Steps of a loop between two looks at the limits.
+const STEPS: usize = 256;
+
+/// Calls [`check`] now and then, in a loop that is at this step. No hook runs inside Rust.
+pub(crate) fn check_at(lua: &Lua, step: usize) -> Result<()> {
+    if step % STEPS == STEPS - 1 { check(lua) } else { Ok(()) }
+}
+
+/// Runs Rust code that Lua has called, unless the script must end.
+///
+/// A panic ends the script. Left to `mlua`, it would become a Lua error, after which a script keeps
+/// its writes, those of the interrupted command included.
+pub(crate) fn guarded<T>(lua: &Lua, body: impl FnOnce() -> Result<T>) -> Result<T> {
+    check(lua)?;
+    // After an abort, the caller discards whatever the panic has left half done.
+    catch_unwind(AssertUnwindSafe(body)).unwrap_or_else(|_| {
+        tracing::error!("an internal error ended a script");
+        Err(abort(lua, Abort::Host))
+    })
 }
 
 /// Bytes that a [`Budget`] hands out between two looks at the limits.
@@ -152,6 +180,10 @@ impl<'a> Buffer<'a> {
         self.budget.charge(count)?;
         self.bytes.resize(self.bytes.len() + count, byte);
         Ok(())
+    }
+
+    pub(crate) fn lua(&self) -> &'a Lua {
+        self.budget.lua
     }
 
     pub(crate) fn len(&self) -> usize {

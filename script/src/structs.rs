@@ -1,9 +1,10 @@
 //! The library `struct`: numbers and strings in the layout of C, with the sizes of x86-64.
 
 use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
+use neokv_resp::text;
 
 use crate::native::{Args, MAX_RESULTS, define, fail, number, size, truncate};
-use crate::state::Buffer;
+use crate::state::{Buffer, check_at};
 
 pub(crate) fn library(lua: &Lua) -> Result<Table> {
     let library = lua.create_table()?;
@@ -18,6 +19,8 @@ struct Format<'a> {
     rest: &'a [u8],
     is_big_endian: bool,
     alignment: usize,
+    /// Options that have been read.
+    options: usize,
 }
 
 /// One field: its letter, its width, and the padding before it.
@@ -25,7 +28,7 @@ type Field = (u8, usize, usize);
 
 impl Format<'_> {
     fn new(rest: &[u8]) -> Format<'_> {
-        Format { rest, is_big_endian: false, alignment: 1 }
+        Format { rest, is_big_endian: false, alignment: 1, options: 0 }
     }
 
     fn count(&mut self, default: usize) -> Result<usize> {
@@ -41,6 +44,8 @@ impl Format<'_> {
     /// The next field, which would begin at `offset` without padding.
     fn next(&mut self, args: &Args<'_>, offset: usize) -> Result<Option<Field>> {
         while let Some(&letter) = self.rest.split_off_first().filter(|letter| **letter != 0) {
+            self.options += 1;
+            check_at(args.lua, self.options)?;
             let width = match letter {
                 b'b' | b'B' | b'x' => 1,
                 b'h' | b'H' => 2,
@@ -70,7 +75,10 @@ impl Format<'_> {
             b' ' => {}
             b'<' | b'>' => self.is_big_endian = letter == b'>',
             b'!' => self.alignment = self.count(8)?,
-            _ => return args.bad(1, &format!("invalid format option '{}'", char::from(letter))),
+            _ => {
+                let why = format!("invalid format option '{}'", text::from_bytes(&[letter]));
+                return args.bad(1, &why);
+            }
         }
         if !self.alignment.is_power_of_two() {
             return fail(format!("alignment {} is not a power of 2", self.alignment));

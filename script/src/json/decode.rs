@@ -4,7 +4,7 @@ use mlua::{Lua, Result, Table, Value};
 
 use super::MAX_DEPTH;
 use crate::native::fail;
-use crate::state::{Buffer, JsonSettings, check};
+use crate::state::{Buffer, JsonSettings, check_at};
 
 pub(super) fn decode(lua: &Lua, text: &[u8], settings: JsonSettings) -> Result<Value> {
     if text.len() >= 2 && text.iter().take(2).any(|byte| *byte == 0) {
@@ -118,9 +118,7 @@ impl<'a> Decoder<'a> {
 
     fn advance(&mut self) -> Result<()> {
         self.count += 1;
-        if self.count.is_multiple_of(4096) {
-            check(self.lua)?;
-        }
+        check_at(self.lua, self.count)?;
         self.at += self.rest().iter().take_while(|byte| b" \t\r\n".contains(byte)).count();
         self.start = self.at;
         let (token, length) = match self.rest() {

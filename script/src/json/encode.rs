@@ -4,7 +4,7 @@ use mlua::{Lua, LuaString, Result, Table, Value};
 
 use super::MAX_DEPTH;
 use crate::native::{fail, number, size, truncate, type_name};
-use crate::state::{Buffer, JsonSettings};
+use crate::state::{Buffer, JsonSettings, check, check_at};
 
 pub(super) fn encode(lua: &Lua, value: &Value, settings: JsonSettings) -> Result<LuaString> {
     let mut encoder = Encoder { out: Buffer::new(lua), settings };
@@ -68,7 +68,10 @@ impl Encoder<'_> {
             return fail(format!("Cannot serialise, excessive nesting ({depth})"));
         }
         let (mut greatest, mut count) = (0, 0_i64);
-        for pair in table.pairs::<Value, Value>() {
+        // Even an emptied table can take long to traverse, and a value may hold it many times.
+        check(self.out.lua())?;
+        for (step, pair) in table.pairs::<Value, Value>().enumerate() {
+            check_at(self.out.lua(), step)?;
             match number(&pair?.0) {
                 Some(key) if key >= 1.0 && key.fract() == 0.0 => {
                     greatest = greatest.max(truncate(key.min(1e18)));

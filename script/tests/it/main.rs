@@ -9,6 +9,13 @@ use bytes::Bytes;
 use neokv_resp::{Reply, Shape};
 use neokv_script::{Abort, Host, Interpreter, Invocation, KillSwitch};
 
+const JOBS: i64 = 40_000;
+
+/// A job of 1 KB. Stock Lua hashes none of the bytes in which it differs from the others.
+fn job(id: i64) -> Reply {
+    Reply::bulk(format!(r#"{{"args":"{}","id":"{id:08}"}}"#, "x".repeat(1000)))
+}
+
 /// Answers as a Redis with the keys of `differential::KEYS` does.
 struct Fixture;
 
@@ -33,6 +40,8 @@ impl Host for Fixture {
                 Reply::Bulks(Shape::Map, strings)
             }
             b"count" => Reply::count(rest.len() as u64),
+            b"jobs" => Reply::Array((0..JOBS).map(job).collect()),
+            b"panic" => panic!("a fault of the host"),
             b"abort" => return Err(Abort::Host),
             _ => Reply::error("WRONGTYPE Operation against a key holding the wrong kind of value"),
         })

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use neokv_resp::Reply;
-use neokv_script::{Abort, Interpreter, KillSwitch, Limits, flags, sha1_hex};
+use neokv_script::{Abort, Host, Interpreter, Invocation, KillSwitch, Limits, flags, sha1_hex};
 
-use crate::{run, run_with};
+use crate::{JOBS, run, run_with};
 
 fn interpreter() -> Interpreter {
     Interpreter::new(Limits { memory: 16 << 20, ..Limits::default() }).unwrap()
@@ -51,6 +52,84 @@ fn a_kill_and_the_host_end_a_script() {
 }
 
 #[test]
+fn a_panic_ends_the_script_whatever_it_catches() {
+    for body in [
+        "redis.call('panic')",
+        "redis.pcall('panic')",
+        "pcall(redis.call, 'panic')",
+        "pcall(pcall, pcall, redis.call, 'panic')",
+        "xpcall(function() redis.call('panic') end, function() end)",
+        "coroutine.resume(coroutine.create(function() redis.call('panic') end))",
+        "pcall(string.gsub, 'panic', '.+', redis.call)",
+        "load(function() redis.call('panic') end)",
+    ] {
+        let reply = run(&mut interpreter(), &format!("{body} return 1"));
+        assert_eq!(reply, Err(Abort::Host), "{body}");
+    }
+}
+
+/// With Lua's own hash, this takes longer than the time limit.
+#[test]
+fn strings_that_differ_in_a_few_bytes_do_not_collide() {
+    let mut interpreter = Interpreter::new(Limits::default()).unwrap();
+    assert_eq!(run(&mut interpreter, "return #redis.call('jobs')"), Ok(Reply::Integer(JOBS)));
+    // Keys that share a bucket are listed in the same order whatever their differing bytes are.
+    for padding in [64, 1000] {
+        let mut order = |first: u32| {
+            let body = format!(
+                "local t, order = {{}}, {{}}
+                 for i = 1, 50 do t[('x'):rep({padding}) .. string.char({first} + i, 0)] = i end
+                 for _, i in pairs(t) do order[#order + 1] = i end
+                 return order"
+            );
+            run(&mut interpreter, &body).unwrap()
+        };
+        assert_ne!(order(0), order(100), "{padding}");
+    }
+}
+
+/// Kills the script during its first command, and gives it a long reply.
+struct Killer<'a>(&'a KillSwitch);
+
+impl Host for Killer<'_> {
+    fn call(&mut self, _: Vec<Bytes>) -> Result<Reply, Abort> {
+        self.0.kill();
+        Ok(Reply::Array(vec![Reply::Integer(1); 10_000]))
+    }
+}
+
+#[test]
+fn a_kill_during_the_last_command_ends_the_script() {
+    let (body, kill) = (Bytes::from("return #redis.call('lrange')"), KillSwitch::default());
+    let invocation = Invocation { body: &body, keys: &[], args: &[], seed: 1, kill: &kill };
+    assert_eq!(interpreter().run(invocation, &mut Killer(&kill)), Err(Abort::Killed));
+}
+
+/// The time is over at once, but each script ends before the hook counts enough instructions.
+#[test]
+fn long_steps_look_at_the_limits() {
+    let long = [Bytes::from(vec![b' '; 60_000])];
+    let many = vec![Bytes::new(); 1000];
+    for (body, args) in [
+        ("return 1", &many[..]),
+        ("return #(ARGV[1] .. ARGV[1])", &long),
+        ("return #table.concat({ARGV[1], ARGV[1]})", &long),
+        ("return #string.format('%s%s', ARGV[1], ARGV[1])", &long),
+        ("return redis.sha1hex(ARGV[1])", &long),
+        ("return struct.size(ARGV[1])", &long),
+        ("return cjson.encode({})", &[]),
+        ("return cmsgpack.pack({})", &[]),
+        ("return {set = {}}", &[]),
+    ] {
+        let limits = Limits { time: Duration::ZERO, ..Limits::default() };
+        let (body, kill) = (Bytes::from(body), KillSwitch::default());
+        let invocation = Invocation { body: &body, keys: &[], args, seed: 1, kill: &kill };
+        let reply = Interpreter::new(limits).unwrap().run(invocation, &mut crate::Fixture);
+        assert_eq!(reply, Err(Abort::TimeLimit), "{body:?}");
+    }
+}
+
+#[test]
 fn memory_bombs_meet_the_memory_limit() {
     let wide = "local s, t = ('x'):rep(1e6), {} for i=1,99 do t[i]=s end";
     for body in [
@@ -63,6 +142,7 @@ fn memory_bombs_meet_the_memory_limit() {
         "return cmsgpack.pack(t)",
         "return redis.call('count', unpack(t))",
         "return s:gsub('x', s)",
+        "t = {} for i=1,1e9 do t[i] = cjson.new() end",
         "local t = {} for i=1,50 do t = {t, t} end return t",
         "return cjson.decode('['..('{},'):rep(1e6)..'1]')",
     ] {
