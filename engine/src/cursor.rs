@@ -20,7 +20,7 @@ mod overlaid;
 
 use rocksdb::ReadOptions;
 
-pub(crate) use self::overlaid::OverlayRows;
+pub(crate) use self::overlaid::{OverlayRows, WrittenRow};
 use crate::budget::Remaining;
 use crate::error::Result;
 use crate::families;

@@ -2,91 +2,146 @@
 //!
 //! A leader uses one to find out what a script would do. Unlike a [`crate::Batch`] it keeps its
 //! rows out of the row table, so it may live for long, and beside the batches of apply.
+//!
+//! A replaced value is kept only while a savepoint may need it, so writing a row again and again
+//! costs its size once for each savepoint that is still in use.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use neokv_encoding::family::Family;
 
-use crate::cursor::{Cursor, OverlayRows};
+use crate::cursor::{Cursor, OverlayRows, WrittenRow};
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
+use crate::rows::pending::meter_write;
 use crate::snapshot::Snapshot;
 
 /// Bytes that a write takes in memory besides key and value, about.
 const WRITE: usize = 128;
 
-/// Rows by key; `None` is a deleted one.
-type Rows = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+/// Rows by key.
+type Rows = BTreeMap<Vec<u8>, WrittenRow>;
 
 /// A snapshot with private writes over it. See the module.
 pub struct Overlay<'a> {
     base: Snapshot<'a>,
     families: BTreeMap<Family, Rows>,
-    /// Every write, in order.
+    /// The first write of each row after each savepoint, in order.
     undo: Vec<Undo>,
-    written: usize,
+    now: Savepoint,
+    /// The serial of the latest savepoint. Atomic, because taking one only borrows the overlay.
+    saved: AtomicUsize,
 }
 
 struct Undo {
     family: Family,
     key: Vec<u8>,
+    /// That of the write.
+    serial: usize,
     /// `None`: the overlay did not have the row.
-    before: Option<Option<Vec<u8>>>,
+    before: Option<WrittenRow>,
 }
 
 /// A state that an [`Overlay`] can return to. Savepoints nest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Savepoint {
-    writes: usize,
+    /// The number of writes so far.
+    serial: usize,
     written: usize,
+    metered: usize,
 }
 
 impl<'a> Overlay<'a> {
     /// An overlay without writes.
     #[must_use]
     pub fn new(base: Snapshot<'a>) -> Overlay<'a> {
-        Overlay { base, families: BTreeMap::new(), undo: Vec::new(), written: 0 }
+        let (families, undo, now, saved) = Default::default();
+        Overlay { base, families, undo, now, saved }
     }
 
     /// Sets a row; `None` deletes it.
     pub fn write(&mut self, family: Family, key: &[u8], value: Option<Vec<u8>>) {
-        self.written += WRITE + key.len() + value.as_ref().map_or(0, Vec::len);
-        let before = self.families.entry(family).or_default().insert(key.to_vec(), value);
-        self.undo.push(Undo { family, key: key.to_vec(), before });
+        let Savepoint { serial, written, metered } = self.now;
+        let length = |row: &WrittenRow| row.value.as_ref().map_or(0, Vec::len);
+        let row = WrittenRow { value, serial };
+        let bytes = length(&row);
+        let before = self.families.entry(family).or_default().insert(key.to_vec(), row);
+        self.now = Savepoint {
+            serial: serial + 1,
+            written: written + WRITE + key.len() + bytes,
+            metered: meter_write(metered, key.len(), bytes, before.as_ref().map(length)),
+        };
+        if is_needed(before.as_ref(), *self.saved.get_mut()) {
+            self.undo.push(Undo { family, key: key.to_vec(), serial, before });
+        }
     }
 
-    /// Bytes of all writes, about. Overwritten values count: a rollback needs them.
+    /// Bytes of all writes, about. Overwritten values count.
     #[must_use]
     pub fn written(&self) -> usize {
-        self.written
+        self.now.written
+    }
+
+    /// What [`Batch::metered`](crate::Batch::metered) would show after the same writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn metered(&self) -> usize {
+        self.now.metered
     }
 
     /// The state as it is now.
     #[must_use]
     pub fn savepoint(&self) -> Savepoint {
-        Savepoint { writes: self.undo.len(), written: self.written }
+        self.saved.store(self.now.serial, Ordering::Relaxed);
+        self.now
+    }
+
+    /// Gives up all savepoints after `outer`, and frees the values that only `inner` and later ones
+    /// need. It takes time in proportion to the writes since `inner`.
+    #[doc(hidden)]
+    pub fn release(&mut self, outer: Savepoint, inner: Savepoint) {
+        let unneeded = |undo: &mut Undo| !is_needed(undo.before.as_ref(), outer.serial);
+        let first = self.first_undo(inner);
+        self.undo.extract_if(first.., unneeded).for_each(drop);
+        *self.saved.get_mut() = outer.serial;
     }
 
     /// Undoes the writes since a savepoint.
     pub fn rollback(&mut self, to: Savepoint) {
-        let first = to.writes.min(self.undo.len());
-        for Undo { family, key, before } in self.undo.drain(first..).rev() {
+        if to.serial > self.now.serial {
+            return;
+        }
+        let first = self.first_undo(to);
+        for Undo { family, key, before, .. } in self.undo.drain(first..).rev() {
             let rows = self.families.entry(family).or_default();
             match before {
-                Some(value) => rows.insert(key, value),
+                Some(row) => rows.insert(key, row),
                 None => rows.remove(&key),
             };
         }
-        self.written = self.written.min(to.written);
+        self.now = to;
+        *self.saved.get_mut() = to.serial;
     }
+
+    /// The place in `undo` of the first write after a savepoint.
+    fn first_undo(&self, after: Savepoint) -> usize {
+        self.undo.partition_point(|undo| undo.serial < after.serial)
+    }
+}
+
+/// Whether a rollback to the savepoint with this serial needs what a write has replaced. It does
+/// not if that was itself written after the savepoint.
+fn is_needed(before: Option<&WrittenRow>, savepoint: usize) -> bool {
+    before.is_none_or(|row| row.serial < savepoint)
 }
 
 impl Read for Overlay<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         match self.families.get(&family).and_then(|rows| rows.get(key)) {
-            Some(value) => Ok(value.as_deref().map(Slice::borrowed)),
+            Some(row) => Ok(row.value.as_deref().map(Slice::borrowed)),
             None => self.base.get(family, key),
         }
     }
@@ -152,6 +207,65 @@ mod tests {
             }
         }
         assert!(engine.get(FAMILY, &[2]).unwrap().is_none(), "nothing reaches the engine");
+    }
+
+    #[test]
+    fn nested_savepoints_restore_the_rows_and_the_meter_of_a_batch() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        for seed in 0..200 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let mut overlay = Overlay::new(engine.snapshot());
+            let (mut writes, mut saved) = (Vec::new(), Vec::new());
+            for step in 0..60 {
+                match (random.u8(..8), saved.as_slice()) {
+                    (0 | 1, _) => saved.push((overlay.savepoint(), writes.len())),
+                    (2, &[.., (savepoint, length)]) => {
+                        overlay.rollback(savepoint);
+                        writes.truncate(length);
+                    }
+                    (3, &[.., (outer, _), (inner, _)]) => {
+                        overlay.release(outer, inner);
+                        saved.pop();
+                    }
+                    _ => {
+                        let value = random.bool().then(|| vec![step; random.usize(..50)]);
+                        let key = [random.u8(..4)];
+                        overlay.write(FAMILY, &key, value.clone());
+                        writes.push((key, value));
+                    }
+                }
+                let mut batch = engine.batch();
+                batch.start_meter();
+                for (key, value) in &writes {
+                    match value {
+                        Some(value) => batch.put(FAMILY, key, value),
+                        None => batch.delete(FAMILY, key),
+                    }
+                }
+                assert_eq!(overlay.metered(), batch.metered(), "seed {seed}");
+                for key in 0..4 {
+                    let get =
+                        |read: &dyn Read| read.get(FAMILY, &[key]).unwrap().map(|it| it.to_vec());
+                    assert_eq!(get(&overlay), get(&batch), "seed {seed}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn values_that_no_savepoint_needs_are_freed() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        let mut overlay = Overlay::new(engine.snapshot());
+        let outer = overlay.savepoint();
+        for _ in 0..10 {
+            let inner = overlay.savepoint();
+            (0..10).for_each(|value| overlay.write(FAMILY, b"k", Some(vec![value])));
+            assert!(overlay.undo.len() <= 2);
+            overlay.release(outer, inner);
+        }
+        assert_eq!(overlay.undo.len(), 1);
     }
 
     fn check_walk(

@@ -32,10 +32,28 @@ pub struct Draft<'e> {
     logged_bytes: u64,
     /// Bytes of the replies that wait for the entry.
     answered: u64,
-    /// What [`Draft::spent`] was when the client's request began.
-    request_began: u64,
+    /// What does not count against the client's current request.
+    exempt: Usage,
     /// For reads; a write's seed follows from its position.
     seeds: SplitMix64,
+}
+
+/// Bytes that a [`Draft`] holds.
+#[derive(Clone, Copy, Default)]
+struct Usage {
+    /// Of rows, as apply meters them.
+    rows: u64,
+    logged: u64,
+    answered: u64,
+}
+
+impl Usage {
+    /// The bytes beyond `base`. The commands and the rows that they write mostly hold the same.
+    fn above(self, base: Usage) -> u64 {
+        let written = self.rows.saturating_sub(base.rows);
+        let logged = self.logged.saturating_sub(base.logged);
+        written.max(logged).saturating_add(self.answered.saturating_sub(base.answered))
+    }
 }
 
 /// A state that a [`Draft`] can return to.
@@ -71,7 +89,7 @@ impl<'e> Draft<'e> {
             logged: Vec::new(),
             logged_bytes: 0,
             answered: 0,
-            request_began: 0,
+            exempt: Usage::default(),
             seeds: SplitMix64::new(!cx.stamp.seed),
         }
     }
@@ -106,7 +124,14 @@ impl<'e> Draft<'e> {
     /// Begins a client's request: a command, a transaction or a script. Everything that it runs
     /// shares [`Bounds::command_bytes`].
     pub fn begin_request(&mut self) {
-        self.request_began = self.spent();
+        self.exempt = self.usage();
+    }
+
+    /// Lets the current request log this many more bytes, because the client has sent them. Apply
+    /// does not count the commands of a transaction either, only their rows and replies.
+    #[doc(hidden)]
+    pub fn exempt_from_log(&mut self, bytes: u64) {
+        self.exempt.logged = self.exempt.logged.saturating_add(bytes);
     }
 
     /// Counts a reply that is kept until the entry is applied.
@@ -121,18 +146,22 @@ impl<'e> Draft<'e> {
 
     /// Whether further requests should wait for the next entry.
     pub fn is_full(&self) -> bool {
-        self.spent() >= self.head.bounds.entry_bytes
+        self.usage().above(Usage::default()) >= self.head.bounds.entry_bytes
     }
 
     /// Bytes that the current request may still write or return.
     pub fn left(&self) -> u64 {
-        let spent = self.spent().saturating_sub(self.request_began);
-        self.head.bounds.command_bytes.saturating_sub(spent)
+        self.head.bounds.command_bytes.saturating_sub(self.usage().above(self.exempt))
     }
 
-    /// The commands and the rows that they write mostly hold the same bytes.
-    fn spent(&self) -> u64 {
-        self.scratch.metered().max(self.logged_bytes).saturating_add(self.answered)
+    /// Whether the current request has written or returned too much.
+    #[doc(hidden)]
+    pub fn is_over_limit(&self) -> bool {
+        self.usage().above(self.exempt) > self.head.bounds.command_bytes
+    }
+
+    fn usage(&self) -> Usage {
+        Usage { rows: self.scratch.metered(), logged: self.logged_bytes, answered: self.answered }
     }
 
     /// Runs a data command whose keys are in the Region. One that fails leaves nothing behind.
@@ -140,7 +169,7 @@ impl<'e> Draft<'e> {
         let Statement { namespace, command, args } = statement;
         command.check_level(self.head.level)?;
         let handler = match command.handler {
-            _ if self.left() == 0 => return Err(CommandError::LimitExceeded),
+            _ if self.is_over_limit() => return Err(CommandError::LimitExceeded),
             Handler::Write(handler) => handler,
             Handler::Read(handler, _) => {
                 let seed = self.seed();
@@ -198,6 +227,14 @@ impl<'e> Draft<'e> {
         self.logged_bytes = mark.logged_bytes;
     }
 
+    /// Gives up returning to any mark after `outer`, and frees the overwritten values that only
+    /// `inner` and later marks need. No limit counts those, so whatever runs many commands calls
+    /// this after each.
+    #[doc(hidden)]
+    pub fn release(&mut self, outer: Mark, inner: Mark) {
+        self.scratch.overlay.release(outer.rows, inner.rows);
+    }
+
     /// The keys that have changed since a mark, in order. One may be there several times.
     pub fn changes_since(&self, mark: Mark) -> &[UserKey] {
         self.scratch.changes.get(mark.changes..).unwrap_or_default()
@@ -249,7 +286,7 @@ impl WriteBatch for Scratch<'_> {
     }
 
     fn metered(&self) -> u64 {
-        self.overlay.written() as u64
+        self.overlay.metered() as u64
     }
 
     fn note_change(&mut self, key: &UserKey) {

@@ -12,17 +12,25 @@ use crate::range::{Direction, KeyRange};
 /// A key and its value; `None` if the overlay has deleted it.
 type Row<'a> = (&'a [u8], Option<&'a [u8]>);
 
+/// A row that an overlay has written.
+pub(crate) struct WrittenRow {
+    /// `None`: it is deleted.
+    pub(crate) value: Option<Vec<u8>>,
+    /// How many writes the overlay had taken before this one.
+    pub(crate) serial: usize,
+}
+
 /// The overlay's side of a walk.
 pub(crate) struct OverlayRows<'a> {
-    rows: &'a BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    rows: &'a BTreeMap<Vec<u8>, WrittenRow>,
     /// Where the walk begins, if not at the edge of its range.
     target: Option<Vec<u8>>,
     /// The rows that are left, once the walk has begun.
-    left: Option<Range<'a, Vec<u8>, Option<Vec<u8>>>>,
+    left: Option<Range<'a, Vec<u8>, WrittenRow>>,
 }
 
 impl<'a> OverlayRows<'a> {
-    pub(crate) fn new(rows: &'a BTreeMap<Vec<u8>, Option<Vec<u8>>>) -> OverlayRows<'a> {
+    pub(crate) fn new(rows: &'a BTreeMap<Vec<u8>, WrittenRow>) -> OverlayRows<'a> {
         OverlayRows { rows, target: None, left: None }
     }
 
@@ -37,8 +45,8 @@ impl<'a> OverlayRows<'a> {
         }
         let mut left = self.left.clone()?;
         let row = if direction == Direction::Forward { left.next() } else { left.next_back() };
-        let (key, value) = row.filter(|(key, _)| range.contains(key))?;
-        Some((key, value.as_deref()))
+        let (key, row) = row.filter(|(key, _)| range.contains(key))?;
+        Some((key, row.value.as_deref()))
     }
 
     fn skip(&mut self, direction: Direction) {
@@ -47,7 +55,7 @@ impl<'a> OverlayRows<'a> {
     }
 
     /// The rows from the target on. The far end stays open, so the bounds can never cross.
-    fn begin(&self, range: &KeyRange, direction: Direction) -> Range<'a, Vec<u8>, Option<Vec<u8>>> {
+    fn begin(&self, range: &KeyRange, direction: Direction) -> Range<'a, Vec<u8>, WrittenRow> {
         let (start, end) = (range.start.as_slice(), range.end.as_slice());
         let bounds = match (direction, self.target.as_deref()) {
             (Direction::Forward, target) => {

@@ -86,9 +86,15 @@ impl Meter {
     /// A row has been written in place of `replaced`.
     fn count(&mut self, key: usize, value: usize, replaced: Option<&Replaced>) {
         let counted = replaced.filter(|replaced| replaced.serial >= self.from);
-        let (gone, new) = counted.map_or((0, key + ROW), |replaced| (replaced.len, 0));
-        self.bytes = self.bytes + value + new - gone;
+        self.bytes = meter_write(self.bytes, key, value, counted.map(|replaced| replaced.len));
     }
+}
+
+/// What a meter that shows `bytes` shows after the write of a row with these lengths. `counted` is
+/// the length of the row's former value, if the meter has counted that.
+pub(crate) fn meter_write(bytes: usize, key: usize, value: usize, counted: Option<usize>) -> usize {
+    let (gone, new) = counted.map_or((0, key + ROW), |len| (len, 0));
+    bytes + value + new - gone
 }
 
 impl Pending {

@@ -36,6 +36,16 @@ struct OfRegion {
 }
 
 impl OfRegion {
+    /// Whether a call in this namespace names a key that a client watches or waits for.
+    fn concern(&self, namespace: u32, command: &Command, args: &Args) -> bool {
+        // MOVE and COPY also write to another database.
+        let is_reached = |other: u32| other == namespace || command.database.is_some();
+        keys(command.keys, args).any(|key| {
+            let mut waiters = self.queues.get(key).into_iter().flat_map(BTreeMap::values);
+            self.watches.has(key, is_reached) || waiters.any(|it| is_reached(it.namespace))
+        })
+    }
+
     fn waiters(&self) -> Vec<Arc<Waiter>> {
         self.queues.values().flat_map(BTreeMap::values).cloned().collect()
     }
@@ -77,9 +87,19 @@ impl Interests {
     pub(super) fn concern(&self, region: u64, commands: &[LogCommand]) -> bool {
         let regions = self.0.lock();
         let Some(of) = regions.get(&region) else { return false };
-        let calls = commands.iter().flat_map(LogCommand::calls);
-        let mut keys = calls.flat_map(|(command, args)| keys(command.keys, args));
-        keys.any(|key| of.watches.has(key) || of.queues.contains_key(key))
+        commands.iter().any(|command| match command {
+            LogCommand::Client { namespace, command, args } => {
+                of.concern(*namespace, command, args)
+            }
+            LogCommand::Transaction(transaction) => transaction
+                .statements
+                .iter()
+                .any(|it| of.concern(it.namespace, it.command, &it.args)),
+            LogCommand::Blocking { statement: it, .. } => {
+                of.concern(it.namespace, it.command, &it.args)
+            }
+            LogCommand::Purge { .. } | LogCommand::Restore(_) => false,
+        })
     }
 
     /// Namespaces are about to be flushed: breaks their watches, and has their waiters look again.
@@ -173,4 +193,25 @@ impl Interests {
 /// The keys that a blocking command waits for.
 fn awaited<'a>(command: &'static Command, args: &'a Args) -> impl Iterator<Item = &'a Bytes> {
     keys(command.keys.get(..1).unwrap_or_default(), args)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::table;
+    use crate::testing::words;
+
+    #[test]
+    fn a_watch_concerns_only_the_writes_that_reach_its_database() {
+        let interests = Interests::default();
+        let watch = Watch { namespace: 1, keys: words("k"), exists: false, expire_ms: None };
+        interests.watch(1, (1, 1), 1, watch);
+        let concerns = |namespace, line| {
+            let args = words(line);
+            let command = table::find(&args).unwrap().1;
+            interests.concern(1, &[LogCommand::Client { namespace, command, args }])
+        };
+        assert!(concerns(1, "SET k v") && concerns(0, "MOVE k 1"));
+        assert!(!concerns(1, "SET other v") && !concerns(0, "SET k v"));
+    }
 }

@@ -65,6 +65,7 @@ impl<'e> Run<'e> {
     pub(super) fn evaluate(mut self, commands: &[LogCommand]) -> Evaluation<Reply> {
         self.evaluator.interests.begin(self.region(), self.tenure());
         let (began, mut outcomes) = (Instant::now(), Vec::with_capacity(commands.len()));
+        let start = self.draft.mark();
         for command in commands {
             if !outcomes.is_empty() && (self.draft.is_full() || began.elapsed() >= TIME_SLICE) {
                 break;
@@ -84,6 +85,7 @@ impl<'e> Run<'e> {
             self.draft.hold(&reply);
             outcomes.push(Outcome::Reply(reply));
             self.propagate(before.mark);
+            self.draft.release(start, before.mark);
         }
         let Run { draft, effects, .. } = self;
         let settle = Box::new(move |has_effect| effects.settle(has_effect));
@@ -108,7 +110,10 @@ impl<'e> Run<'e> {
                 self.notify_expired(*namespace, &purged);
                 Ok(Reply::count(purged.len() as u64))
             }
-            LogCommand::Transaction(transaction) => self.transaction(transaction),
+            LogCommand::Transaction(transaction) => {
+                self.draft.exempt_from_log(command.weight() as u64);
+                self.transaction(transaction)
+            }
             LogCommand::Blocking { waiter, .. } => self.block(*waiter),
             LogCommand::Restore(_) => Err(CommandError::custom("ERR rows cannot be evaluated")),
         }
@@ -153,12 +158,14 @@ impl<'e> Run<'e> {
         if !self.evaluator.interests.redeem(self.region(), watches, self.draft.now_ms()) {
             return Ok(Reply::NilArray);
         }
-        let mut replies = Vec::with_capacity(statements.len());
+        let (start, mut replies) = (self.draft.mark(), Vec::with_capacity(statements.len()));
         for statement in statements {
+            let before = self.draft.mark();
             let result = match statement.command.handler {
                 Handler::Evaluated => Ok(self.script(statement, false)),
                 _ => self.command(statement),
             };
+            self.draft.release(start, before);
             let reply = match result {
                 Ok(reply) => reply,
                 Err(CommandError::LimitExceeded) => return Err(CommandError::custom(TOO_LARGE)),
@@ -167,7 +174,7 @@ impl<'e> Run<'e> {
             };
             self.draft.hold(&reply);
             // Nothing else counts the replies of scripts that call no command.
-            if self.draft.left() == 0 {
+            if self.draft.is_over_limit() {
                 return Err(CommandError::custom(TOO_LARGE));
             }
             replies.push(reply);

@@ -15,7 +15,7 @@ use crate::command::declare::{Blocks, Flag};
 use crate::command::script::keys_and_args;
 use crate::command::{Args, Command, CommandResult, Handler, args, pubsub, table};
 use crate::error::CommandError;
-use crate::machine::Statement;
+use crate::machine::{Mark, Statement};
 
 /// Begins the reply to a script without keys that has to run in the Region of a slot.
 const ELSEWHERE: &str = "TRYAGAIN the script was not executed; it needs the Region of slot ";
@@ -31,9 +31,25 @@ pub fn requested_slot(reply: &Reply) -> Option<u16> {
     text.strip_prefix(ELSEWHERE)?.parse().ok()
 }
 
+/// Bytes of the status and error texts in a script's reply. [`Draft::hold`] takes those to be
+/// short, as they are in the replies of commands.
+///
+/// [`Draft::hold`]: crate::machine::Draft::hold
+fn line_bytes(reply: &Reply) -> u64 {
+    match reply {
+        Reply::Simple(text) | Reply::Error(text) => text.len() as u64,
+        Reply::BigNumber(digits) => digits.len() as u64,
+        Reply::Array(items) | Reply::Set(items) => items.iter().map(line_bytes).sum(),
+        Reply::Map(pairs) => pairs.iter().map(|(key, it)| line_bytes(key) + line_bytes(it)).sum(),
+        _ => 0,
+    }
+}
+
 /// The server as one script sees it.
 struct Calls<'r, 'e> {
     run: &'r mut Run<'e>,
+    /// The state before the script.
+    start: Mark,
     /// The namespace, and the stored one of the selected database.
     owner: u32,
     namespace: u32,
@@ -58,7 +74,10 @@ impl Run<'_> {
             Ok(Reply::Error(text)) if text.starts_with(ELSEWHERE) => {
                 Reply::error(format!("ERR {text}"))
             }
-            Ok(reply) => reply,
+            Ok(reply) => {
+                self.draft.hold_bytes(line_bytes(&reply));
+                reply
+            }
             Err(reply) => {
                 self.rollback(before);
                 reply
@@ -83,6 +102,7 @@ impl Run<'_> {
         let mut interpreter = services.scripts.take_interpreter(owner).map_err(aborted)?;
         let running = services.scripts.begin(self.region(), owner);
         let mut calls = Calls {
+            start: self.draft.mark(),
             run: self,
             owner,
             namespace: *namespace,
@@ -150,9 +170,11 @@ impl Calls<'_, '_> {
         self.needs_space &= !command.is_write();
         let mut statement = Statement { namespace: self.namespace, command, args };
         evaluator.services.translate_database(&mut statement)?;
+        let before = self.run.draft.mark();
         let reply = self.run.command(&statement)?;
+        self.run.draft.release(self.start, before);
         // Its arguments enter the log, and may be far larger than the rows that it wrote.
-        if self.run.draft.left() == 0 {
+        if self.run.draft.is_over_limit() {
             return Err(CommandError::LimitExceeded);
         }
         Ok(reply)

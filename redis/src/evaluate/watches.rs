@@ -44,9 +44,10 @@ impl Watches {
         self.by_token.is_empty()
     }
 
-    /// Whether a key of this name is watched, in any namespace.
-    pub(super) fn has(&self, key: &[u8]) -> bool {
-        self.by_key.contains_key(key)
+    /// Whether a key of this name is watched in one of the chosen namespaces.
+    pub(super) fn has(&self, key: &[u8], is_chosen: impl Fn(u32) -> bool) -> bool {
+        let tokens = self.by_key.get(key).into_iter().flatten();
+        tokens.filter_map(|token| self.by_token.get(token)).any(|it| is_chosen(it.namespace))
     }
 
     pub(super) fn insert(&mut self, token: u64, watch: Watch) {

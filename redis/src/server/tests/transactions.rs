@@ -162,3 +162,56 @@ async fn in_cluster_mode_a_transaction_has_one_slot_and_is_redirected() {
     client.check(&[("EXEC", "[1 1]")]).await;
     cluster.stop().await;
 }
+
+/// With this much memory, one command may write less than 40 MiB.
+const SMALL: &[&str] = &["--memory", "512mb"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_row_that_is_written_again_counts_once_whether_it_is_watched_or_not() {
+    let (node, port, _dir) = standalone(1, SMALL).await;
+    let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
+    let bits: Vec<_> = (0..3000).map(|bit| format!("SETBIT k {} 1", 125_000 + bit)).collect();
+    let values = vec![format!("SET k {}", "x".repeat(16_000)); 3000];
+    for (lines, bit_count) in [(bits, "3000"), (values, "64000")] {
+        // Nobody watches, then somebody does in another database, then in this one.
+        for watch in [&["UNWATCH"][..], &["SELECT 1", "WATCH k"], &["SELECT 0", "WATCH k"]] {
+            client.ask("DEL k").await;
+            other.pipeline(watch).await;
+            client.check(&[("MULTI", "OK")]).await;
+            client.pipeline(&lines).await;
+            client.check(&[("EXEC", "[…"), ("BITCOUNT k", bit_count)]).await;
+        }
+    }
+    let script = r#"EVAL "for i = 1, 3000 do redis.call('setbit', 's', 125000 + i, 1) end" 0"#;
+    client.check(&[(script, "nil"), ("BITCOUNT s", "3000")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_writes_or_returns_too_much_is_undone_whether_it_is_watched_or_not() {
+    let (node, port, _dir) = standalone(1, SMALL).await;
+    let mut client = Client::connect(port).await;
+    let writes: Vec<_> = (0..3000).map(|key| format!("SETBIT k{key} 125000 1")).collect();
+    let statuses = vec!["EVAL return{{ok=('x'):rep(1e6)}} 0".to_owned(); 50];
+    for (first, lines) in [("UNWATCH", &writes), ("WATCH k0", &writes), ("UNWATCH", &statuses)] {
+        client.check(&[(first, "OK"), ("MULTI", "OK"), ("INCR n", "QUEUED")]).await;
+        client.pipeline(lines).await;
+        let reply = client.ask("EXEC").await;
+        assert!(reply.starts_with("EXECABORT "), "{reply:.80}");
+        client.check(&[("DBSIZE", "0")]).await;
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_from_another_database_breaks_a_watch() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
+    for line in ["MOVE k 0", "COPY k k DB 0"] {
+        other.pipeline(&["FLUSHALL", "SELECT 1", "SET k a"]).await;
+        client.check(&[("WATCH k", "OK")]).await;
+        other.check(&[(line, "1")]).await;
+        assert!(!commits(&mut client).await, "{line}");
+    }
+    node.stop().await;
+}
