@@ -97,11 +97,16 @@ impl Scripts {
     /// # Errors
     /// The reply that says why it does not compile.
     pub fn load(&self, namespace: u32, body: &Bytes) -> Result<(), Reply> {
+        self.compile(namespace, body).map(|()| drop(self.remember(namespace, body)))
+    }
+
+    /// Checks that a script compiles.
+    pub(crate) fn compile(&self, namespace: u32, body: &Bytes) -> Result<(), Reply> {
         let mut interpreter =
             self.take_interpreter(namespace).map_err(|abort| Reply::error(abort.to_string()))?;
         let compiled = neokv_script::flags(body).and_then(|_| interpreter.compile(body));
         self.return_interpreter(namespace, interpreter);
-        compiled.map(|()| drop(self.remember(namespace, body)))
+        compiled
     }
 
     /// SCRIPT FLUSH.

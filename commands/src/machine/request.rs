@@ -12,7 +12,7 @@ use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
 use super::{Bounds, Statement, Transaction};
-use crate::command::Command;
+use crate::command::{Command, Handler};
 
 /// One write, as the server or the cleaner hands it to the Region.
 #[derive(Clone)]
@@ -96,7 +96,8 @@ impl LogCommand {
         }
     }
 
-    /// The client's commands in it, with their words.
+    /// The client's commands in it, with their words. A transaction's messages are left out: the
+    /// channel of SPUBLISH is declared as a key, but has no Region.
     pub fn calls(&self) -> impl Iterator<Item = (&'static Command, &[Bytes])> {
         let (one, several) = match self {
             LogCommand::Client { command, args, .. } => (Some((*command, &args[..])), &[][..]),
@@ -104,7 +105,9 @@ impl LogCommand {
             LogCommand::Transaction(transaction) => (None, &transaction.statements[..]),
             LogCommand::Blocking { statement, .. } => (None, std::slice::from_ref(&**statement)),
         };
-        one.into_iter().chain(several.iter().map(|it| (it.command, &it.args[..])))
+        let several =
+            several.iter().filter(|it| !matches!(it.command.handler, Handler::Session(_)));
+        one.into_iter().chain(several.map(|it| (it.command, &it.args[..])))
     }
 
     /// Whether only the leader's evaluator can run it.

@@ -1,6 +1,9 @@
 //! EVAL and SCRIPT. The node that receives a script resolves its digest; the leader of its Region
 //! runs it (`evaluate::script`).
 
+use std::collections::HashMap;
+
+use bytes::Bytes;
 use neokv_resp::Reply;
 use neokv_script::sha1_hex;
 
@@ -98,18 +101,87 @@ pub fn resolve(
     namespace: u32,
     statement: &mut Statement,
 ) -> Result<(), CommandError> {
-    let missing = || CommandError::custom("NOSCRIPT No matching script. Please use EVAL.");
-    let is_digest = statement.command.name.starts_with("evalsha");
-    if is_digest && args::get(&statement.args, 1)?.len() != 40 {
-        return Err(missing());
-    }
-    keys_and_args(&statement.args)?;
-    let word = statement.args.get_mut(1).ok_or(CommandError::Syntax)?;
+    let (is_digest, word) = (takes_digest(statement.command), script_word(statement)?);
     *word = match is_digest {
         true => scripts.get(namespace, word).ok_or_else(missing)?,
         false => scripts.remember(namespace, word),
     };
     Ok(())
+}
+
+/// Whether a command is EVALSHA or EVALSHA_RO.
+pub(crate) fn takes_digest(command: &Command) -> bool {
+    command.name.starts_with("evalsha")
+}
+
+fn missing() -> CommandError {
+    CommandError::custom("NOSCRIPT No matching script. Please use EVAL.")
+}
+
+/// The script or the digest of a call whose number of keys is valid.
+fn script_word(statement: &mut Statement) -> Result<&mut Bytes, CommandError> {
+    if takes_digest(statement.command) && args::get(&statement.args, 1)?.len() != 40 {
+        return Err(missing());
+    }
+    keys_and_args(&statement.args)?;
+    statement.args.get_mut(1).ok_or(CommandError::Syntax)
+}
+
+/// The script cache as the earlier commands of a transaction will leave it.
+///
+/// Digests are resolved before a transaction is sent, but the real cache may change only after it
+/// has committed, in the order of its commands.
+pub(crate) struct PlannedCache<'s> {
+    scripts: &'s Scripts,
+    namespace: u32,
+    /// Whether any command of the transaction has a digest. Otherwise nothing is tracked.
+    is_needed: bool,
+    is_flushed: bool,
+    /// Scripts by digest.
+    added: HashMap<Vec<u8>, Bytes>,
+}
+
+impl<'s> PlannedCache<'s> {
+    pub(crate) fn new(scripts: &'s Scripts, namespace: u32, is_needed: bool) -> PlannedCache<'s> {
+        PlannedCache { scripts, namespace, is_needed, is_flushed: false, added: HashMap::new() }
+    }
+
+    /// Takes note of a command that will run on the connection.
+    pub(crate) fn note(&mut self, command: &Command, args: &Args) {
+        match (command.name, args::rest(args, 2)) {
+            _ if !self.is_needed => {}
+            ("script|load", [body]) if self.scripts.compile(self.namespace, body).is_ok() => {
+                self.add(body);
+            }
+            ("script|flush", _) if check_flush(args).is_ok() => {
+                self.is_flushed = true;
+                self.added.clear();
+            }
+            _ => {}
+        }
+    }
+
+    /// Like [`resolve`], but returns the script of an EVAL instead of caching it.
+    pub(crate) fn resolve(
+        &mut self,
+        statement: &mut Statement,
+    ) -> Result<Option<Bytes>, CommandError> {
+        let (is_digest, word) = (takes_digest(statement.command), script_word(statement)?);
+        if !is_digest {
+            self.add(word);
+            return Ok(Some(word.clone()));
+        }
+        let cached = || self.scripts.get(self.namespace, word).filter(|_| !self.is_flushed);
+        let added = self.added.get(&word.to_ascii_lowercase()).cloned();
+        *word = added.or_else(cached).ok_or_else(missing)?;
+        Ok(None)
+    }
+
+    fn add(&mut self, body: &Bytes) {
+        if self.is_needed {
+            self.added.insert(sha1_hex(body).into_bytes(), body.clone());
+        }
+    }
 }
 
 fn exists(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
@@ -118,12 +190,16 @@ fn exists(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     Ok(Reply::Array(found.map(|found| Reply::Integer(found.into())).collect()))
 }
 
-fn flush(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
+fn check_flush(args: &Args) -> Result<(), CommandError> {
     match args::rest(args, 2) {
-        [] => {}
-        [mode] if args::is(mode, "SYNC") || args::is(mode, "ASYNC") => {}
-        _ => return Err(CommandError::custom("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
+        [] => Ok(()),
+        [mode] if args::is(mode, "SYNC") || args::is(mode, "ASYNC") => Ok(()),
+        _ => Err(CommandError::custom("ERR SCRIPT FLUSH only support SYNC|ASYNC option")),
     }
+}
+
+fn flush(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
+    check_flush(args)?;
     let namespace = cx.session.namespace();
     cx.host.services().scripts.flush(namespace);
     cx.session.broadcast = Some(Notice::FlushScripts { namespace });

@@ -14,7 +14,7 @@ use super::waiter::{End, Waiter};
 use super::watches::Watch;
 use crate::command::declare::Scope;
 use crate::command::declare::keys::keys;
-use crate::command::{CommandResult, Handler, args};
+use crate::command::{CommandResult, Handler, args, pubsub};
 use crate::error::CommandError;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
 use crate::pubsub::Message;
@@ -163,6 +163,9 @@ impl<'e> Run<'e> {
             let before = self.draft.mark();
             let result = match statement.command.handler {
                 Handler::Evaluated => Ok(self.script(statement, false)),
+                Handler::Session(_) if statement.command.name.ends_with("publish") => {
+                    self.queued_message(statement)
+                }
                 _ => self.command(statement),
             };
             self.draft.release(start, before);
@@ -180,6 +183,14 @@ impl<'e> Run<'e> {
             replies.push(reply);
         }
         Ok(Reply::Array(replies))
+    }
+
+    /// Runs a PUBLISH or SPUBLISH of a transaction. It holds only what the client has sent, so no
+    /// limit counts it. The client's own node replies with the number of its subscribers.
+    fn queued_message(&mut self, statement: &Statement) -> CommandResult {
+        let owner = self.evaluator.services.databases.owner(statement.namespace);
+        self.effects.messages.push((pubsub::message(owner, &statement.args)?, false));
+        Ok(Reply::Integer(0))
     }
 
     pub(super) fn checkpoint(&self) -> Checkpoint {

@@ -9,11 +9,15 @@
 //! The data commands and scripts of a transaction go to their Region as one
 //! [`LogCommand::Transaction`]. The other commands run when that has committed, so a message is
 //! never published for writes that did not happen.
+//!
+//! The leader sends the messages of scripts and keyspace notifications. If the transaction may
+//! cause any, its PUBLISH commands go to the Region too, so that all messages leave in order.
 
 use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
 use neokv_resp::Reply;
 
@@ -24,11 +28,12 @@ use super::link::CloseReason;
 use super::refusals::NoRoute;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{CommandGroup, Flag};
-use crate::command::{Command, Handler, args};
+use crate::command::script::{PlannedCache, takes_digest};
+use crate::command::{Command, Handler, args, pubsub};
 use crate::host::Host;
 use crate::keyspace::ReplyLimit;
 use crate::keyspace::reply_limit::reply_bytes;
-use crate::machine::{LogCommand, Transaction};
+use crate::machine::{LogCommand, Statement, Transaction};
 use crate::notice::Notice;
 use crate::session::queue::{Queued, Watched};
 
@@ -44,6 +49,10 @@ const MOST_WATCHES: usize = 65_536;
 enum Source {
     /// It is the next one of the Region's.
     Region(Call),
+    /// The same, for an EVAL. Its script is cached here afterwards.
+    Script(Call, Bytes),
+    /// The Region has published its message. It counts the subscribers here.
+    Message(Call, Vec<Bytes>),
     /// The command runs here.
     Session(Call, Vec<Bytes>),
     /// It has failed already.
@@ -133,6 +142,9 @@ impl Exchange {
         let mut sources = Vec::with_capacity(queued.len());
         let (services, owner) = (&self.context.services, self.session.namespace());
         let mut namespace = Some(self.keyspace()).filter(|_| !self.session.no_database);
+        let has_digests = queued.iter().any(|it| takes_digest(it.command));
+        let mut scripts = PlannedCache::new(&services.scripts, owner, has_digests);
+        let leader_publishes = self.leader_publishes(&queued);
         for Queued { command, position, args } in queued {
             let call = Call { command, position };
             if command.name == "select" {
@@ -140,8 +152,26 @@ impl Exchange {
                 namespace = selected.ok().map(|index| services.databases.stored(owner, index));
             }
             sources.push(match (command.handler, namespace) {
-                (Handler::Session(_) | Handler::Container, _) => Source::Session(call, args),
+                _ if leader_publishes && command.name.ends_with("publish") => {
+                    let namespace = self.keyspace();
+                    statements.push(Statement { namespace, command, args: args.clone() });
+                    Source::Message(call, args)
+                }
+                (Handler::Session(_) | Handler::Container, _) => {
+                    scripts.note(command, &args);
+                    Source::Session(call, args)
+                }
                 (_, None) => Source::Failed(call, Reply::error(NO_DATABASE)),
+                (Handler::Evaluated, Some(namespace)) => {
+                    let mut statement = Statement { namespace, command, args };
+                    match scripts.resolve(&mut statement) {
+                        Ok(body) => {
+                            statements.push(statement);
+                            body.map_or(Source::Region(call), |body| Source::Script(call, body))
+                        }
+                        Err(error) => Source::Failed(call, error.reply()),
+                    }
+                }
                 (_, Some(namespace)) => match self.statement(call, namespace, args) {
                     Ok(statement) => {
                         statements.push(statement);
@@ -154,6 +184,16 @@ impl Exchange {
         (Transaction { statements, watches: Vec::new() }, sources)
     }
 
+    /// Whether the leader must publish the messages of these commands, because it may have others
+    /// to send between them. Leaders of earlier releases cannot.
+    fn leader_publishes(&self, queued: &[Queued]) -> bool {
+        let (services, mut commands) = (&self.context.services, queued.iter().map(|it| it.command));
+        let notifies = services.notifies();
+        services.level.get() >= level::CORRECTIONS
+            && commands
+                .any(|it| matches!(it.handler, Handler::Evaluated) || notifies && it.is_write())
+    }
+
     /// Runs the commands that the Region has not, and returns the reply to EXEC.
     async fn complete(
         &mut self,
@@ -162,9 +202,20 @@ impl Exchange {
     ) -> Result<Reply, CloseReason> {
         let (mut replies, mut all) = (replies.into_iter(), Vec::with_capacity(sources.len()));
         let mut limit = ReplyLimit::new(self.context.max_reply_bytes());
+        let owner = self.session.namespace();
         for source in sources {
             let (call, reply) = match source {
                 Source::Region(call) => (call, replies.next().unwrap_or(Reply::Nil)),
+                Source::Script(call, body) => {
+                    self.context.services.scripts.remember(owner, &body);
+                    (call, replies.next().unwrap_or(Reply::Nil))
+                }
+                Source::Message(call, args) => {
+                    replies.next();
+                    let reached = pubsub::message(owner, &args)
+                        .map(|message| self.context.services.pubsub.reach(&message));
+                    (call, reached.map_or_else(|error| error.reply(), Reply::count))
+                }
                 Source::Failed(call, reply) => (call, reply),
                 Source::Session(call, args) => {
                     self.args = args;

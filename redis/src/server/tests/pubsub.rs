@@ -1,5 +1,7 @@
 //! Messages and keyspace notifications over sockets.
 
+use neokv_encoding::level;
+
 use super::setups::{both_ways, divided, proxies, standalone, until};
 use crate::testing::client::Client;
 
@@ -86,5 +88,64 @@ async fn in_cluster_mode_events_stay_on_the_leader() {
     client.check(&[("SET key:0 v", "OK"), ("PUBLISH __keyevent@0__:set end", "1")]).await;
     assert_eq!(here.receive().await, format!("[message {channel} key:0]"));
     assert_eq!(there.receive().await, format!("[message {channel} end]"));
+    cluster.stop().await;
+}
+
+/// Runs a transaction, and returns the reply to its EXEC.
+async fn transact(client: &mut Client, lines: &[&str]) -> String {
+    client.check(&[("MULTI", "OK")]).await;
+    for line in lines {
+        client.check(&[(line, "QUEUED")]).await;
+    }
+    client.ask("EXEC").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_messages_of_a_transaction_keep_its_order() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let cluster = proxies(&[1]).await;
+    cluster.activate(level::CORRECTIONS);
+    let channel = "__keyevent@0__:set";
+    for port in [port, cluster.port(2)] {
+        let (mut listener, mut client) = (subscriber(port, "c").await, Client::connect(port).await);
+        listener.ask("SSUBSCRIBE s").await;
+        listener.ask(&format!("SUBSCRIBE {channel}")).await;
+        let script = r#"EVAL "redis.call('publish', 'c', 2) redis.call('spublish', 's', 3)" 0"#;
+        let lines = ["PUBLISH c 1", script, "SPUBLISH s 4", "PUBLISH nobody 0", "INCR n"];
+        assert_eq!(transact(&mut client, &lines).await, "[1 nil 1 0 1]");
+        for message in ["[message c 1]", "[message c 2]", "[smessage s 3]", "[smessage s 4]"] {
+            assert_eq!(listener.receive().await, message);
+        }
+        client.check(&[("WATCH n", "OK"), ("INCR n", "2")]).await;
+        assert_eq!(transact(&mut client, &lines).await, "nil", "it must publish nothing");
+        client.check(&[("CONFIG SET notify-keyspace-events E$", "OK")]).await;
+        let lines = ["PUBLISH c 5", "SET k v", "PUBLISH c 6"];
+        assert_eq!(transact(&mut client, &lines).await, "[1 OK 1]");
+        for message in ["[message c 5]", &format!("[message {channel} k]"), "[message c 6]"] {
+            assert_eq!(listener.receive().await, message);
+        }
+    }
+    cluster.stop().await;
+    node.stop().await;
+}
+
+/// A leader of an earlier release would refuse the PUBLISH.
+#[tokio::test(flavor = "multi_thread")]
+async fn at_format_level_4_the_connection_publishes_after_the_leader() {
+    let (node, port, _dir) = standalone(1, &["--format-level", "4"]).await;
+    let (mut listener, mut client) = (subscriber(port, "c").await, Client::connect(port).await);
+    let lines = ["PUBLISH c 1", r#"EVAL "redis.call('publish', 'c', 2)" 0"#];
+    assert_eq!(transact(&mut client, &lines).await, "[1 nil]");
+    assert_eq!(listener.receive().await, "[message c 2]");
+    assert_eq!(listener.receive().await, "[message c 1]");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_shard_channel_does_not_route_its_transaction() {
+    let cluster = divided(true, &[]).await;
+    cluster.activate(level::CORRECTIONS);
+    let lines = ["SPUBLISH key:0 m", "EVAL \"return redis.call('incr', KEYS[1])\" 1 key:1"];
+    assert_eq!(transact(&mut cluster.client(1).await, &lines).await, "[0 1]");
     cluster.stop().await;
 }

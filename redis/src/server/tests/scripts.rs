@@ -1,5 +1,9 @@
 //! EVAL and SCRIPT over sockets.
 
+use neokv_script::sha1_hex;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+
 use super::namespace;
 use super::setups::{both_ways, divided, proxies, standalone, until};
 use crate::testing::client::Client;
@@ -84,11 +88,64 @@ async fn a_script_without_keys_runs_in_the_region_of_its_first_key() {
 async fn load_and_flush_reach_all_stores() {
     let cluster = proxies(&[1]).await;
     let (mut second, mut third) = (cluster.client(2).await, cluster.client(3).await);
-    let call = format!("EVALSHA {} 0", neokv_script::sha1_hex(b"return 7"));
+    let call = format!("EVALSHA {} 0", sha1_hex(b"return 7"));
     let call = call.as_str();
     third.check(&[(call, "NOSCRIPT …")]).await;
     second.ask("SCRIPT LOAD 'return 7'").await;
     third.check(&[(call, "7"), ("SCRIPT FLUSH", "OK")]).await;
     second.check(&[(call, "NOSCRIPT …"), ("EVAL 'return 7' 0", "7"), (call, "7")]).await;
     cluster.stop().await;
+}
+
+/// The replies are those of `redis-server` 7.0.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_sees_its_own_changes_of_the_script_cache() {
+    both_ways(async |port| {
+        let (mut client, digest) = (Client::connect(port).await, sha1_hex(b"return(7)"));
+        let (load, eval, flush) = ("SCRIPT LOAD return(7)", "EVAL return(7) 0", "SCRIPT FLUSH");
+        let (call, exists) = (format!("EVALSHA {digest} 0"), format!("SCRIPT EXISTS {digest}"));
+        let (call, exists) = (call.as_str(), exists.as_str());
+        let upper = format!("EVALSHA_RO {} 0", digest.to_uppercase());
+        let invalid = format!("EVALSHA {} 0", sha1_hex(b"+"));
+        let missing = "NOSCRIPT No matching script. Please use EVAL.";
+        let cases: [(&[&str], String); 7] = [
+            (&[load, call, &upper, exists], format!("[{digest} 7 7 [1]]")),
+            (&[call, flush, call, exists], format!("[7 OK {missing} [0]]")),
+            (&[exists, call, eval, call, exists], format!("[[0] {missing} 7 7 [1]]")),
+            (&[flush, eval, exists], "[OK 7 [1]]".to_owned()),
+            (
+                &["SCRIPT FLUSH NOW", call],
+                "[ERR SCRIPT FLUSH only support SYNC|ASYNC option 7]".into(),
+            ),
+            (&[load, flush, call], format!("[{digest} OK {missing}]")),
+            (&["SCRIPT LOAD +", &invalid], format!("near '+' {missing}]")),
+        ];
+        for (lines, expected) in cases {
+            client.check(&[("MULTI", "OK")]).await;
+            client.pipeline(lines).await;
+            let reply = client.ask("EXEC").await;
+            assert!(reply.ends_with(&expected), "{lines:?}: {reply}");
+        }
+        client.pipeline(&["WATCH k", "SET k v", "MULTI", load, eval, call]).await;
+        client.check(&[("EXEC", "nil"), (exists, "[0]")]).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_status_and_an_error_keep_bytes_that_are_not_utf8() {
+    both_ways(async |port| {
+        let mut socket = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+        let script = "return{{ok=ARGV[1]},{err=ARGV[1]},redis.pcall('xpending','k',ARGV[1])}";
+        let mut request = bytes::BytesMut::new();
+        let words: [&[u8]; 4] = [b"EVAL", script.as_bytes(), b"0", b"caf\xe9"];
+        neokv_resp::client::encode_command(&words, &mut request);
+        socket.write_all(&request).await.unwrap();
+        let expected = b"*3\r\n+caf\xe9\r\n-caf\xe9\r\n\
+            -NOGROUP No such key 'k' or consumer group 'caf\xe9'\r\n";
+        let mut reply = vec![0; expected.len()];
+        socket.read_exact(&mut reply).await.unwrap();
+        assert_eq!(reply.escape_ascii().to_string(), expected.escape_ascii().to_string());
+    })
+    .await;
 }
