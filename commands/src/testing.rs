@@ -109,7 +109,7 @@ impl Bench {
             cursors: Some(&self.cursors),
             max_reply_bytes: u64::MAX,
         })
-        .at_level(neokv_encoding::level::MAX)
+        .at_level(self.level)
     }
 
     /// Runs a line of a script and returns the reply in the notation of this module.

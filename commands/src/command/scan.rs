@@ -8,27 +8,27 @@
 
 pub mod page;
 
-use bytes::Bytes;
 use neokv_encoding::key::{UserKey, slot_bounds};
+use neokv_encoding::level;
 use neokv_encoding::metadata::{DataType, decode_header};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::KeyRange;
 use neokv_resp::Reply;
 
 use self::page::{ScanOptions, page_reply, parse_cursor};
-use super::declare::commands;
+use super::declare::{Scope, commands};
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::cursor_table::{CursorMeaning, Owner, slot_cursor, slot_of_cursor};
+use crate::keyspace::View;
+use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Order, Owner};
 use crate::keyspace::glob::Pattern;
-use crate::keyspace::{CursorTable, View};
 
 /// The commands of this file.
 pub const COMMANDS: &[Command] = commands! { Generic;
     "scan", -2, Read(scan, Blocking), [ReadOnly], "2.8.0",
         "O(1) per page for a fixed COUNT, as long as the cursor is cached",
         "Return the next page of key names, in slot order, starting at a cursor.",
-        scope: Some(Slot(cursor_slot)),
+        scope: Some(Slot(|args| cursor_slot(args, level::MAX))),
         arguments: &[
             integer("cursor"), pattern("pattern").after("MATCH").optional(),
             integer("count").after("COUNT").optional(),
@@ -46,28 +46,50 @@ pub const COMMANDS: &[Command] = commands! { Generic;
 };
 
 /// The slot that SCAN goes on with.
-fn cursor_slot(args: &Args) -> Option<u16> {
-    Some(slot_of_cursor(parse_cursor(args.get(1)?).ok()?))
+fn cursor_slot(args: &Args, level: u32) -> Option<u16> {
+    let cursor = parse_cursor(args.get(1)?).ok()?;
+    Some(CursorForm::of(cursor, level).slot(cursor))
+}
+
+/// The slot of a command with [`Scope::Slot`]. That of SCAN depends on the format level.
+#[doc(hidden)]
+pub fn routed_slot(command: &Command, args: &Args, level: u32) -> Option<u16> {
+    match command.scope() {
+        Scope::Slot(_) if command.name == "scan" => cursor_slot(args, level),
+        Scope::Slot(slot) => slot(args),
+        _ => None,
+    }
 }
 
 fn scan(view: &View<'_>, args: &Args) -> CommandResult {
     let cursor = parse_cursor(args::get(args, 1)?)?;
     let scan = KeyScan::new(*view, ScanOptions::parse(args, 2, true)?);
-    let (slots, slot) = (view.slots(), slot_of_cursor(cursor));
+    let form = CursorForm::of(cursor, view.level());
+    let (slots, slot) = (view.slots(), form.slot(cursor));
     // The slot of the cursor may have left the Region since the cursor was made: then the scan goes
     // on at the Region's first slot, or has come to its end.
     if !slots.contains(slot) {
         return scan.by_name(scan.slot_start(slots.start.max(slot)));
     }
-    let table = view.cursors();
-    match table.map_or(CursorMeaning::Beginning, |table| table.meaning(scan.owner, cursor)) {
+    let meaning = view.cursors().map(|table| table.meaning_in(form, scan.owner, cursor));
+    match meaning.unwrap_or(CursorMeaning::Beginning) {
         CursorMeaning::Beginning => scan.by_name(scan.slot_start(slot)),
         CursorMeaning::At(row) => scan.by_name(row.into()),
-        CursorMeaning::Forgotten(hash) => match scan.find_hash(slot, hash)? {
-            Some(row) => scan.by_name(row),
-            None => scan.by_hash(slot, 0),
-        },
-        CursorMeaning::HashOrder(hash) => scan.by_hash(slot, hash),
+        CursorMeaning::Forgotten(hash) => {
+            if let Some(row) = scan.find_hash(form, slot, hash)? {
+                return scan.by_name(row);
+            }
+            // A long cursor of slot 0, from an earlier release, may look like a short one. This
+            // store's rows are only a hint: the Region of slot 0 serves the page.
+            if form == CursorForm::Short
+                && let Some(row) = scan.find_hash(CursorForm::Long, 0, cursor)?
+            {
+                let layout = form.layout(scan.owner, Order::Bytes);
+                return Ok(page_reply(layout.cursor(0, layout.hash(&row)), Vec::new()));
+            }
+            scan.by_hash(scan.form, slot, 0)
+        }
+        CursorMeaning::HashOrder(hash) => scan.by_hash(form, slot, hash),
     }
 }
 
@@ -75,6 +97,8 @@ fn scan(view: &View<'_>, args: &Args) -> CommandResult {
 struct KeyScan<'a> {
     view: View<'a>,
     owner: Owner<'static>,
+    /// The form of the cursors that it issues.
+    form: CursorForm,
     options: ScanOptions,
     /// TYPE: `Some(None)` is a type that no key has.
     wanted: Option<Option<DataType>>,
@@ -84,7 +108,7 @@ impl<'a> KeyScan<'a> {
     fn new(view: View<'a>, options: ScanOptions) -> KeyScan<'a> {
         let wanted = options.kind.as_ref().map(|name| DataType::from_name(name));
         let owner = Owner::Keys { namespace: view.namespace() };
-        KeyScan { view, owner, options, wanted }
+        KeyScan { view, owner, form: CursorForm::issued_at(view.level()), options, wanted }
     }
 
     /// The first row that a slot may have.
@@ -102,11 +126,10 @@ impl<'a> KeyScan<'a> {
         self.view.each_record(range, |row, record| {
             let user = UserKey::decode_metadata(row)?;
             if budget.is_spent() {
-                let position = Bytes::copy_from_slice(row);
-                let remember =
-                    |table: &CursorTable| table.remember(self.owner, user.slot, position);
-                next = Some(self.view.cursors().map_or(0, remember));
-                return Ok(false);
+                next = page::cursor_at(&self.view, self.owner, user.slot, row);
+                if next.is_some() {
+                    return Ok(false);
+                }
             }
             let taken = self.takes(&user, record)?;
             budget.examined(taken.then_some(user.key.len()));
@@ -121,7 +144,7 @@ impl<'a> KeyScan<'a> {
     /// The cursor behind the last key of a slot; of the Region, if no slot is given.
     fn after(&self, slot: Option<u16>) -> u64 {
         let following = slot.map(|slot| slot + 1).filter(|next| *next < self.view.slots().end);
-        following.or(self.view.next_slot()).map_or(0, slot_cursor)
+        following.or(self.view.next_slot()).map_or(0, |slot| self.form.slot_cursor(slot))
     }
 
     /// Whether a key belongs to the reply.
@@ -138,29 +161,34 @@ impl<'a> KeyScan<'a> {
         slot: u16,
         visit: impl FnMut(&[u8], &[u8]) -> Result<bool, CommandError>,
     ) -> Result<(), CommandError> {
-        // A slot behind the Region has no rows here.
-        let end = self.view.slots().end.min(slot + 1).max(slot);
-        let (start, end) = slot_bounds(SlotRange { start: slot, end });
+        let (start, end) = slot_bounds(SlotRange { start: slot, end: slot + 1 });
         self.view.each_record(KeyRange::new(start, end), visit)
     }
 
-    /// The first row of a slot with this hash.
-    fn find_hash(&self, slot: u16, hash: u64) -> Result<Option<Vec<u8>>, CommandError> {
-        let mut found = None;
+    /// The only row of a slot with this hash. Going on from the first of several could repeat the
+    /// same pages forever.
+    fn find_hash(
+        &self,
+        form: CursorForm,
+        slot: u16,
+        hash: u64,
+    ) -> Result<Option<Vec<u8>>, CommandError> {
+        let (layout, mut found) = (form.layout(self.owner, Order::Bytes), Vec::new());
         self.each_row(slot, |row, _| {
-            if self.owner.hash(row) == hash {
-                found = Some(row.to_vec());
+            if layout.hash(row) == hash {
+                found.push(row.to_vec());
             }
-            Ok(found.is_none())
+            Ok(found.len() < 2)
         })?;
-        Ok(found)
+        Ok(found.pop().filter(|_| found.is_empty()))
     }
 
     /// The keys of a slot with the smallest hashes from `from` on.
-    fn by_hash(&self, slot: u16, from: u64) -> CommandResult {
+    fn by_hash(&self, form: CursorForm, slot: u16, from: u64) -> CommandResult {
+        let layout = form.layout(self.owner, Order::Hashes);
         let mut page = self.options.hash_page(&self.view, from);
         self.each_row(slot, |row, record| {
-            let hash = self.owner.hash(row);
+            let hash = layout.hash(row);
             if page.wants(hash) {
                 let user = UserKey::decode_metadata(row)?;
                 if self.takes(&user, record)? {
@@ -172,7 +200,7 @@ impl<'a> KeyScan<'a> {
         })?;
         let (items, next) = page.finish();
         let next = match next {
-            Some(hash) => self.owner.hash_cursor(slot, hash),
+            Some(hash) => layout.cursor(slot, hash),
             None => self.after(Some(slot)),
         };
         Ok(page_reply(next, items))

@@ -6,10 +6,16 @@
 //! position does not fit in a number. So the number is a hash of the position, and this table
 //! remembers which position it was.
 //!
+//! A cursor has one of two forms ([`CursorForm`]). The short one stays below 10^14, so it survives
+//! a double and the 14 digits of Lua's `tostring`. Stores below format level 5 know only the long
+//! one.
+//!
 //! ```text
-//! bit 63   62        61 .. 48           47 .. 0
-//!     0  │ order   │ slot (SCAN)      │ hash             of owner and position
-//!     0  │ order   │ hash, 62 bits (HSCAN, SSCAN, ZSCAN)
+//!                       SCAN                            HSCAN, SSCAN, ZSCAN
+//! short   byte order           slot << 32 | 32 bits            46 bits of the position's hash
+//!         hash order    2^46 | slot << 20 | 20 bits     2^46 | 34 bits
+//! long    byte order           slot << 48 | 48 bits            62 bits
+//!         hash order    2^62 | slot << 48 | 48 bits     2^62 | 62 bits
 //! ```
 //!
 //! The table is shared by all connections and bounded. Equal positions have equal cursors, so
@@ -24,17 +30,18 @@
 //! first page forever. The cursor alone is enough to go on, at the price of a pass over the slot
 //! or the collection ([`CursorMeaning`]):
 //!
-//! 1. The position is looked for: the first one in byte order with that hash. From there the walk
-//!    goes on as if it had been remembered.
+//! 1. The position is looked for by its hash. From there the walk goes on as if it had been
+//!    remembered.
 //! 2. If there is none, because that key was deleted, the walk starts again with the slot or the
-//!    collection, but in the order of hashes, which the `order` bit says from then on. Its cursors
-//!    are the hash to go on from, so they mean the same on every node and at all times, and they
-//!    grow with every page.
+//!    collection, but in the order of hashes, which its cursors say from then on. They are the hash
+//!    to go on from, so they mean the same on every node and at all times, and they grow with every
+//!    page.
 
 use std::collections::HashMap;
 use std::mem;
 
 use bytes::Bytes;
+use neokv_encoding::level;
 use parking_lot::Mutex;
 
 use crate::stable_hash::stable_hash;
@@ -43,12 +50,10 @@ use crate::stable_hash::stable_hash;
 const GENERATION_POSITIONS: usize = 32 * 1024;
 /// Bytes of positions per generation.
 const GENERATION_BYTES: usize = 8 * 1024 * 1024;
-/// The bits of a cursor of SCAN below the slot.
-const KEY_HASH_BITS: u32 = 48;
-/// The bits of any other cursor below the order.
-const ELEMENT_HASH_BITS: u32 = 62;
-/// Set in the cursors of a walk in the order of hashes.
-const HASH_ORDER: u64 = 1 << 62;
+/// The bits of a slot number.
+const SLOT_BITS: u32 = 14;
+/// Every short cursor is below this.
+const SHORT_END: u64 = (1 << 46) + (1 << 34);
 
 /// What a scan walks over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,9 +72,9 @@ pub enum Owner<'a> {
 }
 
 impl Owner<'_> {
-    /// The hash of a position, as cursors carry it; never 0, and the same on every node.
+    /// The hash of a position, as long cursors carry it; never 0, and the same on every node.
     pub fn hash(self, position: &[u8]) -> u64 {
-        (self.full_hash(position) & self.hash_mask()).max(1)
+        CursorForm::Long.layout(self, Order::Bytes).hash(position)
     }
 
     fn full_hash(self, position: &[u8]) -> u64 {
@@ -90,28 +95,109 @@ impl Owner<'_> {
         self.full_hash(&[])
     }
 
-    fn hash_mask(self) -> u64 {
-        let bits = match self {
-            Owner::Keys { .. } => KEY_HASH_BITS,
-            Owner::Collection { .. } => ELEMENT_HASH_BITS,
-        };
-        (1 << bits) - 1
-    }
-
-    /// The cursor that goes on in the order of hashes, from `hash`. `slot` is 0 for collections.
+    /// The long cursor that goes on in the order of hashes, from `hash`. `slot` is 0 for
+    /// collections.
     pub fn hash_cursor(self, slot: u16, hash: u64) -> u64 {
-        HASH_ORDER | slot_cursor(slot) | hash
+        CursorForm::Long.layout(self, Order::Hashes).cursor(slot, hash)
     }
 }
 
-/// The slot that a cursor of SCAN carries.
+/// The slot that a long cursor of SCAN carries.
 pub fn slot_of_cursor(cursor: u64) -> u16 {
-    u16::try_from((cursor >> KEY_HASH_BITS) & 0x3fff).unwrap_or(0)
+    CursorForm::Long.slot(cursor)
 }
 
-/// The cursor of SCAN that starts at the beginning of a slot, which must not be slot 0.
+/// The long cursor of SCAN that starts at the beginning of a slot, which must not be slot 0.
 pub fn slot_cursor(slot: u16) -> u64 {
-    u64::from(slot) << KEY_HASH_BITS
+    CursorForm::Long.slot_cursor(slot)
+}
+
+/// How a cursor is laid out; the module has the bits.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CursorForm {
+    /// Up to 63 bits.
+    Long,
+    /// Up to 14 decimal digits.
+    Short,
+}
+
+/// The order in which a scan visits a slot or a collection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Order {
+    Bytes,
+    Hashes,
+}
+
+/// The bits of the cursors of one form, owner and order.
+#[derive(Clone, Copy)]
+pub(crate) struct Layout<'a> {
+    owner: Owner<'a>,
+    /// The bit that marks the order of hashes, or 0.
+    flag: u64,
+    hash_bits: u32,
+}
+
+impl CursorForm {
+    /// The form of the cursors that are issued at a format level. A store of an earlier release
+    /// would take a short cursor for one of slot 0, and start the scan again.
+    pub fn issued_at(level: u32) -> CursorForm {
+        if level >= level::CORRECTIONS { CursorForm::Short } else { CursorForm::Long }
+    }
+
+    /// The form of a cursor that arrives at a format level.
+    pub fn of(cursor: u64, level: u32) -> CursorForm {
+        if cursor < SHORT_END { CursorForm::issued_at(level) } else { CursorForm::Long }
+    }
+
+    /// The slot that a cursor of SCAN carries.
+    pub fn slot(self, cursor: u64) -> u16 {
+        let layout = self.layout(Owner::Keys { namespace: 0 }, self.order(cursor));
+        u16::try_from((cursor >> layout.hash_bits) & ((1 << SLOT_BITS) - 1)).unwrap_or(0)
+    }
+
+    /// The cursor of SCAN that starts at the beginning of a slot.
+    pub fn slot_cursor(self, slot: u16) -> u64 {
+        self.layout(Owner::Keys { namespace: 0 }, Order::Bytes).cursor(slot, 0)
+    }
+
+    pub(crate) fn layout(self, owner: Owner<'_>, order: Order) -> Layout<'_> {
+        let bits = match (self, order) {
+            (CursorForm::Long, _) => 62,
+            (CursorForm::Short, Order::Bytes) => 46,
+            // Equal hashes share a page, so few bits lose nothing.
+            (CursorForm::Short, Order::Hashes) => 34,
+        };
+        let hash_bits = if matches!(owner, Owner::Keys { .. }) { bits - SLOT_BITS } else { bits };
+        Layout { owner, flag: if order == Order::Hashes { self.flag() } else { 0 }, hash_bits }
+    }
+
+    fn order(self, cursor: u64) -> Order {
+        if cursor & self.flag() == 0 { Order::Bytes } else { Order::Hashes }
+    }
+
+    fn flag(self) -> u64 {
+        match self {
+            CursorForm::Long => 1 << 62,
+            CursorForm::Short => 1 << 46,
+        }
+    }
+}
+
+impl Layout<'_> {
+    /// The hash of a position; never 0, and the same on every node.
+    pub(crate) fn hash(self, position: &[u8]) -> u64 {
+        self.hash_in(self.owner.full_hash(position)).max(1)
+    }
+
+    /// `slot` is 0 for collections.
+    pub(crate) fn cursor(self, slot: u16, hash: u64) -> u64 {
+        self.flag | u64::from(slot) << self.hash_bits | hash
+    }
+
+    fn hash_in(self, cursor: u64) -> u64 {
+        cursor & ((1 << self.hash_bits) - 1)
+    }
 }
 
 /// Where a walk goes on.
@@ -153,18 +239,50 @@ impl CursorTable {
         CursorTable::default()
     }
 
-    /// Remembers a position and returns its cursor, which is never 0. `slot` is 0 for positions
-    /// inside a collection.
+    /// Remembers a position and returns its long cursor, which is never 0. `slot` is 0 for
+    /// positions inside a collection.
     pub fn remember(&self, owner: Owner<'_>, slot: u16, position: Bytes) -> u64 {
         let cursor = slot_cursor(slot) | owner.hash(&position);
         self.generations.lock().insert(cursor, owner.tag(), position);
         cursor
     }
 
-    /// What a cursor means to the walk over `owner`. Every number means something.
+    /// Like [`CursorTable::remember`], in any form. `None` if the cursor would be ambiguous: it
+    /// already stands for another position, or it is a long one that looks like a short one. The
+    /// caller then tries another position.
+    #[doc(hidden)]
+    pub fn issue(
+        &self,
+        form: CursorForm,
+        owner: Owner<'_>,
+        slot: u16,
+        position: &[u8],
+    ) -> Option<u64> {
+        let layout = form.layout(owner, Order::Bytes);
+        let cursor = layout.cursor(slot, layout.hash(position));
+        if form == CursorForm::Long && cursor < SHORT_END {
+            return None;
+        }
+        let entry = (owner.tag(), Bytes::copy_from_slice(position));
+        let mut generations = self.generations.lock();
+        if generations.get(cursor).is_some_and(|taken| *taken != entry) {
+            return None;
+        }
+        generations.insert(cursor, entry.0, entry.1);
+        Some(cursor)
+    }
+
+    /// What a long cursor means to the walk over `owner`. Every number means something.
     pub fn meaning(&self, owner: Owner<'_>, cursor: u64) -> CursorMeaning {
-        let hash = cursor & owner.hash_mask();
-        if cursor & HASH_ORDER != 0 {
+        self.meaning_in(CursorForm::Long, owner, cursor)
+    }
+
+    /// Like [`CursorTable::meaning`], in any form.
+    #[doc(hidden)]
+    pub fn meaning_in(&self, form: CursorForm, owner: Owner<'_>, cursor: u64) -> CursorMeaning {
+        let order = form.order(cursor);
+        let hash = form.layout(owner, order).hash_in(cursor);
+        if order == Order::Hashes {
             CursorMeaning::HashOrder(hash)
         } else if hash == 0 {
             CursorMeaning::Beginning
@@ -177,9 +295,7 @@ impl CursorTable {
     /// The position of a cursor, if it is remembered and belongs to `owner`.
     fn position(&self, owner: Owner<'_>, cursor: u64) -> Option<Bytes> {
         let mut generations = self.generations.lock();
-        let Generations { young, old } = &*generations;
-        let found = young.positions.get(&cursor).or_else(|| old.positions.get(&cursor));
-        let (tag, position) = found?.clone();
+        let (tag, position) = generations.get(cursor)?.clone();
         if tag != owner.tag() {
             return None;
         }
@@ -189,6 +305,10 @@ impl CursorTable {
 }
 
 impl Generations {
+    fn get(&self, cursor: u64) -> Option<&(u64, Bytes)> {
+        self.young.positions.get(&cursor).or_else(|| self.old.positions.get(&cursor))
+    }
+
     fn insert(&mut self, cursor: u64, tag: u64, position: Bytes) {
         let full = self.young.positions.len() >= GENERATION_POSITIONS
             || self.young.bytes >= GENERATION_BYTES;
@@ -230,6 +350,19 @@ mod tests {
         assert_eq!(slot_of_cursor(hash_cursor), 16383);
         assert_eq!(table.meaning(KEYS, hash_cursor), CursorMeaning::HashOrder(hash));
         assert_eq!(table.meaning(KEYS, slot_cursor(5)), CursorMeaning::Beginning);
+    }
+
+    #[test]
+    fn the_greatest_short_cursors_have_14_digits() {
+        const { assert!(SHORT_END <= 10_u64.pow(14)) };
+        for order in [Order::Bytes, Order::Hashes] {
+            for (owner, slot) in [(KEYS, 16383), (Owner::Collection { prefix: b"c" }, 0)] {
+                let layout = CursorForm::Short.layout(owner, order);
+                let cursor = layout.cursor(slot, layout.hash_in(u64::MAX));
+                assert_eq!(CursorForm::of(cursor, level::MAX), CursorForm::Short);
+                assert_eq!(CursorForm::Short.slot(cursor), 16383);
+            }
+        }
     }
 
     #[test]

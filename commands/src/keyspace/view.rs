@@ -123,15 +123,15 @@ impl<'a> View<'a> {
         View { source, expired: None, level: neokv_encoding::level::BASE }
     }
 
-    /// The same view at this format level, which decides how elements are sampled. In apply it is
-    /// that of the entry; a read may use the highest.
+    /// The same view at this format level, which decides how elements are sampled and which
+    /// form cursors have. In apply it is that of the entry.
     #[must_use]
     pub fn at_level(self, level: u32) -> View<'a> {
         View { level, ..self }
     }
 
     /// See [`View::at_level`].
-    pub(super) fn level(&self) -> u32 {
+    pub(crate) fn level(&self) -> u32 {
         self.level
     }
 

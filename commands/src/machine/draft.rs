@@ -119,6 +119,7 @@ impl<'e> Draft<'e> {
             cursors: Some(self.cursors),
             max_reply_bytes: self.left() / 2,
         })
+        .at_level(self.head.level)
     }
 
     /// Begins a client's request: a command, a transaction or a script. Everything that it runs

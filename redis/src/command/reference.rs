@@ -114,9 +114,9 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ("randomkey", "With more than 64 keys, the random selection is not uniformly distributed."),
     (
         "scan hscan sscan zscan",
-        "Cursors are large numbers that refer to positions cached by the server. An evicted \
-         cursor, or one from before a restart, still works, but is slower and may return \
-         duplicates.",
+        "Cursors have at most 14 digits (19 below format level 5) and refer to positions cached by \
+         the server. An evicted cursor, or one from before a restart, still works, but is slower \
+         and may return duplicates.",
     ),
     (
         "wait",

@@ -14,7 +14,7 @@ use super::waiter::{End, Waiter};
 use super::watches::Watch;
 use crate::command::declare::Scope;
 use crate::command::declare::keys::keys;
-use crate::command::{CommandResult, Handler, args, pubsub};
+use crate::command::{CommandResult, Handler, args, pubsub, scan};
 use crate::error::CommandError;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
 use crate::pubsub::Message;
@@ -124,7 +124,8 @@ impl<'e> Run<'e> {
         let slots = self.cx.descriptor.slots;
         let is_here = match statement.command.scope() {
             Scope::EveryRegion(_) => slots == SlotRange::ALL,
-            Scope::Slot(slot) => slot(&statement.args).is_none_or(|slot| slots.contains(slot)),
+            Scope::Slot(_) => scan::routed_slot(statement.command, &statement.args, self.cx.level)
+                .is_none_or(|slot| slots.contains(slot)),
             Scope::Keys | Scope::Server => true,
         };
         if !is_here {

@@ -151,6 +151,11 @@ impl Context {
         }
     }
 
+    /// The active format level.
+    pub(super) fn level(&self) -> u32 {
+        self.store.config().level.get()
+    }
+
     /// Whether a Region that is led here takes a write now.
     ///
     /// # Errors

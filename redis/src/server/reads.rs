@@ -124,7 +124,8 @@ impl Exchange {
         let read = match part {
             Part::Here(read) => read,
             Part::There(reply) => {
-                self.answer(call, Ok(scan::confine(reply, self.scan_slots.as_ref())));
+                let reply = scan::confine(reply, self.scan_slots.as_ref(), self.context.level());
+                self.answer(call, Ok(reply));
                 return Ok(());
             }
         };
@@ -245,7 +246,7 @@ impl Exchange {
         let (slot, scan_slots) = (read.slot, self.scan_slots.clone());
         let work = move |context: &Context, args: &Args| {
             let outcome = read.run_on_snapshot(context, handler, args)?;
-            Ok(outcome.map(|reply| scan::confine(reply, scan_slots.as_ref())))
+            Ok(outcome.map(|reply| scan::confine(reply, scan_slots.as_ref(), context.level())))
         };
         self.on_blocking_pool(call, slot, work).await
     }

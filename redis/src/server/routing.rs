@@ -47,7 +47,7 @@ pub use super::refusals::{NoRoute, changing, read_refused, write_refused};
 use super::scope::{self, SlotSet};
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Merge, Scope};
-use crate::command::{Args, Command, Handler};
+use crate::command::{Args, Command, Handler, scan};
 use crate::topology::{RegionInfo, Topology};
 
 /// How long all commands of a batch together wait for Regions that change, are about to serve, or
@@ -195,9 +195,9 @@ impl Router {
                 let slot = only.descriptor.slots.start;
                 Ok(Route::One(Place { destination: self.remember(only), slot }))
             }
-            Scope::Slot(slot) => {
+            Scope::Slot(_) => {
                 // Without a slot the handler refuses the command, in any Region.
-                let slot = slot(args).unwrap_or(0);
+                let slot = scan::routed_slot(command, args, context.level()).unwrap_or(0);
                 let destination = self.find(context, command, slot, access)?;
                 Ok(Route::One(Place { destination, slot }))
             }

@@ -14,7 +14,7 @@
 
 use std::sync::LazyLock;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes};
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_resp::Reply;
 
@@ -26,7 +26,7 @@ use super::scope::{self, SlotSet};
 use crate::command::declare::{ReadHandler, ReadMode};
 use crate::command::scan::page::{ScanOptions, page_reply, parse_cursor};
 use crate::keyspace::CursorTable;
-use crate::keyspace::cursor_table::{CursorMeaning, Owner, slot_cursor, slot_of_cursor};
+use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Owner};
 
 /// What aliases stand for; bounded. An alias is a hash of its meaning, so the nodes of one process
 /// can share the table. It is not the table of the Regions' cursors, whose entries are rows.
@@ -45,6 +45,7 @@ impl Exchange {
     ) -> Result<(), CloseReason> {
         // The handler refuses a cursor that is no number.
         let given = self.args.get(1).and_then(|word| parse_cursor(word).ok());
+        let level = self.context.level();
         let position = match given {
             Some(0) => {
                 let Some(slots) = self.wait_for_slots(call).await? else { return Ok(()) };
@@ -53,9 +54,9 @@ impl Exchange {
                     self.answer(call, options.map(|_| page_reply(0, Vec::new())));
                     return Ok(());
                 };
-                Some((slot_cursor(first), slots))
+                Some((CursorForm::issued_at(level).slot_cursor(first), slots))
             }
-            other => other.and_then(resolve),
+            other => other.and_then(|alias| resolve(alias, level)),
         };
         if let (Some((cursor, slots)), Some(word)) = (position, self.args.get_mut(1)) {
             *word = cursor.to_string().into();
@@ -91,46 +92,59 @@ impl Exchange {
 
 /// Replaces the cursor in a Region's page with the one that continues a scan over `slots`. Without
 /// slots, and for an error, the reply stays as it is.
-pub(super) fn confine(mut reply: Reply, slots: Option<&SlotSet>) -> Reply {
+pub(super) fn confine(mut reply: Reply, slots: Option<&SlotSet>, level: u32) -> Reply {
     if let Some(slots) = slots
         && let Reply::Array(parts) = &mut reply
         && let Some(Reply::Bulk(word)) = parts.first_mut()
         && let Ok(cursor @ 1..) = parse_cursor(word)
     {
-        *word = next_cursor(cursor, slots).to_string().into();
+        *word = next_cursor(cursor, slots, level).to_string().into();
     }
     reply
 }
 
 /// The cursor for the client, given that of the Region.
-fn next_cursor(cursor: u64, slots: &SlotSet) -> u64 {
-    let reached = slot_of_cursor(cursor);
+fn next_cursor(cursor: u64, slots: &SlotSet, level: u32) -> u64 {
+    let (reached, form) =
+        (CursorForm::of(cursor, level).slot(cursor), CursorForm::issued_at(level));
     let Some(slot) = slots.first_from(reached) else { return 0 };
-    let cursor = if slot == reached { cursor } else { slot_cursor(slot) };
+    let cursor = if slot == reached { cursor } else { form.slot_cursor(slot) };
     if slots.covers(SlotRange { start: slot, end: SLOTS }) {
         // An ordinary cursor means just that.
         return cursor;
     }
-    let mut meaning = BytesMut::new();
+    let mut meaning = Vec::new();
     meaning.put_u64(cursor);
     for range in slots.ranges().iter().filter(|range| range.end > slot) {
         meaning.put_u16(range.start);
         meaning.put_u16(range.end);
     }
-    ALIASES.remember(OWNER, slot, meaning.freeze())
+    loop {
+        if let Some(alias) = ALIASES.issue(form, OWNER, slot, &meaning) {
+            return alias;
+        }
+        // An empty range of slots changes the hash, and not the meaning.
+        meaning.put_u32(0);
+    }
 }
 
 /// The Region's cursor and the slots that an alias stands for.
-fn resolve(alias: u64) -> Option<(u64, SlotSet)> {
-    let CursorMeaning::At(mut meaning) = ALIASES.meaning(OWNER, alias) else { return None };
+fn resolve(alias: u64, level: u32) -> Option<(u64, SlotSet)> {
+    let meaning = ALIASES.meaning_in(CursorForm::of(alias, level), OWNER, alias);
+    let CursorMeaning::At(mut meaning) = meaning else { return None };
     let cursor = meaning.try_get_u64().ok()?;
     let range =
         |from: &mut Bytes| SlotRange::new(from.try_get_u16().ok()?, from.try_get_u16().ok()?);
-    Some((cursor, std::iter::from_fn(|| range(&mut meaning)).collect()))
+    Some((
+        cursor,
+        std::iter::from_fn(|| range(&mut meaning)).filter(|it| it.start < it.end).collect(),
+    ))
 }
 
 #[cfg(test)]
 mod tests {
+    use neokv_encoding::level;
+
     use super::*;
 
     fn set(ranges: &[(u16, u16)]) -> SlotSet {
@@ -139,15 +153,29 @@ mod tests {
 
     #[test]
     fn scans_of_different_slots_have_different_cursors() {
-        let (one, other) = (set(&[(0, 10), (20, 30)]), set(&[(0, 10)]));
-        let cursor = slot_cursor(5) | 77;
-        let aliases = [&one, &other].map(|slots| next_cursor(cursor, slots));
-        assert_eq!(aliases.map(slot_of_cursor), [5, 5]);
-        assert_eq!(aliases.map(resolve), [Some((cursor, one.clone())), Some((cursor, other))]);
-        let skipped = resolve(next_cursor(slot_cursor(10), &one));
-        assert_eq!(skipped, Some((slot_cursor(20), set(&[(20, 30)]))));
-        assert_eq!(next_cursor(slot_cursor(30), &one), 0);
-        assert_eq!(next_cursor(cursor, &SlotSet::all()), cursor);
-        assert_eq!(resolve(cursor), None);
+        for level in [level::APPLICATIONS, level::CORRECTIONS] {
+            let form = CursorForm::issued_at(level);
+            let (one, other) = (set(&[(0, 10), (20, 30)]), set(&[(0, 10)]));
+            let cursor = form.slot_cursor(5) | 77;
+            let aliases = [&one, &other].map(|slots| next_cursor(cursor, slots, level));
+            assert_eq!(aliases.map(|alias| form.slot(alias)), [5, 5]);
+            let meanings = aliases.map(|alias| resolve(alias, level));
+            assert_eq!(meanings, [Some((cursor, one.clone())), Some((cursor, other))]);
+            let skipped = resolve(next_cursor(form.slot_cursor(10), &one, level), level);
+            assert_eq!(skipped, Some((form.slot_cursor(20), set(&[(20, 30)]))));
+            assert_eq!(next_cursor(form.slot_cursor(30), &one, level), 0);
+            assert_eq!(next_cursor(cursor, &SlotSet::all(), level), cursor);
+            assert_eq!(resolve(cursor, level), None);
+        }
+    }
+
+    /// A quarter of the long aliases of slot 0 would look like short cursors, and are made again.
+    #[test]
+    fn an_alias_keeps_its_meaning_when_the_level_is_raised() {
+        let slots = set(&[(0, 10)]);
+        for cursor in 1..50 {
+            let alias = next_cursor(cursor, &slots, level::APPLICATIONS);
+            assert_eq!(resolve(alias, level::CORRECTIONS), Some((cursor, slots.clone())));
+        }
     }
 }

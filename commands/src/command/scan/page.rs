@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! HSCAN h 0 MATCH a* COUNT 2        examines at most 2 · FILTER_FACTOR fields from the first on
-//!   1) "293847562938475"            the position where the next page starts; "0" after the last
+//!   1) "29384756293847"             the position where the next page starts; "0" after the last
 //!   2) 1) "a1" 2) "x" …
 //! ```
 //!
@@ -25,7 +25,7 @@ use crate::command::declare::Argument;
 use crate::command::declare::argument::words::{KEY, integer, pattern};
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::cursor_table::{CursorMeaning, Owner};
+use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Order, Owner};
 use crate::keyspace::glob::Pattern;
 use crate::keyspace::{Collection, ReplyLimit, View};
 use crate::number;
@@ -133,12 +133,12 @@ impl PageBudget {
         self.take == 0 || self.examine == 0
     }
 
-    /// Counts one examined row, which must not be behind a full page, and the bytes that the page
-    /// has got from it, if any. The page also ends when it has as many bytes as one reply may have.
+    /// Counts one examined row, and the bytes that the page has got from it, if any. The page also
+    /// ends when it has as many bytes as one reply may have.
     pub fn examined(&mut self, taken: Option<usize>) {
-        self.examine -= 1;
+        self.examine = self.examine.saturating_sub(1);
         if let Some(bytes) = taken {
-            self.take = if self.limit.add(bytes).is_ok() { self.take - 1 } else { 0 };
+            self.take = if self.limit.add(bytes).is_ok() { self.take.saturating_sub(1) } else { 0 };
         }
     }
 }
@@ -213,6 +213,18 @@ pub fn page_reply(next: u64, items: Vec<Reply>) -> Reply {
     Reply::Array(vec![Reply::bulk(next.to_string()), Reply::Array(items)])
 }
 
+/// The cursor of a page that ends before `position`. `None` if the page must go on, because that
+/// cursor would be ambiguous.
+pub(super) fn cursor_at(
+    view: &View<'_>,
+    owner: Owner<'_>,
+    slot: u16,
+    position: &[u8],
+) -> Option<u64> {
+    let form = CursorForm::issued_at(view.level());
+    view.cursors().map_or(Some(0), |table| table.issue(form, owner, slot, position))
+}
+
 /// Appends what the reply holds for one element, given its subkey and value.
 pub trait Emit: FnMut(&mut Vec<Reply>, &[u8], &[u8]) -> Result<(), CommandError> {}
 
@@ -242,15 +254,19 @@ pub fn collection_page(
     emit: impl Emit,
 ) -> CommandResult {
     let owner = Owner::Collection { prefix: collection.key_prefix() };
+    let (form, issued) =
+        (CursorForm::of(cursor, view.level()), CursorForm::issued_at(view.level()));
     let table = view.cursors();
-    match table.map_or(CursorMeaning::Beginning, |table| table.meaning(owner, cursor)) {
+    match table.map_or(CursorMeaning::Beginning, |table| table.meaning_in(form, owner, cursor)) {
         CursorMeaning::Beginning => page_by_name(view, collection, &[], options, emit),
         CursorMeaning::At(subkey) => page_by_name(view, collection, &subkey, options, emit),
-        CursorMeaning::Forgotten(hash) => match find_hash(view, collection, hash)? {
+        CursorMeaning::Forgotten(hash) => match find_hash(view, collection, form, hash)? {
             Some(subkey) => page_by_name(view, collection, &subkey, options, emit),
-            None => page_by_hash(view, collection, 0, options, emit),
+            None => page_by_hash(view, collection, (issued, 0), options, emit),
         },
-        CursorMeaning::HashOrder(hash) => page_by_hash(view, collection, hash, options, emit),
+        CursorMeaning::HashOrder(hash) => {
+            page_by_hash(view, collection, (form, hash), options, emit)
+        }
     }
 }
 
@@ -268,9 +284,9 @@ fn page_by_name(
         if collection.size() <= SMALL { PageBudget::all(view) } else { options.budget(view) };
     let mut items = Vec::new();
     while let Some((subkey, value)) = rows.next_ref()? {
-        if budget.is_spent() {
-            let position = Bytes::copy_from_slice(subkey);
-            let next = view.cursors().map_or(0, |table| table.remember(owner, 0, position));
+        if budget.is_spent()
+            && let Some(next) = cursor_at(view, owner, 0, subkey)
+        {
             return Ok(page_reply(next, items));
         }
         let taken = options.matches(subkey);
@@ -286,12 +302,13 @@ fn page_by_name(
 fn find_hash(
     view: &View<'_>,
     collection: &Collection,
+    form: CursorForm,
     hash: u64,
 ) -> Result<Option<Bytes>, CommandError> {
-    let owner = Owner::Collection { prefix: collection.key_prefix() };
+    let layout = form.layout(Owner::Collection { prefix: collection.key_prefix() }, Order::Bytes);
     let mut rows = view.subkeys(collection, Direction::Forward)?;
     while let Some((subkey, _)) = rows.next_ref()? {
-        if owner.hash(subkey) == hash {
+        if layout.hash(subkey) == hash {
             return Ok(Some(Bytes::copy_from_slice(subkey)));
         }
     }
@@ -302,15 +319,15 @@ fn find_hash(
 fn page_by_hash(
     view: &View<'_>,
     collection: &Collection,
-    from: u64,
+    (form, from): (CursorForm, u64),
     options: &ScanOptions,
     mut emit: impl Emit,
 ) -> CommandResult {
-    let owner = Owner::Collection { prefix: collection.key_prefix() };
+    let layout = form.layout(Owner::Collection { prefix: collection.key_prefix() }, Order::Hashes);
     let mut rows = view.subkeys(collection, Direction::Forward)?;
     let mut page = options.hash_page(view, from);
     while let Some((subkey, value)) = rows.next_ref()? {
-        let hash = owner.hash(subkey);
+        let hash = layout.hash(subkey);
         if page.wants(hash) && options.matches(subkey) {
             let mut items = Vec::new();
             emit(&mut items, subkey, value)?;
@@ -318,7 +335,7 @@ fn page_by_hash(
         }
     }
     let (items, next) = page.finish();
-    Ok(page_reply(next.map_or(0, |hash| owner.hash_cursor(0, hash)), items))
+    Ok(page_reply(next.map_or(0, |hash| layout.cursor(0, hash)), items))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use neokv_encoding::level;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_raftstore::Consistency;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
@@ -118,6 +119,38 @@ async fn a_scan_keeps_its_slots_when_leaders_move() {
     let found = scan_from(&cluster, 1, forgotten.to_string()).await;
     assert!(rest.into_iter().all(|key| found.contains(key)), "{found:?}");
     cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cursors_become_short_when_every_store_knows_that_form() {
+    for proxy in [false, true] {
+        let cluster = super::setups::divided(proxy, &[]).await;
+        let mut keys: Vec<String> = (0..60).map(|number| format!("key:{number}")).collect();
+        keys.sort();
+        for node in 1..=3 {
+            let lines: Vec<String> = keys.iter().map(|key| format!("SET {key} v")).collect();
+            cluster.client(node).await.pipeline(&lines).await;
+        }
+        let mut begun = Vec::new();
+        for node in if proxy { 1..=1 } else { 1..=3 } {
+            let (cursor, page) = cluster.client(node).await.scan("0", " COUNT 2").await;
+            assert!(cursor.len() > 14, "{cursor}");
+            begun.push((node, cursor, page));
+        }
+        cluster.activate(level::CORRECTIONS);
+        let mut found = Vec::new();
+        for (node, mut cursor, mut page) in begun {
+            found.append(&mut page);
+            while cursor != "0" {
+                (cursor, page) = cluster.client(node).await.scan(&cursor, " COUNT 2").await;
+                assert!(cursor.len() <= 14, "{cursor}");
+                found.append(&mut page);
+            }
+        }
+        found.sort();
+        assert_eq!(found, keys, "proxy: {proxy}");
+        cluster.stop().await;
+    }
 }
 
 /// Holds the first write that is forwarded to a node until it is released, and then refuses it.

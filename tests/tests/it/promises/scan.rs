@@ -140,6 +140,29 @@ fn options_narrow_what_is_returned_and_not_the_walk() {
     }
 }
 
+/// `redis.call` passes 17 digits of a number on, and `tostring` prints 14.
+#[test]
+fn a_script_may_treat_a_cursor_as_a_number() {
+    let mut both = Both::start();
+    for (add, scan, remove) in [
+        ("'SET', n, 'v'", "'SCAN'", "'DEL'"),
+        ("'HSET', 'k', n, n", "'HSCAN', 'k'", "'HDEL', 'k'"),
+        ("'SADD', 'k', n", "'SSCAN', 'k'", "'SREM', 'k'"),
+        ("'ZADD', 'k', n, n", "'ZSCAN', 'k'", "'ZREM', 'k'"),
+    ] {
+        for cursor in ["cursor", "tostring(cursor)", "cjson.encode(cursor)"] {
+            let fill = format!("EVAL \"for n = 1, 700 do redis.call({add}) end\" 0");
+            let delete = format!(
+                "EVAL \"local cursor, count = 0, 0 repeat \
+                 local page = redis.call({scan}, {cursor}) cursor = tonumber(page[1]) \
+                 for _, it in ipairs(page[2]) do count = count + redis.call({remove}, it) end \
+                 until cursor == 0 return count\" 0"
+            );
+            both.check(&[(&fill, "nil"), (&delete, "700"), ("DBSIZE", "0")]);
+        }
+    }
+}
+
 #[test]
 fn many_walks_at_once_do_not_disturb_each_other() {
     let server = neokv(&[]);
