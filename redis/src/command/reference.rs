@@ -161,6 +161,7 @@ const DIFFERENCES: &[(&str, &str)] = &[
         "`~` removes 100 entries at a time, counted from the first entry, so it may keep a \
          different number than Redis.",
     ),
+    ("xsetid", "Refuses an id below that of a deleted entry, as Redis 7.4 does."),
     (
         "xtrim xgroup",
         "Trimming, `DESTROY` and `DELCONSUMER` delete row by row, and fail if that exceeds the \

@@ -15,6 +15,10 @@ const fn exact(template: &'static str) -> Shape {
     Shape { template, rule: Rule::Exact }
 }
 
+const fn set_id(template: &'static str) -> Shape {
+    Shape { template, rule: Rule::SetId }
+}
+
 const fn unordered(template: &'static str) -> Shape {
     Shape { template, rule: Rule::Unordered }
 }
@@ -220,8 +224,8 @@ pub const SHAPES: &[Shape] = &[
         "XTRIM ( key | LOG ) ( MAXLEN [ = ] count | MINID ( 1-1 | 2-0 | 2-1 | 3-0 | 3-1 | 5-0 ) )",
     ),
     exact("XDEL ( key | LOG ) ( 1-1 | 2-0 | 2-1 | 3-0 | 3-1 | 5-0 )..."),
-    exact("XSETID ( key | LOG ) ( 1-1 | 2-0 | 2-1 | 3-0 | 3-1 | 5-0 ) [ ENTRIESADDED count ]"),
-    exact("XSETID ( key | LOG ) 5-9 MAXDELETEDID ( 1-1 | 2-0 | 2-1 | 3-0 | 3-1 | 5-0 )"),
+    set_id("XSETID ( key | LOG ) ( 1-1 | 2-0 | 2-1 | 3-0 | 3-1 | 5-0 ) [ ENTRIESADDED count ]"),
+    set_id("XSETID ( key | LOG ) 5-9 MAXDELETEDID ( 1-1 | 2-0 | 2-1 | 3-0 | 3-1 | 5-0 )"),
     exact("XLEN ( key | LOG )"),
     exact("XRANGE ( key | LOG ) ( - | 2 | (2-0 ) ( + | 3 | (3-1 ) [ COUNT count ]"),
     exact("XREVRANGE ( key | LOG ) ( + | 3 | (3-1 ) ( - | 2 | (2-0 ) [ COUNT count ]"),

@@ -24,6 +24,8 @@ pub enum Rule {
     Random,
     /// A random choice that removes: what one server chose is removed from the other.
     RandomPop,
+    /// XSETID: to the byte, except that Redis 7.0 accepts an id below that of a deleted entry.
+    SetId,
 }
 
 /// How far apart two remaining times may lie, in the unit of the command (milliseconds at the
@@ -33,7 +35,7 @@ pub const CLOCK_SLACK: u64 = 5_000;
 /// Whether `ours` is a right reply where Redis has replied `theirs`.
 pub fn same(rule: Rule, ours: &Value, theirs: &Value) -> bool {
     match rule {
-        Rule::Exact => ours == theirs,
+        Rule::Exact | Rule::SetId => ours == theirs,
         Rule::Unordered => sorted(ours) == sorted(theirs),
         Rule::UnorderedPairs => sorted_pairs(ours) == sorted_pairs(theirs),
         Rule::Clock => match (ours, theirs) {

@@ -142,7 +142,7 @@ impl Run {
             let next = self.generator.next_command();
             let settles = next.settle;
             match next.shape.rule {
-                Rule::Scan | Rule::Random | Rule::RandomPop => dialogue = Some(next),
+                Rule::Scan | Rule::Random | Rule::RandomPop | Rule::SetId => dialogue = Some(next),
                 _ => batch.push(next),
             }
             if settles {
@@ -227,6 +227,7 @@ impl Run {
         match next.shape.rule {
             Rule::Scan => self.scan(next),
             Rule::RandomPop => self.random_pop(next),
+            Rule::SetId => self.set_id(next),
             _ => self.random(next),
         }
     }
@@ -283,6 +284,16 @@ impl Run {
         let removed = self.theirs.call(&removal)?;
         let expected = i64::try_from(popped.len())?;
         Ok(self.check(Rule::Exact, &removal, &Value::Integer(expected), &removed)?)
+    }
+
+    /// Sends XSETID to Redis, unless NeoKV refuses it for a reason that only later versions know.
+    fn set_id(&mut self, next: &Generated) -> Result<(), Box<dyn std::error::Error>> {
+        let ours = self.ours.call(&next.args)?;
+        if matches!(&ours, Value::Error(text) if text.ends_with("current max_deleted_entry_id")) {
+            return Ok(());
+        }
+        let theirs = self.theirs.call(&next.args)?;
+        Ok(self.check(Rule::Exact, &next.args, &ours, &theirs)?)
     }
 
     /// Compares everything that the two servers hold in the selected database.

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::SubkeyRef;
+use neokv_encoding::level;
 use neokv_encoding::stream::{Consumer, Group, Id, Pending, State, Subkey};
 use neokv_raftstore::SplitMix64;
 
@@ -202,5 +203,23 @@ fn counts_and_indexes_follow_the_rows() {
         bench.advance(1);
         bench.run(&line);
         check_rows(&mut bench);
+    }
+}
+
+/// During an upgrade, replicas of the previous release apply the same entry.
+#[test]
+fn the_last_id_stays_above_deleted_entries_from_level_5_on() {
+    const LOW: &str = "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id";
+    for (level, expected) in [(level::CORRECTIONS, LOW), (level::APPLICATIONS, "OK")] {
+        let mut bench = Bench::new();
+        bench.level = level;
+        bench.check(&[
+            ("XADD x 1-1 f v", r#""1-1""#),
+            ("XADD x 1-3 f v", r#""1-3""#),
+            ("XDEL x 1-3", "1"),
+            ("XSETID x 1-2", expected),
+            ("XSETID x 1-2 MAXDELETEDID 1-1", expected),
+            ("XSETID x 1-3", "OK"),
+        ]);
     }
 }

@@ -1,5 +1,6 @@
 //! Adding and removing entries: XADD, XTRIM, XDEL and XSETID.
 
+use neokv_encoding::level;
 use neokv_encoding::stream::{self, Id, Subkey};
 use neokv_engine::Direction;
 use neokv_resp::Reply;
@@ -240,6 +241,12 @@ pub(super) fn xsetid(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         let removed = added.checked_sub(stream.length());
         stream.state.removed =
             removed.ok_or_else(|| too_small("entries_added", "target stream length"))?;
+    }
+    // XADD could otherwise use the id of a deleted entry again.
+    if last < stream.state.max_deleted && tx.level() >= level::CORRECTIONS {
+        return Err(refusal(
+            "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
+        ));
     }
     if max_deleted != Id::ZERO {
         stream.state.max_deleted = max_deleted;
