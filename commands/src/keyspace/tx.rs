@@ -16,6 +16,8 @@
 //! Every method reads the record as it stands in the batch, so a command that names a key twice
 //! (`DEL k k`, `MSET k 1 k 2`) sees its own first change.
 
+mod changes;
+
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
@@ -59,6 +61,8 @@ pub struct Tx<'a> {
     level: u32,
     /// Whether anything has been written, and therefore a savepoint set.
     dirty: bool,
+    /// Whether its changes leave watches intact.
+    spares_watches: bool,
     /// Whether a string has been stored in chunks.
     pub(super) has_chunks: bool,
     /// What the batch's meter may show.
@@ -74,7 +78,16 @@ impl<'a> Tx<'a> {
         // The bound may be any number: it comes from the log entry.
         let full_at = source.batch.metered().saturating_add(source.max_bytes);
         let level = neokv_encoding::level::BASE;
-        Tx { source, random, level, dirty: false, has_chunks: false, full_at, scratch: Vec::new() }
+        Tx {
+            source,
+            random,
+            level,
+            dirty: false,
+            spares_watches: false,
+            has_chunks: false,
+            full_at,
+            scratch: Vec::new(),
+        }
     }
 
     /// The same transaction, in an entry of this format level.
@@ -389,7 +402,7 @@ impl<'a> Tx<'a> {
             }
         }
         self.mark();
-        self.source.batch.note_change(user);
+        self.note_change(user);
         self.source.batch.put(Family::Metadata, &user.metadata(), record);
         self.check()
     }
@@ -401,7 +414,9 @@ impl<'a> Tx<'a> {
         stored: Stored,
     ) -> Result<(), CommandError> {
         if stored.live {
-            self.source.batch.note_change(user);
+            self.note_change(user);
+        } else if stored.record {
+            self.source.batch.note_signal(user);
         }
         if stored.v1 {
             self.delete_row(Family::Subkey, &user.v1_string());
@@ -467,7 +482,7 @@ impl<'a> Tx<'a> {
 
     /// Builds the key of a row of `c` in the scratch space.
     fn build_row(&mut self, c: &Collection, score: Option<f64>, subkey: &[u8]) {
-        self.source.batch.note_change(&c.key);
+        self.note_change(&c.key);
         self.scratch.clear();
         self.scratch.extend_from_slice(&c.prefix);
         if let Some(score) = score {

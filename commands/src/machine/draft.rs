@@ -61,6 +61,7 @@ impl Usage {
 pub struct Mark {
     rows: Savepoint,
     changes: usize,
+    signals: usize,
     logged: usize,
     logged_bytes: u64,
 }
@@ -72,6 +73,9 @@ struct Scratch<'e> {
     changes: Vec<UserKey>,
     /// How many of them earlier commands have made.
     earlier: usize,
+    /// See [`WriteBatch::note_signal`].
+    signals: Vec<UserKey>,
+    earlier_signals: usize,
 }
 
 impl<'e> Draft<'e> {
@@ -82,6 +86,8 @@ impl<'e> Draft<'e> {
                 overlay: Overlay::new(cx.engine.snapshot()),
                 changes: Vec::new(),
                 earlier: 0,
+                signals: Vec::new(),
+                earlier_signals: 0,
             },
             head: Head { stamp: cx.stamp, bounds, level: cx.level, evaluated_at: Some(cx.clock) },
             slots: cx.descriptor.slots,
@@ -184,6 +190,7 @@ impl<'e> Draft<'e> {
         };
         let (mark, entry, position) = (self.mark(), self.entry(), self.position());
         self.scratch.earlier = mark.changes;
+        self.scratch.earlier_signals = mark.signals;
         let result =
             handler(&mut entry.tx(&mut self.scratch, self.slots, position, *namespace), args);
         if result.is_err() {
@@ -201,6 +208,7 @@ impl<'e> Draft<'e> {
         keys: &[ExpiredKey],
     ) -> Result<Vec<Bytes>, CommandError> {
         let (mark, entry, position) = (self.mark(), self.entry(), self.position());
+        self.scratch.earlier_signals = mark.signals;
         let removed = entry.purge(&mut self.scratch, self.slots, (position, namespace), keys);
         match &removed {
             Ok(_) if !self.has_written_since(mark) => {}
@@ -215,6 +223,7 @@ impl<'e> Draft<'e> {
         Mark {
             rows: self.scratch.overlay.savepoint(),
             changes: self.scratch.changes.len(),
+            signals: self.scratch.signals.len(),
             logged: self.logged.len(),
             logged_bytes: self.logged_bytes,
         }
@@ -224,6 +233,7 @@ impl<'e> Draft<'e> {
     pub fn rollback(&mut self, mark: Mark) {
         self.scratch.overlay.rollback(mark.rows);
         self.scratch.changes.truncate(mark.changes);
+        self.scratch.signals.truncate(mark.signals);
         self.logged.truncate(mark.logged);
         self.logged_bytes = mark.logged_bytes;
     }
@@ -239,6 +249,12 @@ impl<'e> Draft<'e> {
     /// The keys that have changed since a mark, in order. One may be there several times.
     pub fn changes_since(&self, mark: Mark) -> &[UserKey] {
         self.scratch.changes.get(mark.changes..).unwrap_or_default()
+    }
+
+    /// The keys that have changed since a mark in a way that breaks no WATCH.
+    #[doc(hidden)]
+    pub fn signals_since(&self, mark: Mark) -> &[UserKey] {
+        self.scratch.signals.get(mark.signals..).unwrap_or_default()
     }
 
     /// The payload of the entry; `None` if nothing was written.
@@ -293,6 +309,12 @@ impl WriteBatch for Scratch<'_> {
     fn note_change(&mut self, key: &UserKey) {
         if self.changes.len() <= self.earlier || self.changes.last() != Some(key) {
             self.changes.push(key.clone());
+        }
+    }
+
+    fn note_signal(&mut self, key: &UserKey) {
+        if self.signals.len() <= self.earlier_signals || self.signals.last() != Some(key) {
+            self.signals.push(key.clone());
         }
     }
 

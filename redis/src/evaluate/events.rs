@@ -21,7 +21,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::DataType;
 use neokv_resp::Reply;
 
-use self::Rule::{Always, Changed, Counted, Special, Stored};
+use self::Rule::{Always, Changed, Counted, Signalled, Special, Stored};
 use super::run::Run;
 use crate::command::declare::keys::keys;
 use crate::command::{Args, CommandResult, args};
@@ -40,6 +40,8 @@ enum Rule {
     Changed,
     /// Each key that has changed and exists. One that is gone gets `del` instead.
     Stored,
+    /// Its first key, if its consumer groups have changed.
+    Signalled,
     /// See [`Derivation::special`].
     Special,
 }
@@ -93,7 +95,7 @@ const EVENTS: &[(&[&str], char, &str, Rule)] = &[
     (&["xgroup|setid"], 't', "xgroup-setid", Always),
     (&["xgroup|destroy"], 't', "xgroup-destroy", Counted),
     (&["xgroup|createconsumer"], 't', "xgroup-createconsumer", Counted),
-    (&["xgroup|delconsumer"], 't', "xgroup-delconsumer", Changed),
+    (&["xgroup|delconsumer"], 't', "xgroup-delconsumer", Signalled),
 ];
 
 /// The letter of its class, its name, and its key.
@@ -144,7 +146,7 @@ impl Run<'_> {
         let events = Vec::new();
         let derivation =
             Derivation { draft, statement, named: &named, before, length, changed, events };
-        for event in derivation.derive(&reply) {
+        for event in derivation.derive(&reply, !draft.signals_since(mark).is_empty()) {
             self.notify(classes, &event);
         }
         Ok(reply)
@@ -181,7 +183,7 @@ impl Run<'_> {
 }
 
 impl Derivation<'_, '_> {
-    fn derive(mut self, reply: &Reply) -> Vec<Event> {
+    fn derive(mut self, reply: &Reply, has_signals: bool) -> Vec<Event> {
         let (named, name) = (self.named, self.statement.command.name);
         for key in named {
             if self.was(key) == Presence::Expired && presence(self.draft, key) != Presence::Expired
@@ -198,7 +200,8 @@ impl Derivation<'_, '_> {
         match rule {
             Always => self.add(class, event, first),
             Counted if is_positive(reply) => self.add(class, event, first),
-            Counted => {}
+            Signalled if has_signals => self.add(class, event, first),
+            Counted | Signalled => {}
             Changed => self.add_changed(class, event),
             Stored => {
                 for key in self.changed.clone() {

@@ -98,7 +98,9 @@ impl Interests {
             LogCommand::Blocking { statement: it, .. } => {
                 of.concern(it.namespace, it.command, &it.args)
             }
-            LogCommand::Purge { .. } | LogCommand::Restore(_) => false,
+            // A watch knows when its keys expire; a stream's consumers must be told.
+            LogCommand::Purge { keys, .. } => keys.iter().any(|it| of.queues.contains_key(&it.key)),
+            LogCommand::Restore(_) => false,
         })
     }
 
@@ -133,13 +135,23 @@ impl Interests {
         tokens.is_empty() || self.change(region, count) == Some(tokens.len())
     }
 
-    /// Breaks the watches of keys that have changed, and returns those that have waiters.
-    pub(super) fn touch(&self, region: u64, changes: &[UserKey]) -> Vec<UserKey> {
+    /// Breaks the watches of keys that have changed. Returns the keys with waiters among those and
+    /// among the `signals`, which break no watch.
+    pub(super) fn touch(
+        &self,
+        region: u64,
+        changes: &[UserKey],
+        signals: &[UserKey],
+    ) -> Vec<UserKey> {
+        if changes.is_empty() && signals.is_empty() {
+            return Vec::new();
+        }
         let touch = |of: &mut OfRegion| {
             changes.iter().for_each(|it| of.watches.touch(it.namespace, &it.key));
-            changes.iter().filter(|it| of.queues.contains_key(&it.key)).cloned().collect()
+            let keys = changes.iter().chain(signals);
+            keys.filter(|it| of.queues.contains_key(&it.key)).cloned().collect()
         };
-        if changes.is_empty() { Vec::new() } else { self.change(region, touch).unwrap_or_default() }
+        self.change(region, touch).unwrap_or_default()
     }
 
     /// Puts a waiter into the queues of its keys.

@@ -78,7 +78,18 @@ impl RedisEvaluator {
     /// Makes a blocking command known before it is submitted. Waiters are served in the order in
     /// which they `arrived`. One that never `takes` is only told that there is data.
     pub fn register(&self, statement: Statement, arrived: u64, takes: bool) -> Registered<'_> {
-        let waiter = Arc::new(Waiter::new(self.next_id(), statement, arrived, takes));
+        self.register_attempt(statement, arrived, takes, false)
+    }
+
+    /// Like [`RedisEvaluator::register`]. A command that `is_resumed` has been parked before.
+    pub(crate) fn register_attempt(
+        &self,
+        statement: Statement,
+        arrived: u64,
+        takes: bool,
+        is_resumed: bool,
+    ) -> Registered<'_> {
+        let waiter = Arc::new(Waiter::new(self.next_id(), statement, arrived, takes, is_resumed));
         self.waiters.lock().insert(waiter.id, Arc::clone(&waiter));
         Registered { evaluator: self, waiter }
     }

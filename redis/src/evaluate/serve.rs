@@ -14,6 +14,7 @@ use neokv_resp::Reply;
 use super::run::{Run, failure};
 use super::waiter::{End, Phase, Waiter};
 use crate::command::CommandResult;
+use crate::command::declare::keys::retain_awaited;
 use crate::machine::{Mark, Statement};
 
 /// What a key holds for its waiters.
@@ -24,7 +25,7 @@ struct Supply {
 }
 
 impl Run<'_> {
-    /// Runs a blocking command for the first time, and parks it if there is nothing.
+    /// Runs a blocking command that was submitted, and parks it if there is nothing.
     pub(super) fn block(&mut self, id: u64) -> CommandResult {
         let waiter = self.evaluator.waiters.lock().get(&id).cloned();
         // Its client has gone.
@@ -34,12 +35,18 @@ impl Run<'_> {
             return Ok(Reply::NilArray);
         }
         let before = self.checkpoint();
-        let reply = self.command(&statement(&waiter, &state.args))?;
+        // A key of the wrong type is an error only when the command arrives.
+        let is_usable = |key: &Bytes| !waiter.is_resumed || !self.is_ignored(&waiter, key);
+        let reply = match statement(&waiter, &state.args, is_usable) {
+            Some(statement) => self.command(&statement)?,
+            None => Reply::NilArray,
+        };
         if !waiter.takes {
             self.rollback(before);
         }
         if is_nothing(&reply) {
-            if let Some(resolve) = waiter.command.blocks.and_then(|blocks| blocks.resolve) {
+            let resolve = waiter.command.blocks.and_then(|blocks| blocks.resolve);
+            if let Some(resolve) = resolve.filter(|_| !waiter.is_resumed) {
                 state.args = resolve(&self.draft.view(waiter.namespace), &state.args)?;
             }
             (state.phase, state.parked_in) = (Phase::Parked, Some(self.region()));
@@ -51,17 +58,22 @@ impl Run<'_> {
     /// Tells watches and waiters of the changes since a mark. What waiters change in turn, as
     /// BLMOVE does, is told too.
     pub(super) fn propagate(&mut self, since: Mark) {
-        let (interests, region) = (&self.evaluator.interests, self.region());
-        let mut ready = VecDeque::from(interests.touch(region, self.draft.changes_since(since)));
+        let mut ready = VecDeque::from(self.touch(since));
         while let Some(key) = ready.pop_front() {
             let before = self.draft.mark();
             self.serve_queue(&key);
-            let mut changed = interests.touch(region, self.draft.changes_since(before));
+            let mut changed = self.touch(before);
             // Its waiters have just had their turn.
             changed.retain(|other| *other != key);
             changed.dedup();
             ready.extend(changed);
         }
+    }
+
+    /// Breaks the watches of what has changed since a mark, and returns the keys with waiters.
+    fn touch(&self, since: Mark) -> Vec<UserKey> {
+        let (changes, signals) = (self.draft.changes_since(since), self.draft.signals_since(since));
+        self.evaluator.interests.touch(self.region(), changes, signals)
     }
 
     /// Serves the waiters of a key in the order of their arrival, while there is something.
@@ -76,9 +88,7 @@ impl Run<'_> {
             let Some(wanted) = waiter.command.blocks.map(|blocks| blocks.waits_for) else {
                 continue;
             };
-            // A consumer group that is gone ends the wait with an error.
-            let is_consumer = !is_popped(wanted) && waiter.command.is_write();
-            if (supply.kind != Some(wanted) && !is_consumer) || !self.serve(&waiter) {
+            if (supply.kind != Some(wanted) && !is_consumer(&waiter)) || !self.serve(&waiter, key) {
                 continue;
             }
             promised += u64::from(!waiter.takes);
@@ -89,19 +99,22 @@ impl Run<'_> {
         }
     }
 
-    /// Runs the command of a parked waiter again, and claims the waiter if it finds something.
-    fn serve(&mut self, waiter: &Arc<Waiter>) -> bool {
+    /// Runs the command of a parked waiter on one of its keys, and claims the waiter if it finds
+    /// something. Its other keys may have the wrong type by now, or earlier waiters.
+    fn serve(&mut self, waiter: &Arc<Waiter>, key: &UserKey) -> bool {
         let mut state = waiter.lock();
         if !matches!(state.phase, Phase::Parked) {
             return false;
         }
+        let Some(statement) = statement(waiter, &state.args, |other| *other == key.key) else {
+            return false;
+        };
         let end = if self.draft.is_full() {
             End::Retry
         } else {
             self.draft.begin_request();
             let before = self.checkpoint();
-            let reply = self.command(&statement(waiter, &state.args));
-            let reply = reply.unwrap_or_else(|error| failure(&error));
+            let reply = self.command(&statement).unwrap_or_else(|error| failure(&error));
             if is_nothing(&reply) || !waiter.takes {
                 self.rollback(before);
             }
@@ -117,6 +130,13 @@ impl Run<'_> {
         true
     }
 
+    /// Whether a key holds a type that a waiter ignores.
+    fn is_ignored(&self, waiter: &Waiter, key: &Bytes) -> bool {
+        let header = self.draft.view(waiter.namespace).header(key).ok().flatten();
+        let wanted = waiter.command.blocks.map(|blocks| blocks.waits_for);
+        !is_consumer(waiter) && header.is_some_and(|(kind, _)| Some(kind) != wanted)
+    }
+
     /// A key that cannot be read has nothing; the command that changed it has reported that.
     fn supply(&self, key: &UserKey) -> Supply {
         let view = self.draft.view(key.namespace);
@@ -127,8 +147,16 @@ impl Run<'_> {
     }
 }
 
-fn statement(waiter: &Waiter, args: &[Bytes]) -> Statement {
-    Statement { namespace: waiter.namespace, command: waiter.command, args: args.to_vec() }
+/// The waiter's command with only some of its keys; `None` if none is left.
+fn statement(waiter: &Waiter, args: &[Bytes], keep: impl Fn(&Bytes) -> bool) -> Option<Statement> {
+    let args = retain_awaited(waiter.command.keys, args, keep)?;
+    Some(Statement { namespace: waiter.namespace, command: waiter.command, args })
+}
+
+/// Whether it reads for a consumer group. Its wait ends with an error when that is gone.
+fn is_consumer(waiter: &Waiter) -> bool {
+    let command = waiter.command;
+    command.is_write() && command.blocks.is_some_and(|blocks| !is_popped(blocks.waits_for))
 }
 
 fn is_nothing(reply: &Reply) -> bool {

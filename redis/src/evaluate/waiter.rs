@@ -26,6 +26,8 @@ pub struct Waiter {
     pub(super) arrived: u64,
     /// Whether it takes the data, or is only told that there is some.
     pub(super) takes: bool,
+    /// Whether its command has been parked before, here or on another leader.
+    pub(super) is_resumed: bool,
     pub(super) namespace: u32,
     pub(super) command: &'static Command,
     state: Mutex<State>,
@@ -63,11 +65,17 @@ pub(super) enum Phase {
 }
 
 impl Waiter {
-    pub(super) fn new(id: u64, statement: Statement, arrived: u64, takes: bool) -> Waiter {
+    pub(super) fn new(
+        id: u64,
+        statement: Statement,
+        arrived: u64,
+        takes: bool,
+        is_resumed: bool,
+    ) -> Waiter {
         let Statement { namespace, command, args } = statement;
         let state = Mutex::new(State { phase: Phase::Submitted, args, parked_in: None });
         let (changed, passed_over) = (Notify::new(), AtomicBool::new(false));
-        Waiter { id, arrived, takes, namespace, command, state, changed, passed_over }
+        Waiter { id, arrived, takes, is_resumed, namespace, command, state, changed, passed_over }
     }
 
     /// An evaluation holds this while it runs the command, so that it is not cancelled meanwhile.

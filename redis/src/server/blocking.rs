@@ -11,6 +11,7 @@
 use std::mem;
 use std::time::Duration;
 
+use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
 use neokv_raftstore::{Done, ProposeError};
 use neokv_resp::Reply;
@@ -45,6 +46,8 @@ struct Blocked {
     /// Whether another store has said that there is nothing to take.
     is_waiting: bool,
     has_waited: bool,
+    /// Whether a leader has accepted its keys and parked it.
+    has_parked: bool,
 }
 
 impl Blocked {
@@ -67,6 +70,7 @@ impl Exchange {
             deadline: Instant::now().checked_add(timeout).filter(|_| !timeout.is_zero()),
             is_waiting: false,
             has_waited: false,
+            has_parked: false,
         };
         let answer = self.wait_for_data(&mut blocked).await;
         self.link.client.resume();
@@ -121,7 +125,8 @@ impl Exchange {
                 }
                 Attempt::TimedOut if blocked.is_over() => return Ok(Ok(Reply::NilArray)),
                 Attempt::TimedOut => {
-                    (blocked.is_waiting, blocked.has_waited) = (true, true);
+                    (blocked.is_waiting, blocked.has_waited, blocked.has_parked) =
+                        (true, true, true);
                     continue;
                 }
                 Attempt::Ready => {
@@ -152,16 +157,22 @@ impl Exchange {
 
     /// Asks the leader once.
     async fn attempt(&mut self, to: &Destination, blocked: &mut Blocked) -> Attempt<Interrupt> {
-        let mut terms = WaitTerms { arrived: blocked.arrived, takes: true, limit: blocked.left() };
+        let (arrived, is_resumed) = (blocked.arrived, blocked.has_parked);
+        let mut terms = WaitTerms { arrived, takes: true, is_resumed, limit: blocked.left() };
         let (origin, statement) = (self.origin(), &mut blocked.statement);
         self.written.insert(to.descriptor.slots);
         let leader = match &to.replica {
             Replica::Here(region) => {
                 let (place, interrupt) = ((region, to.descriptor.epoch), self.link.interrupted());
-                return park::attempt(&self.context, place, statement, terms, interrupt).await;
+                let attempt =
+                    park::attempt(&self.context, place, statement, &mut terms, interrupt).await;
+                blocked.has_parked = terms.is_resumed;
+                return attempt;
             }
             Replica::There(leader) => leader,
         };
+        // The leader may run a release that does not know the word for it.
+        terms.is_resumed &= self.context.level() >= level::CORRECTIONS;
         let limit = self.context.settings.config.write_timeout * 2;
         if !blocked.is_waiting {
             terms.limit = Some(Duration::ZERO);

@@ -26,6 +26,8 @@ pub(super) struct WaitTerms {
     pub(super) arrived: u64,
     /// Whether it takes the data, or only asks to be told that there is some.
     pub(super) takes: bool,
+    /// Whether it has been parked before. It then ignores keys of the wrong type.
+    pub(super) is_resumed: bool,
     /// How long it stays parked; `None` is forever.
     pub(super) limit: Option<Duration>,
 }
@@ -45,16 +47,19 @@ pub(super) enum Attempt<I> {
 }
 
 /// Runs a blocking command in a Region that is led here. If it has to wait, its words become those
-/// with which it does. `interrupt` is first polled when it is parked.
+/// with which it does, and its terms those of a resumed command. `interrupt` is first polled when
+/// it is parked.
 pub(super) async fn attempt<I>(
     context: &Context,
     (region, epoch): (&Arc<Region<RedisMachine>>, Epoch),
     statement: &mut Statement,
-    terms: WaitTerms,
+    terms: &mut WaitTerms,
     interrupt: impl Future<Output = I>,
 ) -> Attempt<I> {
     let until = terms.limit.and_then(|limit| Instant::now().checked_add(limit));
-    let registered = context.evaluator.register(statement.clone(), terms.arrived, terms.takes);
+    let WaitTerms { arrived, takes, is_resumed, .. } = *terms;
+    let registered =
+        context.evaluator.register_attempt(statement.clone(), arrived, takes, is_resumed);
     let (waiter, term) = (registered.waiter(), region.serving_term());
     let command =
         LogCommand::Blocking { waiter: waiter.id, statement: Box::new(statement.clone()) };
@@ -66,7 +71,7 @@ pub(super) async fn attempt<I>(
     let submitted = region.propose_some(epoch, vec![command]).await;
     let unclaimed = match submitted.map(|mut progress| progress.done.pop()) {
         Ok(Some(Done::Reply(_))) if waiter.has_parked() => {
-            statement.args = waiter.args();
+            (statement.args, terms.is_resumed) = (waiter.args(), true);
             parked(context, (region, epoch, term), waiter, until, interrupt).await
         }
         Ok(Some(Done::Reply(reply))) if terms.takes || reply.is_error() => {

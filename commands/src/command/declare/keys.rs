@@ -173,6 +173,31 @@ pub fn keys<'a>(specs: &'static [KeySpec], args: &'a Args) -> impl Iterator<Item
     specs.iter().flat_map(|spec| spec.indexes(args)).filter_map(|at| args.get(at))
 }
 
+/// The arguments of a blocking command, with only those of the keys that it waits for that `keep`
+/// accepts. `None` if it accepts none. Malformed arguments stay as they are, for the handler.
+#[doc(hidden)]
+pub fn retain_awaited(
+    specs: &[KeySpec],
+    args: &Args,
+    keep: impl Fn(&Bytes) -> bool,
+) -> Option<Vec<Bytes>> {
+    let spec = specs.first()?;
+    let Some((start, end, _)) = spec.bounds(args).filter(|(start, end, _)| start < end) else {
+        return Some(args.to_vec());
+    };
+    let kept: Vec<bool> = args.get(start..end)?.iter().map(keep).collect();
+    let count = kept.iter().filter(|is_kept| **is_kept).count();
+    // The ids of streams follow their keys, in the same order.
+    let lists = if spec.find == FindKeys::Streams { 2 } else { 1 };
+    let mut marks = kept.iter().cycle().take(lists * kept.len());
+    let mut words = args.get(..start)?.to_vec();
+    if spec.find == FindKeys::Counted {
+        *words.last_mut()? = count.to_string().into();
+    }
+    words.extend(args.get(start..)?.iter().filter(|_| marks.next() != Some(&false)).cloned());
+    (count > 0).then_some(words)
+}
+
 /// First index, last index and step, as versions of Redis before 7 told them: one range over all
 /// specifications, as far as there is one. A negative last index counts from the end.
 #[must_use]

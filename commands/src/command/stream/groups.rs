@@ -96,7 +96,10 @@ fn create(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let [_, _, key, name, id, rest @ ..] = args else { return Err(CommandError::Syntax) };
     let (makes_stream, entries_read) = options(args, true)?;
     let mut stream = match OpenStream::find(&tx.view(), key)? {
-        Some(stream) => stream,
+        Some(stream) => {
+            tx.spare_watches();
+            stream
+        }
         None if makes_stream => OpenStream::create(tx, key)?,
         None => return Err(NO_KEY),
     };
@@ -120,6 +123,7 @@ fn with_group(
     args: &Args,
     change: impl FnOnce(&mut Tx<'_>, &OpenStream, &mut OpenGroup<'_>) -> CommandResult,
 ) -> CommandResult {
+    tx.spare_watches();
     let (key, name) = (args::get(args, 2)?, args::get(args, 3)?);
     let stream = OpenStream::find(&tx.view(), key)?.ok_or(NO_KEY)?;
     let group = OpenGroup::find(&tx.view(), &stream, name)?;
@@ -142,6 +146,7 @@ fn setid(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 }
 
 fn destroy(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
+    tx.spare_watches();
     let mut stream = OpenStream::find(&tx.view(), args::get(args, 2)?)?.ok_or(NO_KEY)?;
     let Some(group) = OpenGroup::find(&tx.view(), &stream, args::get(args, 3)?)? else {
         return Ok(Reply::Integer(0));

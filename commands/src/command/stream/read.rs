@@ -172,6 +172,7 @@ fn keyed(served: Vec<(Reply, Reply)>) -> Reply {
 }
 
 pub(super) fn xreadgroup(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
+    tx.spare_watches();
     let request = Request::parse(args, true)?;
     let (name, consumer) =
         request.reader.ok_or(refusal("ERR Missing GROUP option for XREADGROUP"))?;

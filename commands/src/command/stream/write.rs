@@ -215,6 +215,7 @@ pub(super) fn xdel(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 }
 
 pub(super) fn xsetid(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
+    tx.spare_watches();
     let last = parse::id(args::get(args, 2)?)?;
     let (mut added, mut max_deleted) = (None, Id::ZERO);
     for option in args::rest(args, 3).chunks(2) {

@@ -241,7 +241,7 @@ async fn block(
     context: &Context,
     head: Head,
     mut statement: Statement,
-    terms: WaitTerms,
+    mut terms: WaitTerms,
 ) -> Result<Answer, Refusal> {
     let region = region(context, head.region)?;
     // Names the leader, if it is another store.
@@ -249,7 +249,8 @@ async fn block(
         region.read_now(head.epoch)?;
     }
     let never = std::future::pending::<()>();
-    let attempt = park::attempt(context, (&region, head.epoch), &mut statement, terms, never).await;
+    let attempt =
+        park::attempt(context, (&region, head.epoch), &mut statement, &mut terms, never).await;
     Ok(Answer::Done(vec![words::of_attempt(attempt, statement)]))
 }
 

@@ -3,6 +3,7 @@
 //! ```text
 //! transaction   exec · tokens · token … · (namespace · words · word …) …
 //! blocking      block · arrived · takes · milliseconds · word …
+//! once parked   resume · arrived · takes · milliseconds · word …
 //! its reply     [served, reply] or [ready] or [timeout, word …]
 //! ```
 //!
@@ -20,6 +21,7 @@ use crate::server::park::{Attempt, WaitTerms};
 
 const EXEC: &str = "exec";
 const BLOCK: &str = "block";
+const RESUME: &str = "resume";
 
 /// The words of a command, if a request for this namespace can carry it.
 pub(super) fn of_write(command: &LogCommand, request: u32) -> Option<Cow<'_, Args>> {
@@ -62,20 +64,21 @@ pub(super) fn to_write(namespace: u32, words: Vec<Bytes>) -> Option<LogCommand> 
 pub(super) fn of_blocking(statement: &Statement, terms: WaitTerms) -> Vec<Bytes> {
     // Rounded up, so that the timeout has passed when the answer comes.
     let millis = terms.limit.unwrap_or_default().as_micros().div_ceil(1000);
-    let head = [word(BLOCK), word(terms.arrived), word(terms.takes), word(millis)];
+    let name = if terms.is_resumed { RESUME } else { BLOCK };
+    let head = [word(name), word(terms.arrived), word(terms.takes), word(millis)];
     head.into_iter().chain(statement.args.iter().cloned()).collect()
 }
 
 /// The attempt that these words stand for, if they stand for one.
 pub(super) fn to_blocking(namespace: u32, words: &Args) -> Option<(Statement, WaitTerms)> {
     let [name, arrived, takes, millis, args @ ..] = words else { return None };
-    if name != BLOCK {
+    if name != BLOCK && name != RESUME {
         return None;
     }
     let limit = Duration::from_millis(number::<u16>(Some(millis.clone()))?.into());
     let (arrived, takes) = (number(Some(arrived.clone()))?, number(Some(takes.clone()))?);
     let statement = statement(namespace, args.to_vec()).filter(|it| it.command.blocks.is_some())?;
-    Some((statement, WaitTerms { arrived, takes, limit: Some(limit) }))
+    Some((statement, WaitTerms { arrived, takes, is_resumed: name == RESUME, limit: Some(limit) }))
 }
 
 /// The reply that tells how an attempt has ended; `None` if it must be routed again.
@@ -141,10 +144,12 @@ mod tests {
 
     #[test]
     fn a_blocking_command_has_these_words() {
-        let expected = words("block 123 false 1000 BLPOP a 0");
-        let (statement, terms) = to_blocking(0, &expected).unwrap();
-        assert_eq!(terms.limit, Some(Duration::from_secs(1)));
-        assert_eq!(of_blocking(&statement, terms), expected);
+        for (name, is_resumed) in [("block", false), ("resume", true)] {
+            let expected = words(&format!("{name} 123 false 1000 BLPOP a 0"));
+            let (statement, terms) = to_blocking(0, &expected).unwrap();
+            assert_eq!((terms.limit, terms.is_resumed), (Some(Duration::from_secs(1)), is_resumed));
+            assert_eq!(of_blocking(&statement, terms), expected);
+        }
         assert!(to_blocking(0, &words("block 123 true 0 LPOP a")).is_none());
     }
 }

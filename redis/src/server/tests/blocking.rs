@@ -1,5 +1,7 @@
 //! Blocking commands over sockets.
 
+use neokv_encoding::level;
+
 use super::setups::{both_ways, proxies, standalone, until};
 use crate::testing::client::Client;
 
@@ -116,6 +118,72 @@ async fn a_read_from_the_end_of_a_stream_gets_the_next_entry() {
         let (mut reader, _) = waiting(port, "XREAD BLOCK 0 STREAMS s $").await;
         client.check(&[("XADD s 2-1 f new", "2-1")]).await;
         assert_eq!(reader.receive().await, "[[s [[2-1 [f new]]]]]");
+    })
+    .await;
+}
+
+/// A command is submitted again by a proxy, and after a change of leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_of_another_type_does_not_end_a_wait_that_has_begun() {
+    let cluster = proxies(&[1, 2]).await;
+    cluster.activate(level::CORRECTIONS);
+    let mut waiters = Vec::new();
+    for node in 1..=3 {
+        for (line, expected) in [
+            ("BLPOP a list 0", "[list x]"),
+            ("BLMPOP 0 2 a list LEFT", "[list [x]]"),
+            ("BLMOVE moved target LEFT LEFT 0", "x"),
+            ("BZPOPMIN a zset 0", "[zset "),
+            ("XREAD BLOCK 0 STREAMS a stream $ $", "[[stream [[1-0 [f v]]]]]"),
+        ] {
+            waiters.push((waiting(cluster.port(node), line).await.0, expected));
+        }
+    }
+    cluster.client(1).await.check(&[("MSET a x moved x", "OK")]).await;
+    cluster.hand_over(1, 2).await;
+    let mut client = cluster.client(3).await;
+    let lines = [
+        ("BLPOP a list 0", "WRONGTYPE…"),
+        ("RPUSH list x x x x x x", "6"),
+        ("ZADD zset 1 x 1 y 1 z", "3"),
+        ("XADD stream 1 f v", "1-0"),
+        ("DEL moved", "1"),
+        ("RPUSH moved x x x", "3"),
+    ];
+    client.check(&lines).await;
+    for (mut waiter, expected) in waiters {
+        let reply = waiter.receive().await;
+        assert!(reply.starts_with(expected), "{expected}: {reply}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_for_two_keys_does_not_overtake_one_for_either() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let (mut first, _) = waiting(port, "BLPOP a 0").await;
+    let (mut second, _) = waiting(port, "BLPOP a b 0").await;
+    Client::connect(port).await.pipeline(&["MULTI", "RPUSH b x", "RPUSH a y", "EXEC"]).await;
+    assert_eq!(second.receive().await, "[b x]");
+    assert_eq!(first.receive().await, "[a y]");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_expiry_of_a_stream_ends_the_wait_of_its_consumers() {
+    both_ways(async |port| {
+        let mut client = Client::connect(port).await;
+        // The cleaner removes the stream, unless a command is quicker.
+        for is_deleted in [false, true] {
+            client.check(&[("XGROUP CREATE s g $ MKSTREAM", "OK")]).await;
+            let (mut consumer, _) = waiting(port, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >").await;
+            client.check(&[("PEXPIRE s 5", "1")]).await;
+            if is_deleted {
+                until(&mut client, "EXISTS s", |reply| reply == "0").await;
+                client.check(&[("DEL s", "0")]).await;
+            }
+            assert!(consumer.receive().await.starts_with("NOGROUP"));
+        }
     })
     .await;
 }

@@ -13,6 +13,7 @@
 //! | FLUSHDB and FLUSHALL empty everything, for ever | [`flush`] |
 //! | space comes back; removing a big key is cheap; a small read of a big key is small | [`space`] |
 //! | the SCAN family returns what was there all the time, and ends | [`scan`] |
+//! | a write breaks a WATCH or ends a wait only if it does in Redis | [`wakeups`] |
 
 mod duplicates;
 mod expiry;
@@ -22,3 +23,4 @@ mod instants;
 mod scan;
 mod space;
 mod types;
+mod wakeups;
