@@ -1,4 +1,5 @@
-//! `time KEY`: the value of a key along the log of its Region.
+//! `time KEY`: the value of a key along the logs of its Region and of those that this was split
+//! from.
 //!
 //! A store keeps no old values. So the log is applied again, by the server's own code, to an empty
 //! store among the temporary files. Where the beginning of the log is purged, that store lacks what
@@ -10,28 +11,22 @@
 //! ```
 
 pub(super) mod effects;
+mod lineage;
+mod replay;
 
-use std::collections::BTreeMap;
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt as _;
-
-use bytes::Bytes;
 use neokv_encoding::hlc;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::proto::WriteCommand;
 use neokv_encoding::proto::write_command::Kind;
-use neokv_encoding::raft::Payload;
-use neokv_encoding::region::{Descriptor, RegionState};
-use neokv_encoding::slot::SlotRange;
-use neokv_engine::{Engine, Options};
-use neokv_inspect::entry::LogEntry;
-use neokv_inspect::key_dump::{self, KeyDump};
-use neokv_inspect::raft::{self, LogQuery};
-use neokv_inspect::{Source, key_diff};
+use neokv_encoding::region::Descriptor;
+use neokv_inspect::entry::EntryState;
+use neokv_inspect::key_dump::KeyDump;
+use neokv_inspect::{Source, key_diff, raft};
 use serde::Serialize;
-use tempfile::TempDir;
 
-use super::changed_rows::{self, COMPARED, ChangedRow};
+use self::lineage::{Lineage, Step};
+use self::replay::Replay;
+use super::changed_rows::{self, ChangedRow};
 use super::get::{Budget, Got, MAX_SHOWN, get};
 use super::raft::entry;
 use super::{limit, or_dash};
@@ -59,6 +54,9 @@ pub struct History {
     entries: Vec<Written>,
     /// Whether the limit has left older ones out.
     more: bool,
+    /// The Region that had the key before the last merge. Its entries are not listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    merged_from: Option<Number>,
     /// What `--at` has asked for.
     at: Option<AsOf>,
     #[serde(skip)]
@@ -67,6 +65,8 @@ pub struct History {
 
 #[derive(Debug, Serialize)]
 struct Written {
+    /// Whose log has the entry.
+    region: Number,
     index: Number,
     term: Option<Number>,
     state: &'static str,
@@ -109,66 +109,84 @@ pub(super) fn follow(
     source: &Source,
 ) -> Result<History, CliError> {
     let region = region_of(source, user.slot)?.id;
-    let log = raft::log(
-        source,
-        &LogQuery { region: Some(region), from: Some(0), to: None, limit: usize::MAX },
-    )?;
-    if let Some(at) = args.at.filter(|at| log.entries.iter().all(|entry| entry.index != *at)) {
-        return Err(entry::missing(&log.state, at));
-    }
-    let names = |command: &&WriteCommand| {
-        entry::flushed(command).contains(&user.namespace) || entry::keys(command).contains(&user)
+    let lineage = Lineage::of(Some(region), source)?;
+    // From here on entries are counted by their place in the lineage.
+    let (steps, asked) = (&lineage.steps, args.at.map(|at| lineage.find(at)).transpose()?);
+    let merge = steps.iter().rposition(|step| step.brings(user.slot).is_some());
+    let (owned_from, writers) = writers(steps, &user, merge);
+    // From its last applied write to the next one the key is as it is stored. A merge that brings
+    // the key counts as a write.
+    let applied = steps.iter().rposition(|step| step.entry.state >= EntryState::Applied);
+    let writes_up_to = |at| writers.partition_point(|writer| *writer <= at);
+    let is_as_stored = |at| {
+        lineage.problems.is_empty()
+            && writes_up_to(at) == applied.map_or(0, writes_up_to)
+            && merge.is_none_or(|merge| merge <= at)
     };
-    let writers =
-        log.entries.iter().filter(|it| entry::commands(it).iter().any(|command| names(&command)));
-    let writers: Vec<u64> = writers.map(|entry| entry.index).collect();
-    // From its last applied write to the next one the key is as it is stored.
-    let applied = log.state.positions().applied.unwrap_or(0);
-    let writes_up_to = |index| writers.partition_point(|writer| *writer <= index);
     let stored = get(user.clone(), ELEMENTS, source)?;
-    let end = args.at.or(writers.last().copied()).unwrap_or(0);
-    let skipped = writes_up_to(end).saturating_sub(limit(args.limit));
+    let end = asked.or(writers.last().copied());
+    let skipped = end.map_or(0, writes_up_to).saturating_sub(limit(args.limit));
 
-    let key = UserBytes(user.key.clone());
     let mut history = History {
-        key,
+        key: UserBytes(user.key.clone()),
         region: Number(region),
         entries: Vec::new(),
         more: skipped > 0,
+        merged_from: merge.and_then(|at| steps.get(at)?.brings(user.slot)).map(Number),
         at: None,
-        problems: problems(&log),
+        problems: lineage.problems.clone(),
     };
-    let is_readable = history.problems.is_empty();
-    let mut replay = Replay::new(&log)?;
-    for entry in log.entries.iter().take_while(|entry| entry.index <= end) {
-        let is_asked = args.at == Some(entry.index);
+    let mut replay = Replay::new(&lineage)?;
+    for (at, step) in steps.iter().enumerate().take_while(|(at, _)| Some(*at) <= end) {
+        let (is_asked, index) = (asked == Some(at), step.entry.index);
         let before = if is_asked { replay.dump(&user)? } else { None };
-        replay.apply(entry)?;
-        let is_listed = writers.binary_search(&entry.index).is_ok_and(|place| place >= skipped);
+        replay.apply(step)?;
+        let is_listed = writers.binary_search(&at).is_ok_and(|place| place >= skipped);
         if !is_listed && !is_asked {
             continue;
         }
-        let mut value = replay.value(&user, hlc::ms(replay.clock))?;
-        if is_readable && writes_up_to(entry.index) == writes_up_to(applied) {
+        let is_owned = at >= owned_from && step.slots.contains(user.slot);
+        let mut value = replay.value(&user, hlc::ms(replay.clock))?.filter(|_| is_owned);
+        if is_as_stored(at) {
             if replay.value(&user, source.read_at_ms)?.is_some_and(|replayed| replayed != stored) {
                 history.problems.push(format!(
-                    "replaying the log up to entry {} does not produce the stored value",
-                    entry.index
+                    "replaying the log up to entry {index} does not produce the stored value"
                 ));
             }
             // One that has expired since is no longer read.
             value = value.or_else(|| Some(stored.clone()).filter(|it| !it.has_expired()));
         }
         if is_asked {
-            let at = AsOf::new(entry.index, value.clone(), before.zip(replay.dump(&user)?));
+            let dumps = before.zip(replay.dump(&user)?).filter(|_| is_owned);
+            let at = AsOf::new(index, value.clone(), dumps);
             history.at = Some(if full { at } else { at.truncated() });
         }
         if is_listed {
-            let commands = entry::commands(entry).iter().filter(names);
-            history.entries.push(Written::new(entry, commands, value, full));
+            let commands = entry::commands(&step.entry).iter().filter(|it| names(it, &user));
+            history.entries.push(Written::new(step, commands, value, full));
         }
     }
     Ok(history)
+}
+
+/// Whether a command names a key, or empties its namespace.
+fn names(command: &WriteCommand, user: &UserKey) -> bool {
+    entry::flushed(command).contains(&user.namespace) || entry::keys(command).contains(user)
+}
+
+/// The first step at which the key is known to have been in the lineage, and the steps that write
+/// to it. Before the `merge` that brought it, only an entry that names it shows that it was here.
+fn writers(steps: &[Step], user: &UserKey, merge: Option<usize>) -> (usize, Vec<usize>) {
+    let has_key =
+        |step: &Step| entry::commands(&step.entry).iter().any(|it| entry::keys(it).contains(user));
+    let from = merge.map_or(0, |merge| steps.iter().take(merge).position(has_key).unwrap_or(merge));
+    let writes = |step: &Step| {
+        step.slots.contains(user.slot)
+            && !step.is_refused()
+            && entry::commands(&step.entry).iter().any(|command| names(command, user))
+    };
+    let places = steps.iter().enumerate().skip(from).filter(|(_, step)| writes(step));
+    (from, places.map(|(at, _)| at).collect())
 }
 
 /// What is wrong with a log and with its entries.
@@ -204,7 +222,7 @@ impl AsOf {
 
 impl Written {
     fn new<'a>(
-        entry: &LogEntry,
+        Step { region, entry, .. }: &Step,
         commands: impl Iterator<Item = &'a WriteCommand>,
         value: Option<Got>,
         full: bool,
@@ -216,6 +234,7 @@ impl Written {
         let (index, term, state) =
             (Number(entry.index), entry.term.map(Number), entry.state.name());
         Written {
+            region: Number(*region),
             index,
             term,
             state,
@@ -253,118 +272,32 @@ pub(super) fn region_of(source: &Source, slot: u16) -> Result<&Descriptor, CliEr
     })
 }
 
-/// Whether a command that succeeds leaves its keys the same whatever they were before.
-fn overwrites(words: &[Bytes]) -> bool {
-    match words {
-        [name, ..] if is_among(name, &["del", "unlink", "mset", "setex", "psetex"]) => true,
-        [name, _, _] => name == "set",
-        [name, _, _, unit, _] => name == "set" && is_among(unit, &["ex", "px", "exat", "pxat"]),
-        _ => false,
+impl History {
+    fn heading(&self, region: Number, page: &mut Page) {
+        let heading = format!("Log entries in Region {region} that write to {}", self.key);
+        page.heading(&match region.0 == self.region.0 {
+            true => heading,
+            false => format!("{heading}, before Region {} was split off", self.region),
+        });
     }
 }
 
-fn is_among(word: &[u8], words: &[&str]) -> bool {
-    words.iter().any(|other| word.eq_ignore_ascii_case(other.as_bytes()))
-}
-
-/// An empty store that gets the entries of a log, and which of its keys are what they really were.
-struct Replay {
-    // Dropped in this order.
-    engine: Engine,
-    _dir: TempDir,
-    clock: u64,
-    /// Index of the last entry that it has got.
-    last: Option<u64>,
-    /// Whether the Region was empty before the log's first entry.
-    is_whole: bool,
-    /// Whether a namespace is known to have been emptied since.
-    emptied: BTreeMap<u32, bool>,
-    /// Whether keys that were written since are known, by namespace and name.
-    known: BTreeMap<(u32, Bytes), bool>,
-}
-
-impl Replay {
-    fn new(log: &raft::Log) -> Result<Replay, CliError> {
-        let failed =
-            |why: &dyn ToString| CliError::local("create a temporary store", why.to_string());
-        let dir = tempfile::Builder::new().permissions(Permissions::from_mode(0o700)).tempdir();
-        let dir = dir.map_err(|why| failed(&why))?;
-        let engine = Engine::open(dir.path(), &Options::default()).map_err(|why| failed(&why))?;
-        // No entry has term 0. The child of a split begins with rows, and with a later version.
-        let is_whole = log.state.purged.is_none_or(|purged| purged.term == 0 || purged.index == 0)
-            && log.entries.iter().find_map(entry::epoch).is_some_and(|epoch| epoch.version == 1);
-        Ok(Replay {
-            engine,
-            _dir: dir,
-            clock: 0,
-            last: log.state.purged.map(|purged| purged.index),
-            is_whole,
-            emptied: BTreeMap::new(),
-            known: BTreeMap::new(),
-        })
-    }
-
-    fn apply(&mut self, entry: &LogEntry) -> Result<(), CliError> {
-        let before = self.last.replace(entry.index);
-        if !entry.problems.is_empty() || before.is_some_and(|it| entry.index.abs_diff(it) > 1) {
-            self.forget();
-        }
-        let Some(Payload::Command { epoch, command }) = &entry.payload else { return Ok(()) };
-        let region = Descriptor {
-            id: 0,
-            slots: SlotRange::ALL,
-            epoch: *epoch,
-            peers: Vec::new(),
-            state: RegionState::Normal,
-        };
-        let succeeded = neokv_redis::replay::apply(&self.engine, region, &mut self.clock, command)
-            .map_err(|why| CliError::local(format!("apply entry {}", entry.index), why))?;
-        // An entry ends early when its commands have written or answered much. So after a command
-        // on an unknown value nobody can tell whether the others were carried out.
-        // An evaluated entry has one outcome, and needs a clock that a partial replay may lack.
-        let evaluated = entry::evaluated_at(entry).map(|_| succeeded.first() == Some(&true));
-        let mut is_known = evaluated != Some(false);
-        let commands = if self.is_whole { &[] } else { entry::commands(entry) };
-        for (position, command) in commands.iter().enumerate() {
-            let keys = entry::keys(command);
-            let succeeded = evaluated.unwrap_or(succeeded.get(position) == Some(&true));
-            is_known &= !entry::has_unnamed_keys(command);
-            is_known &= (succeeded && overwrites(entry::words(command)))
-                || keys.iter().all(|key| self.knows(key));
-            for namespace in entry::flushed(command) {
-                self.known.retain(|(other, _), _| *other != namespace);
-                self.emptied.insert(namespace, is_known && succeeded);
-            }
-            self.known.extend(keys.into_iter().map(|key| ((key.namespace, key.key), is_known)));
-        }
-        Ok(())
-    }
-
-    /// An entry that is missing or cannot be read may have written any key.
-    fn forget(&mut self) {
-        self.is_whole = false;
-        self.emptied.clear();
-        self.known.clear();
-    }
-
-    fn knows(&self, user: &UserKey) -> bool {
-        let known = self.known.get(&(user.namespace, user.key.clone()));
-        self.is_whole || known.or(self.emptied.get(&user.namespace)) == Some(&true)
-    }
-
-    /// The store as of some time, if the key is known.
-    fn source(&self, user: &UserKey, now_ms: u64) -> Result<Option<Source>, CliError> {
-        Ok(self.knows(user).then(|| Source::of_engine(&self.engine, now_ms)).transpose()?)
-    }
-
-    fn value(&self, user: &UserKey, now_ms: u64) -> Result<Option<Got>, CliError> {
-        self.source(user, now_ms)?.map(|source| get(user.clone(), ELEMENTS, &source)).transpose()
-    }
-
-    fn dump(&self, user: &UserKey) -> Result<Option<KeyDump>, CliError> {
-        let source = self.source(user, hlc::ms(self.clock))?;
-        Ok(source.map(|source| key_dump::dump(&source, user.clone(), COMPARED)).transpose()?)
-    }
+/// Entries of one log, each with the value after it.
+fn table(entries: &[Written]) -> Table {
+    let rows = entries.iter().flat_map(|it| {
+        let head = [
+            it.index.to_string(),
+            or_dash(it.term),
+            it.state.into(),
+            or_dash(it.time.map(Timestamp::of_day)),
+        ];
+        let value =
+            format!("→ {}", it.value.as_ref().map_or_else(|| UNKNOWN.into(), Got::in_words));
+        [(head, it.commands.join("; ")), (Default::default(), value)]
+            .map(|(head, last)| Row::new([&head[..], &[last]].concat()))
+    });
+    let titles = vec![">index", ">term", "state", "time (UTC)", "command → resulting value"];
+    Table { titles, rows: rows.collect(), overflow: Overflow::Cut }
 }
 
 impl Answer for History {
@@ -385,30 +318,27 @@ impl Answer for History {
                 page.blank();
             }
         }
-        page.heading(&format!("Log entries in Region {} that write to {}", self.region, self.key));
-        let rows = self.entries.iter().flat_map(|it| {
-            let head = [
-                it.index.to_string(),
-                or_dash(it.term),
-                it.state.into(),
-                or_dash(it.time.map(Timestamp::of_day)),
-            ];
-            let value =
-                format!("→ {}", it.value.as_ref().map_or_else(|| UNKNOWN.into(), Got::in_words));
-            [(head, it.commands.join("; ")), (Default::default(), value)]
-                .map(|(head, last)| Row::new([&head[..], &[last]].concat()))
-        });
-        match self.entries.last() {
-            Some(Written { index, .. }) => {
-                let titles =
-                    vec![">index", ">term", "state", "time (UTC)", "command → resulting value"];
-                page.table(&Table { titles, rows: rows.collect(), overflow: Overflow::Cut });
-                page.dim(&format!(
-                    "to inspect the last entry: neoctl raft entry {index} --region {}",
-                    self.region
-                ));
+        let mut logs =
+            self.entries.chunk_by(|one, other| one.region.0 == other.region.0).peekable();
+        if logs.peek().is_none() {
+            self.heading(self.region, page);
+            page.text("None found. Older entries may have been purged from the log.");
+        }
+        while let Some(entries @ [.., last]) = logs.next() {
+            self.heading(last.region, page);
+            page.table(&table(entries));
+            match logs.peek() {
+                Some(_) => page.blank(),
+                None => page.dim(&format!(
+                    "to inspect the last entry: neoctl raft entry {} --region {}",
+                    last.index, last.region
+                )),
             }
-            None => page.text("None found. Older entries may have been purged from the log."),
+        }
+        if let Some(source) = self.merged_from {
+            page.dim(&format!(
+                "writes in Region {source} are not listed: its log was removed when it was merged"
+            ));
         }
         if self.more {
             page.dim("older entries exist; raise --limit, or use --limit 0 to show all");

@@ -73,6 +73,53 @@ fn keys_come_from_the_leaders_of_all_regions() {
 }
 
 #[test]
+fn the_history_of_a_key_follows_splits_and_merges() {
+    let real = Real::cluster(1);
+    real.says("meta settings --split off --merge off -w", 0, "");
+    let reshape = |line: &str, regions: usize| {
+        real.until(&format!("region {line} -w"), "Started an operator");
+        real.until("meta operators", "No operators are in progress");
+        let listed = || column(&real.json("region list")["regions"], "/region").len();
+        until(line, || Ok((listed() == regions).then_some(()))).unwrap();
+    };
+    // A command that is refused while its Region changes has no effect.
+    let write = |line: &str, reply: &str| {
+        until(line, || Ok((real.redis(line) == reply).then_some(()))).unwrap();
+    };
+    let history = |key: &str| {
+        let answer = real.json(&format!("time {key}"));
+        let values = column(&answer["entries"], "/value/elements/0/value/decoded");
+        real.says(&format!("time {key}"), 0, "Log entries in Region 4 that write to");
+        (answer["region"].to_string(), values, answer["merged_from"].to_string())
+    };
+    // "b" is in slot 3300, and "a" in slot 15495.
+    write("INCR a", "1");
+    write("INCR b", "1");
+    reshape("split 4 --at 8000", 2);
+    write("INCR a", "2");
+    let (child, values, _) = history("a");
+    assert_eq!(values, ["1", "2"]);
+    reshape(&format!("split {child} --at 12000"), 3);
+    write("EVAL return(redis.call('INCR','a')) 1 a", "3");
+    write("INCR a", "4");
+    let (grandchild, values, _) = history("a");
+    assert_eq!(values, ["1", "2", "3", "4"]);
+    let entries = real.json("time a")["entries"].take();
+    assert_eq!(column(&entries, "/region"), ["4", &child, &grandchild, &grandchild]);
+    real.says(&format!("raft replay {} --region 4", entries[0]["index"]), 0, "→ \"1\"");
+
+    reshape(&format!("merge {child} {grandchild}"), 2);
+    reshape(&format!("merge 4 {child}"), 1);
+    for (line, reply) in [("INCR a", "5"), ("INCR a", "6"), ("INCR b", "2"), ("INCR b", "3")] {
+        write(line, reply);
+    }
+    let (_, values, merged_from) = history("a");
+    assert_eq!(values, ["1", "null", "6"]);
+    assert_eq!(merged_from, child);
+    assert_eq!(history("b").1, ["1", "2", "3"]);
+}
+
+#[test]
 fn a_leader_and_a_replica_move_and_the_timeline_tells_why() {
     let mut real = Real::cluster(1);
     real.transfer(1);

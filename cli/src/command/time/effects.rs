@@ -5,10 +5,9 @@ use std::collections::BTreeSet;
 use neokv_encoding::hlc;
 use neokv_inspect::Source;
 use neokv_inspect::key_dump::KeyDump;
-use neokv_inspect::raft::{self, LogQuery};
 use serde::Serialize;
 
-use super::{AsOf, Replay, UNKNOWN, problems};
+use super::{AsOf, Lineage, Replay, UNKNOWN};
 use crate::command::changed_rows;
 use crate::command::get::Got;
 use crate::command::raft::entry;
@@ -30,7 +29,7 @@ pub(crate) struct Effects {
     /// Namespaces of which it deletes all keys.
     emptied: Vec<u32>,
     keys: Vec<Effect>,
-    /// Further keys that it names, and those that the Region no longer has.
+    /// Further keys that it names, and those that the Region no longer had.
     keys_left_out: usize,
     #[serde(skip)]
     problems: Vec<String>,
@@ -48,20 +47,19 @@ struct Effect {
 
 /// Applies a log up to an entry, and compares the rows of its keys before and after it.
 pub(crate) fn of(region: Option<u64>, index: u64, source: &Source) -> Result<Effects, CliError> {
-    let query = LogQuery { region, from: Some(0), to: Some(index), limit: usize::MAX };
-    let log = raft::log(source, &query)?;
-    let found = log.entries.split_last().filter(|(last, _)| last.index == index);
-    let (asked, earlier) = found.ok_or_else(|| entry::missing(&log.state, index))?;
+    let lineage = Lineage::of(region, source)?;
+    let (earlier, later) = lineage.steps.split_at(lineage.find(index)?);
+    let step = later.first().ok_or_else(|| entry::missing(&lineage.state, index))?;
+    let asked = &step.entry;
     let named = entry::commands(asked).iter().flat_map(entry::keys);
-    // Apply turns away a key whose slot a split has taken, and the replay would not.
-    let (named, moved): (BTreeSet<_>, BTreeSet<_>) = named
-        .partition(|user| source.region_of(user.slot).is_some_and(|it| it.id == log.state.region));
+    let (named, moved): (BTreeSet<_>, BTreeSet<_>) =
+        named.partition(|user| step.slots.contains(user.slot));
 
-    let mut replay = Replay::new(&log)?;
-    earlier.iter().try_for_each(|entry| replay.apply(entry))?;
+    let mut replay = Replay::new(&lineage)?;
+    earlier.iter().try_for_each(|step| replay.apply(step))?;
     let before = named.iter().take(KEYS).map(|user| replay.dump(user));
     let before = before.collect::<Result<Vec<_>, _>>()?;
-    replay.apply(asked)?;
+    replay.apply(step)?;
     let keys = named.iter().zip(before).map(|(user, before)| {
         let was_known = before.is_some();
         // A key that only this entry makes known has all its rows from it.
@@ -72,14 +70,14 @@ pub(crate) fn of(region: Option<u64>, index: u64, source: &Source) -> Result<Eff
         Ok(Effect { key: UserBytes(user.key.clone()), namespace: user.namespace, was_known, after })
     });
     Ok(Effects {
-        region: Number(log.state.region),
+        region: Number(step.region),
         index: Number(index),
         state: asked.state.name(),
         commands: entry::lines(asked),
         emptied: entry::commands(asked).iter().flat_map(entry::flushed).collect(),
         keys: keys.collect::<Result<_, CliError>>()?,
         keys_left_out: named.len().saturating_sub(KEYS) + moved.len(),
-        problems: problems(&log),
+        problems: lineage.problems.clone(),
     })
 }
 
