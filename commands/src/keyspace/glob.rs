@@ -8,9 +8,9 @@
 //! | `\x` | `x` itself, also inside a class |
 //! | anything else | itself |
 //!
-//! A pattern is taken apart once and then matched against many names. As every part but `*`
-//! consumes exactly one byte, it suffices to go back to the latest `*`: the time is at most the
-//! product of both lengths, also for patterns made to explode a matcher that tries all
+//! A pattern is matched as it is written, so it takes little memory besides its text. As every part
+//! but `*` consumes exactly one byte, it suffices to go back to the latest `*`: the time is at most
+//! the product of both lengths, also for patterns made to explode a matcher that tries all
 //! combinations.
 //!
 //! Corners that follow Redis: a class that is never closed ends with the pattern; `[]` and a `]`
@@ -19,122 +19,129 @@
 
 use bytes::Bytes;
 
-/// A pattern, taken apart.
+/// Parts of at least this many bytes are parsed only once. They add at most 25% to the text.
+const LONG_PART: usize = 256;
+
+/// A glob pattern.
 #[derive(Clone, Debug)]
 pub struct Pattern {
-    parts: Vec<GlobPart>,
+    text: Bytes,
+    /// The long classes and rows of stars, in order: where each starts, and its length.
+    long_parts: Box<[(usize, Part, usize)]>,
     ignore_case: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum GlobPart {
-    /// `*`
+#[derive(Clone, Copy, Debug)]
+enum Part {
+    /// `*`, or a row of them.
     Anything,
     /// `?`
     AnyByte,
     /// A byte that stands for itself.
     Byte(u8),
-    /// `[…]`: inclusive ranges, of signed bytes.
-    Class { inverted: bool, ranges: Vec<(i8, i8)> },
+    /// `[…]`: a bit for each byte that matches, from -128 to -1 and from 0 to 127.
+    Class([u128; 2]),
 }
 
 impl Pattern {
-    /// Takes a pattern apart. Every byte string is a pattern.
+    /// Prepares a pattern. Every byte string is one. The result shares the memory of `pattern`.
     pub fn new(pattern: Bytes) -> Pattern {
-        Pattern { parts: parse(&pattern), ignore_case: false }
+        let (mut long_parts, mut start) = (Vec::new(), 0);
+        while let Some((part, length)) = pattern.get(start..).and_then(parse) {
+            if length >= LONG_PART {
+                long_parts.push((start, part, length));
+            }
+            start += length;
+        }
+        Pattern { text: pattern, long_parts: long_parts.into(), ignore_case: false }
     }
 
     /// The same, for names whose ASCII letters match in either case.
     pub fn ignoring_case(pattern: &[u8]) -> Pattern {
-        Pattern { parts: parse(&pattern.to_ascii_lowercase()), ignore_case: true }
+        Pattern { ignore_case: true, ..Pattern::new(pattern.to_ascii_lowercase().into()) }
     }
 
     /// Whether the whole of `name` matches.
     pub fn matches(&self, name: &[u8]) -> bool {
         if name.is_empty() {
-            return self.parts.is_empty();
+            return self.text.is_empty();
         }
-        let (mut part, mut at) = (0usize, 0usize);
+        let (mut start, mut at) = (0usize, 0usize);
         // Where to go on after a mismatch: the part after the latest `*`, and the byte at which it
         // was tried last.
         let mut retry: Option<(usize, usize)> = None;
         while let Some(&byte) = name.get(at) {
-            match self.parts.get(part) {
-                Some(GlobPart::Anything) => {
-                    part += 1;
-                    retry = Some((part, at));
-                    continue;
+            let byte = if self.ignore_case { byte.to_ascii_lowercase() } else { byte };
+            match self.part(start) {
+                Some((Part::Anything, length)) => {
+                    start += length;
+                    retry = Some((start, at));
                 }
-                Some(single)
-                    if single.accepts(if self.ignore_case {
-                        byte.to_ascii_lowercase()
-                    } else {
-                        byte
-                    }) =>
-                {
-                    part += 1;
+                Some((single, length)) if single.accepts(byte) => {
+                    start += length;
                     at += 1;
-                    continue;
                 }
-                _ => {}
+                _ => {
+                    let Some((after, tried)) = retry else { return false };
+                    (start, at) = (after, tried + 1);
+                    retry = Some((start, at));
+                }
             }
-            let Some((after, tried)) = retry else { return false };
-            part = after;
-            at = tried + 1;
-            retry = Some((after, at));
         }
-        self.parts.get(part..).unwrap_or_default().iter().all(|part| *part == GlobPart::Anything)
+        match self.part(start) {
+            Some((Part::Anything, length)) => start + length == self.text.len(),
+            rest => rest.is_none(),
+        }
+    }
+
+    /// The part that starts at this byte of the text, and its length.
+    #[inline]
+    fn part(&self, start: usize) -> Option<(Part, usize)> {
+        match self.long_parts.binary_search_by_key(&start, |(start, ..)| *start) {
+            Ok(found) => self.long_parts.get(found).map(|(_, part, length)| (*part, *length)),
+            Err(_) => parse(self.text.get(start..)?),
+        }
     }
 }
 
-impl GlobPart {
+impl Part {
     /// Whether this part, which is not `*`, matches a byte.
-    fn accepts(&self, byte: u8) -> bool {
+    fn accepts(self, byte: u8) -> bool {
         match self {
-            GlobPart::Anything => false,
-            GlobPart::AnyByte => true,
-            GlobPart::Byte(own) => *own == byte,
-            GlobPart::Class { inverted, ranges } => {
-                let byte = byte.cast_signed();
-                ranges.iter().any(|(low, high)| (*low..=*high).contains(&byte)) != *inverted
+            Part::Anything => false,
+            Part::AnyByte => true,
+            Part::Byte(own) => own == byte,
+            Part::Class([negative, positive]) => {
+                let bits = if byte.cast_signed() < 0 { negative } else { positive };
+                (bits >> (byte & 0x7f)) & 1 == 1
             }
         }
     }
 }
 
-fn parse(mut pattern: &[u8]) -> Vec<GlobPart> {
-    let mut parts = Vec::new();
-    while let Some((&first, rest)) = pattern.split_first() {
-        pattern = rest;
-        let part = match (first, rest.split_first()) {
-            (b'*', _) => GlobPart::Anything,
-            (b'?', _) => GlobPart::AnyByte,
-            (b'[', _) => {
-                let (class, after) = parse_class(rest);
-                pattern = after;
-                class
-            }
-            (b'\\', Some((&escaped, after))) => {
-                pattern = after;
-                GlobPart::Byte(escaped)
-            }
-            (byte, _) => GlobPart::Byte(byte),
-        };
-        // A row of stars is one star.
-        if !(part == GlobPart::Anything && parts.last() == Some(&GlobPart::Anything)) {
-            parts.push(part);
+/// The first part of a pattern, and its length.
+#[inline]
+fn parse(pattern: &[u8]) -> Option<(Part, usize)> {
+    Some(match pattern {
+        [] => return None,
+        [b'*', ..] => (Part::Anything, pattern.iter().take_while(|byte| **byte == b'*').count()),
+        [b'?', ..] => (Part::AnyByte, 1),
+        [b'[', rest @ ..] => {
+            let (class, after) = parse_class(rest);
+            (class, pattern.len() - after.len())
         }
-    }
-    parts
+        [b'\\', escaped, ..] => (Part::Byte(*escaped), 2),
+        [byte, ..] => (Part::Byte(*byte), 1),
+    })
 }
 
 /// The class whose `[` has been read, and what follows its `]`.
-fn parse_class(pattern: &[u8]) -> (GlobPart, &[u8]) {
+fn parse_class(pattern: &[u8]) -> (Part, &[u8]) {
     let (inverted, mut pattern) = match pattern.split_first() {
         Some((b'^', rest)) => (true, rest),
         _ => (false, pattern),
     };
-    let mut ranges = Vec::new();
+    let (mut negative, mut positive) = (0, 0);
     loop {
         let (range, rest) = match pattern {
             [] => break,
@@ -146,11 +153,19 @@ fn parse_class(pattern: &[u8]) -> (GlobPart, &[u8]) {
             [low, b'-', high, rest @ ..] => ((*low, *high), rest),
             [byte, rest @ ..] => ((*byte, *byte), rest),
         };
-        let (low, high) = (range.0.cast_signed(), range.1.cast_signed());
-        ranges.push((low.min(high), low.max(high)));
+        let (one, other) = (range.0.cast_signed(), range.1.cast_signed());
+        let (low, high) = (one.min(other), one.max(other));
+        negative |= bits(low, high.min(-1));
+        positive |= bits(low.max(0), high);
         pattern = rest;
     }
-    (GlobPart::Class { inverted, ranges }, pattern)
+    let class = [negative, positive].map(|bits: u128| if inverted { !bits } else { bits });
+    (Part::Class(class), pattern)
+}
+
+/// The bits of an inclusive range of bytes with the same sign.
+fn bits(low: i8, high: i8) -> u128 {
+    if low > high { 0 } else { (u128::MAX << (low & 0x7f)) & (u128::MAX >> (0x7f - (high & 0x7f))) }
 }
 
 #[cfg(test)]
@@ -203,6 +218,29 @@ mod tests {
             assert!(!matches(pattern, name), "{pattern} should not match {name}");
         }
         assert!(Pattern::ignoring_case(b"MAX*").matches(b"maxMemory"));
+    }
+
+    #[test]
+    fn a_range_compares_bytes_as_signed() {
+        let ends = [0u8, 1, b'a', 0x7f, 0x80, 0x81, 0xfe, 0xff];
+        for (one, other) in ends.into_iter().flat_map(|one| ends.map(|other| (one, other))) {
+            let pattern = Pattern::new(vec![b'[', one, b'-', other, b']'].into());
+            let (one, other) = (one.cast_signed(), other.cast_signed());
+            for byte in 0..=u8::MAX {
+                let is_within = (one.min(other)..=one.max(other)).contains(&byte.cast_signed());
+                assert_eq!(pattern.matches(&[byte]), is_within, "{byte} in {one}-{other}");
+            }
+        }
+    }
+
+    #[test]
+    fn long_parts_match_like_short_ones() {
+        let (stars, class) = ("*".repeat(LONG_PART), format!("[{}c]", "b".repeat(LONG_PART)));
+        let pattern = format!("a{stars}{class}d{stars}");
+        assert_eq!(Pattern::new(pattern.clone().into()).long_parts.len(), 3);
+        let found = ["acd", "axxbdy", "axd", "ac"].map(|name| matches(&pattern, name));
+        assert_eq!(found, [true, true, false, false]);
+        assert!(size_of::<(usize, Part, usize)>() <= LONG_PART / 4);
     }
 
     #[test]

@@ -133,11 +133,15 @@ impl<'a> Configuration<'a> {
     /// The parameters that match one of the patterns, each once, by name. As in Redis, one that is
     /// asked for by its whole name comes with that name's spelling.
     fn get(&self, patterns: &Args) -> Reply {
-        let patterns: Vec<(&Bytes, Pattern)> =
-            patterns.iter().map(|text| (text, Pattern::ignoring_case(text))).collect();
-        let matching = self.all().into_iter().filter_map(|(name, value)| {
-            let (text, _) =
-                patterns.iter().find(|(_, pattern)| pattern.matches(name.as_bytes()))?;
+        let (all, mut found) = (self.all(), BTreeMap::new());
+        for text in patterns {
+            let pattern = Pattern::ignoring_case(text);
+            for name in all.keys().filter(|name| pattern.matches(name.as_bytes())) {
+                found.entry(*name).or_insert(text);
+            }
+        }
+        let matching = all.into_iter().filter_map(|(name, value)| {
+            let text = found.get(name)?;
             let whole = text.eq_ignore_ascii_case(name.as_bytes());
             let name = if whole { Bytes::clone(text) } else { Bytes::from_static(name.as_bytes()) };
             Some((Reply::Bulk(name), Reply::bulk(value)))
