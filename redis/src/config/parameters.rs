@@ -135,8 +135,7 @@ parameters! {
     "stop-writes-on-bgsave-error", YesNo, "yes";
     "stream-node-max-bytes", Bytes(0), "4096";
     "stream-node-max-entries", Number(0, MAX), "100";
-    "tcp-keepalive",
-        Fixed("keepalive is always on, at the operating system's interval"), "300";
+    "tcp-keepalive", Fixed("keepalive is always on, with a fixed idle time"), "300";
     "zset-max-listpack-entries" or "zset-max-ziplist-entries", Number(0, MAX), "128";
     "zset-max-listpack-value" or "zset-max-ziplist-value", Bytes(0), "64";
 }
@@ -280,7 +279,7 @@ mod tests {
             always("dump.rdb", "RDB files are not written")
         );
         assert_eq!(parse("slave-read-only", "no"), always("yes", "only the leader accepts writes"));
-        assert!(parse("tcp-keepalive", "0").is_err_and(|why| why.contains("operating system")));
+        assert!(parse("tcp-keepalive", "0").is_err_and(|why| why.contains("always on")));
     }
 
     #[test]

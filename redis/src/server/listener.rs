@@ -19,6 +19,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
+use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -33,6 +34,12 @@ use crate::clients::Client;
 const BACKLOG: u32 = 1024;
 /// How long a TLS handshake may take.
 const HANDSHAKE: Duration = Duration::from_secs(10);
+/// Probes start after the idle time that `CONFIG GET tcp-keepalive` reports. As in Redis, a peer
+/// that answers none is dropped after twice that time.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(300))
+    .with_interval(Duration::from_secs(100))
+    .with_retries(3);
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -149,7 +156,7 @@ fn open_all(addresses: &[IpAddr], port: u16) -> Result<(u16, Vec<TcpListener>), 
 fn open(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
-    socket.set_keepalive(true)?;
+    SockRef::from(&socket).set_tcp_keepalive(&KEEPALIVE)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
@@ -236,5 +243,26 @@ async fn encrypt(tls: &TlsAcceptor, stream: TcpStream, client: &Client) -> io::R
 fn refuse(stream: TcpStream) {
     if let Ok(mut stream) = stream.into_std() {
         let _gone = stream.write_all(b"-ERR max number of clients reached\r\n");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{TestHost, wire};
+
+    /// The ports with and without TLS are opened alike.
+    #[tokio::test]
+    async fn an_accepted_socket_has_the_keepalive_that_is_reported() {
+        let listener = open(SocketAddr::from(([127, 0, 0, 1], 0))).unwrap();
+        let _client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (accepted, _) = listener.accept().await.unwrap();
+        let socket = SockRef::from(&accepted);
+        assert!(socket.keepalive().unwrap());
+        let idle = socket.tcp_keepalive_time().unwrap();
+        let reported = wire(&TestHost::new().session("CONFIG GET tcp-keepalive").unwrap());
+        assert!(reported.ends_with(&format!("\n{}\r\n", idle.as_secs())), "{reported}");
+        let probes = socket.tcp_keepalive_retries().unwrap();
+        assert_eq!(socket.tcp_keepalive_interval().unwrap() * probes, idle);
     }
 }
