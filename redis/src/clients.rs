@@ -17,6 +17,8 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::budget::{Budget, Shares};
+
 /// No command has been run yet.
 const NO_COMMAND: usize = usize::MAX;
 
@@ -30,6 +32,8 @@ pub struct Client {
     pub local: SocketAddr,
     /// When it came.
     pub since: Instant,
+    /// Shared by all connections, for what they keep between commands.
+    pub(crate) budget: Arc<Budget>,
     names: Mutex<ClientNames>,
     version: AtomicU8,
     readonly: AtomicBool,
@@ -82,12 +86,13 @@ pub struct ClientNames {
 }
 
 impl Client {
-    fn new(id: u64, peer: SocketAddr, local: SocketAddr) -> Client {
+    fn new(id: u64, peer: SocketAddr, local: SocketAddr, budget: Arc<Budget>) -> Client {
         Client {
             id,
             peer,
             local,
             since: Instant::now(),
+            budget,
             names: Mutex::new(ClientNames::default()),
             version: AtomicU8::new(2),
             readonly: AtomicBool::new(false),
@@ -263,13 +268,23 @@ pub struct Clients {
     count: AtomicUsize,
     last_id: AtomicU64,
     gone: Notify,
+    /// For what they keep between commands.
+    pub(crate) budget: Arc<Budget>,
 }
 
 impl Clients {
     /// Nobody is connected. `commands` are the names of all commands.
     #[must_use]
     pub fn new(commands: impl IntoIterator<Item = &'static str>) -> Clients {
+        Clients::with_shares(commands, &Shares::default())
+    }
+
+    pub(crate) fn with_shares(
+        commands: impl IntoIterator<Item = &'static str>,
+        shares: &Shares,
+    ) -> Clients {
         Clients {
+            budget: Budget::new(shares.clients),
             commands: commands.into_iter().collect(),
             list: Mutex::default(),
             count: AtomicUsize::new(0),
@@ -343,7 +358,7 @@ impl Clients {
             return None;
         }
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
-        let client = Arc::new(Client::new(id, peer, local));
+        let client = Arc::new(Client::new(id, peer, local, Arc::clone(&self.budget)));
         list.insert(id, client.clone());
         self.count.store(list.len(), Ordering::Relaxed);
         Some(client)

@@ -28,6 +28,7 @@
 //! | [`clock`], [`password`], [`databases`] | the time, secrets, where a database is stored |
 //! | [`quota`], [`schema`] | namespaces: who may come in, which keys that client sees, how often |
 //! | [`config`], [`process`] | options; exit, signals, logs, memory and processor time |
+//! | `budget` | the memory that clients can make the node keep |
 //! | [`clients`], [`pubsub`], [`notice`] | all connections, their channels, news for other stores |
 //! | [`admin`] | the slow log, pauses, and the request to stop |
 //! | [`session`] | the state of one connection |
@@ -52,6 +53,7 @@
 
 #[doc(hidden)]
 pub mod admin;
+mod budget;
 #[doc(hidden)]
 pub mod cleaner;
 #[doc(hidden)]

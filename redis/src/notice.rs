@@ -85,7 +85,8 @@ impl Notice {
         let number = number.to_string();
         let mut words = vec![name.as_bytes(), number.as_bytes()];
         words.extend(texts.iter().map(|text| &text[..]));
-        let mut out = BytesMut::new();
+        // Growing would leave up to half of the allocation unused while it waits in an outbox.
+        let mut out = BytesMut::with_capacity(words.iter().map(|word| word.len() + 16).sum());
         encode_command(&words, &mut out);
         out.freeze()
     }

@@ -15,12 +15,13 @@ use neokv_raftstore::transport::{Message, Transport};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
+use crate::budget::Shares;
 use crate::identity;
 use crate::notice::{Batch, Notice};
 use crate::topology::Topology;
 
-/// Bytes that may wait for one store.
-const OUTBOX_BYTES: usize = 64 << 20;
+/// Bytes that a waiting notice takes besides its text.
+const OVERHEAD: usize = 128;
 
 /// Bytes of one batch, unless a single notice is larger.
 const BATCH_BYTES: usize = 1 << 20;
@@ -52,6 +53,8 @@ struct Cluster {
     transport: Arc<dyn Transport>,
     runtime: Handle,
     outboxes: Mutex<Outboxes>,
+    /// Bytes that may wait for one store. The outboxes share their notices.
+    outbox_limit: usize,
 }
 
 #[derive(Default)]
@@ -85,6 +88,15 @@ impl Peers {
         topology: Weak<dyn Topology>,
         transport: Arc<dyn Transport>,
     ) -> Peers {
+        Peers::with_shares(config, topology, transport, &Shares::default())
+    }
+
+    pub(crate) fn with_shares(
+        config: &Config,
+        topology: Weak<dyn Topology>,
+        transport: Arc<dyn Transport>,
+        shares: &Shares,
+    ) -> Peers {
         let runtime = Handle::try_current().ok().filter(|_| !config.stands_alone);
         let cluster = runtime.map(|runtime| Cluster {
             here: config.store_id,
@@ -92,6 +104,7 @@ impl Peers {
             transport,
             runtime,
             outboxes: Mutex::default(),
+            outbox_limit: shares.outbox,
         });
         Peers { cluster, expected: Mutex::default() }
     }
@@ -113,7 +126,7 @@ impl Peers {
             cluster.refresh(&mut outboxes);
         }
         for outbox in outboxes.by_store.values().filter(|outbox| is_chosen(outbox.to)) {
-            if outbox.queue.lock().push(encoded.clone()) {
+            if outbox.queue.lock().push(encoded.clone(), cluster.outbox_limit) {
                 cluster.runtime.spawn(Arc::clone(outbox).send());
             }
         }
@@ -196,11 +209,11 @@ impl Outbox {
 
 impl Queue {
     /// Adds a notice. True if a task must be started to send it.
-    fn push(&mut self, notice: Bytes) -> bool {
-        if self.bytes > OUTBOX_BYTES {
+    fn push(&mut self, notice: Bytes, limit: usize) -> bool {
+        if self.bytes > limit {
             self.drop_all();
         }
-        self.bytes += notice.len() + size_of::<Bytes>();
+        self.bytes += notice.len() + OVERHEAD;
         self.notices.push_back(notice);
         !std::mem::replace(&mut self.is_sending, true)
     }
@@ -216,7 +229,7 @@ impl Queue {
         while before - self.bytes < BATCH_BYTES
             && let Some(notice) = self.notices.pop_front()
         {
-            self.bytes -= notice.len() + size_of::<Bytes>();
+            self.bytes -= notice.len() + OVERHEAD;
             batch.push(notice);
         }
         self.gone += batch.len() as u64;
@@ -247,9 +260,9 @@ mod tests {
 
     #[test]
     fn a_full_outbox_leaves_a_gap_in_the_numbers() {
-        let (mut queue, large) = (Queue::default(), Bytes::from(vec![0; OUTBOX_BYTES]));
-        assert!(queue.push(large));
-        assert!(!queue.push("next".into()));
+        let (mut queue, large) = (Queue::default(), Bytes::from(vec![0; 1000]));
+        assert!(queue.push(large, 1000));
+        assert!(!queue.push("next".into(), 1000));
         assert_eq!(queue.next_batch(), Some((2, vec!["next".into()])));
         assert_eq!(queue.next_batch(), None);
     }

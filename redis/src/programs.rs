@@ -10,6 +10,7 @@ use crate::cluster::Membership;
 use crate::config::{DamagedLog, Program, Settings};
 use crate::launch;
 use crate::node::{Deployment, Directory, Node, NodeError};
+use crate::process::memory_limit::restart_to_spare_address_space;
 
 /// How long a stop may wait until other stores lead the Regions that this one leads.
 const HAND_OVER: Duration = Duration::from_secs(10);
@@ -17,6 +18,7 @@ const HAND_OVER: Duration = Duration::from_secs(10);
 /// Runs `neokv`, the standalone server.
 #[must_use]
 pub fn neokv() -> ExitCode {
+    restart_to_spare_address_space();
     launch::run(Program::Neokv, serve_standalone)
 }
 
@@ -29,6 +31,7 @@ pub fn neokv() -> ExitCode {
 /// ```
 #[must_use]
 pub fn neostore() -> ExitCode {
+    restart_to_spare_address_space();
     launch::run(Program::Neostore, serve_in_cluster)
 }
 

@@ -10,28 +10,35 @@ use neokv_resp::Reply;
 use neokv_script::{Abort, Interpreter, KillSwitch, Limits, sha1_hex};
 use parking_lot::{Mutex, RwLock};
 
+use crate::budget::{self, Shares, Slot, Slots};
 use crate::error::CommandError;
 
 /// How long a script may run.
 pub const TIME_LIMIT: Duration = Duration::from_secs(30);
 
-/// Memory that one interpreter may use.
-const MEMORY_LIMIT: usize = 256 << 20;
+/// How long a script waits for another one to end, if no memory is left for it.
+const SLOT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bytes of scripts that are kept for one namespace.
 const CACHE_BYTES: usize = 64 << 20;
 
 /// Bytes that a cached script takes besides its text, about.
-const OVERHEAD: usize = 256;
+const OVERHEAD: usize = 512;
 
-/// Interpreters that are kept while they are not in use.
+/// Maximum interpreters that are kept while they are not in use.
 const MOST_IDLE: usize = 32;
 
 const BUSY: &str = "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN \
                     NOSAVE.";
 
+const NO_SLOT: &str = "OOM the script was not executed, because other running scripts hold all \
+                       memory for scripts; retry later, or raise --memory";
+
 /// See the module.
 pub struct Scripts {
+    shares: Shares,
+    /// One for each script that may run at the same time.
+    slots: Slots,
     caches: RwLock<HashMap<u32, Cache>>,
     /// With their namespaces; the one used last is last.
     idle: Mutex<VecDeque<(u32, Interpreter)>>,
@@ -68,12 +75,34 @@ pub struct RunningScript<'s> {
 
 impl Default for Scripts {
     fn default() -> Scripts {
-        let (caches, idle, running, running_count) = Default::default();
-        Scripts { caches, idle, running, running_count, busy_after_ms: AtomicU64::new(5000) }
+        Scripts::new(&Shares::default())
     }
 }
 
 impl Scripts {
+    pub(crate) fn new(shares: &Shares) -> Scripts {
+        let (caches, idle, running, running_count) = Default::default();
+        let (slots, busy_after_ms) = (Slots::new(slot_count(shares)), AtomicU64::new(5000));
+        Scripts { shares: *shares, slots, caches, idle, running, running_count, busy_after_ms }
+    }
+
+    /// Refuses a source that is too long, before it is hashed, copied or compiled.
+    pub(crate) fn check_size(&self, body: &[u8]) -> Result<(), CommandError> {
+        let limit = self.shares.script_source;
+        if body.len() <= limit {
+            return Ok(());
+        }
+        Err(CommandError::custom(format!(
+            "ERR Error compiling script (new function): source is longer than {limit} bytes"
+        )))
+    }
+
+    /// Reserves the memory for one run of a script. It may block.
+    pub(crate) fn admit(&self, body: &[u8]) -> Result<Slot<'_>, CommandError> {
+        self.check_size(body)?;
+        self.slots.take(SLOT_TIMEOUT).ok_or_else(|| CommandError::custom(NO_SLOT))
+    }
+
     /// The script with this digest, in either case.
     pub fn get(&self, namespace: u32, digest: &[u8]) -> Option<Bytes> {
         let mut digest = <[u8; 40]>::try_from(digest).ok()?;
@@ -88,7 +117,14 @@ impl Scripts {
         }
         // An argument shares the connection's read buffer.
         let (digest, body) = (Bytes::from(sha1_hex(body)), Bytes::copy_from_slice(body));
-        self.caches.write().entry(namespace).or_default().insert(digest, body.clone());
+        let mut caches = self.caches.write();
+        caches.entry(namespace).or_default().insert(digest, body.clone());
+        // The largest cache makes room, so that one namespace cannot empty those of the others.
+        while caches.values().map(|cache| cache.bytes).sum::<usize>() > self.shares.script_cache
+            && let Some(largest) = caches.values_mut().max_by_key(|cache| cache.bytes)
+        {
+            largest.evict_oldest();
+        }
         body
     }
 
@@ -102,6 +138,7 @@ impl Scripts {
 
     /// Checks that a script compiles.
     pub(crate) fn compile(&self, namespace: u32, body: &Bytes) -> Result<(), Reply> {
+        self.check_size(body).map_err(|error| error.reply())?;
         let mut interpreter =
             self.take_interpreter(namespace).map_err(|abort| Reply::error(abort.to_string()))?;
         let compiled = neokv_script::flags(body).and_then(|_| interpreter.compile(body));
@@ -131,7 +168,7 @@ impl Scripts {
         drop(idle);
         match found {
             Some((_, interpreter)) => Ok(interpreter),
-            None => Interpreter::new(Limits { memory: MEMORY_LIMIT, time: TIME_LIMIT }),
+            None => Interpreter::new(Limits { memory: self.shares.script, time: TIME_LIMIT }),
         }
     }
 
@@ -139,7 +176,8 @@ impl Scripts {
     pub fn return_interpreter(&self, namespace: u32, interpreter: Interpreter) {
         let mut idle = self.idle.lock();
         idle.push_back((namespace, interpreter));
-        let evicted = if idle.len() > MOST_IDLE { idle.pop_front() } else { None };
+        let kept = (2 * slot_count(&self.shares)).min(MOST_IDLE);
+        let evicted = if idle.len() > kept { idle.pop_front() } else { None };
         // Closing it may take a while.
         drop((idle, evicted));
     }
@@ -176,6 +214,11 @@ impl Scripts {
     }
 }
 
+/// How many scripts fit the memory for all.
+fn slot_count(shares: &Shares) -> usize {
+    (shares.scripts / shares.script).max(1)
+}
+
 impl Drop for RunningScript<'_> {
     fn drop(&mut self) {
         self.scripts.running.lock().remove(&self.region);
@@ -191,11 +234,20 @@ impl Cache {
         self.bytes += body.len() + OVERHEAD;
         self.by_digest.insert(digest.clone(), body);
         self.order.push_back(digest);
-        while self.bytes > CACHE_BYTES
-            && let Some(body) = self.order.pop_front().and_then(|it| self.by_digest.remove(&it))
-        {
-            self.bytes -= body.len() + OVERHEAD;
-            self.bodies.remove(&body);
+        while self.bytes > CACHE_BYTES {
+            self.evict_oldest();
+        }
+    }
+
+    fn evict_oldest(&mut self) {
+        let Some(body) = self.order.pop_front().and_then(|it| self.by_digest.remove(&it)) else {
+            return;
+        };
+        self.bytes -= body.len() + OVERHEAD;
+        self.bodies.remove(&body);
+        if budget::shrink(&mut self.by_digest) {
+            self.bodies.shrink_to_fit();
+            self.order.shrink_to_fit();
         }
     }
 }
@@ -214,5 +266,17 @@ mod tests {
         };
         assert_eq!([0, 2].map(|at| is_kept(1, &bodies[at])), [false, true]);
         assert!(!is_kept(2, &bodies[2]));
+    }
+
+    #[test]
+    fn all_namespaces_share_one_limit_and_the_largest_cache_makes_room() {
+        let scripts = Scripts::new(&Shares { script_cache: 100 << 10, ..Shares::default() });
+        let body = |byte| Bytes::from(vec![byte; 10 << 10]);
+        scripts.remember(0, &body(0));
+        for namespace in [1, 2] {
+            (0..20).for_each(|byte| drop(scripts.remember(namespace, &body(byte))));
+        }
+        let counts = [0, 1, 2].map(|namespace| scripts.count(namespace));
+        assert_eq!((counts[0], counts[1] + counts[2]), (1, 8));
     }
 }

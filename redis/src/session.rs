@@ -12,7 +12,9 @@ use neokv_resp::Protocol;
 
 use self::queue::{Queue, Watched};
 use self::transaction::RefusedTransaction;
-use crate::clients::Client;
+use crate::budget::Reservation;
+use crate::clients::{Client, ClientNames};
+use crate::error::CommandError;
 use crate::notice::Notice;
 use crate::pubsub::{Inbox, Subscriber};
 use crate::quota::Quota;
@@ -59,6 +61,10 @@ pub struct Session {
     /// The client has sent `REPLCONF rdb-only 1`, so it expects no writes after SYNC.
     pub(crate) is_rdb_only: bool,
     seeds: SplitMix64,
+    /// For `watches`. Their keys count on the leader.
+    watch_memory: Reservation,
+    /// For the client's names.
+    name_memory: Reservation,
 }
 
 /// What happens to replies.
@@ -81,6 +87,8 @@ impl Session {
     #[must_use]
     pub fn new(client: Arc<Client>, grant: Option<Grant>, seed: u64) -> Session {
         Session {
+            watch_memory: client.budget.reservation(),
+            name_memory: client.budget.reservation(),
             client,
             protocol: Protocol::default(),
             grant,
@@ -172,7 +180,14 @@ impl Session {
 
     /// Gives up all watches.
     pub fn unwatch(&mut self) {
-        self.unwatched.append(&mut self.watches);
+        self.unwatched.extend(std::mem::take(&mut self.watches));
+        self.watch_memory.resize(0);
+    }
+
+    /// Reserves the memory for one more watch.
+    pub(crate) fn reserve_watch(&mut self) -> Result<(), CommandError> {
+        // The list grows by doubling.
+        self.watch_memory.try_resize((self.watches.len() + 1) * 2 * size_of::<Watched>())
     }
 
     /// The watches that were given up since the last call.
@@ -197,6 +212,17 @@ impl Session {
     pub fn set_name(&mut self, name: &[u8]) {
         self.is_named_for_followers = name.ends_with(FOLLOWER_READS);
         self.client.rename(|names| names.name = Bytes::copy_from_slice(name));
+        self.name_memory.resize(name_bytes(&self.client.names()));
+    }
+
+    /// Reserves the memory for replacing one of the client's names.
+    pub(crate) fn reserve_name(
+        &mut self,
+        old: fn(&ClientNames) -> &Bytes,
+        new: &[u8],
+    ) -> Result<(), CommandError> {
+        let names = self.client.names();
+        self.name_memory.try_resize(name_bytes(&names) - old(&names).len() + new.len())
     }
 
     /// Whether followers may answer reads: after READONLY, or if the connection's name ends with
@@ -238,4 +264,8 @@ impl Session {
         }
         sent
     }
+}
+
+fn name_bytes(names: &ClientNames) -> usize {
+    names.name.len() + names.lib_name.len() + names.lib_ver.len()
 }

@@ -130,6 +130,14 @@ impl Parser {
         }
     }
 
+    /// Bytes that the finished arguments of an incomplete command take.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn held(&self) -> usize {
+        let arriving = if let State::Bulk { length, .. } = self.state { length } else { 0 };
+        self.size.saturating_sub(arriving) + self.args.len() * size_of::<Bytes>()
+    }
+
     /// The next complete command, or `None` if more bytes are needed. Never returns an empty
     /// command.
     ///

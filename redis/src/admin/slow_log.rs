@@ -8,8 +8,10 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 use parking_lot::Mutex;
 
+use crate::budget::Shares;
 use crate::clients::Client;
 use crate::clock;
+use crate::keyspace::reply_limit::reply_bytes;
 
 /// Entries that are kept whatever `slowlog-max-len` says. One takes up to about 8 KiB.
 const MOST_ENTRIES: usize = 16_384;
@@ -28,24 +30,42 @@ struct Kept {
     /// As SLOWLOG GET returns them, the newest first.
     entries: VecDeque<Reply>,
     limit: usize,
+    bytes: u64,
+    max_bytes: u64,
     next_id: u64,
+}
+
+impl Kept {
+    /// Drops the oldest entries beyond the limits.
+    fn trim(&mut self) {
+        while (self.entries.len() > self.limit || self.bytes > self.max_bytes)
+            && let Some(oldest) = self.entries.pop_back()
+        {
+            self.bytes -= reply_bytes(&oldest);
+        }
+    }
 }
 
 impl Default for SlowLog {
     fn default() -> SlowLog {
-        let kept = Kept { entries: VecDeque::new(), limit: 128, next_id: 0 };
-        SlowLog { threshold_us: AtomicU64::new(10_000), kept: Mutex::new(kept) }
+        SlowLog::new(&Shares::default())
     }
 }
 
 impl SlowLog {
+    pub(crate) fn new(shares: &Shares) -> SlowLog {
+        let max_bytes = shares.slow_log as u64;
+        let kept = Kept { entries: VecDeque::new(), limit: 128, bytes: 0, max_bytes, next_id: 0 };
+        SlowLog { threshold_us: AtomicU64::new(10_000), kept: Mutex::new(kept) }
+    }
+
     /// Sets the threshold, `None` for no log, and the number of entries.
     pub(crate) fn configure(&self, threshold_us: Option<u64>, limit: u64) {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX).min(MOST_ENTRIES);
         self.threshold_us.store(threshold_us.unwrap_or(u64::MAX), Ordering::Relaxed);
         let mut kept = self.kept.lock();
         kept.limit = limit;
-        kept.entries.truncate(limit);
+        kept.trim();
     }
 
     /// Whether a command that took this long gets an entry.
@@ -59,17 +79,19 @@ impl SlowLog {
         let name = client.names().name;
         let name = Bytes::copy_from_slice(name.get(..NAME_BYTES).unwrap_or(&name));
         let mut kept = self.kept.lock();
-        let (id, limit) = (kept.next_id, kept.limit);
+        let id = kept.next_id;
         kept.next_id += 1;
-        kept.entries.push_front(Reply::Array(vec![
+        let entry = Reply::Array(vec![
             Reply::count(id),
             Reply::count(clock::since_epoch().as_secs()),
             Reply::count(u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
             Reply::Array(words.into_iter().map(Reply::Bulk).collect()),
             Reply::bulk(client.peer.to_string()),
             Reply::Bulk(name),
-        ]));
-        kept.entries.truncate(limit);
+        ]);
+        kept.bytes += reply_bytes(&entry);
+        kept.entries.push_front(entry);
+        kept.trim();
     }
 
     /// The newest entries.
@@ -84,6 +106,7 @@ impl SlowLog {
 
     /// Removes all entries. Their ids are not used again.
     pub(crate) fn reset(&self) {
-        self.kept.lock().entries.clear();
+        let mut kept = self.kept.lock();
+        (kept.entries, kept.bytes) = (VecDeque::new(), 0);
     }
 }

@@ -151,7 +151,7 @@ fn hello(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         ));
     }
     if let Some(name) = handshake.name {
-        client::rename(cx, name);
+        client::rename(cx, name)?;
     }
     if let Some(protocol) = handshake.protocol {
         cx.session.set_protocol(protocol);

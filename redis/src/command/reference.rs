@@ -331,14 +331,15 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ("watch", "`EXEC` also returns nil after a change of leader, a split or a merge."),
     (
         "eval evalsha eval_ro evalsha_ro",
-        "A script delays only the writes of its Region. After 30 s or 256 MiB it is ended and its \
-         writes are discarded. [Scripts](applications.md#scripts) lists the differences in Lua.",
+        "A script delays only the writes of its Region. At a [limit](applications.md#limits) on \
+         time or memory it is ended and its writes are discarded. \
+         [Scripts](applications.md#scripts) lists the differences in Lua.",
     ),
     ("eval_ro evalsha_ro", "Runs on the leader, even after `READONLY`."),
     (
         "script|load script|flush",
-        "Goes to all reachable stores. Each keeps up to 64 MiB of scripts per namespace, and \
-         evicts the oldest.",
+        "Goes to all reachable stores. Each evicts the oldest scripts when its \
+         [cache is full](applications.md#limits).",
     ),
     ("script|kill", "Also ends a script that has written, and discards its writes."),
     (

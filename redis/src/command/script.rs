@@ -95,7 +95,7 @@ pub fn keys_and_args(args: &Args) -> Result<(&Args, &Args), CommandError> {
 /// leader then needs no cache.
 ///
 /// # Errors
-/// NOSCRIPT, or the number of keys is invalid.
+/// NOSCRIPT, the script is too long, or the number of keys is invalid.
 pub fn resolve(
     scripts: &Scripts,
     namespace: u32,
@@ -104,7 +104,7 @@ pub fn resolve(
     let (is_digest, word) = (takes_digest(statement.command), script_word(statement)?);
     *word = match is_digest {
         true => scripts.get(namespace, word).ok_or_else(missing)?,
-        false => scripts.remember(namespace, word),
+        false => scripts.check_size(word).map(|()| scripts.remember(namespace, word))?,
     };
     Ok(())
 }

@@ -33,7 +33,7 @@ fn multi(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     if cx.session.queue.is_some() {
         return Err(CommandError::custom("ERR MULTI calls can not be nested"));
     }
-    cx.session.queue = Some(Queue::default());
+    cx.session.queue = Some(Queue::new(cx.session.client.budget.reservation()));
     Ok(Reply::Ok)
 }
 

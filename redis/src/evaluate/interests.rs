@@ -12,7 +12,8 @@ use neokv_encoding::key::UserKey;
 use parking_lot::Mutex;
 
 use super::waiter::Waiter;
-use super::watches::{Watch, Watches};
+use super::watches::{self, Watch, Watches};
+use crate::budget::{self, Shares};
 use crate::command::declare::keys::keys;
 use crate::command::{Args, Command};
 use crate::machine::LogCommand;
@@ -24,8 +25,17 @@ pub(super) type Tenure = (u64, u64);
 pub(super) type Place = (u64, u64);
 
 /// See the module.
-#[derive(Default)]
-pub struct Interests(Mutex<HashMap<u64, OfRegion>>);
+pub struct Interests {
+    regions: Mutex<HashMap<u64, OfRegion>>,
+    /// Bytes that the watches of all Regions may take.
+    watch_limit: usize,
+}
+
+impl Default for Interests {
+    fn default() -> Interests {
+        Interests::new(&Shares::default())
+    }
+}
 
 #[derive(Default)]
 struct OfRegion {
@@ -52,9 +62,13 @@ impl OfRegion {
 }
 
 impl Interests {
+    pub(super) fn new(shares: &Shares) -> Interests {
+        Interests { regions: Mutex::default(), watch_limit: shares.watches }
+    }
+
     /// Changes the interests of a Region, if it has any.
     fn change<T>(&self, region: u64, change: impl FnOnce(&mut OfRegion) -> T) -> Option<T> {
-        let mut regions = self.0.lock();
+        let mut regions = self.regions.lock();
         let of = regions.get_mut(&region)?;
         let result = change(of);
         if of.watches.is_empty() && of.queues.is_empty() {
@@ -65,7 +79,7 @@ impl Interests {
 
     fn add(&self, region: u64, tenure: Tenure, add: impl FnOnce(&mut OfRegion)) {
         add(self
-            .0
+            .regions
             .lock()
             .entry(region)
             .or_insert_with(|| OfRegion { tenure, ..OfRegion::default() }));
@@ -79,13 +93,13 @@ impl Interests {
 
     /// Drops everything, as when the databases have changed places.
     pub fn reset(&self) {
-        let all = std::mem::take(&mut *self.0.lock());
+        let all = std::mem::take(&mut *self.regions.lock());
         all.values().flat_map(OfRegion::waiters).for_each(|waiter| waiter.retry());
     }
 
     /// Whether one of the commands names a key that a client watches or waits for.
     pub(super) fn concern(&self, region: u64, commands: &[LogCommand]) -> bool {
-        let regions = self.0.lock();
+        let regions = self.regions.lock();
         let Some(of) = regions.get(&region) else { return false };
         commands.iter().any(|command| match command {
             LogCommand::Client { namespace, command, args } => {
@@ -114,13 +128,30 @@ impl Interests {
         affected.for_each(|waiter| waiter.retry());
     }
 
+    /// Whether one watch of these keys fits the limit of all.
+    pub(crate) fn may_watch(&self, keys: &[Bytes]) -> bool {
+        budget::bytes_of(keys, watches::OVERHEAD) <= self.watch_limit
+    }
+
+    /// Adds a watch. Beyond the limit, the Region with the most loses its oldest.
     pub(super) fn watch(&self, region: u64, tenure: Tenure, token: u64, watch: Watch) {
+        // The node that has forwarded it may have more memory.
+        if !self.may_watch(&watch.keys) {
+            return;
+        }
         self.add(region, tenure, |of| of.watches.insert(token, watch));
+        let mut regions = self.regions.lock();
+        while let total = regions.values().map(|of| of.watches.bytes()).sum::<usize>()
+            && total > self.watch_limit
+            && let Some(largest) = regions.values_mut().max_by_key(|of| of.watches.bytes())
+        {
+            largest.watches.evict(total - self.watch_limit);
+        }
     }
 
     /// Forgets a watch, in whichever Region.
     pub fn unwatch(&self, token: u64) {
-        self.0.lock().retain(|_, of| {
+        self.regions.lock().retain(|_, of| {
             of.watches.remove(token);
             !(of.watches.is_empty() && of.queues.is_empty())
         });
@@ -175,12 +206,13 @@ impl Interests {
                     of.queues.remove(key);
                 }
             }
+            budget::shrink(&mut of.queues);
         });
     }
 
     /// Marks the waiters that would take from a key. The others ask again by themselves.
     pub(super) fn pass_over(&self, region: u64, key: &UserKey) {
-        let regions = self.0.lock();
+        let regions = self.regions.lock();
         let Some(queue) = regions.get(&region).and_then(|of| of.queues.get(&key.key)) else {
             return;
         };
@@ -195,7 +227,7 @@ impl Interests {
         key: &UserKey,
         after: Option<Place>,
     ) -> Option<Arc<Waiter>> {
-        let regions = self.0.lock();
+        let regions = self.regions.lock();
         let queue = regions.get(&region)?.queues.get(&key.key)?;
         let behind = queue.range((after.map_or(Unbounded, Excluded), Unbounded));
         behind.map(|(_, waiter)| waiter).find(|waiter| waiter.namespace == key.namespace).cloned()

@@ -25,6 +25,7 @@ mod watches;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use neokv_raftstore::{Evaluation, EvaluationContext, Evaluator};
 use neokv_resp::Reply;
@@ -34,6 +35,8 @@ pub use self::interests::Interests;
 use self::run::Run;
 pub use self::script::requested_slot;
 pub use self::waiter::{End, Waiter};
+use crate::budget::{Shares, Slots};
+use crate::command::declare::CommandGroup;
 use crate::disk::DiskGuard;
 use crate::identity;
 use crate::keyspace::CursorTable;
@@ -52,6 +55,8 @@ pub struct RedisEvaluator {
     waiters: Mutex<HashMap<u64, Arc<Waiter>>>,
     /// The last id of a waiter or a watch.
     last_id: AtomicU64,
+    /// For evaluations of transactions. Each may use as much memory as an entry in apply.
+    transactions: Slots,
 }
 
 /// A waiter that the evaluator knows, until this is dropped.
@@ -63,11 +68,32 @@ pub struct Registered<'e> {
 impl RedisEvaluator {
     /// An evaluator whose entries keep to these bounds.
     pub fn new(services: Arc<Services>, disk: Arc<DiskGuard>, bounds: Bounds) -> RedisEvaluator {
-        let (interests, waiters) = Default::default();
+        RedisEvaluator::with_shares(services, disk, bounds, &Shares::default(), usize::MAX)
+    }
+
+    /// The same, within these shares. It evaluates the transactions of `at_once` Regions at a time.
+    pub(crate) fn with_shares(
+        services: Arc<Services>,
+        disk: Arc<DiskGuard>,
+        bounds: Bounds,
+        shares: &Shares,
+        at_once: usize,
+    ) -> RedisEvaluator {
+        let (interests, waiters) = (Interests::new(shares), Mutex::default());
+        let transactions = Slots::new(at_once);
         // A token of another store, or of an earlier run, must not be valid here. It fits a reply.
         let last_id = AtomicU64::new(identity::random() >> 2);
         let cursors = CursorTable::new();
-        RedisEvaluator { services, disk, bounds, cursors, interests, waiters, last_id }
+        RedisEvaluator {
+            services,
+            disk,
+            bounds,
+            cursors,
+            interests,
+            waiters,
+            last_id,
+            transactions,
+        }
     }
 
     /// The keys that clients watch or wait for.
@@ -122,6 +148,11 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
     }
 
     fn evaluate(&self, cx: &EvaluationContext, commands: &[LogCommand]) -> Evaluation<Reply> {
+        // Scripts may run for long, so they have slots of their own.
+        let mut calls = commands.iter().flat_map(LogCommand::calls);
+        let needs_slot = commands.iter().any(|it| matches!(it, LogCommand::Transaction(_)))
+            && !calls.any(|(command, _)| command.group == CommandGroup::Scripting);
+        let _slot = needs_slot.then(|| self.transactions.take(Duration::MAX));
         Run::new(self, cx).evaluate(commands)
     }
 }

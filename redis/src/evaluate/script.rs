@@ -99,6 +99,7 @@ impl Run<'_> {
         let services = &*self.evaluator.services;
         let (owner, seed) = (services.databases.owner(*namespace), self.draft.seed());
         let aborted = |abort: Abort| Reply::error(abort.to_string());
+        let _slot = services.scripts.admit(body).map_err(|error| error.reply())?;
         let mut interpreter = services.scripts.take_interpreter(owner).map_err(aborted)?;
         let running = services.scripts.begin(self.region(), owner);
         let mut calls = Calls {

@@ -8,11 +8,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 
-/// Bytes that the watches of one Region may take. Beyond that the oldest are dropped.
-const MOST_BYTES: usize = 64 << 20;
+use crate::budget;
 
-/// Bytes that a watched key takes besides its name, about.
-const OVERHEAD: usize = 256;
+/// Bytes that a watched key takes besides its name, in both tables.
+pub(super) const OVERHEAD: usize = 512;
 
 /// One WATCH command.
 pub(super) struct Watch {
@@ -35,7 +34,7 @@ pub(super) struct Watches {
 
 impl Watch {
     fn bytes(&self) -> usize {
-        self.keys.iter().map(|key| key.len() + OVERHEAD).sum()
+        budget::bytes_of(&self.keys, OVERHEAD)
     }
 }
 
@@ -56,7 +55,17 @@ impl Watches {
             self.by_key.entry(key.clone()).or_default().insert(token);
         }
         self.by_token.insert(token, watch);
-        while self.bytes > MOST_BYTES
+    }
+
+    /// The memory that they take.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Drops the oldest watches, until `bytes` are freed or none is left.
+    pub(super) fn evict(&mut self, bytes: usize) {
+        let target = self.bytes.saturating_sub(bytes);
+        while self.bytes > target
             && let Some(&oldest) = self.by_token.keys().next()
         {
             self.remove(oldest);
@@ -72,6 +81,7 @@ impl Watches {
                 self.by_key.remove(key);
             }
         }
+        budget::shrink(&mut self.by_key);
         Some(watch)
     }
 

@@ -8,18 +8,14 @@
 //! | writes that wait for the log | 5% | 256 MiB |
 //! | recent log entries | 2% | 64 MiB |
 //!
-//! The other 25% are for the program itself, compactions, and the allocator's overhead.
+//! The other 25% are for the program itself, compactions, and the allocator's overhead. What
+//! clients make the node keep comes on top: see [`budget`].
 
+use crate::budget;
 use crate::config::Config;
 use crate::process::memory_limit::memory_limit;
 
 const MIB: usize = 1 << 20;
-
-/// A smaller budget counts as this one.
-const MIN_MEMORY: usize = 128 * MIB;
-
-/// The budget where the memory of the machine is unknown.
-const FALLBACK_MEMORY: u64 = 4 << 30;
 
 /// The effective sizes, in bytes and threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,9 +42,7 @@ impl Resources {
 
     fn for_machine(config: &Config, limit: u64, cores: usize) -> Resources {
         let or = |configured: usize, share: usize| if configured == 0 { share } else { configured };
-        let half = if limit == u64::MAX { FALLBACK_MEMORY } else { limit / 2 };
-        let memory = if config.memory == 0 { half } else { config.memory };
-        let memory = usize::try_from(memory).unwrap_or(usize::MAX).max(MIN_MEMORY);
+        let memory = budget::memory(config, limit);
         let percent = |share: usize| memory / 100 * share;
         let write_buffer = or(config.write_buffer, percent(8).min(128 * MIB)).max(MIB);
         let raft_log = usize::try_from(config.raft_log_bytes).unwrap_or(usize::MAX);

@@ -7,11 +7,13 @@
 //! | the machine | `MemTotal` of `/proc/meminfo` |
 //! | its control group and all above, version 2 | `memory.max` from `/sys/fs/cgroup` + path down to the root |
 //! | the same, version 1 | `memory.limit_in_bytes` below `/sys/fs/cgroup/memory` |
-//! | its address space | `RLIMIT_AS` |
+//! | its address space | 50% of `RLIMIT_AS` |
 //!
 //! A limit that cannot be read does not count.
 
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use rustix::process::{Resource, getrlimit};
 
@@ -24,10 +26,25 @@ const CGROUPS: &str = "/sys/fs/cgroup";
 #[must_use]
 pub fn memory_limit() -> u64 {
     let machine = Some(Memory::of_machine()).filter(|bytes| *bytes > 0);
-    let address_space = getrlimit(Resource::As).current;
+    // Stacks, code and the allocator's unused ranges take address space but little memory.
+    let address_space = getrlimit(Resource::As).current.map(|bytes| bytes / 2);
     let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let group = of_groups(&groups, Path::new(CGROUPS));
     [machine, address_space, group].into_iter().flatten().min().unwrap_or(u64::MAX)
+}
+
+/// Under a limit on address space, executes the program again with an allocator that unmaps what it
+/// frees. By default jemalloc keeps such ranges, and large values then use up the limit while
+/// little memory is in use. It reads its options only before `main`.
+pub(crate) fn restart_to_spare_address_space() {
+    const OPTIONS: &str = "MALLOC_CONF";
+    if getrlimit(Resource::As).current.is_none() || std::env::var_os(OPTIONS).is_some() {
+        return;
+    }
+    let mut args = std::env::args_os();
+    let (Ok(program), Some(name)) = (std::env::current_exe(), args.next()) else { return };
+    let error = Command::new(program).arg0(name).args(args).env(OPTIONS, "retain:false").exec();
+    eprintln!("failed to restart with {OPTIONS}=retain:false; continuing without it: {error}");
 }
 
 /// The least limit of the control groups that `/proc/self/cgroup` lists, in the hierarchy at

@@ -4,6 +4,7 @@
 //! encoded once, and its subscribers share the bytes until their connections send them.
 //! [`crate::peers`] carries it to the other stores.
 
+mod backlog;
 mod inbox;
 mod monitors;
 mod subscriber;
@@ -15,9 +16,11 @@ use bytes::{Buf, Bytes, BytesMut};
 use neokv_resp::{Protocol, Reply};
 use parking_lot::RwLock;
 
+use self::backlog::Backlog;
 pub use self::inbox::Inbox;
 use self::monitors::Monitors;
 pub use self::subscriber::Subscriber;
+use crate::budget::{self, Shares};
 use crate::keyspace::glob::Pattern;
 
 /// What a subscription names.
@@ -56,10 +59,18 @@ pub struct Message {
 }
 
 /// See the module.
-#[derive(Default)]
 pub struct PubSub {
     channels: RwLock<Channels>,
     pub(crate) monitors: Monitors,
+    backlog: Backlog,
+    /// Bytes that the subscriptions of one connection may take.
+    subscription_limit: usize,
+}
+
+impl Default for PubSub {
+    fn default() -> PubSub {
+        PubSub::new(&Shares::default())
+    }
 }
 
 /// A namespace, and a kind of subscription in it.
@@ -70,20 +81,34 @@ type Table = (u32, ChannelKind);
 struct Channels(HashMap<Table, HashMap<Bytes, Channel>>);
 
 struct Channel {
-    pattern: Option<Pattern>,
+    pattern: Option<Box<Pattern>>,
     /// By the ids of their clients.
     inboxes: BTreeMap<u64, Arc<Inbox>>,
 }
 
 impl PubSub {
+    pub(crate) fn new(shares: &Shares) -> PubSub {
+        let (channels, monitors) = Default::default();
+        let backlog = Backlog::new(shares.messages);
+        PubSub { channels, monitors, backlog, subscription_limit: shares.subscriptions }
+    }
+
+    /// Hands a line to the clients that have sent MONITOR, except its sender.
+    pub(crate) fn show_to_monitors(&self, sender: u64, line: Bytes) {
+        self.monitors.show(&self.backlog, sender, line);
+    }
+
     /// Hands a message to its subscribers on this node, and returns their number.
     pub fn deliver(&self, message: &Message) -> u64 {
         self.each_match(message, |kind, name, channel| {
+            // A disconnected subscriber may still have thousands of matching patterns.
+            if channel.inboxes.values().all(|inbox| inbox.client.is_killed()) {
+                return;
+            }
             let mut parts = vec![Reply::bulk(format!("{}message", kind.prefix()))];
             parts.extend((kind == ChannelKind::Pattern).then(|| Reply::Bulk(name.clone())));
             parts.extend([&message.channel, &message.payload].map(|it| Reply::Bulk(it.clone())));
-            let frame = frame(parts, Protocol::default());
-            channel.inboxes.values().for_each(|inbox| inbox.push(frame.clone()));
+            self.backlog.send(frame(parts, Protocol::default()), channel.inboxes.values());
         })
     }
 
@@ -140,7 +165,7 @@ impl Channels {
     fn add(&mut self, table: Table, name: &Bytes, inbox: &Arc<Inbox>) {
         let channel = self.0.entry(table).or_default().entry(name.clone()).or_insert_with(|| {
             let pattern = (table.1 == ChannelKind::Pattern).then(|| Pattern::new(name.clone()));
-            Channel { pattern, inboxes: BTreeMap::new() }
+            Channel { pattern: pattern.map(Box::new), inboxes: BTreeMap::new() }
         });
         channel.inboxes.insert(inbox.client.id, Arc::clone(inbox));
     }
@@ -151,6 +176,7 @@ impl Channels {
         channel.inboxes.remove(&client);
         if channel.inboxes.is_empty() {
             channels.remove(name);
+            budget::shrink(channels);
         }
         if channels.is_empty() {
             self.0.remove(&table);
@@ -160,7 +186,9 @@ impl Channels {
 
 /// A push message as an [`Inbox`] holds it.
 fn frame(parts: Vec<Reply>, protocol: Protocol) -> Bytes {
-    let mut out = BytesMut::new();
+    // Growing would leave up to half of the allocation unused, and uncounted.
+    let text = |part: &Reply| if let Reply::Bulk(text) = part { text.len() } else { 0 };
+    let mut out = BytesMut::with_capacity(parts.iter().map(|part| text(part) + 16).sum());
     Reply::Push(parts).write(protocol, &mut out);
     out.advance(1);
     out.freeze()

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 
 use super::Inbox;
+use super::backlog::Backlog;
 
 /// See the module.
 #[derive(Default)]
@@ -26,10 +27,10 @@ impl Monitors {
 
     /// Hands a status reply to all but the client whose command it shows, which would take the line
     /// for its reply.
-    pub(crate) fn show(&self, sender: u64, line: &Bytes) {
+    pub(super) fn show(&self, backlog: &Backlog, sender: u64, line: Bytes) {
         let inboxes = self.inboxes.read();
         let others = inboxes.iter().filter(|(id, _)| **id != sender);
-        others.for_each(|(_, inbox)| inbox.push(line.clone()));
+        backlog.send(line, others.map(|(_, inbox)| inbox));
     }
 
     /// Adds a client, and confirms that before its first line.

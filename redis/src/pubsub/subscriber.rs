@@ -7,14 +7,12 @@ use bytes::Bytes;
 use neokv_resp::{Protocol, Reply};
 
 use super::{ChannelKind, Inbox, PubSub, frame};
+use crate::budget::Reservation;
 use crate::clients::Client;
 use crate::error::CommandError;
 
-/// Bytes that the subscriptions of one connection may take.
-const MOST_BYTES: usize = 64 << 20;
-
-/// Bytes that a subscription takes besides its name, about.
-const OVERHEAD: usize = 256;
+/// Bytes that a subscription takes besides its name, in the tables of its connection and the node.
+const OVERHEAD: usize = 512;
 
 /// Ends its subscriptions when it is dropped.
 ///
@@ -28,13 +26,15 @@ pub struct Subscriber {
     /// How many of them are channels, patterns and shard channels.
     counts: [u64; 3],
     bytes: usize,
+    memory: Reservation,
 }
 
 impl Subscriber {
     /// A client without subscriptions.
     pub fn new(pubsub: Arc<PubSub>, namespace: u32, client: Arc<Client>) -> Subscriber {
-        let inbox = Arc::new(Inbox::new(client));
-        Subscriber { pubsub, namespace, inbox, names: BTreeSet::new(), counts: [0; 3], bytes: 0 }
+        let (memory, inbox) = (client.budget.reservation(), pubsub.backlog.open(client));
+        let (names, counts, bytes) = Default::default();
+        Subscriber { pubsub, namespace, inbox, names, counts, bytes, memory }
     }
 
     /// The namespace of its channels.
@@ -62,11 +62,15 @@ impl Subscriber {
     /// # Errors
     /// They would take too much memory; none is subscribed.
     pub fn subscribe(&mut self, kind: ChannelKind, names: &[Bytes]) -> Result<(), CommandError> {
-        if self.bytes + names.iter().map(|name| name.len() + OVERHEAD).sum::<usize>() > MOST_BYTES {
-            return Err(CommandError::custom(
-                "ERR the subscriptions of a connection may take at most 64 MiB",
-            ));
+        let bytes = self.bytes + names.iter().map(|name| bytes_of(kind, name)).sum::<usize>();
+        let limit = self.pubsub.subscription_limit;
+        if bytes > limit {
+            return Err(CommandError::custom(format!(
+                "ERR the subscriptions of a connection may take at most {} MiB",
+                limit >> 20
+            )));
         }
+        self.memory.try_resize(bytes)?;
         let pubsub = Arc::clone(&self.pubsub);
         for name in names {
             // An argument shares the connection's read buffer.
@@ -78,6 +82,8 @@ impl Subscriber {
             }
             self.confirm(kind, "subscribe", Reply::Bulk(name), Protocol::default());
         }
+        // Some may have been subscribed already.
+        self.memory.resize(self.bytes);
         Ok(())
     }
 
@@ -97,6 +103,7 @@ impl Subscriber {
             }
             self.confirm(kind, "unsubscribe", Reply::Bulk(name), protocol);
         }
+        self.memory.resize(self.bytes);
     }
 
     fn count(&mut self, kind: ChannelKind, name: &[u8], is_added: bool) {
@@ -106,7 +113,7 @@ impl Subscriber {
             ChannelKind::Pattern => patterns,
             ChannelKind::Shard => shards,
         };
-        let bytes = name.len() + OVERHEAD;
+        let bytes = bytes_of(kind, name);
         (*count, self.bytes) = if is_added {
             (*count + 1, self.bytes + bytes)
         } else {
@@ -119,8 +126,15 @@ impl Subscriber {
         let [channels, patterns, shards] = self.counts;
         let count = if kind == ChannelKind::Shard { shards } else { channels + patterns };
         let what = Reply::bulk(format!("{}{what}", kind.prefix()));
-        self.inbox.push(frame(vec![what, name, Reply::count(count)], protocol));
+        let frame = frame(vec![what, name, Reply::count(count)], protocol);
+        self.pubsub.backlog.send(frame, [&self.inbox]);
     }
+}
+
+/// The bytes that a subscription takes.
+fn bytes_of(kind: ChannelKind, name: &[u8]) -> usize {
+    let parsed = if kind == ChannelKind::Pattern { name.len() / 4 } else { 0 };
+    name.len() + parsed + OVERHEAD
 }
 
 impl Drop for Subscriber {
@@ -133,6 +147,7 @@ impl Drop for Subscriber {
             );
         }
         self.pubsub.monitors.remove(self.inbox.client.id);
+        self.pubsub.backlog.close(self.inbox.client.id);
         self.inbox.client.set_subscriptions([0; 3]);
     }
 }

@@ -52,7 +52,7 @@ impl Exchange {
         if !command.has(Flag::Admin) && self.session.namespace() == OPEN_NAMESPACE {
             let client = &self.link.client;
             let line = monitor_line(self.session.database(), client.peer, &self.args);
-            self.context.services.pubsub.monitors.show(client.id, &line);
+            self.context.services.pubsub.show_to_monitors(client.id, line);
         }
     }
 

@@ -8,9 +8,9 @@
 //! request. The loss of a leader then leaves nothing in doubt for the clients that only waited, at
 //! the price of one more round trip, in which another client may be faster.
 
-use std::mem;
 use std::time::Duration;
 
+use bytes::Bytes;
 use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
 use neokv_raftstore::{Done, ProposeError};
@@ -24,6 +24,7 @@ use super::link::{CloseReason, Interrupt};
 use super::park::{self, Attempt, WaitTerms};
 use super::refusals::{NoRoute, changing};
 use super::routing::{RouteWait, every_region};
+use crate::budget;
 use crate::clients::Unblock;
 use crate::clock;
 use crate::command::declare::keys::keys;
@@ -63,7 +64,13 @@ impl Blocked {
 impl Exchange {
     /// Runs the blocking command in `args`. A timeout of zero is forever.
     pub(super) async fn block(&mut self, call: Call, timeout: Duration) -> Result<(), CloseReason> {
-        let (namespace, args) = (self.keyspace(), mem::take(&mut self.args));
+        let mut memory = self.context.clients.budget.reservation();
+        if let Err(error) = memory.try_resize(budget::bytes_of(&self.args, size_of::<Bytes>())) {
+            self.redirect(call, &error.reply());
+            return Ok(());
+        }
+        let (namespace, args) = (self.keyspace(), budget::detach(&self.args));
+        self.args = Vec::new();
         let mut blocked = Blocked {
             statement: Statement { namespace, command: call.command, args },
             arrived: u64::try_from(clock::since_epoch().as_micros()).unwrap_or(u64::MAX),

@@ -42,8 +42,9 @@ pub async fn serve(context: Arc<Context>, stream: Stream, client: Arc<Client>) {
 async fn turn(pipeline: &mut Pipeline) -> Result<(), CloseReason> {
     pipeline.run_batch().await?;
     let exchange = &mut pipeline.exchange;
-    if exchange.link.has_room() {
-        exchange.deliver_messages();
+    let reads = exchange.link.reads;
+    if exchange.link.has_room() && exchange.has_messages() {
+        Box::pin(exchange.deliver_messages()).await?;
     }
     exchange.link.flush()?;
     exchange.link.check_buffers()?;
@@ -53,6 +54,10 @@ async fn turn(pipeline: &mut Pipeline) -> Result<(), CloseReason> {
     }
     // Other connections get the thread even if this client always sends more.
     tokio::task::coop::consume_budget().await;
+    // Commands may have arrived while messages were sent.
+    if exchange.link.reads != reads {
+        return Ok(());
+    }
     receive(pipeline).await
 }
 

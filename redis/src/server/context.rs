@@ -14,20 +14,25 @@ use neokv_raftstore::Store;
 use neokv_raftstore::transport::Transport;
 use tokio::sync::Semaphore;
 
+use crate::admin::{Admin, SlowLog};
+use crate::budget::{self, Shares};
 use crate::clients::Clients;
 use crate::command::declare::Flag;
 use crate::command::table;
-use crate::config::{Config, EventClasses, ParameterStore, Settings};
+use crate::config::{Config, EventClasses, ParameterStore, Settings, Source};
 use crate::disk::DiskGuard;
 use crate::error::CommandError;
 use crate::evaluate::RedisEvaluator;
 use crate::identity::NodeIdentity;
 use crate::keyspace::CursorTable;
-use crate::machine::{LogCommand, RedisMachine};
+use crate::machine::{Bounds, LogCommand, RedisMachine};
 use crate::notice::{Batch, MalformedNotice, Notice};
 pub use crate::password::Password;
 use crate::peers::Peers;
+use crate::process::memory_limit::memory_limit;
+use crate::pubsub::PubSub;
 use crate::schema::Schema;
+use crate::scripts::Scripts;
 use crate::services::Services;
 use crate::stats::ServerStats;
 use crate::topology::Topology;
@@ -111,12 +116,17 @@ impl Context {
             Some(_) => Password::from_line(&config.requirepass),
             None => Password::new(&config.requirepass),
         });
-        let peers = Peers::new(store.config(), Arc::downgrade(&topology), Arc::clone(&transport));
+        let available = memory_limit();
+        let shares = Shares::of(budget::memory(config, available));
+        let (known, ways) = (Arc::downgrade(&topology), Arc::clone(&transport));
         let services = Arc::new(Services {
             databases: schema.databases(),
             level: store.config().level.clone(),
             cluster_mode: config.cluster_mode,
-            peers,
+            peers: Peers::with_shares(store.config(), known, ways, &shares),
+            scripts: Scripts::new(&shares),
+            pubsub: Arc::new(PubSub::new(&shares)),
+            admin: Admin { slow_log: SlowLog::new(&shares), ..Admin::default() },
             ..Services::default()
         });
         // Loading the options has checked the letters.
@@ -124,8 +134,13 @@ impl Context {
             .events
             .set(EventClasses::parse(&config.notify_keyspace_events).unwrap_or_default());
         let bounds = store.machine().bounds();
-        let evaluator =
-            Arc::new(RedisEvaluator::new(Arc::clone(&services), Arc::clone(&disk), bounds));
+        let evaluator = Arc::new(RedisEvaluator::with_shares(
+            Arc::clone(&services),
+            Arc::clone(&disk),
+            bounds,
+            &shares,
+            2 * store.config().apply_threads.max(1),
+        ));
         store.set_evaluator(Arc::clone(&evaluator) as _);
         Context {
             services,
@@ -139,10 +154,10 @@ impl Context {
             parameters: ParameterStore::default(),
             identity,
             cursors: CursorTable::new(),
-            limits: ServerLimits::from(config),
+            limits: ServerLimits::within(&settings, available, bounds),
             schema,
             cluster_mode: config.cluster_mode,
-            clients: Clients::new(names()),
+            clients: Clients::with_shares(names(), &shares),
             stats: ServerStats::new(names()),
             blocking_reads: Semaphore::new(blocking_reads()),
             buffered: AtomicUsize::new(0),
@@ -169,6 +184,11 @@ impl Context {
             self.disk.check()?;
         }
         self.services.scripts.check_not_busy(region)
+    }
+
+    /// Bytes that one command or transaction may write.
+    pub(super) fn command_bytes(&self) -> u64 {
+        self.store.machine().bounds().command_bytes
     }
 
     /// Does what another store asks for, and returns the answer.
@@ -232,6 +252,26 @@ pub struct ServerLimits {
     pub pipeline_commands: usize,
     /// Bytes of replies that may be held for one connection until those before them are known.
     pub held_replies: u64,
+}
+
+impl ServerLimits {
+    /// The configured limits, lowered to what a process with `available` bytes of memory survives.
+    /// A command or a reply is copied several times on its way, and buffers grow by doubling.
+    fn within(settings: &Settings, available: u64, bounds: Bounds) -> ServerLimits {
+        let mut limits = ServerLimits::from(&settings.config);
+        let eighth = usize::try_from(available / 8).unwrap_or(usize::MAX);
+        // The largest write that apply accepts must still arrive.
+        let write = usize::try_from(bounds.command_bytes).unwrap_or(usize::MAX);
+        let command = (eighth / 2).max(write.saturating_add(1 << 20));
+        limits.parser.max_command = limits.parser.max_command.min(command);
+        let mut set = settings.list.iter().filter(|setting| setting.source != Source::Default);
+        if !set.any(|setting| setting.option.name == "client-output-buffer-limit") {
+            limits.output = limits.output.min(eighth);
+            limits.held_replies = limits.held_replies.min(available / 8);
+            limits.buffered = limits.buffered.min(eighth.saturating_mul(2));
+        }
+        limits
+    }
 }
 
 impl From<&Config> for ServerLimits {

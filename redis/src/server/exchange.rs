@@ -12,7 +12,6 @@ use bytes::Bytes;
 use neokv_raftstore::Caller;
 use neokv_resp::Reply;
 
-use super::Context;
 use super::dispatch::{Call, Refusal};
 use super::immediate::Immediate;
 use super::link::{CloseReason, Link};
@@ -20,6 +19,7 @@ use super::refusals::NoRoute;
 use super::remote::Origin;
 use super::routing::{Access, RouteWait, Router};
 use super::scope::SlotSet;
+use super::{Context, buffers};
 use crate::admin::words::Excerpt;
 use crate::command::CommandResult;
 use crate::command::declare::Scope;
@@ -112,16 +112,31 @@ impl Exchange {
         !grant.is_some_and(|grant| schema.is_current(grant) || schema.renew(grant).is_some())
     }
 
-    /// Moves published messages to the output.
+    /// Whether published messages wait for the client.
     #[inline]
-    pub(super) fn deliver_messages(&mut self) {
-        let Some(inbox) = self.session.inbox() else { return };
-        if !self.is_revoked() {
-            inbox.drain(self.session.protocol, self.link.output.buffer());
-        } else {
+    pub(super) fn has_messages(&self) -> bool {
+        self.session.inbox().is_some_and(|inbox| !inbox.is_empty())
+    }
+
+    /// Sends the published messages that wait now; the last ones may remain in the output. They are
+    /// copied one buffer at a time, as the client takes them: in the inbox they are shared and
+    /// counted. Requests that arrive meanwhile are added to the input.
+    pub(super) async fn deliver_messages(&mut self) -> Result<(), CloseReason> {
+        let Some(inbox) = self.session.inbox() else { return Ok(()) };
+        if self.is_revoked() {
             // Its token was revoked. A subscriber sends no command that could be refused.
             self.session.closing = true;
+            return Ok(());
         }
+        let mut left = inbox.len();
+        while left > 0 {
+            self.link.wait_for_client(buffers::CAPACITY).await?;
+            let out = self.link.output.buffer();
+            let moved = inbox.fill(self.session.protocol, out, (left, buffers::CAPACITY));
+            left -= moved.ok_or(CloseReason::Killed)?;
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(())
     }
 
     /// Takes the replies since the last time out of the quota of the client's namespace, if it has

@@ -151,11 +151,6 @@ impl GatheredWrites {
             || self.in_order.writes.len() >= limits.pipeline_commands
     }
 
-    /// Whether their words take so much memory that a second copy matters.
-    pub fn is_large(&self) -> bool {
-        self.bytes >= 4 << 20
-    }
-
     /// Adds a write.
     pub fn push(&mut self, call: Call, access: Access, statement: Statement) {
         let Statement { namespace, command, args } = statement;

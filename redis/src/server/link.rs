@@ -8,10 +8,10 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures_util::FutureExt;
 use neokv_raftstore::Caller;
-use neokv_resp::Parser;
+use neokv_resp::{Parser, ProtocolError};
 use tokio::io::Interest;
 use tokio::time::Sleep;
 
@@ -24,6 +24,9 @@ use crate::stats::ConnectionStats;
 
 /// Most bytes that are read at once.
 const READ_MAX: usize = 256 << 10;
+
+/// A list of arguments with more slots than this is not used again.
+const KEPT_ARGS: usize = 1024;
 
 /// How long the last replies of a connection that ends may take to be sent.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -76,6 +79,8 @@ pub(super) struct Link {
     pub(super) reads: u64,
     /// Bytes to read at once. It grows while the client fills it.
     chunk: usize,
+    /// Bytes parsed since the input was last replaced. Its allocation may still have them.
+    parsed: usize,
     timer: Option<Pin<Box<Sleep>>>,
     /// The client has closed its side: nothing more will come.
     pub(super) end_of_stream: bool,
@@ -123,6 +128,7 @@ impl Link {
             last_command: usize::MAX,
             reads: 0,
             chunk: buffers::CAPACITY,
+            parsed: 0,
             timer: None,
             end_of_stream: false,
             buffered: 0,
@@ -209,12 +215,21 @@ impl Link {
         self.input.reserve(room);
     }
 
-    /// Lets go of the memory that the input shares with a large command, which is then freed as
-    /// soon as the command is in its log entry.
-    pub(super) fn detach_input(&mut self) {
-        if self.input.len() <= READ_MAX {
-            self.input = BytesMut::from(&self.input[..]);
+    /// Takes the next command out of the input. False if it has not fully arrived.
+    #[inline]
+    pub(super) fn parse(&mut self, args: &mut Vec<Bytes>) -> Result<bool, ProtocolError> {
+        if args.capacity() > KEPT_ARGS {
+            *args = Vec::new();
         }
+        let before = self.input.len();
+        let is_whole = self.parser.parse(&mut self.input, args)?;
+        self.parsed += before - self.input.len();
+        // A large buffer is freed as soon as its commands are in their log entry. Otherwise a few
+        // bytes after them would keep all of it, uncounted.
+        if is_whole && self.parsed > READ_MAX && self.parsed / 8 > self.input.len() {
+            (self.input, self.parsed) = (BytesMut::from(&self.input[..]), 0);
+        }
+        Ok(is_whole)
     }
 
     /// Gives empty buffers back, before a wait.
@@ -222,7 +237,7 @@ impl Link {
         self.output.return_buffer();
         if self.input.is_empty() {
             buffers::give(std::mem::take(&mut self.input));
-            self.chunk = buffers::CAPACITY;
+            (self.chunk, self.parsed) = (buffers::CAPACITY, 0);
         }
     }
 
@@ -316,6 +331,7 @@ impl Link {
                 return Interrupt::Close(reason);
             }
             self.publish();
+            self.return_buffers();
             let unsent = !self.output.is_empty() || self.stream.has_unsent();
             let (socket, client) = (self.stream.socket(), &self.client);
             let mut closed = pin!(socket.ready(CLOSED));

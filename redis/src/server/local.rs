@@ -18,7 +18,12 @@ impl Exchange {
         // The command may change the namespace.
         self.charge_replies();
         let outcome = self.session_outcome(call, true).await?;
-        self.deliver_messages();
+        if self.has_messages() {
+            // SWAPDB must not wait for a subscriber that does not read.
+            self.link.client.end_work();
+            Box::pin(self.deliver_messages()).await?;
+            self.begin_work().await;
+        }
         match outcome {
             // Its replies were in the inbox, in their place among the messages.
             Ok(Reply::Push(parts)) if parts.is_empty() => {

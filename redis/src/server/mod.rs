@@ -33,7 +33,8 @@
 //! Input: what it has really sent, within the parser's limits; until it has authenticated, ten
 //! arguments of 16 KiB. Output: a client that does not read its replies gets nothing more done
 //! ([`pressure`]), and is closed when it goes on sending up to `client-output-buffer-limit`; all
-//! such buffers together have a limit too. Connections beyond `maxclients` are told so and closed.
+//! such buffers together have a limit too. What a connection keeps between commands counts against
+//! a [`budget`](crate::budget). Connections beyond `maxclients` are told so and closed.
 //!
 //! # Map
 //!

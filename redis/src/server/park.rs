@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::Context;
 use super::refusals::write_refused;
+use crate::budget;
 use crate::evaluate::{End, Waiter};
 use crate::machine::{LogCommand, RedisMachine, Statement};
 use crate::scripts::TIME_LIMIT;
@@ -18,6 +19,9 @@ use crate::scripts::TIME_LIMIT;
 /// How often a parked command checks that its Region is still led here, and that it was not passed
 /// over.
 const CHECK: Duration = Duration::from_millis(250);
+
+/// Bytes that the leader needs for a word besides its text, if it is a key with its own queue.
+const WORD_OVERHEAD: usize = 640;
 
 /// How a blocking command waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +60,10 @@ pub(super) async fn attempt<I>(
     terms: &mut WaitTerms,
     interrupt: impl Future<Output = I>,
 ) -> Attempt<I> {
+    let mut memory = context.clients.budget.reservation();
+    if let Err(error) = memory.try_resize(budget::bytes_of(&statement.args, WORD_OVERHEAD)) {
+        return Attempt::Served { reply: error.reply(), waited: false };
+    }
     let until = terms.limit.and_then(|limit| Instant::now().checked_add(limit));
     let WaitTerms { arrived, takes, is_resumed, .. } = *terms;
     let registered =

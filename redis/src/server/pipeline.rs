@@ -64,7 +64,7 @@ impl Pipeline {
             if link.client.is_killed() {
                 return Err(CloseReason::Killed);
             }
-            match link.parser.parse(&mut link.input, args) {
+            match link.parse(args) {
                 Ok(true) => self.run_command().await?,
                 Ok(false) if self.is_settled() => break,
                 // Settling may read more input, while replies wait for the client. So the loop
@@ -94,9 +94,6 @@ impl Pipeline {
     async fn settle(&mut self) -> Result<(), CloseReason> {
         self.answer_waiting().await?;
         if !self.writes.is_empty() {
-            if self.writes.is_large() {
-                self.exchange.link.detach_input();
-            }
             let mut writes = self.writes.take();
             self.exchange.write_all(&mut writes).await?;
             self.writes.reuse(writes);

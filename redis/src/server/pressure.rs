@@ -32,7 +32,7 @@ impl Link {
         if self.output.len() < self.context.limits.high_water {
             return Ok(());
         }
-        self.wait_for_client().await
+        self.wait_for_client(self.context.limits.high_water).await
     }
 
     /// Called between replies that are known already. Above the high water mark it sends what the
@@ -46,13 +46,14 @@ impl Link {
         self.check_buffers()
     }
 
-    /// Sends replies and keeps the requests that arrive, until the client has taken enough.
+    /// Sends replies and keeps the requests that arrive, until fewer than `mark` bytes are unsent.
     #[cold]
-    async fn wait_for_client(&mut self) -> Result<(), CloseReason> {
-        loop {
-            self.send_excess()?;
-            if self.output.len() < self.context.limits.high_water {
-                return Ok(());
+    pub(super) async fn wait_for_client(&mut self, mark: usize) -> Result<(), CloseReason> {
+        while self.output.len() >= mark {
+            self.flush()?;
+            self.check_buffers()?;
+            if self.output.len() < mark {
+                break;
             }
             if self.client.is_closing() {
                 return Err(CloseReason::Killed);
@@ -72,12 +73,13 @@ impl Link {
                 WaitOutcome::Idle => return Err(CloseReason::Idle),
             }
         }
+        Ok(())
     }
 
     /// Brings this connection's share of the common limit up to date, and checks both limits.
     pub(super) fn check_buffers(&mut self) -> Result<(), CloseReason> {
         let limits = &self.context.limits;
-        let mine = self.input.len() + self.output.len();
+        let mine = self.input.len() + self.parser.held() + self.output.len();
         let counted = if mine < limits.high_water { 0 } else { mine };
         if counted == self.buffered {
             return Ok(());

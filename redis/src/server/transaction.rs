@@ -39,8 +39,8 @@ use crate::session::queue::{Queued, Watched};
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
 const NOT_ALLOWED: &str = "ERR Command not allowed inside a transaction";
-const TOO_LONG: &str = "ERR the transaction is too large; split it into smaller transactions";
 const TOO_MANY_WATCHES: &str = "ERR too many WATCH commands; send EXEC or UNWATCH first";
+const TOO_MANY_KEYS: &str = "ERR too many keys to watch; watch fewer keys, or raise --memory";
 
 /// WATCH commands of one connection between two transactions.
 const MOST_WATCHES: usize = 65_536;
@@ -62,13 +62,15 @@ enum Source {
 impl Exchange {
     /// Adds the command in `args` to the open transaction.
     pub(super) fn enqueue(&mut self, call: Call) {
-        let (command, limit) = (call.command, self.context.limits.parser.max_command);
+        let command = call.command;
+        let limit = usize::try_from(self.context.command_bytes()).unwrap_or(usize::MAX);
+        let extra = self.forwarded_script_bytes(command);
         let mut refusal = self.check_queued(command).err();
         let Some(queue) = &mut self.session.queue else { return };
         if refusal.is_none() {
             let queued =
                 Queued { command, position: call.position, args: mem::take(&mut self.args) };
-            refusal = (!queue.push(queued, limit)).then(|| Reply::error(TOO_LONG));
+            refusal = queue.try_push(queued, extra, limit).err().map(|error| error.reply());
         }
         match refusal {
             Some(reply) => {
@@ -80,6 +82,14 @@ impl Exchange {
             }
             None => {}
         }
+    }
+
+    /// The size of the script that a proxy copies into its request for the command in `args`.
+    fn forwarded_script_bytes(&self, command: &Command) -> usize {
+        let is_copied = self.context.proxy && command.name.starts_with("evalsha");
+        let Some(digest) = self.args.get(1).filter(|_| is_copied) else { return 0 };
+        let script = self.context.services.scripts.get(self.session.namespace(), digest);
+        script.map_or(0, |script| script.len())
     }
 
     /// Refuses what cannot be part of a transaction, and redirects as a cluster client expects.
@@ -104,9 +114,10 @@ impl Exchange {
 
     /// Runs EXEC.
     pub(super) async fn exec(&mut self, call: Call) -> Result<(), CloseReason> {
-        let Some(queue) = self.session.queue.take() else {
+        let Some(mut queue) = self.session.queue.take() else {
             return self.run_session(call).await;
         };
+        let _memory = queue.take_memory();
         let Some(queued) = queue.into_commands() else {
             self.session.unwatch();
             self.release_watches();
@@ -201,7 +212,8 @@ impl Exchange {
         replies: Vec<Reply>,
     ) -> Result<Reply, CloseReason> {
         let (mut replies, mut all) = (replies.into_iter(), Vec::with_capacity(sources.len()));
-        let mut limit = ReplyLimit::new(self.context.max_reply_bytes());
+        let mut limit =
+            ReplyLimit::new(self.context.max_reply_bytes().min(self.context.command_bytes()));
         let owner = self.session.namespace();
         for source in sources {
             let (call, reply) = match source {
@@ -240,13 +252,18 @@ impl Exchange {
 
     /// Runs the WATCH in `args`: the leader registers the keys and returns a token.
     pub(super) async fn watch(&mut self, call: Call) -> Result<(), CloseReason> {
+        let fits = self.context.evaluator.interests().may_watch(args::rest(&self.args, 1));
         let refusal = match &self.session.queue {
-            Some(_) => Some("ERR WATCH inside MULTI is not allowed"),
-            None => (self.session.watches.len() >= MOST_WATCHES).then_some(TOO_MANY_WATCHES),
+            Some(_) => Some(Reply::error("ERR WATCH inside MULTI is not allowed")),
+            None if self.session.watches.len() >= MOST_WATCHES => {
+                Some(Reply::error(TOO_MANY_WATCHES))
+            }
+            None if !fits => Some(Reply::error(TOO_MANY_KEYS)),
+            None => self.session.reserve_watch().err().map(|error| error.reply()),
         };
-        if let Some(text) = refusal {
+        if let Some(reply) = refusal {
             note_refused_watch(&mut self.session, &self.args);
-            self.answer(call, Ok(Reply::error(text)));
+            self.answer(call, Ok(reply));
             return Ok(());
         }
         let args = mem::take(&mut self.args);

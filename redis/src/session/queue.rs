@@ -3,14 +3,23 @@
 use bytes::Bytes;
 use neokv_commands::command::Command;
 
-/// Bytes that a queued word takes besides its text, about.
-const OVERHEAD: usize = 64;
+use crate::budget::{self, Reservation};
+use crate::error::CommandError;
+
+/// Bytes that a queued command takes besides its words: in the queue, and in the lists of EXEC.
+const COMMAND_OVERHEAD: usize = 256;
+
+const TOO_LONG: &str = "ERR the transaction is too large; split it into smaller transactions";
 
 /// The commands since MULTI.
 #[derive(Default)]
 pub struct Queue {
     commands: Vec<Queued>,
-    bytes: usize,
+    /// Of the text of all words.
+    text_bytes: usize,
+    /// Of everything else.
+    overhead: usize,
+    memory: Reservation,
     is_aborted: bool,
 }
 
@@ -39,18 +48,48 @@ impl Watched {
 }
 
 impl Queue {
+    /// An empty queue that counts its memory there.
+    pub(crate) fn new(memory: Reservation) -> Queue {
+        Queue { memory, ..Queue::default() }
+    }
+
     /// Whether one of the commands is of this kind.
     pub(crate) fn has(&self, is_wanted: impl Fn(&Command) -> bool) -> bool {
         self.commands.iter().any(|queued| is_wanted(queued.command))
     }
 
-    /// Adds a command. False if the queue would exceed `limit` bytes.
+    /// Adds a command. False if the words would exceed `limit` bytes, or the memory that is left
+    /// for clients.
     pub fn push(&mut self, queued: Queued, limit: usize) -> bool {
-        if !self.is_aborted {
-            self.bytes += queued.args.iter().map(|arg| arg.len() + OVERHEAD).sum::<usize>();
-            self.commands.push(queued);
+        self.try_push(queued, 0, limit).is_ok()
+    }
+
+    /// As [`Queue::push`], for a command that needs `extra` bytes at EXEC. The error is the reply
+    /// that refuses it.
+    pub(crate) fn try_push(
+        &mut self,
+        queued: Queued,
+        extra: usize,
+        limit: usize,
+    ) -> Result<(), CommandError> {
+        if self.is_aborted {
+            return Ok(());
         }
-        self.bytes <= limit
+        let text_bytes = self.text_bytes + budget::bytes_of(&queued.args, 0);
+        let overhead =
+            self.overhead + extra + COMMAND_OVERHEAD + size_of_val(queued.args.as_slice());
+        if text_bytes > limit {
+            return Err(CommandError::custom(TOO_LONG));
+        }
+        self.memory.try_resize(text_bytes + overhead)?;
+        (self.text_bytes, self.overhead) = (text_bytes, overhead);
+        self.commands.push(Queued { args: budget::detach(&queued.args), ..queued });
+        Ok(())
+    }
+
+    /// Takes the reservation, for a caller that keeps the commands after the queue has ended.
+    pub(crate) fn take_memory(&mut self) -> Reservation {
+        std::mem::take(&mut self.memory)
     }
 
     /// A command was refused, so EXEC will run nothing.

@@ -193,6 +193,11 @@ impl Client {
         self.stream.write_all(&out).expect("send");
     }
 
+    /// Sends bytes as they are. False if the server has closed the connection.
+    pub fn send_bytes(&mut self, bytes: &[u8]) -> bool {
+        self.stream.write_all(bytes).is_ok()
+    }
+
     /// The next reply; `None` if the server closed the connection.
     pub fn reply(&mut self) -> Option<Value> {
         loop {

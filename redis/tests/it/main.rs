@@ -11,5 +11,6 @@ mod harness;
 #[path = "../../../tests/tests/it/length.rs"]
 mod length;
 mod machine;
+mod memory;
 mod server;
 mod tls;

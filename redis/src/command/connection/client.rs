@@ -232,14 +232,16 @@ pub(super) fn check_text(text: &[u8], what: &str) -> Result<(), CommandError> {
 
 /// Sets the connection's name; the empty one removes it. The bytes are copied: an argument shares
 /// the read buffer.
-pub(super) fn rename(cx: &mut SessionCx<'_>, name: &Bytes) {
+pub(super) fn rename(cx: &mut SessionCx<'_>, name: &Bytes) -> Result<(), CommandError> {
+    cx.session.reserve_name(|names| &names.name, name)?;
     cx.session.set_name(name);
+    Ok(())
 }
 
 fn set_name(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let name = args::get(args, 2)?;
     check_text(name, "Client names")?;
-    rename(cx, name);
+    rename(cx, name)?;
     Ok(Reply::Ok)
 }
 
@@ -262,13 +264,14 @@ fn no_touch(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 
 fn set_info(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let (option, value) = (args::get(args, 2)?, args::get(args, 3)?);
-    let copy = Bytes::copy_from_slice(value);
     if args::is(option, "lib-name") {
         check_text(value, "lib-name")?;
-        cx.session.client.rename(|names| names.lib_name = copy);
+        cx.session.reserve_name(|names| &names.lib_name, value)?;
+        cx.session.client.rename(|names| names.lib_name = Bytes::copy_from_slice(value));
     } else if args::is(option, "lib-ver") {
         check_text(value, "lib-ver")?;
-        cx.session.client.rename(|names| names.lib_ver = copy);
+        cx.session.reserve_name(|names| &names.lib_ver, value)?;
+        cx.session.client.rename(|names| names.lib_ver = Bytes::copy_from_slice(value));
     } else {
         let option = shown(option);
         return Err(CommandError::custom(format!("ERR Unrecognized option '{option}'")));

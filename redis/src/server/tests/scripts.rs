@@ -149,3 +149,15 @@ async fn a_status_and_an_error_keep_bytes_that_are_not_utf8() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_proxy_counts_the_script_of_each_queued_digest() {
+    let cluster = divided(true, &["--memory=128mb"]).await;
+    let mut client = cluster.client(2).await;
+    let digest = client.ask(&format!("SCRIPT LOAD --{}", "x".repeat(512 << 10))).await;
+    client.check(&[("MULTI", "OK")]).await;
+    let replies = client.pipeline(&vec![format!("EVALSHA {digest} 1 key:0"); 100]).await;
+    assert!(replies[47].as_text().unwrap().starts_with("OOM "), "{:?}", replies[47]);
+    client.check(&[("EXEC", "EXECABORT …")]).await;
+    cluster.stop().await;
+}

@@ -1,0 +1,318 @@
+//! Clients that ask `neokv` to keep more than its memory allows, alone and together.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use bytes::BytesMut;
+use neokv_resp::client::{Value, encode_command};
+use tempfile::TempDir;
+
+use crate::harness::{Client, DEADLINE, Server, text};
+
+const MIB: usize = 1 << 20;
+
+/// The number of threads, and so of stacks, must not depend on the machine.
+const THREADS: [&str; 6] = ["--threads", "2", "--apply-threads", "2", "--background-jobs", "2"];
+
+/// A server with 1 GiB of address space, as after `ulimit -v`.
+fn confined() -> (Server, TempDir) {
+    let (dir, mut command) = (tempfile::tempdir().expect("a directory"), Command::new("prlimit"));
+    command.arg("--as=1073741824").arg(env!("CARGO_BIN_EXE_neokv"));
+    (Server::start_as(command, dir.path(), &THREADS), dir)
+}
+
+/// A server with the smallest `--memory`.
+fn small(options: &[&str]) -> (Server, TempDir) {
+    let dir = tempfile::tempdir().expect("a directory");
+    let options = [&["--memory", "128mb"], &THREADS[..], options].concat();
+    (Server::start(dir.path(), &options), dir)
+}
+
+fn ask(client: &mut Client, words: &[&str]) -> Value {
+    client.send_words(words);
+    client.reply().expect("a reply")
+}
+
+fn is_error(reply: &Value, start: &str) -> bool {
+    matches!(reply, Value::Error(text) if text.starts_with(start))
+}
+
+fn info(client: &mut Client, name: &str) -> usize {
+    let all = client.call("INFO");
+    let value = text(&all).lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    value.expect("the field").parse().expect("a number")
+}
+
+fn until(what: &str, mut is_reached: impl FnMut() -> bool) {
+    let give_up = Instant::now() + DEADLINE;
+    while !is_reached() {
+        assert!(Instant::now() < give_up, "gave up waiting for {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Ordinary work, which no other client may keep from succeeding.
+fn assert_serves(server: &Server) {
+    let mut client = server.connect();
+    client.send(&["WATCH w", "MULTI", "DEL w", "RPUSH w a", "EXEC", "BLPOP w 0"]);
+    let replies: Vec<Value> = (0..6).map(|_| client.reply().expect("a reply")).collect();
+    assert!(replies[4..].iter().all(|it| matches!(it, Value::Array(_))), "{replies:?}");
+}
+
+#[test]
+fn a_transaction_of_300_mib_is_refused_and_one_that_fits_runs() {
+    let (server, _dir) = confined();
+    let (mut client, value) = (server.connect(), "v".repeat(MIB));
+    let mut run = |count: usize| {
+        client.call("MULTI");
+        let queue = |key| ask(&mut client, &["SET", &format!("k{key}"), &value]);
+        let refused = (0..count).map(queue).filter(|it| is_error(it, "ERR the transaction is too"));
+        (refused.count(), client.call("EXEC"), client.call("DBSIZE"))
+    };
+    let (refused, exec, keys) = run(300);
+    assert!(is_error(&exec, "EXECABORT"), "{exec:?}");
+    assert_eq!((refused, keys), (1, Value::Integer(0)));
+    assert_eq!(run(20).2, Value::Integer(20));
+}
+
+#[test]
+fn large_values_do_not_use_up_the_address_space() {
+    let (server, _dir) = confined();
+    let value = "v".repeat(8 * MIB);
+    // A write may be refused, or its connection closed.
+    let write = |key: usize, mut client: Client| {
+        let mut request = BytesMut::new();
+        encode_command(&["SET", &key.to_string(), &value], &mut request);
+        client.send_bytes(&request) && client.reply().is_some_and(|it| it.as_text() == Some("OK"))
+    };
+    for _ in 0..4 {
+        let written = std::thread::scope(|scope| {
+            let clients = (0..40).map(|key| (key, server.connect()));
+            let writers: Vec<_> =
+                clients.map(|(key, client)| scope.spawn(move || write(key, client))).collect();
+            writers.into_iter().filter_map(|it| it.join().expect("a writer").then_some(())).count()
+        });
+        assert!(written > 0);
+    }
+    assert_eq!(text(&server.connect().call("PING")), "PONG");
+}
+
+#[test]
+fn a_pattern_of_30_mib_takes_about_its_own_size() {
+    let (server, _dir) = confined();
+    let (mut client, pattern) = (server.connect(), "p".repeat(30 * MIB));
+    let refusal = ask(&mut client, &["PSUBSCRIBE", &pattern]);
+    assert!(is_error(&refusal, "ERR the subscriptions of a connection may take at most 16 MiB"));
+    let mut subscriber = server.connect();
+    assert!(!is_error(&ask(&mut subscriber, &["PSUBSCRIBE", &pattern[..12 * MIB]]), ""));
+    client.send(&["HSET h f v", "PUBLISH c m"]);
+    assert_eq!([client.reply(), client.reply()], [1, 0].map(|it| Some(Value::Integer(it))));
+    for command in [
+        "KEYS",
+        "SCAN 0 MATCH",
+        "HSCAN h 0 MATCH",
+        "PUBSUB CHANNELS",
+        "CONFIG GET",
+        "COMMAND LIST FILTERBY PATTERN",
+    ] {
+        let words: Vec<&str> = command.split(' ').chain([pattern.as_str()]).collect();
+        assert!(matches!(ask(&mut client, &words), Value::Array(_)), "{command}");
+    }
+}
+
+#[test]
+fn queued_commands_keep_no_read_buffers() {
+    let (server, _dir) = small(&[]);
+    let (mut client, mut other) = (server.connect(), server.connect());
+    let before = info(&mut other, "used_memory");
+    client.call("MULTI");
+    for _ in 0..50_000 {
+        assert_eq!(text(&client.call("INCR n")), "QUEUED");
+    }
+    let taken = info(&mut other, "used_memory").saturating_sub(before);
+    assert!(taken < 20 * MIB, "{} MiB", taken / MIB);
+    client.call("EXEC");
+    assert_eq!(text(&client.call("GET n")), "50000");
+}
+
+#[test]
+fn connections_share_one_budget_and_return_their_parts() {
+    let (server, _dir) = small(&[]);
+    let (mut observer, word) = (server.connect(), "w".repeat(5 * MIB));
+    let holders: [(&str, &[&str]); 5] = [
+        ("MULTI", &["SET", "k", &word]),
+        ("PING", &["SUBSCRIBE", &word]),
+        ("PING", &["CLIENT", "SETNAME", &word]),
+        ("PING", &["CLIENT", "SETINFO", "LIB-VER", &word]),
+        ("PING", &["HELLO", "2", "SETNAME", &word]),
+    ];
+    for (first, words) in holders {
+        let mut clients: Vec<Client> = (0..6).map(|_| server.connect()).collect();
+        let refused = clients.iter_mut().map(|client| {
+            client.call(first);
+            is_error(&ask(client, words), "OOM ")
+        });
+        // Large holders may take 24 of the 32 MiB.
+        let expected = [false, false, false, false, true, true];
+        assert_eq!(refused.collect::<Vec<_>>(), expected, "{}", words[0]);
+        assert_serves(&server);
+        drop(clients);
+        until("the clients' end", || info(&mut observer, "connected_clients") == 1);
+    }
+}
+
+#[test]
+fn blocked_commands_count_their_keys() {
+    let (server, _dir) = small(&[]);
+    let keys: Vec<String> = (0..20_000).map(|key| format!("k{key}")).collect();
+    let line = format!("BLPOP {} 0", keys.join(" "));
+    let (mut first, mut second) = (server.connect(), server.connect());
+    first.send(&[&line]);
+    until("the first to block", || info(&mut second, "blocked_clients") == 1);
+    let brief = format!("{line}.01");
+    assert!(is_error(&second.call(&brief), "OOM "));
+    second.call("RPUSH k7 a");
+    assert!(matches!(first.reply(), Some(Value::Array(_))));
+    assert!(!is_error(&second.call(&brief), ""));
+}
+
+#[test]
+fn the_watches_of_all_regions_share_one_limit() {
+    let (server, _dir) = small(&["--initial-regions", "3"]);
+    let long = |tag: &str, mib: usize| format!("{{{tag}}}{}", "k".repeat(mib * MIB));
+    let commits = |client: &mut Client| {
+        client.call("MULTI");
+        matches!(client.call("EXEC"), Value::Array(_))
+    };
+    let mut clients = [(); 3].map(|()| server.connect());
+    assert!(is_error(&ask(&mut clients[0], &["WATCH", &long("a", 7)]), "ERR too many keys"));
+    assert!(!commits(&mut clients[0]));
+    // One in each Region. Together they exceed 6.4 MiB.
+    for (client, key) in clients.iter_mut().zip([long("a", 0), long("b", 4), long("c", 3)]) {
+        assert_eq!(text(&ask(client, &["WATCH", &key])), "OK");
+    }
+    assert_eq!(clients.each_mut().map(commits), [true, false, true]);
+}
+
+#[test]
+fn the_subscribers_that_are_furthest_behind_are_disconnected() {
+    let (server, _dir) = small(&[]);
+    let subscribe = |channel: &str| {
+        let mut client = server.connect();
+        client.call(&format!("SUBSCRIBE {channel}"));
+        client
+    };
+    let (mut publisher, mut healthy) = (server.connect(), subscribe("0 1 2 3"));
+    (1..4).for_each(|_| drop(healthy.reply()));
+    let _stalled = ["0", "1", "2", "3"].map(subscribe);
+    let message = "m".repeat(MIB);
+    // Each stays below its own limit of 32 MiB.
+    for channel in ["0", "1", "2", "3"].repeat(24) {
+        ask(&mut publisher, &["PUBLISH", channel, &message]);
+        let Some(Value::Array(parts)) = healthy.reply() else { panic!("no message") };
+        assert!(text(&parts[1]) == channel && text(&parts[2]) == message);
+    }
+    until("the end of the stalled", || info(&mut publisher, "pubsub_clients") <= 2);
+}
+
+#[test]
+fn a_message_is_kept_once_for_all_subscribers_and_arrives_whole() {
+    let (server, _dir) = small(&[]);
+    let (mut publisher, message) = (server.connect(), "m".repeat(10 * MIB));
+    let mut subscribers: Vec<Client> = (0..30).map(|_| server.connect()).collect();
+    subscribers.iter_mut().for_each(|client| drop(client.call("SUBSCRIBE c")));
+    let before = info(&mut publisher, "used_memory");
+    assert_eq!(ask(&mut publisher, &["PUBLISH", "c", &message]), Value::Integer(30));
+    // They are served in the middle of the message.
+    for client in subscribers.iter_mut().take(2) {
+        client.send(&["PING"]);
+        let Some(Value::Array(parts)) = client.reply() else { panic!("no message") };
+        assert!(text(&parts[2]) == message);
+        let Some(Value::Array(parts)) = client.reply() else { panic!("no reply") };
+        assert_eq!(text(&parts[0]), "pong");
+    }
+    let taken = info(&mut publisher, "used_memory").saturating_sub(before);
+    assert!(taken < 40 * MIB, "{} MiB", taken / MIB);
+}
+
+#[test]
+fn scripts_and_their_cache_follow_the_memory() {
+    let (server, _dir) = small(&[]);
+    let mut client = server.connect();
+    let mut allocate = |mib: usize| {
+        let script = "local t = {} for i = 1, ARGV[1] do t[i] = ('x'):rep(2^20 - i) end return #t";
+        ask(&mut client, &["EVAL", script, "0", &mib.to_string()])
+    };
+    assert_eq!(allocate(4), Value::Integer(4));
+    assert!(is_error(&allocate(20), "ERR Script exceeded the memory limit"));
+
+    let script = |number: usize, bytes| format!("return {number} --{}", "x".repeat(bytes));
+    let too_long = "ERR Error compiling script (new function): source is longer than 1048576";
+    assert!(is_error(&ask(&mut client, &["EVAL", &script(0, MIB), "0"]), too_long));
+    assert!(is_error(&ask(&mut client, &["SCRIPT", "LOAD", &script(0, MIB)]), too_long));
+    for number in 0..20 {
+        ask(&mut client, &["SCRIPT", "LOAD", &script(number, MIB / 2)]);
+    }
+    assert_eq!(info(&mut client, "number_of_cached_scripts"), 12);
+}
+
+#[test]
+fn only_as_many_scripts_run_as_fit_the_memory() {
+    let (server, _dir) = small(&["--initial-regions", "3"]);
+    let mut clients = ["a", "b"].map(|key| {
+        let mut client = server.connect();
+        client.send_words(&["EVAL", "while true do end", "1", key]);
+        client
+    });
+    let (mut third, brief) = (server.connect(), ["EVAL", "return 1", "1", "c"]);
+    until("a refusal", || is_error(&ask(&mut third, &brief), "OOM the script was not executed"));
+    third.send(&["MULTI", "INCR c", "GET c", "EXEC"]);
+    assert!(matches!((0..4).filter_map(|_| third.reply()).last(), Some(Value::Array(_))));
+    third.call("SCRIPT KILL");
+    assert!(clients.iter_mut().all(|it| is_error(&it.reply().expect("a reply"), "ERR Script")));
+    assert_eq!(ask(&mut third, &brief), Value::Integer(1));
+}
+
+#[test]
+fn the_slow_log_follows_the_memory() {
+    let (server, _dir) = small(&[]);
+    let mut client = server.connect();
+    client.call("CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 10000");
+    let line = format!("EXISTS{}", format!(" {}", "k".repeat(128)).repeat(31));
+    (0..1000).for_each(|_| drop(client.call(&line)));
+    assert!(matches!(client.call("SLOWLOG LEN"), Value::Integer(128..300)));
+}
+
+#[test]
+fn unfinished_commands_of_many_connections_do_not_end_the_server() {
+    let (server, _dir) = confined();
+    let mut request = BytesMut::new();
+    encode_command(&vec!["w".repeat(128 << 10); 192], &mut request);
+    let mut clients: Vec<Client> = (0..48).map(|_| server.connect()).collect();
+    let unfinished = &request[..request.len() - 1];
+    let accepted = clients.iter_mut().map(|it| it.send_bytes(unfinished)).filter(|it| *it).count();
+    assert!((1..48).contains(&accepted), "{accepted}");
+    assert_serves(&server);
+
+    let mut client = server.connect();
+    client.send_bytes(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000000\r\n");
+    assert!(is_error(&client.reply().expect("a refusal"), "ERR Protocol error"));
+}
+
+#[test]
+fn idle_connections_keep_nothing_of_a_large_command() {
+    let (server, _dir) = small(&[]);
+    let mut observer = server.connect();
+    let before = info(&mut observer, "used_memory");
+    let mut request = BytesMut::new();
+    encode_command(&vec!["PING"; 200_000], &mut request);
+    encode_command(&["PING", "", &"w".repeat(8 * MIB)], &mut request);
+    request.extend_from_slice(b"*1\r\n$4\r\nPI");
+    let mut clients: Vec<Client> = (0..8).map(|_| server.connect()).collect();
+    for client in &mut clients {
+        assert!(client.send_bytes(&request));
+        assert!((0..2).all(|_| is_error(&client.reply().expect("a reply"), "ERR wrong number")));
+    }
+    let taken = info(&mut observer, "used_memory").saturating_sub(before);
+    assert!(taken < 16 * MIB, "{} MiB", taken / MIB);
+}
