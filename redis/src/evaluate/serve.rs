@@ -99,16 +99,17 @@ impl Run<'_> {
         }
     }
 
-    /// Runs the command of a parked waiter on one of its keys, and claims the waiter if it finds
-    /// something. Its other keys may have the wrong type by now, or earlier waiters.
+    /// Runs the command of a parked waiter whose turn it is on `key`, and claims the waiter if it
+    /// finds something.
     fn serve(&mut self, waiter: &Arc<Waiter>, key: &UserKey) -> bool {
         let mut state = waiter.lock();
         if !matches!(state.phase, Phase::Parked) {
             return false;
         }
-        let Some(statement) = statement(waiter, &state.args, |other| *other == key.key) else {
-            return false;
+        let is_usable = |other: &Bytes| {
+            *other == key.key || !self.is_ignored(waiter, other) && !self.overtakes(waiter, other)
         };
+        let Some(statement) = statement(waiter, &state.args, is_usable) else { return false };
         let end = if self.draft.is_full() {
             End::Retry
         } else {
@@ -135,6 +136,13 @@ impl Run<'_> {
         let header = self.draft.view(waiter.namespace).header(key).ok().flatten();
         let wanted = waiter.command.blocks.map(|blocks| blocks.waits_for);
         !is_consumer(waiter) && header.is_some_and(|(kind, _)| Some(kind) != wanted)
+    }
+
+    /// Whether a waiter would take from a key what an earlier one waits for.
+    fn overtakes(&self, waiter: &Waiter, key: &Bytes) -> bool {
+        let key = UserKey::new(waiter.namespace, key.clone());
+        let first = self.evaluator.interests.next_waiter(self.region(), &key, None);
+        waiter.command.is_write() && first.is_some_and(|first| first.id != waiter.id)
     }
 
     /// A key that cannot be read has nothing; the command that changed it has reported that.

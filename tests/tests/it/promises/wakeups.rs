@@ -72,7 +72,6 @@ const WAITS: &[(&str, &str, &str)] = &[
     ("BRPOPLPUSH a b 0", "SET b x; RPUSH a x", WRONGTYPE),
     ("XREAD BLOCK 0 STREAMS a b 5 0", "SET a x; XADD b 1 f v", r#"[["b" [["1-0" ["f" "v"]]]]]"#),
     ("XREAD BLOCK 0 STREAMS s b $ $", "SET s x; XADD b 1 f v", r#"[["b" [["1-0" ["f" "v"]]]]]"#),
-    ("BLPOP a b 0", "MULTI; RPUSH b x; RPUSH a y; EXEC", r#"["b" "x"]"#),
     (CONSUMER, "XADD s 2 f v", r#"[["s" [["2-0" ["f" "v"]]]]]"#),
 ];
 
@@ -133,6 +132,17 @@ fn a_waiter_is_served_from_the_key_that_became_ready() {
             assert_eq!(reply_after(&server, blocking, lines), *expected, "{blocking}; {lines}");
         }
     }
+}
+
+/// As in later versions of Redis. Version 7.0 looks only at the key that was written first.
+#[test]
+fn a_waiter_sees_all_keys_that_a_transaction_has_fed() {
+    let server = neokv(&[]);
+    let reply = reply_after(&server, "BLPOP a b 0", "MULTI; RPUSH b x; RPUSH a y; EXEC");
+    assert_eq!(reply, r#"["a" "y"]"#);
+    let (read, adds) = ("XREAD BLOCK 0 STREAMS a b $ $", "MULTI; XADD b 1 f v; XADD a 2 f v; EXEC");
+    let both = r#"[["a" [["2-0" ["f" "v"]]]] ["b" [["1-0" ["f" "v"]]]]]"#;
+    assert_eq!(reply_after(&server, read, adds), both);
 }
 
 /// Redis 7.0 has other texts for these errors than later versions, whose codes are used here.
