@@ -120,7 +120,12 @@ impl Budget {
 
     /// Whether memory that could not be refused has taken it over its limit.
     pub(crate) fn is_exceeded(&self) -> bool {
-        self.used.load(Ordering::Relaxed) > self.limit
+        self.excess() > 0
+    }
+
+    /// By how many bytes it is over its limit.
+    pub(crate) fn excess(&self) -> usize {
+        self.used.load(Ordering::Relaxed).saturating_sub(self.limit)
     }
 
     /// A reservation of no bytes.

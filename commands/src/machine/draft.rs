@@ -134,10 +134,11 @@ impl<'e> Draft<'e> {
         self.exempt = self.usage();
     }
 
-    /// Lets the current request log this many more bytes, because the client has sent them. Apply
-    /// does not count the commands of a transaction either, only their rows and replies.
+    /// Lets the current request log this write on top of its limit, because the client has sent it.
+    /// Apply does not count the commands of a transaction either, only their rows and replies.
     #[doc(hidden)]
-    pub fn exempt_from_log(&mut self, bytes: u64) {
+    pub fn exempt_from_log(&mut self, write: &Statement) {
+        let bytes = request::weight(&write.args) as u64;
         self.exempt.logged = self.exempt.logged.saturating_add(bytes);
     }
 

@@ -181,7 +181,7 @@ impl LogCommand {
 }
 
 /// Roughly the bytes that these words take in the log and in memory.
-fn weight(args: &[Bytes]) -> usize {
+pub(super) fn weight(args: &[Bytes]) -> usize {
     args.iter().fold(16, |sum, arg| sum + arg.len() + 16)
 }
 

@@ -111,7 +111,11 @@ impl<'e> Run<'e> {
                 Ok(Reply::count(purged.len() as u64))
             }
             LogCommand::Transaction(transaction) => {
-                self.draft.exempt_from_log(command.weight() as u64);
+                // Not the scripts: EVALSHA stands for a source that the client has not sent.
+                let statements = transaction.statements.iter();
+                let writes =
+                    statements.filter(|it| matches!(it.command.handler, Handler::Write(_)));
+                writes.for_each(|statement| self.draft.exempt_from_log(statement));
                 self.transaction(transaction)
             }
             LogCommand::Blocking { waiter, .. } => self.block(*waiter),

@@ -70,7 +70,10 @@ impl Backlog {
         let sizes = inboxes.values().map(|inbox| (inbox.bytes(), inbox));
         let mut behind: Vec<_> = sizes.filter(|(bytes, _)| *bytes > least).collect();
         behind.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
-        for (_, inbox) in behind.into_iter().take_while(|_| self.budget.is_exceeded()) {
+        // One message may be larger than the whole limit, or nobody could ever receive it.
+        let sending = behind.iter().map(|(_, inbox)| inbox.first_len() + OVERHEAD);
+        let spare = sending.max().filter(|bytes| *bytes > self.budget.limit()).unwrap_or(0);
+        for (_, inbox) in behind.into_iter().take_while(|_| self.budget.excess() > spare) {
             inbox.overflow("the unsent messages of all subscribers exceed 10% of --memory");
         }
     }

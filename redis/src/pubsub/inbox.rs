@@ -58,6 +58,11 @@ impl Inbox {
         self.waiting.lock().bytes
     }
 
+    /// The length of the message that is sent next.
+    pub(super) fn first_len(&self) -> usize {
+        self.waiting.lock().frames.front().map_or(0, Bytes::len)
+    }
+
     /// Adds a frame, or disconnects a subscriber that has fallen too far behind.
     pub(super) fn push(&self, frame: Bytes) {
         let mut waiting = self.waiting.lock();

@@ -236,6 +236,31 @@ fn a_message_is_kept_once_for_all_subscribers_and_arrives_whole() {
 }
 
 #[test]
+fn a_message_larger_than_the_limit_of_all_messages_arrives() {
+    let (server, _dir) = small(&[]);
+    let (mut subscriber, message) = (server.connect(), "m".repeat(20 * MIB));
+    subscriber.call("SUBSCRIBE c");
+    assert_eq!(ask(&mut server.connect(), &["PUBLISH", "c", &message]), Value::Integer(1));
+    let Some(Value::Array(parts)) = subscriber.reply() else { panic!("no message") };
+    assert!(text(&parts[2]) == message);
+}
+
+#[test]
+fn the_source_behind_a_digest_does_not_enlarge_a_transaction() {
+    let (server, _dir) = confined();
+    let mut client = server.connect();
+    let writes = "local v = ('x'):rep(8000) for i = 1, 100 do redis.call('set', KEYS[1], v) end";
+    let script = format!("{writes} --{}", "x".repeat(900_000));
+    let digest = ask(&mut client, &["SCRIPT", "LOAD", &script]);
+    client.call("MULTI");
+    (0..200).for_each(|_| drop(ask(&mut client, &["EVALSHA", text(&digest), "1", "k"])));
+    let Value::Array(replies) = client.call("EXEC") else { return assert_serves(&server) };
+    let written = replies.iter().filter(|reply| !reply.is_error()).count();
+    assert!(written < 50, "{written} scripts have written 800 kB each");
+    assert_serves(&server);
+}
+
+#[test]
 fn scripts_and_their_cache_follow_the_memory() {
     let (server, _dir) = small(&[]);
     let mut client = server.connect();

@@ -166,22 +166,33 @@ async fn in_cluster_mode_a_transaction_has_one_slot_and_is_redirected() {
 /// With this much memory, one command may write less than 40 MiB.
 const SMALL: &[&str] = &["--memory", "512mb"];
 
+/// Commits while nobody watches `k`, while a client does in another database, and in this one.
+async fn commit_with_each_watch(port: u16, lines: &[String], bit_count: &str) {
+    let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
+    for watch in [&["UNWATCH"][..], &["SELECT 1", "WATCH k"], &["SELECT 0", "WATCH k"]] {
+        client.ask("DEL k").await;
+        other.pipeline(watch).await;
+        client.check(&[("MULTI", "OK")]).await;
+        client.pipeline(lines).await;
+        client.check(&[("EXEC", "[…"), ("BITCOUNT k", bit_count)]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_longest_queue_commits_whether_it_is_watched_or_not() {
+    let (node, port, _dir) = standalone(1, &["--memory", "128mb"]).await;
+    // Its arguments are just under 16 MiB, and its log entry is over that.
+    let values = vec![format!("SET k {}", "x".repeat(16_000)); 1048];
+    commit_with_each_watch(port, &values, "64000").await;
+    node.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_row_that_is_written_again_counts_once_whether_it_is_watched_or_not() {
     let (node, port, _dir) = standalone(1, SMALL).await;
-    let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
     let bits: Vec<_> = (0..3000).map(|bit| format!("SETBIT k {} 1", 125_000 + bit)).collect();
-    let values = vec![format!("SET k {}", "x".repeat(16_000)); 3000];
-    for (lines, bit_count) in [(bits, "3000"), (values, "64000")] {
-        // Nobody watches, then somebody does in another database, then in this one.
-        for watch in [&["UNWATCH"][..], &["SELECT 1", "WATCH k"], &["SELECT 0", "WATCH k"]] {
-            client.ask("DEL k").await;
-            other.pipeline(watch).await;
-            client.check(&[("MULTI", "OK")]).await;
-            client.pipeline(&lines).await;
-            client.check(&[("EXEC", "[…"), ("BITCOUNT k", bit_count)]).await;
-        }
-    }
+    commit_with_each_watch(port, &bits, "3000").await;
+    let mut client = Client::connect(port).await;
     let script = r#"EVAL "for i = 1, 3000 do redis.call('setbit', 's', 125000 + i, 1) end" 0"#;
     client.check(&[(script, "nil"), ("BITCOUNT s", "3000")]).await;
     node.stop().await;
