@@ -68,6 +68,15 @@ impl Api {
     }
 }
 
+/// A line without the fields of a tuple struct if all are private: their form is free to change.
+pub fn without_private_fields(line: &str) -> String {
+    let fields = line.split_once("(_").filter(|(before, _)| before.contains("pub struct "));
+    let parts = fields.and_then(|(before, rest)| {
+        Some((before, rest.trim_start_matches(", _").strip_prefix(')')?))
+    });
+    parts.map_or_else(|| line.to_owned(), |(before, after)| format!("{before}{after}"))
+}
+
 /// An item under its public path. The types that it mentions lose their modules: rustdoc names the
 /// module that defines a type, which may be private and free to change.
 fn line(tokens: &[&Token], is_impl: bool) -> String {

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use self::api::Api;
+use self::api::{Api, without_private_fields};
 
 const CRATES: [&str; 14] = [
     "neoctl",
@@ -42,7 +42,8 @@ const NEW_CRATE: &str = "neokv_commands::";
 fn released_rust_items_still_exist() {
     let (all, documented) = (workspace("--document-hidden-items"), workspace(""));
     let moved = as_before_the_move(&all.items);
-    let is_kept = |line: &str| all.items.contains(line) || moved.contains(line);
+    let items: BTreeSet<_> = all.items.union(&moved).map(|it| without_private_fields(it)).collect();
+    let is_kept = |line: &str| items.contains(&without_private_fields(line));
     promised::check("rust-api.txt", documented.items.clone(), |_, line| is_kept(line));
     let is_kept = |line: &str| members::is_kept(&all.members, line);
     promised::check("rust-members.txt", documented.members.clone(), |_, line| is_kept(line));

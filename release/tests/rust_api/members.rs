@@ -83,11 +83,12 @@ fn names<'a>(items: impl Iterator<Item = &'a Value>) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
     use std::path::Path;
     use std::process::Command;
 
     use super::is_kept;
-    use crate::api::Api;
+    use crate::api::{Api, without_private_fields};
 
     fn api(source: &str, flags: &[&str]) -> Api {
         let dir = tempfile::tempdir().unwrap();
@@ -105,7 +106,8 @@ mod tests {
 
     fn is_compatible(released: &str, current: &str) -> bool {
         let (released, current) = (api(released, &[]), api(current, &["--document-hidden-items"]));
-        released.items.is_subset(&current.items)
+        let items = |api: &Api| api.items.iter().map(|it| without_private_fields(it)).collect();
+        BTreeSet::is_subset(&items(&released), &items(&current))
             && released.members.iter().all(|line| is_kept(&current.members, line))
     }
 
@@ -119,6 +121,7 @@ mod tests {
             ("pub struct S { pub x: u8 }", "pub struct S { pub x: u8, pub y: u8 }"),
             ("pub struct S { pub x: u8 }", "pub struct S { pub x: u8, y: u8 }"),
             ("pub struct S;", "pub struct S { x: u8 }"),
+            ("pub struct S;", "pub struct S(u8);"),
             ("pub struct S(pub u8);", "pub struct S(pub u8, u8);"),
             ("pub trait T { fn f(&self); }", "pub trait T { fn f(&self); fn g(&self); }"),
             ("pub trait T: Sized {}", "pub trait T: Sized { type Output; }"),
@@ -139,6 +142,7 @@ mod tests {
         for (released, current) in [
             ("#[non_exhaustive] pub enum E { A }", "#[non_exhaustive] pub enum E { A, B }"),
             ("pub struct S { x: u8 }", "pub struct S { x: u8, pub y: u8 }"),
+            ("pub struct S(u8, u8);", "pub struct S { x: u8 }"),
             ("pub struct S { pub x: u8, pub y: u8 }", "pub struct S { pub y: u8, pub x: u8 }"),
             ("pub trait T { fn f(&self); }", "pub trait T { fn f(&self) {} fn g(&self) {} }"),
             ("pub mod m { pub enum E { A } }", "#[doc(hidden)] pub mod m { pub enum E { A } }"),
