@@ -138,6 +138,8 @@ pub use fetch::RowKeys;
 pub use health::Health;
 pub use options::{DamagedLog, Options};
 pub use orphans::{OrphanGuard, OrphanStats};
+#[doc(hidden)]
+pub use overlay::Unapplied;
 pub use overlay::{Overlay, Savepoint};
 pub use prefetch::Prefetcher;
 pub use range::{Direction, KeyRange};

@@ -5,6 +5,9 @@
 //!
 //! A replaced value is kept only while a savepoint may need it, so writing a row again and again
 //! costs its size once for each savepoint that is still in use.
+//!
+//! The writes can be taken out ([`Unapplied`]) and put over a later snapshot, so that the next
+//! script sees them before they are applied.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -32,8 +35,38 @@ pub struct Overlay<'a> {
     /// The first write of each row after each savepoint, in order.
     undo: Vec<Undo>,
     now: Savepoint,
+    /// Rows with a lower serial were written by earlier overlays.
+    first_serial: usize,
     /// The serial of the latest savepoint. Atomic, because taking one only borrows the overlay.
     saved: AtomicUsize,
+}
+
+/// The rows that a series of overlays has written.
+#[doc(hidden)]
+#[derive(Default)]
+pub struct Unapplied {
+    families: BTreeMap<Family, Rows>,
+    serial: usize,
+}
+
+impl Unapplied {
+    /// The number of writes so far, forgotten ones included.
+    #[must_use]
+    pub fn writes(&self) -> usize {
+        self.serial
+    }
+
+    /// Drops the first `writes` writes, because the next snapshot has them.
+    pub fn forget(&mut self, writes: usize) {
+        self.families.values_mut().for_each(|rows| rows.retain(|_, row| row.serial >= writes));
+    }
+
+    /// Bytes of memory that the rows take, about.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let rows = self.families.values().flatten();
+        rows.map(|(key, row)| WRITE + key.len() + row.value.as_ref().map_or(0, Vec::len)).sum()
+    }
 }
 
 struct Undo {
@@ -58,8 +91,22 @@ impl<'a> Overlay<'a> {
     /// An overlay without writes.
     #[must_use]
     pub fn new(base: Snapshot<'a>) -> Overlay<'a> {
-        let (families, undo, now, saved) = Default::default();
-        Overlay { base, families, undo, now, saved }
+        Overlay::after(base, Unapplied::default())
+    }
+
+    /// An overlay that also shows the writes of earlier ones. `base` may have any prefix of them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn after(base: Snapshot<'a>, Unapplied { families, serial }: Unapplied) -> Overlay<'a> {
+        let (now, saved) = (Savepoint { serial, ..Savepoint::default() }, AtomicUsize::new(serial));
+        Overlay { base, families, undo: Vec::new(), now, first_serial: serial, saved }
+    }
+
+    /// Its writes, and those of earlier overlays.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn into_unapplied(self) -> Unapplied {
+        Unapplied { families: self.families, serial: self.now.serial }
     }
 
     /// Sets a row; `None` deletes it.
@@ -69,10 +116,11 @@ impl<'a> Overlay<'a> {
         let row = WrittenRow { value, serial };
         let bytes = length(&row);
         let before = self.families.entry(family).or_default().insert(key.to_vec(), row);
+        let counted = before.as_ref().filter(|row| row.serial >= self.first_serial);
         self.now = Savepoint {
             serial: serial + 1,
             written: written + WRITE + key.len() + bytes,
-            metered: meter_write(metered, key.len(), bytes, before.as_ref().map(length)),
+            metered: meter_write(metered, key.len(), bytes, counted.map(length)),
         };
         if is_needed(before.as_ref(), *self.saved.get_mut()) {
             self.undo.push(Undo { family, key: key.to_vec(), serial, before });
@@ -249,6 +297,54 @@ mod tests {
                         |read: &dyn Read| read.get(FAMILY, &[key]).unwrap().map(|it| it.to_vec());
                     assert_eq!(get(&overlay), get(&batch), "seed {seed}");
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn overlays_in_a_row_read_like_one_whichever_prefix_is_applied() {
+        for seed in 0..20 {
+            let dir = tempfile::tempdir().unwrap();
+            let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+            let mut random = fastrand::Rng::with_seed(seed);
+            let (mut rows, mut model) = (Unapplied::default(), BTreeMap::new());
+            let mut in_flight = std::collections::VecDeque::new();
+            for step in 0..50 {
+                let mut overlay = Overlay::after(engine.snapshot(), rows);
+                let (mut fresh, mut writes) = (Overlay::new(engine.snapshot()), Vec::new());
+                let undone = overlay.savepoint();
+                overlay.write(FAMILY, &[random.u8(1..22)], None);
+                overlay.rollback(undone);
+                for _ in 0..random.u8(..4) {
+                    let (key, value) = (vec![random.u8(1..22)], random.bool().then(|| vec![step]));
+                    overlay.write(FAMILY, &key, value.clone());
+                    fresh.write(FAMILY, &key, value.clone());
+                    match value.clone() {
+                        Some(value) => model.insert(key.clone(), value),
+                        None => model.remove(&key),
+                    };
+                    writes.push((key, value));
+                }
+                assert_eq!(overlay.metered(), fresh.metered(), "seed {seed}");
+                check_walk(&overlay, &model, &mut random);
+                rows = overlay.into_unapplied();
+                in_flight.push_back((writes, rows.writes()));
+                while random.bool()
+                    && let Some((writes, count)) = in_flight.pop_front()
+                {
+                    let mut batch = engine.batch();
+                    for (key, value) in writes {
+                        match value {
+                            Some(value) => batch.put(FAMILY, key, value),
+                            None => batch.delete(FAMILY, key),
+                        }
+                    }
+                    engine.write(batch, Durability::Buffered).unwrap();
+                    if in_flight.is_empty() || random.bool() {
+                        rows.forget(count);
+                    }
+                }
+                assert!(!in_flight.is_empty() || rows.bytes() == 0, "seed {seed}");
             }
         }
     }

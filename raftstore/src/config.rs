@@ -92,8 +92,8 @@ pub struct Config {
     pub entry_bytes: usize,
     /// Commands in one entry.
     pub entry_commands: usize,
-    /// Entries of one Region between here and the end of apply. 1 would leave the log idle while an
-    /// entry is applied; more than a few only makes entries smaller.
+    /// Entries of one Region that may wait for apply, and full entries that may be in flight. Small
+    /// ones count by their bytes, so that they need not wait for distant followers.
     pub window: usize,
     /// Bytes that are worth an entry of their own, however busy the log is: every entry costs a
     /// share of an fsync, and few clients are served better by one entry of all than by two of
@@ -136,8 +136,8 @@ pub struct Config {
     /// How long a follower may have to wait for what no client waits for: the news that entries are
     /// committed, and entries for which others make the majority. Zero: everything is sent at once.
     pub follower_pause: Duration,
-    /// The Regions of a store propose their entries together, in rounds. How long the next round
-    /// waits for an entry of the last one. Zero: each Region proposes when it can.
+    /// The Regions of a store propose their entries together, in rounds. The longest time
+    /// for which a round gathers, however busy the stores are. Zero: each Region proposes when it can.
     pub round_timeout: Duration,
     /// Interval of a leader's heartbeats.
     pub heartbeat: Duration,

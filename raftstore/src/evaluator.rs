@@ -12,12 +12,19 @@
 //! The payload carries [`EvaluationContext::clock`]. Apply compares it with the Region's clock,
 //! which every entry moves: if they are equal, so are the states. If nothing was written, a
 //! ReadIndex round replaces the entry.
+//!
+//! # Evaluated entries overlap
+//!
+//! An evaluator that can tell the state after its entry skips step 1 for the next one. That is
+//! evaluated on the applied state plus the rows of the entries in flight, and carries the clock
+//! that they will leave. If one of them has no effect, the clock stays behind, and apply rejects
+//! all that were built on it. Replies are released in the order of the evaluations.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::region::Descriptor;
-use neokv_engine::Engine;
+use neokv_engine::{Engine, Unapplied};
 
 use crate::machine::{Outcome, Stamp, StateMachine};
 
@@ -29,6 +36,31 @@ pub trait Evaluator<M: StateMachine>: Send + Sync + 'static {
 
     /// Runs the commands against the engine's state, without changing it.
     fn evaluate(&self, cx: &EvaluationContext, commands: &[M::Command]) -> Evaluation<M::Reply>;
+
+    /// Like [`evaluate`](Self::evaluate), with the rows of the entries in flight over the engine's
+    /// state. `cx.clock` is the clock after those entries.
+    ///
+    /// Without a projection the next evaluation waits until this entry is applied, and `earlier` is
+    /// empty then. An evaluator that returns one may also get commands that do not need it, except
+    /// those that must be [alone](StateMachine::alone).
+    #[doc(hidden)]
+    fn evaluate_after(
+        &self,
+        cx: &EvaluationContext,
+        _earlier: Unapplied,
+        commands: &[M::Command],
+    ) -> (Evaluation<M::Reply>, Option<Projection>) {
+        (self.evaluate(cx, commands), None)
+    }
+}
+
+/// The state of a Region once the entries in flight are applied.
+#[doc(hidden)]
+pub struct Projection {
+    /// The Region's clock.
+    pub clock: u64,
+    /// The rows that they write.
+    pub rows: Unapplied,
 }
 
 /// Where commands are evaluated.

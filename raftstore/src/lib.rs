@@ -138,6 +138,8 @@ pub use clock::Clock;
 pub use config::{Config, Execution, FatalError, FatalHook, SyncMode};
 pub use deprecated::*;
 pub use error::{Action, ProposeError, ReadError, StoreError};
+#[doc(hidden)]
+pub use evaluator::Projection;
 pub use evaluator::{Evaluation, EvaluationContext, Evaluator};
 pub use level::ActiveLevel;
 pub use machine::{ApplyContext, ApplyError, Leadership, Outcome, Stamp, StateMachine};

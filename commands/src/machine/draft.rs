@@ -9,8 +9,10 @@ use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::{Cursor, Direction, EngineError, KeyRange, Overlay, Read, Savepoint, Slice};
-use neokv_raftstore::{EvaluationContext, SplitMix64};
+use neokv_engine::{
+    Cursor, Direction, EngineError, KeyRange, Overlay, Read, Savepoint, Slice, Unapplied,
+};
+use neokv_raftstore::{EvaluationContext, Projection, SplitMix64};
 use neokv_resp::Reply;
 
 use super::request::{self, Head};
@@ -81,9 +83,20 @@ struct Scratch<'e> {
 impl<'e> Draft<'e> {
     /// An entry without commands.
     pub fn new(cx: &'e EvaluationContext, bounds: Bounds, cursors: &'e CursorTable) -> Draft<'e> {
+        Draft::after(cx, Unapplied::default(), bounds, cursors)
+    }
+
+    /// The same, behind entries in flight that write these rows.
+    #[doc(hidden)]
+    pub fn after(
+        cx: &'e EvaluationContext,
+        earlier: Unapplied,
+        bounds: Bounds,
+        cursors: &'e CursorTable,
+    ) -> Draft<'e> {
         Draft {
             scratch: Scratch {
-                overlay: Overlay::new(cx.engine.snapshot()),
+                overlay: Overlay::after(cx.engine.snapshot(), earlier),
                 changes: Vec::new(),
                 earlier: 0,
                 signals: Vec::new(),
@@ -260,7 +273,20 @@ impl<'e> Draft<'e> {
 
     /// The payload of the entry; `None` if nothing was written.
     pub fn finish(self) -> Option<Bytes> {
-        (!self.logged.is_empty()).then(|| request::encode(&self.head, &self.logged))
+        self.project().0
+    }
+
+    /// The payload, and the rows and clock that apply will leave, if those are known.
+    #[doc(hidden)]
+    pub fn project(self) -> (Option<Bytes>, Option<Projection>) {
+        // Near its limit a bulk removal deletes row by row, where apply, which has no limit, may
+        // rewrite the collection (`Tx::survivors`). That takes a third of the limit or more.
+        let is_exact = self.usage().above(Usage::default()) < self.head.bounds.command_bytes / 4;
+        let Draft { head, logged, scratch, .. } = self;
+        let payload = (!logged.is_empty()).then(|| request::encode(&head, &logged));
+        let unchanged = head.evaluated_at.filter(|_| logged.is_empty());
+        let clock = unchanged.unwrap_or(head.stamp.hlc + logged.len() as u64);
+        (payload, is_exact.then(|| Projection { clock, rows: scratch.overlay.into_unapplied() }))
     }
 
     fn has_written_since(&self, mark: Mark) -> bool {

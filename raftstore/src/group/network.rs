@@ -13,8 +13,8 @@
 //!   follower             7 is synced ····▶ 8 is synced
 //! ```
 //!
-//! The next entries leave while the follower syncs the ones before ([`IN_FLIGHT`]), so that its
-//! disk does not wait for the network. They arrive in order, because appends have a lane of their
+//! The next entries leave before the earlier ones are answered ([`IN_FLIGHT`]), so that a write
+//! takes one round trip and the follower's disk does not wait for the network. They arrive in order, because appends have a lane of their
 //! own and the other end hands them to Raft as they come ([`crate::store`]). Answers are told to
 //! Raft in the same order; the first one that is no success ends the stream, and Raft begins
 //! another. Two answers are not told as they are: see [`Answers`]. When an append leaves is up to
@@ -46,9 +46,9 @@ use crate::types::{LogId, StoreNode, TypeConfig, Vote};
 /// Pauses before an unreachable peer is tried again, in milliseconds; the last one repeats.
 const BACKOFF_MS: [u64; 6] = [50, 100, 200, 400, 1000, 2000];
 
-/// Appends that may be with one follower, unanswered. More than a few only make entries wait there
-/// instead of here, where they would travel together.
-const IN_FLIGHT: usize = 2;
+/// Appends that may be with one follower, unanswered: enough for four a millisecond at a round trip
+/// of 30 ms. [`super::pace`] bounds their bytes.
+const IN_FLIGHT: usize = 128;
 
 /// Makes links for one replica.
 pub(crate) struct PeerConnections {

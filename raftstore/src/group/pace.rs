@@ -20,11 +20,15 @@
 //! * The first entry of a period goes to everybody at once: where writes are few, nothing waits.
 //! * Nothing waits either for a follower that catches up, answers reads or is about to lead.
 //!
+//! Two more rules hold at any time. A follower has about [`UNANSWERED_BYTES`] on their way at most.
+//! And an append without entries waits until those with entries are answered: Raft could not tell
+//! its answer from theirs, so they would be committed a round trip late.
+//!
 //! To send to a majority only is known as *thrifty* (Moraru, Andersen and Kaminsky, "There Is More
 //! Consensus in Egalitarian Parliaments", SOSP 2013). It only delays messages, as any network may.
 //! Raft alone decides what is committed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,10 +41,13 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::log::GroupLog;
 use crate::shape::Shape;
-use crate::types::{LogId, TypeConfig};
+use crate::types::{LogId, TypeConfig, entry_weight};
 
 /// For so long nothing waits for a follower that has asked for that.
 const HURRY: Duration = Duration::from_secs(1);
+
+/// With so many bytes unanswered, in two appends or more, the next one waits.
+const UNANSWERED_BYTES: usize = 1 << 20;
 
 type Append = AppendEntriesRequest<TypeConfig>;
 
@@ -75,6 +82,8 @@ pub(crate) struct Pace {
     followers: Mutex<BTreeMap<u64, Follower>>,
     /// A follower was hurried, or its stream has ended.
     changed: Notify,
+    /// A follower has acknowledged entries.
+    answered: Notify,
 }
 
 #[derive(Default)]
@@ -87,7 +96,8 @@ struct Follower {
 impl Pace {
     /// For the replica on this store.
     pub(crate) fn new(store: u64, periods: Periods, shape: Arc<Shape>, log: Arc<GroupLog>) -> Pace {
-        Pace { store, periods, shape, log, followers: Mutex::default(), changed: Notify::new() }
+        let (followers, changed, answered) = Default::default();
+        Pace { store, periods, shape, log, followers, changed, answered }
     }
 
     /// The appends that Raft makes for a follower, each when its time has come. Raft makes one when
@@ -101,10 +111,17 @@ impl Pace {
         S: Stream<Item = Append> + Send + Unpin + 'static,
     {
         self.followers.lock().insert(peer, Follower::default());
-        let paced =
-            Paced { pace: self, peer, sent_all: None, period_end: Instant::now(), committed: None };
+        let paced = Paced {
+            pace: self,
+            peer,
+            sent_all: None,
+            period_end: Instant::now(),
+            committed: None,
+            unanswered: VecDeque::new(),
+        };
         stream::unfold((paced, requests), |(mut paced, mut requests)| async move {
             paced.wait().await;
+            paced.wait_for_answers().await;
             let mut append = requests.next().await?;
             paced.send(&mut append);
             Some((append, (paced, requests)))
@@ -116,6 +133,8 @@ impl Pace {
         let mut followers = self.followers.lock();
         let follower = followers.entry(peer).or_default();
         follower.matched = follower.matched.max(Some(index));
+        drop(followers);
+        self.answered.notify_waiters();
     }
 
     /// Somebody waits for what this follower has: it gets everything at once, for a while.
@@ -157,6 +176,8 @@ struct Paced {
     period_end: Instant,
     /// What the follower was told is committed.
     committed: Option<LogId>,
+    /// The last index and the bytes of each append with entries that is on its way.
+    unanswered: VecDeque<(u64, usize)>,
 }
 
 impl Paced {
@@ -179,6 +200,24 @@ impl Paced {
         }
     }
 
+    /// Returns when nothing is unanswered, or when there are new entries and room for them.
+    async fn wait_for_answers(&mut self) {
+        let Paced { pace, peer, unanswered, .. } = self;
+        loop {
+            let answered = pace.answered.notified();
+            let matched = pace.followers.lock().get(peer).and_then(|follower| follower.matched);
+            unanswered.retain(|(last, _)| Some(*last) > matched);
+            let Some(&(sent, _)) = unanswered.back() else { return };
+            let bytes: usize = unanswered.iter().map(|(_, bytes)| bytes).sum();
+            let has_room = unanswered.len() < 2 || bytes < UNANSWERED_BYTES;
+            tokio::select! {
+                biased;
+                _ = pace.log.more_than(sent), if has_room => return,
+                () = answered => {}
+            }
+        }
+    }
+
     /// An append leaves. Within a period it brings no news of commits, so the follower applies all
     /// entries of the period together.
     fn send(&mut self, append: &mut Append) {
@@ -189,6 +228,10 @@ impl Paced {
         let more_follows = append.leader_commit < last && !append.entries.is_empty();
         if now < self.period_end && more_follows && !self.pace.is_hurried(self.peer) {
             append.leader_commit = self.committed;
+        }
+        if let Some(last) = append.entries.last() {
+            let bytes = append.entries.iter().map(entry_weight).sum();
+            self.unanswered.push_back((last.log_id.index, bytes));
         }
         self.committed = append.leader_commit;
         self.period_end = self.pace.periods.end(now);

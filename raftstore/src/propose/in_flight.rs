@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::queue::{Returned, Waiter};
+use super::round::Round;
 use super::{Done, Progress};
 use crate::error::ProposeError;
 use crate::machine::Outcome;
@@ -21,16 +22,20 @@ use crate::metrics;
 pub(super) trait EntryEvents<C, R>: Send + Sync {
     /// These commands were left out of their entry, all of their caller's: they are next.
     fn put_back(&self, left: Vec<Returned<C, R>>);
-    /// An entry is settled: committed, or over without. The log is free for the next.
+    /// An entry is settled: committed, or over without.
     fn settled(&self);
-    /// An entry is over: the window has room.
-    fn finished(&self);
+    /// An entry of so many bytes is over: the window has room.
+    fn finished(&self, bytes: usize);
 }
 
 /// See the module.
 pub(super) struct InFlight<C, R> {
     /// Commands of the entry.
     commands: usize,
+    /// Their weight.
+    bytes: usize,
+    /// The round in which it left.
+    round: Option<Round>,
     /// Version of the Region's epoch that they were proposed for.
     version: u64,
     waiters: Mutex<Vec<Waiter<C, R>>>,
@@ -42,13 +47,14 @@ impl<C, R> InFlight<C, R> {
     /// An entry that these wait for, proposed for this version of the epoch.
     pub(super) fn new(
         version: u64,
-        waiters: Vec<Waiter<C, R>>,
+        (waiters, bytes): (Vec<Waiter<C, R>>, usize),
+        round: Option<Round>,
         events: Arc<dyn EntryEvents<C, R>>,
     ) -> Arc<InFlight<C, R>> {
         let commands = waiters.iter().map(|waiter| waiter.count).sum();
         let settled = AtomicBool::new(false);
         let waiters = Mutex::new(waiters);
-        Arc::new(InFlight { commands, version, waiters, settled, events })
+        Arc::new(InFlight { commands, bytes, round, version, waiters, settled, events })
     }
 
     /// Number of commands in the entry.
@@ -61,6 +67,11 @@ impl<C, R> InFlight<C, R> {
         if !self.settled.swap(true, Ordering::AcqRel) {
             self.events.settled();
         }
+    }
+
+    /// The round in which it left.
+    pub(super) fn round(&self) -> Option<&Round> {
+        self.round.as_ref()
     }
 
     /// Hands the outcomes out, in order. There may be fewer outcomes than commands, if the machine
@@ -142,7 +153,7 @@ impl<C, R> Drop for InFlight<C, R> {
         let why = Arc::from("the Region stopped while the write was in flight");
         self.fail(&ProposeError::Unknown { why });
         self.settle();
-        self.events.finished();
+        self.events.finished(self.bytes);
     }
 }
 
@@ -231,7 +242,7 @@ mod tests {
         fn settled(&self) {
             self.counts.lock().0 += 1;
         }
-        fn finished(&self) {
+        fn finished(&self, _: usize) {
             self.counts.lock().1 += 1;
         }
     }
@@ -253,7 +264,7 @@ mod tests {
         let told = Arc::new(Told::default());
         let (waiters, mut waits): (Vec<_>, Vec<_>) =
             [waiter(2, ""), waiter(2, "x"), waiter(1, "yz")].into_iter().unzip();
-        let entry = InFlight::new(1, waiters, Arc::clone(&told) as _);
+        let entry = InFlight::new(1, (waiters, 0), None, Arc::clone(&told) as _);
         entry.settle();
         entry.settle();
         let reply = Outcome::Reply;
@@ -281,7 +292,7 @@ mod tests {
         let (mut early, early_wait) = waiter(1, "");
         let (late, late_wait) = waiter(1, "");
         early.deadline = Instant::now() - std::time::Duration::from_secs(1);
-        let entry = InFlight::new(1, vec![early, late], Arc::clone(&told) as _);
+        let entry = InFlight::new(1, (vec![early, late], 0), None, Arc::clone(&told) as _);
         entry.expire(Instant::now() - std::time::Duration::from_millis(500));
         assert!(matches!(early_wait.await, Ok(Err(ProposeError::Unknown { .. }))));
         entry.succeed(vec![Outcome::Reply(1), Outcome::Reply(2)], Vec::new(), &shape());
@@ -291,7 +302,7 @@ mod tests {
     #[tokio::test]
     async fn more_outcomes_than_commands_say_nothing_of_any_of_them() {
         let (waiter, wait) = waiter(1, "");
-        let entry = InFlight::new(1, vec![waiter], Arc::new(Told::default()) as _);
+        let entry = InFlight::new(1, (vec![waiter], 0), None, Arc::new(Told::default()) as _);
         entry.succeed(vec![Outcome::Reply(1), Outcome::Reply(2)], Vec::new(), &shape());
         assert!(matches!(wait.await, Ok(Err(ProposeError::Unknown { .. }))));
     }
@@ -300,7 +311,7 @@ mod tests {
     async fn an_entry_that_is_dropped_leaves_nobody_waiting() {
         let (waiter, wait) = waiter(1, "");
         let told = Arc::new(Told::default());
-        drop(InFlight::new(1, vec![waiter], Arc::clone(&told) as _));
+        drop(InFlight::new(1, (vec![waiter], 0), None, Arc::clone(&told) as _));
         assert!(matches!(wait.await, Ok(Err(ProposeError::Unknown { .. }))));
         assert_eq!(*told.counts.lock(), (1, 1));
     }

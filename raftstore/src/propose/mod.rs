@@ -10,9 +10,9 @@
 //! ```
 //!
 //! An entry costs an append, a share of an fsync and an apply write, whether it holds one command
-//! or four thousand. So nothing is gained by hurrying: the first submission goes out at once, and
-//! whatever arrives until the window of entries in flight has room again travels together. Under
-//! load entries grow by themselves, without any timer.
+//! or four thousand. So submissions are batched while disks or cores are busy, and entries grow
+//! with the load. They are never held back because an earlier entry is on the wire: on idle stores
+//! a write takes one round trip, however many are in flight.
 //!
 //! # Order
 //!
@@ -46,8 +46,8 @@
 //! refused.
 //!
 //! Modules: [`queue`] the submissions and how entries are cut from them, [`quota`] how much may
-//! wait in the whole store, [`window`] when the next entry may leave, [`round`] with which entries
-//! of other Regions, [`in_flight`] entries on their way, [`proposer`] the task.
+//! wait in the whole store, [`window`] how much may be in flight, [`round`] when the next entry
+//! leaves, [`in_flight`] entries on their way, [`proposer`] the task.
 //!
 //! [`ProposeError::Unknown`]: crate::ProposeError::Unknown
 

@@ -11,13 +11,14 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
+use self::evaluate::Evaluations;
 pub(crate) use self::evaluate::{EvaluationParts, EvaluatorSlot};
 use self::responder::{EntryResponder, Offer};
 use self::stamps::Stamps;
 use super::in_flight::{AllInFlight, EntryEvents, InFlight};
 use super::queue::{AnswerSender, CommandTraits, Draft, Queue, Returned, Submission};
 use super::quota::QueueQuota;
-use super::round::Rounds;
+use super::round::{Floor, Round, Rounds};
 use super::window::Window;
 use super::{Caller, Done, Progress};
 use crate::config::Config;
@@ -29,7 +30,7 @@ use crate::metrics;
 use crate::published::Published;
 use crate::region_clock::RegionClock;
 use crate::shape::Shape;
-use crate::types::{Data, Responder, TypeConfig};
+use crate::types::{CommittedLeaderId, Data, Responder, TypeConfig};
 
 /// Pause before an entry is offered again to a leader that has just been elected and has not heard
 /// from its majority.
@@ -80,7 +81,8 @@ pub(crate) struct Proposer<M: StateMachine> {
     queue: Mutex<Queue<M::Command, M::Reply>>,
     in_flight: AllInFlight<M::Command, M::Reply>,
     window: Window,
-    /// The time of the last entry that was stamped while no other one was in flight.
+    floor: Floor,
+    /// No entry in flight was stamped before this time.
     busy_since_ms: AtomicU64,
     wake: Notify,
 }
@@ -118,7 +120,8 @@ impl<M: StateMachine> Proposer<M> {
             lease_retries: u32::try_from(retries).unwrap_or(u32::MAX).max(1),
             queue: Mutex::new(Queue::default()),
             in_flight: AllInFlight::default(),
-            window: Window::new(config.window, config.eager_bytes),
+            window: Window::new(config),
+            floor: Floor::default(),
             wake: Notify::new(),
         })
     }
@@ -196,27 +199,16 @@ impl<M: StateMachine> Proposer<M> {
         rounds: Rounds,
         parts: EvaluationParts<M>,
     ) {
-        let (mut stamps, mut was_evaluated) = (Stamps::new(), false);
+        let (mut stamps, mut evaluations) = (Stamps::new(), Evaluations::new(parts));
         while let Some(bytes) = self.ready().await {
             if self.parts.published.sleep.is_asleep() {
                 Box::pin(group::wake_leader(&raft, &self.parts.published, self.timeout / 4)).await;
             }
-            // Evaluated entries do not overlap. The next one is probably evaluated too, and should
-            // carry everything that arrives meanwhile.
-            if was_evaluated {
-                Box::pin(self.drain_to(0)).await;
-            }
-            // An entry that is large is worth a frame and a sync of its own.
-            let is_alone = was_evaluated || self.window.is_large(bytes);
-            let round = if is_alone { None } else { rounds.next().await };
+            let round = if self.window.is_eager(bytes) { None } else { rounds.next().await };
             let Some((epoch, draft)) = self.cut() else { continue };
-            let evaluator = parts.evaluator.get();
-            was_evaluated =
-                evaluator.is_some_and(|it| it.is_needed(self.parts.region, &draft.commands));
-            if was_evaluated {
-                // Other Regions must not wait for a script.
-                drop(round);
-                Box::pin(self.evaluate((&raft, &parts), &mut stamps, (epoch, draft))).await;
+            if self.is_evaluated(&mut evaluations, &draft) {
+                let state = (&mut evaluations, &mut stamps);
+                Box::pin(self.evaluate(&raft, state, (epoch, draft, round))).await;
                 continue;
             }
             // In this order: a stamp of a new era must not get the time from before the rewind.
@@ -228,8 +220,8 @@ impl<M: StateMachine> Proposer<M> {
             let stamp = stamps.next(draft.commands.len(), now_ms, applied);
             let command = self.parts.machine.encode_at(self.level.get(), stamp, &draft.commands);
             metrics::proposed(draft.commands.len(), self.parts.quota.used());
-            let Some(entry) = self.begin(epoch.version, draft) else { continue };
-            let offer = Offer { epoch, command, retries: self.lease_retries, round, held: None };
+            let Some(entry) = self.begin(epoch.version, draft, round) else { continue };
+            let offer = Offer { epoch, command, retries: self.lease_retries, evaluated: None };
             Arc::clone(&self).offer_to_raft(raft.clone(), entry, offer).await;
         }
     }
@@ -272,9 +264,14 @@ impl<M: StateMachine> Proposer<M> {
 
     /// An entry that is about to be handed to Raft; `None` if the disk is full or the replica is
     /// suspended by now, and nothing happens.
-    fn begin(self: &Arc<Self>, version: u64, draft: DraftOf<M>) -> Option<Arc<InFlightOf<M>>> {
+    fn begin(
+        self: &Arc<Self>,
+        version: u64,
+        draft: DraftOf<M>,
+        round: Option<Round>,
+    ) -> Option<Arc<InFlightOf<M>>> {
         let events: Arc<dyn EntryEvents<M::Command, M::Reply>> = Arc::clone(self) as _;
-        let entry = InFlight::new(version, draft.waiters, events);
+        let entry = InFlight::new(version, (draft.waiters, draft.bytes), round, events);
         self.in_flight.add(&entry);
         // What is in flight when the disk becomes full is given up, and so is what waits. The draft
         // was neither since it was cut: it is the one here that can be refused.
@@ -290,21 +287,22 @@ impl<M: StateMachine> Proposer<M> {
     }
 
     /// Hands an entry to Raft.
-    async fn offer_to_raft(
-        self: Arc<Self>,
-        raft: Raft,
-        entry: Arc<InFlightOf<M>>,
-        offer: Offer<M>,
-    ) {
+    async fn offer_to_raft(self: Arc<Self>, raft: Raft, entry: Arc<InFlightOf<M>>, offer: Offer) {
         let data = Data::Command { epoch: offer.epoch, command: offer.command.clone() };
+        let term = offer.evaluated.as_ref().map(|evaluated| evaluated.term);
         let responder = Responder::new(EntryResponder {
             proposer: Arc::clone(&self),
+            offered: entry.round().map(|_| std::time::Instant::now()),
             entry,
             offer,
             raft: raft.clone(),
             runtime: tokio::runtime::Handle::current(),
         });
-        match raft.client_write_ff(data, Some(responder)).await {
+        let offered = match term.map(CommittedLeaderId::new) {
+            Some(leader) => raft.write(data).responder(responder).with_leader(leader).await,
+            None => raft.client_write_ff(data, Some(responder)).await,
+        };
+        match offered {
             // A panic is told by whoever watches the group, so that the replica starts again.
             Ok(()) | Err(Fatal::Panicked) => {}
             Err(fatal) => self.parts.published.stop(&fatal.to_string()),
@@ -442,8 +440,8 @@ impl<M: StateMachine> EntryEvents<M::Command, M::Reply> for Proposer<M> {
         self.wake_for_waiting();
     }
 
-    fn finished(&self) {
-        self.window.finished();
+    fn finished(&self, bytes: usize) {
+        self.window.finished(bytes);
         self.wake_for_waiting();
     }
 }
@@ -459,6 +457,7 @@ fn undecodable(error: &ApplyError) -> ProposeError {
     ProposeError::Unknown { why: Arc::from(error.to_string()) }
 }
 
+mod chain;
 mod evaluate;
 mod give_up;
 mod hold;

@@ -1,38 +1,45 @@
-//! When the next entry may leave.
+//! How much of one Region may be in flight.
 //!
 //! ```text
-//!   commands wait ─▶ │ N+2 │ ─▶ log: │ N+1 queued │ N being synced │ ─▶ │ N-1 being applied │ ─▶
+//!   commands wait ─▶ │ in the log or on the wire: many │ ─▶ │ committed, to be applied: few │ ─▶
 //! ```
 //!
-//! Every entry costs a trip through Raft and a part of an fsync, so entries should be few and
-//! large; but the log must not stand idle while commands wait. The rule needs no clock and no guess
-//! of the load:
+//! No entry leaves while
 //!
-//! * the log is free: the next entry leaves, whatever its size;
-//! * one entry is in the log: the next queues behind it once it is at least as large, so that the
-//!   log finds it when it has synced the one before. With a constant number of clients the two grow
-//!   equal;
-//! * more are in the log: only an entry of `eager_bytes` is worth an fsync of its own;
-//! * never more than `window` entries between here and the end of apply;
-//! * none while the window is held: the Region hands its leadership over, or a backup starts.
+//! * `window` entries are committed and wait for apply;
+//! * the entries in flight have the bytes of `window` full ones. Small entries are many then, so
+//!   the distance to the followers does not matter;
+//! * the window is held: the Region hands its leadership over, or a backup starts.
+//!
+//! Within these bounds [`super::round`] batches. A store that stands alone needs no rounds, because
+//! an entry that is not committed is with its own disk: the next one gathers until then. In both,
+//! an entry of `eager_bytes` is worth a sync of its own, and keeps the log from standing idle.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
+use crate::config::Config;
+
+/// What an entry counts besides its commands, so that small ones are bounded too.
+const ENTRY_OVERHEAD: usize = 4 << 10;
+
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Window {
-    /// Most entries in flight.
+    /// Most entries that wait for apply.
     size: usize,
+    /// Most bytes in flight.
+    limit: usize,
     /// Bytes that make an entry large.
     eager_bytes: usize,
+    stands_alone: bool,
     /// Entries that have left and are not over.
     in_flight: AtomicUsize,
+    /// Their bytes.
+    bytes: AtomicUsize,
     /// Those of them that are neither committed nor over.
     unsettled: AtomicUsize,
-    /// Bytes of the entry that left last.
-    newest: AtomicUsize,
     /// No entry may leave.
     held: AtomicBool,
     /// An entry is over.
@@ -41,13 +48,16 @@ pub(super) struct Window {
 
 impl Window {
     /// A window without entries.
-    pub(super) fn new(size: usize, eager_bytes: usize) -> Window {
+    pub(super) fn new(config: &Config) -> Window {
+        let size = config.window.max(1);
         Window {
-            size: size.max(1),
-            eager_bytes,
+            size,
+            limit: size.saturating_mul(config.entry_bytes.saturating_add(ENTRY_OVERHEAD)),
+            eager_bytes: config.eager_bytes,
+            stands_alone: config.stands_alone,
             in_flight: AtomicUsize::new(0),
+            bytes: AtomicUsize::new(0),
             unsettled: AtomicUsize::new(0),
-            newest: AtomicUsize::new(0),
             held: AtomicBool::new(false),
             ended: Notify::new(),
         }
@@ -55,25 +65,27 @@ impl Window {
 
     /// Whether an entry of so many bytes may leave.
     pub(super) fn is_open(&self, bytes: usize) -> bool {
-        if self.in_flight.load(Ordering::Acquire) >= self.size || self.held.load(Ordering::Acquire)
-        {
-            return false;
-        }
-        match self.unsettled.load(Ordering::Acquire) {
-            0 => true,
-            1 => bytes >= self.newest.load(Ordering::Acquire).min(self.eager_bytes),
-            _ => bytes >= self.eager_bytes,
-        }
+        let unsettled = self.unsettled.load(Ordering::Acquire);
+        let applying = self.in_flight().saturating_sub(unsettled);
+        applying < self.size
+            && self.bytes.load(Ordering::Acquire) < self.limit
+            && !self.held.load(Ordering::Acquire)
+            && (!self.stands_alone || unsettled == 0 || self.is_eager(bytes))
     }
 
-    /// Whether so many bytes are worth an entry, however busy the log is.
-    pub(super) fn is_large(&self, bytes: usize) -> bool {
-        bytes >= self.eager_bytes
+    /// Whether so many bytes are worth an entry now, however busy the store is.
+    pub(super) fn is_eager(&self, bytes: usize) -> bool {
+        bytes >= self.eager_bytes && self.in_flight() < self.size
+    }
+
+    /// Most bytes in flight.
+    pub(super) fn limit(&self) -> usize {
+        self.limit
     }
 
     /// An entry leaves.
     pub(super) fn proposed(&self, bytes: usize) {
-        self.newest.store(bytes, Ordering::Release);
+        self.bytes.fetch_add(bytes + ENTRY_OVERHEAD, Ordering::AcqRel);
         self.unsettled.fetch_add(1, Ordering::AcqRel);
         self.in_flight.fetch_add(1, Ordering::AcqRel);
     }
@@ -83,8 +95,9 @@ impl Window {
         self.unsettled.fetch_sub(1, Ordering::AcqRel);
     }
 
-    /// An entry is over.
-    pub(super) fn finished(&self) {
+    /// An entry of so many bytes is over.
+    pub(super) fn finished(&self, bytes: usize) {
+        self.bytes.fetch_sub(bytes + ENTRY_OVERHEAD, Ordering::AcqRel);
         self.in_flight.fetch_sub(1, Ordering::AcqRel);
         self.ended.notify_waiters();
     }

@@ -430,7 +430,8 @@ options! {
         "Maximum number of commands batched into one Raft log entry.";
     proposer_window: usize = "proposer-window", Raft,
         Count { min: 1, max: 1024 }, "3", "proposer-window",
-        "Maximum number of entries per Region that are proposed but not yet applied.";
+        "Maximum number of entries per Region that wait to be applied. The entries in flight may \
+         hold this many times proposer-bytes.";
     lease_reads: bool = "lease-reads", Raft, Flag, "no", "lease-reads",
         "Serve reads under a leader lease instead of confirming leadership with a quorum \
          (ReadIndex), which saves a round trip. Enable it on all stores or none, and only if clock \

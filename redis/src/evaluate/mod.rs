@@ -27,7 +27,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use neokv_raftstore::{Evaluation, EvaluationContext, Evaluator};
+use neokv_engine::Unapplied;
+use neokv_raftstore::{Evaluation, EvaluationContext, Evaluator, Projection};
 use neokv_resp::Reply;
 use parking_lot::Mutex;
 
@@ -148,12 +149,21 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
     }
 
     fn evaluate(&self, cx: &EvaluationContext, commands: &[LogCommand]) -> Evaluation<Reply> {
+        self.evaluate_after(cx, Unapplied::default(), commands).0
+    }
+
+    fn evaluate_after(
+        &self,
+        cx: &EvaluationContext,
+        earlier: Unapplied,
+        commands: &[LogCommand],
+    ) -> (Evaluation<Reply>, Option<Projection>) {
         // Scripts may run for long, so they have slots of their own.
         let mut calls = commands.iter().flat_map(LogCommand::calls);
         let needs_slot = commands.iter().any(|it| matches!(it, LogCommand::Transaction(_)))
             && !calls.any(|(command, _)| command.group == CommandGroup::Scripting);
         let _slot = needs_slot.then(|| self.transactions.take(Duration::MAX));
-        Run::new(self, cx).evaluate(commands)
+        Run::new(self, cx, earlier).evaluate(commands)
     }
 }
 

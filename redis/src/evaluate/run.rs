@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use neokv_encoding::slot::{SlotRange, slot_of};
-use neokv_raftstore::{Evaluation, EvaluationContext, Outcome};
+use neokv_engine::Unapplied;
+use neokv_raftstore::{Evaluation, EvaluationContext, Outcome, Projection};
 use neokv_resp::Reply;
 
 use super::RedisEvaluator;
@@ -47,10 +48,14 @@ pub(super) struct Checkpoint {
 }
 
 impl<'e> Run<'e> {
-    pub(super) fn new(evaluator: &'e RedisEvaluator, cx: &'e EvaluationContext) -> Run<'e> {
+    pub(super) fn new(
+        evaluator: &'e RedisEvaluator,
+        cx: &'e EvaluationContext,
+        earlier: Unapplied,
+    ) -> Run<'e> {
         let services = Arc::clone(&evaluator.services);
         let effects = Effects { services, messages: Vec::new(), claimed: Vec::new() };
-        let draft = Draft::new(cx, evaluator.bounds, &evaluator.cursors);
+        let draft = Draft::after(cx, earlier, evaluator.bounds, &evaluator.cursors);
         Run { evaluator, cx, draft, effects }
     }
 
@@ -62,7 +67,10 @@ impl<'e> Run<'e> {
         (self.cx.term, self.cx.descriptor.epoch.version)
     }
 
-    pub(super) fn evaluate(mut self, commands: &[LogCommand]) -> Evaluation<Reply> {
+    pub(super) fn evaluate(
+        mut self,
+        commands: &[LogCommand],
+    ) -> (Evaluation<Reply>, Option<Projection>) {
         self.evaluator.interests.begin(self.region(), self.tenure());
         let (began, mut outcomes) = (Instant::now(), Vec::with_capacity(commands.len()));
         let start = self.draft.mark();
@@ -89,7 +97,8 @@ impl<'e> Run<'e> {
         }
         let Run { draft, effects, .. } = self;
         let settle = Box::new(move |has_effect| effects.settle(has_effect));
-        Evaluation { outcomes, payload: draft.finish(), settle }
+        let (payload, projection) = draft.project();
+        (Evaluation { outcomes, payload, settle }, projection)
     }
 
     /// Runs what one client has submitted.

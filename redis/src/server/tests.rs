@@ -4,6 +4,7 @@
 mod admin;
 mod blocking;
 mod cluster;
+mod overlap;
 mod pubsub;
 mod scripts;
 mod setups;

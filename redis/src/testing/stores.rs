@@ -52,8 +52,8 @@ pub(crate) async fn stop_region(store: &Store<RedisMachine>, key: &'static str) 
 /// store of this process, so its reads and writes need both stores. Region 2 has no other replica.
 pub(crate) struct TwoStores {
     pub node: Node,
-    follower: Store<RedisMachine>,
-    network: LocalTransport,
+    pub follower: Store<RedisMachine>,
+    pub network: LocalTransport,
     _dirs: [TempDir; 2],
 }
 

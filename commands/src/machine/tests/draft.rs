@@ -1,9 +1,10 @@
 //! Evaluated entries: apply must repeat what the [`Draft`] has shown.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 
 use neokv_encoding::metadata::DataType;
 use neokv_encoding::region::RegionState;
+use neokv_engine::Unapplied;
 use neokv_raftstore::EvaluationContext;
 
 use super::transaction::statement;
@@ -138,6 +139,56 @@ fn a_draft_and_its_entry_do_what_the_commands_do_directly() {
         evaluated.advance(random.u64(..4));
         direct.now_ms = evaluated.now_ms;
     }
+}
+
+#[test]
+fn drafts_on_entries_in_flight_see_what_they_would_after_their_apply() {
+    let (mut lagging, mut prompt) = (Bench::new(), Bench::new());
+    let (mut random, cursors) = (fastrand::Rng::with_seed(38), CursorTable::new());
+    let (mut rows, mut in_flight) = (Unapplied::default(), VecDeque::new());
+    for round in 0..600 {
+        prompt.seed = random.u64(..);
+        let cx = evaluation(&prompt);
+        let behind = EvaluationContext { engine: lagging.engine.clone(), ..evaluation(&prompt) };
+        let mut plain = Draft::new(&cx, Bounds::default(), &cursors);
+        let mut chained = Draft::after(&behind, rows, Bounds::default(), &cursors);
+        for _ in 0..random.u8(..6) {
+            let statement = random_statement(&mut random);
+            let [expected, found] = [&mut plain, &mut chained]
+                .map(|draft| show(&draft.run(&statement).unwrap_or_else(|error| error.reply())));
+            assert_eq!(found, expected, "round {round}: {:?}", statement.args);
+        }
+        let (payload, Some(projection)) = chained.project() else { panic!("round {round}") };
+        assert_eq!(payload, plain.finish(), "round {round}");
+        rows = projection.rows;
+        if let Some(payload) = payload {
+            assert_eq!(prompt.apply_entry(&payload).unwrap(), [Reply::Ok]);
+            in_flight.push_back((payload, rows.writes()));
+        }
+        assert_eq!(projection.clock, prompt.clock, "round {round}");
+        while random.u8(..5) < 2
+            && let Some((payload, writes)) = in_flight.pop_front()
+        {
+            assert_eq!(lagging.apply_entry(&payload).unwrap(), [Reply::Ok]);
+            rows.forget(if random.bool() { writes } else { 0 });
+        }
+        prompt.advance(random.u64(..4));
+    }
+}
+
+#[test]
+fn a_draft_whose_limit_changed_its_rows_projects_nothing() {
+    let mut bench = Bench::new();
+    let members = (0..3000).map(|n| format!(" {n} {}{n}", "m".repeat(n / 2000 * 300)));
+    bench.run(&format!("ZADD z{}", members.collect::<String>()));
+    let cx = evaluation(&bench);
+    let project = |command_bytes| {
+        let bounds = Bounds { command_bytes, ..Bounds::default() };
+        let mut draft = Draft::new(&cx, bounds, &bench.cursors);
+        draft.run(&statement(0, "ZREMRANGEBYRANK z 0 1999")).unwrap();
+        draft.project().1
+    };
+    assert!(project(1 << 20).is_none() && project(1 << 30).is_some());
 }
 
 #[test]

@@ -25,6 +25,11 @@ impl Stamps {
         self.next = hlc + commands as u64;
         Stamp { hlc, seed: self.seeds.next_u64() }
     }
+
+    /// Later stamps are not below `clock`: the last entry has taken more values than it reserved.
+    pub(super) fn skip_to(&mut self, clock: u64) {
+        self.next = self.next.max(clock);
+    }
 }
 
 impl<M: StateMachine> Proposer<M> {

@@ -92,13 +92,13 @@ async fn an_entry_that_is_cut_while_the_disk_becomes_full_is_not_begun() {
     let wait = proposer.submit(epoch(), vec![1], None).unwrap();
     let (_, draft) = proposer.cut().unwrap();
     proposer.stall(true);
-    assert!(proposer.begin(1, draft).is_none());
+    assert!(proposer.begin(1, draft, None).is_none());
     assert_eq!(wait.await.unwrap(), Err(ProposeError::NoSpace));
     assert_eq!(proposer.in_flight(), 0, "the window is free");
     proposer.stall(false);
     let wait = proposer.submit(epoch(), vec![1], None).unwrap();
     let (_, draft) = proposer.cut().unwrap();
-    let entry = proposer.begin(1, draft).unwrap();
+    let entry = proposer.begin(1, draft, None).unwrap();
     proposer.stall(true);
     assert!(matches!(wait.await.unwrap(), Err(ProposeError::Unknown { .. })), "it is in the log");
     drop(entry);
@@ -112,14 +112,14 @@ async fn what_is_held_for_a_later_entry_keeps_its_share_of_the_quota() {
     assert_eq!(used(), 180);
     let (_, draft) = proposer.cut().unwrap();
     assert_eq!((draft.commands.len(), used()), (2, 90), "the others wait in the entry");
-    let entry = proposer.begin(1, draft).unwrap();
+    let entry = proposer.begin(1, draft, None).unwrap();
     // The entry left all of them out: they are in the queue once more.
     entry.succeed(Vec::new(), vec![60, 30], &shape());
     drop(entry);
     assert_eq!(used(), 180);
     assert!(wait.try_recv().is_err(), "nothing of it was done");
     let (_, draft) = proposer.cut().unwrap();
-    let entry = proposer.begin(1, draft).unwrap();
+    let entry = proposer.begin(1, draft, None).unwrap();
     entry.succeed(vec![Outcome::Reply(()), Outcome::Reply(())], Vec::new(), &shape());
     drop(entry);
     assert_eq!(wait.await.unwrap().unwrap().rest, [40, 50], "the caller has them");
@@ -139,7 +139,7 @@ async fn a_region_that_is_idle_between_two_looks_gives_its_memory_back() {
     proposer.stall(false);
     let _wait = proposer.submit(epoch(), vec![1], None).unwrap();
     let (_, draft) = proposer.cut().unwrap();
-    let entry = proposer.begin(1, draft).unwrap();
+    let entry = proposer.begin(1, draft, None).unwrap();
     let touched = proposer.capacity();
     assert!(touched.0 > 0 && touched.1 > 0, "{touched:?}");
     proposer.release_memory();
@@ -158,7 +158,7 @@ async fn what_waits_in_a_region_that_leaves_its_store_goes_back_to_be_routed_aga
     let late = proposer.submit(epoch(), vec![2], None).unwrap();
     let (_, draft) = proposer.cut().unwrap();
     assert_eq!(draft.commands, [1, 2]);
-    let entry = proposer.begin(1, draft).unwrap();
+    let entry = proposer.begin(1, draft, None).unwrap();
     let queued = proposer.submit(epoch(), vec![3], None).unwrap();
     proposer.parts.shape.remove();
     let back = |command| Done::Misrouted { command, descriptor: shape() };

@@ -1,69 +1,52 @@
-//! Golden scripts of the window: `tests/scripts/window`.
-//!
-//! | command | does |
-//! | --- | --- |
-//! | `window SIZE EAGER` | begins with a window of so many entries, where so many bytes are large |
-//! | `propose BYTES` | an entry leaves, if the window lets it |
-//! | `commit`, `finish` | the oldest entry is committed, or over |
-//!
-//! Every command prints what is in flight, and the smallest entry that may leave now.
-
-use std::error::Error;
-use std::path::Path;
-
-use goldenscript::{Command, Context, Runner};
-use test_each_file::test_each_path;
-
 use super::*;
 
-test_each_path! { in "raftstore/tests/scripts/window" => run }
-
-fn run(path: &Path) {
-    goldenscript::run(&mut Story::default(), path).unwrap();
+/// Two entries of 100 KiB, where 1000 bytes are large.
+fn window(stands_alone: bool) -> Window {
+    let mut config = Config::new(1, "never used");
+    (config.window, config.entry_bytes, config.eager_bytes) = (2, 100 << 10, 1000);
+    Window::new(&Config { stands_alone, ..config })
 }
 
-struct Story(Window);
-
-impl Default for Story {
-    fn default() -> Self {
-        Story(Window::new(4, 1000))
-    }
+/// How many entries of this size leave while none is committed.
+fn fill(window: &Window, bytes: usize) -> usize {
+    std::iter::from_fn(|| window.is_open(bytes).then(|| window.proposed(bytes))).count()
 }
 
-impl Runner for Story {
-    type Command = Command;
-
-    fn run(&mut self, command: &Command, _: &Context) -> Result<String, Box<dyn Error>> {
-        let mut args = command.consume_args();
-        let mut number = || args.next_pos().ok_or("a number is missing").map(str::parse::<usize>);
-        let window = &self.0;
-        match command.name.as_str() {
-            "window" => self.0 = Window::new(number()??, number()??),
-            "propose" => {
-                let bytes = number()??;
-                if !window.is_open(bytes) {
-                    return Ok(format!("an entry of {bytes} bytes must wait\n"));
-                }
-                window.proposed(bytes);
-            }
-            "commit" => window.settled(),
-            "finish" => window.finished(),
-            other => return Err(format!("no command {other}").into()),
-        }
-        args.reject_next()?;
-        Ok(self.show())
-    }
+#[test]
+fn entries_on_the_wire_are_bounded_by_their_bytes() {
+    assert_eq!([0, 100 << 10, 1 << 30].map(|bytes| fill(&window(false), bytes)), [52, 2, 1]);
 }
 
-impl Story {
-    fn show(&self) -> String {
-        let Window { in_flight, unsettled, .. } = &self.0;
-        let (all, log) = (in_flight.load(Ordering::Relaxed), unsettled.load(Ordering::Relaxed));
-        let smallest = (0..=10_000).find(|bytes| self.0.is_open(*bytes));
-        let next = match smallest {
-            Some(bytes) => format!("next from {bytes} bytes on"),
-            None => "no entry may leave".to_owned(),
-        };
-        format!("{all} in flight, {log} of them in the log; {next}\n")
+#[test]
+fn entries_that_wait_for_apply_are_bounded_by_their_number() {
+    let window = window(false);
+    for _ in 0..2 {
+        assert!(window.is_open(1));
+        window.proposed(1);
+        window.settled();
     }
+    assert!(!window.is_open(5000));
+    window.finished(1);
+    assert!(window.is_open(1));
+}
+
+#[test]
+fn a_store_that_stands_alone_gathers_small_entries_while_its_disk_is_busy() {
+    let window = window(true);
+    assert_eq!(fill(&window, 999), 1);
+    assert_eq!(fill(&window, 1000), 1);
+    window.settled();
+    window.finished(999);
+    assert!(!window.is_open(999));
+    window.settled();
+    assert!(window.is_open(999));
+}
+
+#[test]
+fn nothing_leaves_while_it_is_held() {
+    let window = window(false);
+    assert!(window.hold() && !window.hold());
+    assert!(!window.is_open(1 << 20));
+    window.release();
+    assert!(window.is_open(1));
 }
