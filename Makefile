@@ -129,9 +129,9 @@ bench: setup build ## Compare NeoKV with Redis, or also with Valkey and Kvrocks:
 	$(BUILD) --bin $@
 	@"$(BIN_DIR)/$@" $(ARGS)
 
-bench-cluster: build ## Compare a cluster with etcd in one run: make bench-cluster ARGS='--rounds 1 --only set'
+bench-cluster: build ## Compare a cluster with etcd in one run: make bench-cluster ARGS='--rtt 2ms'
 	@scripts/setup etcd
-	$(BUILD) --bin $@
+	$(BUILD) --bin $@ --bin relay
 	@"$(BIN_DIR)/$@" $(ARGS)
 
 bench-cost: setup build ## Count instructions, allocations and system calls per command: make bench-cost ARGS='--only set'
@@ -150,7 +150,7 @@ crash: setup build ## Kill a server 500 times and check every acknowledged write
 	@"$(BIN_DIR)/$@" $(ARGS)
 
 chaos: setup build ## Check linearizability and liveness of a cluster under faults: make chaos ARGS='--minutes 10 --seed 7'
-	$(BUILD) --bin $@
+	$(BUILD) --bin $@ --bin relay
 	@"$(BIN_DIR)/$@" $(ARGS)
 
 histories: setup rocksdb ## Simulate Raft groups with crashes and lost messages: make histories ARGS=5000..9000

@@ -22,7 +22,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::mpsc;
+use std::sync::{OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -39,6 +39,9 @@ const START_PATIENCE: Duration = Duration::from_secs(600);
 
 /// A server prints a line with this once it serves, and the port behind it.
 const READY: &str = "_READY port=";
+
+/// Where programs are looked for first.
+static PROGRAMS: OnceLock<PathBuf> = OnceLock::new();
 
 /// Which program a [`Server`] runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -427,12 +430,21 @@ pub fn neokv_binary() -> io::Result<PathBuf> {
     built_binary("neokv")
 }
 
+/// Makes [`built_binary`] return the programs of another build, for those that it has.
+pub fn prefer_programs_in(dir: &str) -> Result<(), &'static str> {
+    if !["neokv", "neostore"].iter().any(|name| Path::new(dir).join(name).is_file()) {
+        return Err("the directory has neither neokv nor neostore");
+    }
+    PROGRAMS.set(dir.into()).map_err(|_| "a directory is already chosen")
+}
+
 /// A program of this workspace by name, as `cargo build --workspace` has put it beside the tests.
 pub fn built_binary(name: &str) -> io::Result<PathBuf> {
     let own = std::env::current_exe()?;
-    own.ancestors()
-        .skip(1)
-        .take(2)
+    let preferred = PROGRAMS.get().map(PathBuf::as_path);
+    preferred
+        .into_iter()
+        .chain(own.ancestors().skip(1).take(2))
         .map(|folder| folder.join(name))
         .find(|path| path.is_file())
         .ok_or_else(|| {

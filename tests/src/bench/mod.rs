@@ -8,6 +8,7 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
+//! | [`arguments`] | command lines |
 //! | [`workloads`] | the rows of the table |
 //! | [`throughput`] | runs them with `redis-benchmark` |
 //! | [`procfs`], [`usage`], [`syscalls`] | what serving them costs the server's process |
@@ -25,6 +26,7 @@
 //! | [`cost`] | instructions and other counts that repeat |
 
 pub mod applications;
+pub mod arguments;
 pub mod backup;
 pub mod clients;
 pub mod cluster;

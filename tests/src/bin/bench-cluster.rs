@@ -1,70 +1,91 @@
-//! `make bench-cluster`: prints a cluster of NeoKV beside etcd and others. `bench-cluster [--rounds
-//! N] [--scale X] [--only TEST] [-- NEOSTORE ARGUMENTS]`. TEST names rows or a measure.
+//! `make bench-cluster`: prints a cluster of NeoKV beside etcd and others.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
+use neokv_tests::bench::arguments::{counts, names, positive, scale, time, value};
 use neokv_tests::bench::cluster::elastic::MEASURES;
-use neokv_tests::bench::cluster::{COMPARISONS, Size, measure};
+use neokv_tests::bench::cluster::{Plan, TESTS, measure};
+use neokv_tests::cluster::relay::parse_rtt;
+use neokv_tests::process::prefer_programs_in;
 
-const USAGE: &str =
-    "usage: bench-cluster [--rounds N] [--scale X] [--only TEST] [-- NEOSTORE ARGUMENTS]";
+const USAGE: &str = "\
+usage: bench-cluster [OPTIONS] [-- NEOSTORE ARGUMENTS]
+  --rtt TIME       round trip between servers, such as 2ms; 0 for none. Unless chosen otherwise,
+                   runs set, get, evalsha and watch with 1, 8 and 64 clients
+  --only TEST,...  tests to run
+  --clients N,...  numbers of clients
+  --regions N,...  numbers of Regions
+  --rounds N       turns of each system, of which the median is shown [5]
+  --seconds TIME   length of a turn [1]
+  --scale X        factor for all times and sizes [1]
+  --no-etcd        leave etcd out
+  --programs DIR   directory of neostore, neometa and neokv [that of this program]";
+
+/// What `--rtt` runs by default.
+const LATENCY_TESTS: [&str; 4] = ["set", "get", "evalsha", "watch"];
+const LATENCY_CLIENTS: [u32; 3] = [1, 8, 64];
 
 struct Options {
-    size: Size,
-    only: Option<String>,
-    stores: Vec<String>,
+    plan: Plan,
+    scale: f64,
 }
 
-fn options() -> Option<Options> {
-    let mut options =
-        Options { size: Size { rounds: 5, scale: 1.0 }, only: None, stores: Vec::new() };
-    let mut args = std::env::args().skip(1);
-    while let Some(arg) = args.next() {
-        match arg.as_str() {
-            "--rounds" => options.size.rounds = args.next()?.parse().ok()?,
-            "--scale" => options.size.scale = args.next()?.parse().ok()?,
-            "--only" => options.only = Some(args.next()?),
-            "--" => options.stores = args.by_ref().collect(),
-            _ => return None,
+fn options() -> Result<Options, String> {
+    let (mut plan, mut factor, mut only, mut rtt) = (Plan::default(), 1.0, None, None);
+    let words = &mut std::env::args().skip(1);
+    while let Some(option) = words.next() {
+        let option = option.as_str();
+        match option {
+            "--rtt" => rtt = Some(value(option, words, parse_rtt)?),
+            "--only" => only = Some(value(option, words, |it| names(it, &tests()))?),
+            "--clients" => plan.clients = Some(value(option, words, counts)?),
+            "--regions" => plan.regions = Some(value(option, words, counts)?),
+            "--rounds" => plan.rounds = value(option, words, positive)?,
+            "--seconds" => plan.turn = value(option, words, |it| time(it, Duration::from_secs(1)))?,
+            "--scale" => factor = value(option, words, scale)?,
+            "--no-etcd" => plan.has_etcd = false,
+            "--programs" => value(option, words, prefer_programs_in)?,
+            "--" => plan.stores = words.collect(),
+            _ => return Err(format!("unknown option {option}")),
         }
     }
-    let is_known = options.only.as_ref().is_none_or(|only| tests().contains(&only.as_str()));
-    is_known.then_some(options)
+    plan.turn = plan.turn.mul_f64(factor);
+    plan.tests = only.unwrap_or_else(|| if rtt.is_some() { LATENCY_TESTS.into() } else { tests() });
+    if let Some(rtt) = rtt {
+        plan.rtt = rtt;
+        plan.clients.get_or_insert(LATENCY_CLIENTS.into());
+    }
+    match MEASURES.iter().find(|(name, _)| plan.tests.contains(name) && !plan.rtt.is_zero()) {
+        Some((name, _)) => Err(format!("the test {name} does not support --rtt")),
+        None => Ok(Options { plan, scale: factor }),
+    }
 }
 
 /// What `--only` takes.
 fn tests() -> Vec<&'static str> {
-    let mut tests: Vec<_> = COMPARISONS.iter().map(|row| row.name).collect();
-    tests.extend(MEASURES.iter().map(|(name, _)| name));
-    tests.sort_unstable();
-    tests.dedup();
-    tests
+    TESTS.iter().map(|test| test.name).chain(MEASURES.iter().map(|(name, _)| *name)).collect()
 }
 
-fn run(options: &Options) -> std::io::Result<()> {
-    let is_wanted = |name| options.only.as_ref().is_none_or(|only| only == name);
-    let rows: Vec<_> = COMPARISONS.iter().filter(|row| is_wanted(row.name)).collect();
-    let stores: Vec<&str> = options.stores.iter().map(String::as_str).collect();
-    if !rows.is_empty() {
-        measure(&rows, &stores, options.size, |line| println!("{line}"))?;
-    }
-    for (_, measure) in MEASURES.iter().filter(|(name, _)| is_wanted(name)) {
-        measure(&stores, options.size.scale)?.iter().for_each(|it| println!("{}", it.line()));
+fn run(Options { plan, scale }: &Options) -> std::io::Result<()> {
+    measure(plan, |line| println!("{line}"))?;
+    let stores: Vec<&str> = plan.stores.iter().map(String::as_str).collect();
+    for (_, measure) in MEASURES.iter().filter(|(name, _)| plan.tests.contains(name)) {
+        measure(&stores, *scale)?.iter().for_each(|it| println!("{}", it.line()));
     }
     Ok(())
 }
 
 fn main() -> ExitCode {
-    let Some(options) = options() else {
-        eprintln!("{USAGE}");
-        eprintln!("TEST: {}", tests().join(", "));
-        return ExitCode::from(2);
-    };
-    match run(&options) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
+    match options().map(|options| run(&options)) {
+        Ok(Ok(())) => ExitCode::SUCCESS,
+        Ok(Err(error)) => {
             eprintln!("bench-cluster: {error}");
             ExitCode::FAILURE
+        }
+        Err(error) => {
+            eprintln!("bench-cluster: {error}\n{USAGE}\nTEST: {}", tests().join(", "));
+            ExitCode::from(2)
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! chaos [--minutes N] [--seed S] [--clients N] [--regions N] [--keep FOLDER] [--no-overlap]
-//!       [--no-reshape] [FAULT ...] [-- STORE OPTIONS]
+//!       [--no-reshape] [--rtt TIME] [FAULT ...] [-- STORE OPTIONS]
 //! chaos --recovery KILLS      how long a cluster takes to get over a loss
 //! ```
 //!
@@ -13,7 +13,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use neokv_tests::bench::arguments::value;
 use neokv_tests::chaos::{FAULTS, Plan, possible, recovery, run};
+use neokv_tests::cluster::relay::parse_rtt;
 use neokv_tests::cluster::sandbox;
 
 /// What the command line asks for.
@@ -34,6 +36,7 @@ fn task() -> Option<Task> {
         longest_wait: Duration::from_secs(6),
         overlaps: true,
         stall_limit: neokv_tests::chaos::watchdog::LIMIT,
+        rtt: Duration::ZERO,
         keep: PathBuf::new(),
         stores: Vec::new(),
     };
@@ -48,6 +51,10 @@ fn task() -> Option<Task> {
             "--clients" => plan.clients = args.next()?.parse().ok()?,
             "--regions" => plan.regions = args.next()?.parse().ok()?,
             "--keep" => plan.keep = args.next()?.into(),
+            "--rtt" => {
+                let rtt = value("--rtt", &mut args, parse_rtt);
+                plan.rtt = rtt.inspect_err(|error| eprintln!("chaos: {error}")).ok()?;
+            }
             "--no-overlap" => plan.overlaps = false,
             "--no-reshape" => plan.reshapes = false,
             "--" => plan.stores = args.by_ref().collect(),
@@ -69,7 +76,7 @@ fn main() -> ExitCode {
     let Some(task) = task() else {
         eprintln!(
             "usage: chaos [--minutes N] [--seed S] [--clients N] [--regions N] [--keep FOLDER] \
-             [--no-overlap] [--no-reshape] [FAULT ...] [-- STORE OPTIONS]\n\
+             [--no-overlap] [--no-reshape] [--rtt TIME] [FAULT ...] [-- STORE OPTIONS]\n\
              usage: chaos --recovery KILLS\n\nfaults:"
         );
         FAULTS.iter().for_each(|fault| eprintln!("  {:14} {}", fault.name, fault.what));
@@ -100,7 +107,7 @@ fn chaos(plan: &Plan, tell: &mut dyn FnMut(&str)) -> std::io::Result<()> {
     if !sandbox::is_inside() {
         tell("this machine gives no namespaces: no faults of the network, disks or clocks");
     }
-    tell(&format!("seed {}", plan.seed));
+    tell(&format!("seed {}, round trip {:?}", plan.seed, plan.rtt));
     let summary = run(plan, tell)?;
     tell(&format!("every answer is explained: {summary}"));
     Ok(())

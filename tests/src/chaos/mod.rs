@@ -92,6 +92,8 @@ pub struct Plan {
     pub overlaps: bool,
     /// Longest time in which a Region with a healthy majority may take no write.
     pub stall_limit: Duration,
+    /// The round-trip time between stores and meta servers.
+    pub rtt: Duration,
     /// The folder for the history and the logs.
     pub keep: PathBuf,
     /// Further arguments of the stores, such as `--proxy`.
@@ -168,7 +170,8 @@ pub fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> io::Result<Summary> {
         tell("the previous release is not built: this one stands in for it, at its format level");
     }
     let meta_arguments = vec![format!("--initial-regions={}", plan.regions)];
-    let options = Options { meta_arguments, store_arguments, release, ..Options::default() };
+    let rtt = plan.rtt;
+    let options = Options { meta_arguments, store_arguments, release, rtt, ..Options::default() };
     let mut cluster = Cluster::start(options)?;
     let mut history = Vec::new();
     let result = load_and_check(plan, &mut cluster, &mut history, tell);

@@ -79,7 +79,7 @@ impl Cluster {
             None => self.spare.insert(self.network.place()?).clone(),
         };
         let (port, store_port) = (place.port(6379)?, place.port(8110)?);
-        let arguments = self.store_arguments(&place, &place.ip.to_string(), port, store_port);
+        let arguments = self.store_arguments(&place, &place.ip.to_string(), port, store_port)?;
         let (command, arguments) = release.invocation(Node::Store(0), &place, &arguments)?;
         Server::spawn_member(command, &arguments, dir)
     }

@@ -14,30 +14,41 @@ const SCRATCH_NAMESPACE: u32 = 99;
 /// Starts the meta servers, each with the addresses of all.
 pub(super) fn start(network: &mut Network, options: &Options) -> io::Result<Vec<Member>> {
     let places = (0..METAS).map(|_| network.place()).collect::<io::Result<Vec<_>>>()?;
-    let members = places.iter().enumerate().map(|(number, place)| member_option(number, place));
-    let mut arguments = members.collect::<io::Result<Vec<String>>>()?;
+    let ports = places.iter().map(|place| place.port(8011)).collect::<io::Result<Vec<_>>>()?;
+    let members = places.into_iter().zip(ports).enumerate();
+    let mut arguments: Vec<String> = members
+        .clone()
+        .map(|(number, (place, port))| member_option(number, &place, port))
+        .collect();
     arguments.push("--begin".to_owned());
     if options.release == Release::Previous {
         arguments.push(format!("--format-level={}", Release::PREVIOUS_LEVEL));
     }
-    let start = |(number, place)| start_one(number, place, arguments.clone(), options);
-    places.into_iter().enumerate().map(start).collect()
+    let start = |(number, at)| start_one(network, number, at, arguments.clone(), options);
+    members.map(start).collect()
 }
 
+/// Starts a meta server at a place, where the others reach it at a port.
 fn start_one(
+    network: &mut Network,
     number: usize,
-    place: Place,
+    (place, port): (Place, u16),
     mut arguments: Vec<String>,
     options: &Options,
 ) -> io::Result<Member> {
     let address = SocketAddr::from((place.ip, place.port(8010)?));
-    arguments.extend([format!("--id={}", number + 1), format!("--bind={address}")]);
+    let bound = network.bind_address(&place, address.port())?;
+    arguments.extend([format!("--id={}", number + 1), format!("--bind={bound}")]);
+    if bound != address {
+        let listen = network.bind_address(&place, port)?;
+        arguments.extend([format!("--advertise={address}"), format!("--listen={listen}")]);
+    }
     arguments.extend(options.meta_arguments.iter().cloned());
     Member::start(Node::Meta(number), options.release, place, address, arguments)
 }
 
-fn member_option(number: usize, place: &Place) -> io::Result<String> {
-    Ok(format!("--member={}={}:{}", number + 1, place.ip, place.port(8011)?))
+fn member_option(number: usize, place: &Place, port: u16) -> String {
+    format!("--member={}={}:{port}", number + 1, place.ip)
 }
 
 /// Where stores and tools ask the current members.
@@ -91,14 +102,16 @@ impl Cluster {
         member.is_replaced = true;
         std::fs::remove_dir_all(member.server.data())?;
         let (number, place) = (self.metas.len(), self.network.place()?);
-        let mut arguments = vec![member_option(number, &place)?];
+        let port = place.port(8011)?;
+        let mut arguments = vec![member_option(number, &place, port)];
         for (other, meta) in self.metas.iter().enumerate().filter(|(_, meta)| !meta.is_replaced) {
             let prefix = format!("--member={}=", other + 1);
             arguments.extend(meta.arguments.iter().filter(|it| it.starts_with(&prefix)).cloned());
         }
         let once = [format!("--replace={}", lost + 1), format!("--meta={}", self.meta_addresses())];
         arguments.extend(once.clone());
-        let mut new = start_one(number, place, arguments, &self.options)?;
+        let mut new =
+            start_one(&mut self.network, number, (place, port), arguments, &self.options)?;
         new.arguments.retain(|argument| !once.contains(argument));
         self.metas.push(new);
         self.meta = connect(&self.metas, &self.options)?;

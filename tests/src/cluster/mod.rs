@@ -30,6 +30,8 @@ mod member;
 pub mod meta;
 mod meta_servers;
 pub mod network;
+mod partitions;
+pub mod relay;
 pub mod sandbox;
 pub mod shape;
 
@@ -51,6 +53,7 @@ use self::member::Member;
 pub use self::member::{Node, Release};
 use self::meta::{Meta, TlsFiles};
 use self::network::{Network, Place};
+pub use self::partitions::Direction;
 use crate::client::Connection;
 use crate::process::Server;
 
@@ -84,13 +87,15 @@ pub struct Options {
     pub tls: Option<TlsFiles>,
     /// The release that its members run at first. [`Release::Previous`] implies its format level.
     pub release: Release,
+    /// The round-trip time between its members. Clients of the stores are not delayed.
+    pub rtt: Duration,
 }
 
 impl Default for Options {
     fn default() -> Options {
         let (meta_arguments, store_arguments, store_launcher, tls) = Default::default();
-        let release = Release::Current;
-        Options { stores: 3, meta_arguments, store_arguments, store_launcher, tls, release }
+        let (release, rtt) = (Release::Current, Duration::ZERO);
+        Options { stores: 3, meta_arguments, store_arguments, store_launcher, tls, release, rtt }
     }
 }
 
@@ -108,7 +113,7 @@ pub struct Cluster {
 impl Cluster {
     /// Starts a cluster with nothing in it, and waits until it serves.
     pub fn start(options: Options) -> io::Result<Cluster> {
-        let mut network = Network::default();
+        let mut network = Network::new(options.rtt);
         let metas = meta_servers::start(&mut network, &options)?;
         let meta = meta_servers::connect(&metas, &options)?;
         let mut cluster =
@@ -125,8 +130,8 @@ impl Cluster {
         let mut place = self.network.place()?;
         place.launcher.clone_from(&self.options.store_launcher);
         let address = SocketAddr::from((place.ip, place.port(6379)?));
-        let mut arguments =
-            self.store_arguments(&place, &place.ip.to_string(), address.port(), place.port(8110)?);
+        let (host, store_port) = (place.ip.to_string(), place.port(8110)?);
+        let mut arguments = self.store_arguments(&place, &host, address.port(), store_port)?;
         arguments.extend(extra.iter().map(ToString::to_string));
         let number = self.stores.len();
         let (node, release) = (Node::Store(number), self.options.release);
@@ -135,22 +140,23 @@ impl Cluster {
     }
 
     fn store_arguments(
-        &self,
+        &mut self,
         place: &Place,
         host: &str,
         port: u16,
         store_port: u16,
-    ) -> Vec<String> {
+    ) -> io::Result<Vec<String>> {
+        let bound = self.network.bind_address(place, store_port)?;
         let own = [
             format!("--meta={}", self.meta_addresses()),
             format!("--port={port}"),
             format!("--bind={}", place.ip),
             format!("--advertise={host}:{port}"),
-            format!("--store-port={store_port}"),
+            format!("--store-port={}", bound.port()),
             format!("--store-bind={}", place.ip),
             format!("--store-advertise={host}:{store_port}"),
         ];
-        [&own[..], &self.options.store_arguments].concat()
+        Ok([&own[..], &self.options.store_arguments].concat())
     }
 
     /// How many stores were ever started.
@@ -198,6 +204,11 @@ impl Cluster {
     /// All processes, also those that do not run.
     pub fn processes(&self) -> impl Iterator<Item = &Server> {
         self.metas.iter().chain(&self.stores).map(|member| &member.server)
+    }
+
+    /// Its network.
+    pub fn network(&self) -> &Network {
+        &self.network
     }
 
     /// The disk and the clock of a store, in a sandbox.
@@ -330,7 +341,7 @@ impl Cluster {
     pub fn move_store(&mut self, store: usize, host: &str) -> io::Result<()> {
         let place = self.store(store)?.place.clone();
         let (port, store_port) = (place.port(6380)?, place.port(8111)?);
-        let arguments = self.store_arguments(&place, host, port, store_port);
+        let arguments = self.store_arguments(&place, host, port, store_port)?;
         let member = self.member_mut(Node::Store(store))?;
         member.arguments = arguments;
         member.address.set_port(port);
@@ -345,41 +356,6 @@ impl Cluster {
     /// Lets a store go on that was paused (SIGCONT).
     pub fn resume(&self, store: usize) -> io::Result<()> {
         self.store(store)?.server.signal(Signal::CONT)
-    }
-
-    /// Cuts a store off from all other members, but not from clients. Only [`Direction::Both`] is a
-    /// plain partition.
-    pub fn isolate(&mut self, store: usize, direction: Direction) -> io::Result<()> {
-        let alone = self.store(store)?.place.clone();
-        let others = self.metas.iter().chain(&self.stores).map(|member| &member.place);
-        for other in others.filter(|other| **other != alone) {
-            if direction != Direction::Incoming {
-                self.network.cut(&alone, other)?;
-            }
-            if direction != Direction::Outgoing {
-                self.network.cut(other, &alone)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Cuts two stores off from each other. Both still reach all others.
-    pub fn part(&mut self, one: usize, other: usize) -> io::Result<()> {
-        let (one, other) = (self.store(one)?.place.clone(), self.store(other)?.place.clone());
-        self.network.cut(&one, &other)?;
-        self.network.cut(&other, &one)
-    }
-
-    /// Undoes one [`part`](Self::part).
-    pub fn reconnect(&mut self, one: usize, other: usize) -> io::Result<()> {
-        let (one, other) = (self.store(one)?.place.clone(), self.store(other)?.place.clone());
-        self.network.mend(&one, &other)?;
-        self.network.mend(&other, &one)
-    }
-
-    /// Everybody reaches everybody again.
-    pub fn heal(&mut self) -> io::Result<()> {
-        self.network.heal()
     }
 
     /// Waits until every store that runs says `cluster_state:ok`.
@@ -470,17 +446,6 @@ impl Cluster {
         let mut members = self.metas.iter_mut().chain(&mut self.stores);
         members.find(|member| member.node == node).ok_or_else(|| no_member(node))
     }
-}
-
-/// What a store that is cut off does not do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
-    /// Neither reaches others nor is reached.
-    Both,
-    /// It hears the others, but what it sends is lost.
-    Outgoing,
-    /// It sends, but hears nothing.
-    Incoming,
 }
 
 fn no_member(node: Node) -> io::Error {

@@ -13,17 +13,24 @@
 //! A [`cut`](Network::cut) is a route of the sender that leads nowhere. It stops one direction: two
 //! of them part two members, and clients go on to reach both. That is the hard case: a leader that
 //! has lost its followers still has its clients.
+//!
+//! A network may also have a round-trip time. Members then reach each other through [`relay`]s.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io;
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::process::Command;
+use std::time::Duration;
 
-use super::sandbox;
-use crate::process::free_port;
+use super::{relay, sandbox};
+use crate::process::{Server, free_port};
 
 /// The first member's address ends with this plus one; the bridge has the first of all.
 const BEFORE_MEMBERS: u8 = 10;
+
+/// In a namespace, a server behind a relay binds the relay's port plus this.
+const BEHIND_RELAY: u16 = 1000;
 
 /// The place of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,10 +44,18 @@ pub struct Place {
 }
 
 impl Place {
+    /// The loopback interface of this machine.
+    pub const LOOPBACK: Place =
+        Place { ip: Ipv4Addr::LOCALHOST, namespace: None, launcher: Vec::new() };
+
     /// What starts a program there.
     pub fn command(&self, program: OsString) -> Vec<OsString> {
-        let within = self.namespace.iter().flat_map(|name| ["ip", "netns", "exec", name]);
-        within.map(OsString::from).chain(self.launcher.clone()).chain([program]).collect()
+        self.enter().chain(self.launcher.clone()).chain([program]).collect()
+    }
+
+    /// The words that run a command in its namespace.
+    fn enter(&self) -> impl Iterator<Item = OsString> {
+        self.namespace.iter().flat_map(|name| ["ip", "netns", "exec", name]).map(OsString::from)
     }
 
     /// A port to listen on: the usual one, or a free one where others listen as well.
@@ -50,15 +65,45 @@ impl Place {
 }
 
 /// The network of a cluster.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Network {
     /// How many members have a place.
     places: u8,
     /// Who does not reach whom.
     cuts: Vec<(Place, Place)>,
+    /// The round-trip time between members. Zero needs no relays.
+    rtt: Duration,
+    /// By the address at which it listens, each relay and the address to which it forwards.
+    relays: BTreeMap<SocketAddr, (Server, SocketAddr)>,
 }
 
 impl Network {
+    /// A network with this round-trip time between its members.
+    pub fn new(rtt: Duration) -> Network {
+        Network { rtt, ..Network::default() }
+    }
+
+    /// The address that a member must bind so that others reach it at this port after the
+    /// network's delay.
+    pub fn bind_address(&mut self, place: &Place, port: u16) -> io::Result<SocketAddr> {
+        let advertised = SocketAddr::from((place.ip, port));
+        if self.rtt.is_zero() {
+            return Ok(advertised);
+        }
+        if let Some((_, bound)) = self.relays.get(&advertised) {
+            return Ok(*bound);
+        }
+        let bound = SocketAddr::from((place.ip, place.port(port + BEHIND_RELAY)?));
+        let relay = relay::start(place.enter().collect(), advertised, bound, self.rtt)?;
+        self.relays.insert(advertised, (relay, bound));
+        Ok(bound)
+    }
+
+    /// The processes that delay the traffic.
+    pub fn relays(&self) -> impl Iterator<Item = &Server> {
+        self.relays.values().map(|(relay, _)| relay)
+    }
+
     /// Whether connections can be cut.
     pub fn can_be_cut() -> bool {
         sandbox::is_inside()
@@ -67,7 +112,7 @@ impl Network {
     /// A place for one more member.
     pub fn place(&mut self) -> io::Result<Place> {
         if !Network::can_be_cut() {
-            return Ok(Place { ip: Ipv4Addr::LOCALHOST, namespace: None, launcher: Vec::new() });
+            return Ok(Place::LOOPBACK);
         }
         if self.places == 0 {
             // Left by a cluster before this one.

@@ -6,7 +6,11 @@ use neokv_tests::process::built_binary;
 
 /// What the benchmark prints with these arguments.
 fn bench(arguments: &[&str]) -> String {
-    let output = Command::new(built_binary("bench").unwrap()).args(arguments).output().unwrap();
+    output_of("bench", arguments)
+}
+
+fn output_of(program: &str, arguments: &[&str]) -> String {
+    let output = Command::new(built_binary(program).unwrap()).args(arguments).output().unwrap();
     let (text, errors) =
         (String::from_utf8(output.stdout).unwrap(), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{text}{errors}");
@@ -136,24 +140,50 @@ fn a_data_set_larger_than_memory_has_a_pause_a_ratio_and_a_budget() {
 
 #[test]
 fn a_cluster_is_measured_beside_a_single_server() {
-    let program = built_binary("bench-cluster").unwrap();
-    let arguments = ["--rounds", "1", "--scale", "0.1", "--only", "alone"];
-    let output = Command::new(program).args(arguments).output().unwrap();
-    let (text, errors) =
-        (String::from_utf8(output.stdout).unwrap(), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{text}{errors}");
+    let text = output_of("bench-cluster", &["--rounds", "1", "--scale", "0.2", "--only", "alone"]);
     let lines: Vec<&str> = text.lines().collect();
     let [_, _, titles, one, some, many, idle] = lines[..] else { panic!("{text}") };
     for (line, clients) in [(one, "1"), (some, "64"), (many, "256")] {
         assert_eq!(line.len(), titles.len(), "{text}");
         let cells: Vec<&str> = line.split_whitespace().collect();
-        assert_eq!(cells[..5], ["alone", clients, "1", "Region", "alone"], "{line}");
+        assert_eq!(cells[..4], ["alone", clients, "1", "alone"], "{line}");
         // Both systems answered, and it took them time.
-        for at in [5, 6, 10, 11, 12, 13] {
+        for at in [4, 5, 8, 9, 10, 12, 13] {
             assert!(cells[at].parse::<f64>().unwrap() > 0.0, "{}: {line}", cells[at]);
         }
     }
-    assert!(idle.starts_with("idle: 1 Region "), "{idle}");
+    assert!(idle.starts_with("floor: ") && idle.contains("; idle: NeoKV "), "{idle}");
+}
+
+#[test]
+fn no_request_to_a_cluster_is_faster_than_its_round_trip() {
+    let arguments = "--rtt 10ms --no-etcd --regions 1 --clients 8 --rounds 1 --seconds 200ms";
+    let text = output_of("bench-cluster", &arguments.split(' ').collect::<Vec<_>>());
+    let rows: Vec<Vec<&str>> = text.lines().map(|it| it.split_whitespace().collect()).collect();
+    assert_eq!(rows.len(), 8, "{text}");
+    let floor: f64 = rows[7][1].parse().unwrap();
+    for (row, test) in rows[3..].iter().zip(["set", "get", "evalsha", "watch"]) {
+        assert_eq!(row[..4], [test, "8", "1", "-"], "{text}");
+        let [p50, floors] = [8, 10].map(|at| row[at].parse::<f64>().unwrap());
+        assert!(p50.min(floor) >= 10.0 && (p50 / floor - floors).abs() < 0.02, "{text}");
+    }
+}
+
+#[test]
+fn a_wrong_option_is_named() {
+    for (arguments, error) in [
+        ("--rtt fast", "invalid --rtt `fast`: expected a duration"),
+        ("--rtt 2ms --only idle", "the test idle does not support --rtt"),
+        ("--clients 8,0", "invalid --clients `8,0`: expected a number above 0"),
+        ("--scale inf", "invalid --scale `inf`"),
+        ("--programs missing", "the directory has neither neokv nor neostore"),
+        ("--rounds", "--rounds needs a value"),
+    ] {
+        let mut command = Command::new(built_binary("bench-cluster").unwrap());
+        let output = command.args(arguments.split(' ')).output().unwrap();
+        assert_eq!(output.status.code(), Some(2));
+        assert!(String::from_utf8_lossy(&output.stderr).contains(error), "{output:?}");
+    }
 }
 
 #[test]

@@ -16,8 +16,8 @@ use rustix::process::Signal;
 
 use crate::length::short_or_long;
 
-/// Each of these faults once, overlapped by others.
-fn survive(seed: u64, faults: Vec<&'static str>, stores: &[&str]) {
+/// Each of these faults once, overlapped by others, with this round trip between the servers.
+fn survive(seed: u64, faults: Vec<&'static str>, rtt: Duration, stores: &[&str]) {
     let kept = tempfile::tempdir().unwrap();
     let plan = Plan {
         seed,
@@ -30,6 +30,7 @@ fn survive(seed: u64, faults: Vec<&'static str>, stores: &[&str]) {
         overlaps: true,
         // Unoptimised servers share the cores with other tests, and elect more slowly.
         stall_limit: LIMIT * short_or_long(3, 1),
+        rtt,
         keep: kept.path().to_owned(),
         stores: stores.iter().map(ToString::to_string).collect(),
     };
@@ -54,14 +55,14 @@ fn half_of_the_faults(half: usize) -> Vec<&'static str> {
 #[test]
 fn a_cluster_under_faults_keeps_its_promises() {
     if sandbox::test("chaos::a_cluster_under_faults_keeps_its_promises") {
-        survive(2_026, half_of_the_faults(0), &[]);
+        survive(2_026, half_of_the_faults(0), Duration::from_millis(4), &[]);
     }
 }
 
 #[test]
 fn a_cluster_of_proxies_under_faults_keeps_its_promises() {
     if sandbox::test("chaos::a_cluster_of_proxies_under_faults_keeps_its_promises") {
-        survive(2_027, half_of_the_faults(1), &["--proxy"]);
+        survive(2_027, half_of_the_faults(1), Duration::ZERO, &["--proxy"]);
     }
 }
 
@@ -69,7 +70,7 @@ fn a_cluster_of_proxies_under_faults_keeps_its_promises() {
 fn a_rolling_upgrade_under_load_loses_nothing() {
     let is_required = short_or_long(false, true);
     assert!(Release::previous_folder().is_some() || !is_required, "run `make previous-release`");
-    survive(2_028, vec![MIXED_RELEASES], &[]);
+    survive(2_028, vec![MIXED_RELEASES], Duration::ZERO, &[]);
 }
 
 /// What clients of one server write down while something happens.

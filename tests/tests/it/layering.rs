@@ -53,7 +53,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("neokv-release", &["neokv-meta", "neokv-redis", "neoctl", "neotui"]),
-    ("neokv-tests", &["neokv-check", "neokv-encoding", "neokv-meta", "neokv-resp"]),
+    (
+        "neokv-tests",
+        &["neokv-check", "neokv-encoding", "neokv-meta", "neokv-options", "neokv-resp"],
+    ),
 ];
 
 /// Libraries that only these crates may name.

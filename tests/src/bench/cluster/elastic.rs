@@ -185,19 +185,27 @@ fn scale_out(arguments: &[&str], scale: f64) -> io::Result<Vec<Figure>> {
     Ok(vec![figure(&what, six / three, 0.65, "")])
 }
 
-/// What a thousand idle Regions cost, and how long they take to replace a leader.
+/// What a thousand idle Regions cost the stores and meta servers, and how long they take to replace
+/// a leader.
 fn idle(arguments: &[&str], scale: f64) -> io::Result<Vec<Figure>> {
     let regions = scaled(1_000, scale) as usize;
+    let began = Instant::now();
     let mut cluster = start(3, regions, arguments)?;
     let rest = |cluster: &Cluster| {
         cluster.wait_until_at_rest(QUIET)?;
         cluster.wait_until_hibernating()
     };
+    let load = |seconds| {
+        let time = || cluster.processes().map(processor_time).sum::<io::Result<Duration>>();
+        let (before, watch) = (time()?, Duration::from_secs(seconds).mul_f64(scale));
+        std::thread::sleep(watch);
+        Ok::<f64, io::Error>((time()? - before).div_duration_f64(watch) * 100.0)
+    };
+    std::thread::sleep(Duration::from_secs(40).mul_f64(scale).saturating_sub(began.elapsed()));
+    let early = format!("{regions} idle Regions, {:.0?} after their start", began.elapsed());
+    let early = figure(&early, load(10)?, 10.0, "% of a core");
     rest(&cluster)?;
-    let time = || cluster.processes().map(processor_time).sum::<io::Result<Duration>>();
-    let (before, watch) = (time()?, Duration::from_secs(30).mul_f64(scale));
-    std::thread::sleep(watch);
-    let busy = (time()? - before).as_secs_f64() / watch.as_secs_f64() * 100.0;
+    let busy = load(30)?;
 
     let leader = cluster.busiest()?;
     let killed = failover(&mut cluster, leader, Cluster::kill)?;
@@ -207,12 +215,8 @@ fn idle(arguments: &[&str], scale: f64) -> io::Result<Vec<Figure>> {
     let silent = failover(&mut cluster, leader, |cluster, store| cluster.pause(store))?;
     cluster.resume(leader)?;
     Ok(vec![
-        figure(
-            &format!("{regions} idle Regions, stores and meta servers"),
-            busy,
-            10.0,
-            "% of a core",
-        ),
+        early,
+        figure(&format!("{regions} idle Regions, at rest"), busy, 10.0, "% of a core"),
         figure("failover of hibernating Regions, store killed", killed, 3.0, "s"),
         figure("failover of hibernating Regions, store silent", silent, 3.0, "s"),
     ])

@@ -6,9 +6,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tonic::transport::{Channel, Endpoint};
 
+use self::proto::compare::CompareTarget;
 use self::proto::kv_client::KvClient;
 use self::proto::maintenance_client::MaintenanceClient;
-use self::proto::{PutRequest, RangeRequest, StatusRequest};
+use self::proto::{
+    Compare, KeyValue, PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest,
+};
+use crate::cluster::network::{Network, Place};
 use crate::process::{Server, free_port};
 
 /// The messages and clients of `proto/etcd.proto`.
@@ -24,18 +28,20 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// elect another leader: an election would be measured as a pause.
 const TIMES: [&str; 2] = ["--heartbeat-interval=500", "--election-timeout=5000"];
 
-/// Starts three members.
-pub fn start() -> io::Result<Vec<Server>> {
+/// Starts three members, which reach each other over a network.
+pub fn start(network: &mut Network) -> io::Result<Vec<Server>> {
     let mut peers = Vec::new();
     for name in ["a", "b", "c"] {
-        peers.push((name, format!("http://127.0.0.1:{}", free_port()?)));
+        let port = free_port()?;
+        let bound = network.bind_address(&Place::LOOPBACK, port)?;
+        peers.push((name, format!("http://127.0.0.1:{port}"), format!("http://{bound}")));
     }
-    let cluster: Vec<String> = peers.iter().map(|(name, url)| format!("{name}={url}")).collect();
+    let cluster: Vec<String> = peers.iter().map(|(name, url, _)| format!("{name}={url}")).collect();
     let cluster = cluster.join(",");
-    let member = |(name, url): &(&str, String)| {
+    let member = |(name, url, bound): &(&str, String, String)| {
         let options = [
             ["--name", name],
-            ["--listen-peer-urls", url],
+            ["--listen-peer-urls", bound],
             ["--initial-advertise-peer-urls", url],
             ["--initial-cluster", &cluster],
             ["--log-level", "warn"],
@@ -90,9 +96,23 @@ impl Client {
 
     /// `Range` of one key, linearizable.
     pub async fn get(&mut self, key: &str) -> io::Result<Option<Bytes>> {
+        Ok(self.range(key).await?.map(|kv| kv.value))
+    }
+
+    /// `Range` of a key, then a `Txn` that writes it unless it has changed. Returns whether it
+    /// wrote.
+    pub async fn try_update(&mut self, key: &str, value: &str) -> io::Result<bool> {
+        let mod_revision = Some(self.range(key).await?.map_or(0, |kv| kv.mod_revision));
+        let is_same = Compare { target: CompareTarget::Mod.into(), key: bytes(key), mod_revision };
+        let request_put = Some(PutRequest { key: bytes(key), value: bytes(value) });
+        let txn = TxnRequest { compare: vec![is_same], success: vec![RequestOp { request_put }] };
+        Ok(self.kv.txn(txn).await.map_err(io::Error::other)?.into_inner().succeeded)
+    }
+
+    async fn range(&mut self, key: &str) -> io::Result<Option<KeyValue>> {
         let range = RangeRequest { key: bytes(key) };
         let response = self.kv.range(range).await.map_err(io::Error::other)?;
-        Ok(response.into_inner().kvs.pop().map(|kv| kv.value))
+        Ok(response.into_inner().kvs.pop())
     }
 }
 

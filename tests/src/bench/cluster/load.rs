@@ -31,6 +31,11 @@ pub enum Request {
     Set,
     /// A value is read, as new as the latest write that was answered before.
     Get,
+    /// A script reads a key and writes it.
+    Script,
+    /// A key is read, and then written unless it has changed: two exchanges that count as one
+    /// request.
+    Transaction,
     /// Many values of random keys are written at once; each counts as a request.
     Pipeline,
 }
@@ -46,7 +51,7 @@ pub struct Round {
     pub p99: f64,
     /// Processor time of all processes of the system for each request, microseconds.
     pub processor_us: f64,
-    /// The same of the load generator.
+    /// The same of the load generator and the relays.
     pub generator_us: f64,
 }
 
@@ -70,12 +75,15 @@ pub async fn round(
     seed: u64,
 ) -> io::Result<Round> {
     let mut connected = system.clients(count).await?;
-    let before = (system.processor_time()?, own_processor_time()?);
+    let spent = || -> io::Result<_> {
+        Ok((system.processor_time()?, own_processor_time()? + system.relay_time()?))
+    };
+    let before = spent()?;
     let began = Instant::now();
     let key = |random: &mut fastrand::Rng| (began.elapsed() < time).then(|| random.u32(..KEYS));
     let times = clients(&mut connected, request, seed, key).await?;
     let elapsed = began.elapsed();
-    let after = (system.processor_time()?, own_processor_time()?);
+    let after = spent()?;
     let spent = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
     Ok(Round::of(times, elapsed, spent))
 }
@@ -147,6 +155,8 @@ async fn one(
         match request {
             Request::Set => client.set(&key, &value).await?,
             Request::Get => client.get(&key).await?,
+            Request::Script => client.swap(&key, &value).await?,
+            Request::Transaction => client.update(&key, &value).await?,
             Request::Pipeline => {
                 let keys: Vec<String> =
                     std::iter::once(key).chain(&mut keys).take(PIPELINE).collect();

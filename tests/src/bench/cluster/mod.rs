@@ -3,7 +3,7 @@
 //!
 //! Everything runs on this machine: a system's processes share its processors and its disk, and a
 //! system that needs less of them answers more. That is also the reason why figures say little by
-//! themselves, and why each row is a ratio of two systems that took turns, a few seconds each. Both
+//! themselves, and why each row is a ratio of two systems that took turns, a second each. Both
 //! stay up meanwhile. To start them for each turn would be no fairer: a fresh system has caches to
 //! fill and files to create, and what the last one has left to the disk is written all the same.
 //! What an idle system takes from the other one is printed below its rows.
@@ -11,11 +11,16 @@
 //! Both make every write durable on the disks of a majority before they answer, with an fsync, and
 //! both answer reads that are linearizable.
 //!
+//! With a round-trip time, the servers of a system reach each other through [`relay`]s. Latency is
+//! then judged against the floor: one client's median SET latency on the same cluster, which is one
+//! round trip and one sync. A request that waits for another one's trip takes twice the floor.
+//!
 //! | module | what it is |
 //! | --- | --- |
 //! | [`load`] | the load generator, the same for all |
 //! | [`client`], [`resp`], [`etcd`] | what it sends |
 //! | [`systems`] | the processes |
+//! | `report` | the table and its targets |
 //! | [`elastic`], `growth` | splits, merges, more stores and hibernation |
 
 pub mod client;
@@ -23,6 +28,7 @@ pub mod elastic;
 pub mod etcd;
 mod growth;
 pub mod load;
+mod report;
 pub mod resp;
 pub mod systems;
 
@@ -30,159 +36,184 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use self::load::{Request, Round, fill, round};
+use self::report::{COLUMNS, Row};
 use self::systems::{Kind, System};
-use super::columns::{self, Column, column};
-use super::median;
-use super::table::verdict;
-
-/// How long one system is measured at a time.
-const TURN: Duration = Duration::from_secs(2);
-/// How long idle systems are watched.
-const WATCH: Duration = Duration::from_secs(3);
+use super::{columns, median};
+use crate::cluster::relay;
 
 /// A new cluster: three stores with one Raft group, as etcd has it.
 const ONE_REGION: Kind = Kind::Cluster { regions: 1 };
 
-const MANY_REGIONS: Kind = Kind::Cluster { regions: 16 };
-
-/// One row of the table.
-#[derive(Clone, Copy, Debug)]
-pub struct Comparison {
+/// A kind of request, which has a row for each number of clients and of Regions.
+#[derive(Debug)]
+pub struct Test {
     /// Its name, which `--only` takes.
     pub name: &'static str,
     request: Request,
-    clients: u32,
-    /// What is measured, and beside what.
-    systems: (Kind, Kind),
-    /// The ratio that is aimed at, where there is an aim.
-    target: Option<f64>,
+    /// The system that runs beside the cluster.
+    peer: Kind,
+    /// The defaults for [`Plan::clients`] and [`Plan::regions`].
+    clients: &'static [u32],
+    regions: &'static [u32],
 }
 
-/// The rows. Neighbours with the same systems share them.
-pub const COMPARISONS: &[Comparison] = &[
-    compare("set", Request::Set, 1, (ONE_REGION, Kind::Etcd), None),
-    compare("set", Request::Set, 64, (ONE_REGION, Kind::Etcd), Some(3.0)),
-    compare("set", Request::Set, 256, (ONE_REGION, Kind::Etcd), Some(3.0)),
-    compare("get", Request::Get, 1, (ONE_REGION, Kind::Etcd), None),
-    compare("get", Request::Get, 64, (ONE_REGION, Kind::Etcd), Some(3.0)),
-    compare("get", Request::Get, 256, (ONE_REGION, Kind::Etcd), Some(3.0)),
-    compare("set", Request::Set, 64, (MANY_REGIONS, Kind::Etcd), None),
-    compare("get", Request::Get, 64, (MANY_REGIONS, Kind::Etcd), None),
-    compare("alone", Request::Set, 1, (ONE_REGION, Kind::Alone), None),
-    compare("alone", Request::Set, 64, (ONE_REGION, Kind::Alone), Some(0.4)),
-    compare("alone", Request::Set, 256, (ONE_REGION, Kind::Alone), Some(0.4)),
-    compare("regions", Request::Set, 64, (MANY_REGIONS, ONE_REGION), None),
-    compare("regions", Request::Set, 256, (MANY_REGIONS, ONE_REGION), None),
-    compare("pipeline", Request::Pipeline, 64, (MANY_REGIONS, ONE_REGION), None),
+/// The tests. Neighbours with the same peer share their systems.
+pub const TESTS: &[Test] = &[
+    test("set", Request::Set, Kind::Etcd, &[1, 8, 64, 256], &[1, 16]),
+    test("get", Request::Get, Kind::Etcd, &[1, 8, 64, 256], &[1, 16]),
+    test("evalsha", Request::Script, Kind::Etcd, &[1, 8, 64], &[1, 16]),
+    test("watch", Request::Transaction, Kind::Etcd, &[1, 8, 64], &[1, 16]),
+    test("alone", Request::Set, Kind::Alone, &[1, 64, 256], &[1]),
+    test("regions", Request::Set, ONE_REGION, &[64, 256], &[16]),
+    test("pipeline", Request::Pipeline, ONE_REGION, &[64], &[16]),
 ];
 
-const fn compare(
+const fn test(
     name: &'static str,
     request: Request,
-    clients: u32,
-    systems: (Kind, Kind),
-    target: Option<f64>,
-) -> Comparison {
-    Comparison { name, request, clients, systems, target }
+    peer: Kind,
+    clients: &'static [u32],
+    regions: &'static [u32],
+) -> Test {
+    Test { name, request, peer, clients, regions }
 }
 
-/// How long the measurements take.
-#[derive(Clone, Copy, Debug)]
-pub struct Size {
+/// What is measured, and for how long.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    /// The names of the tests.
+    pub tests: Vec<&'static str>,
+    /// The numbers of clients, instead of each test's own.
+    pub clients: Option<Vec<u32>>,
+    /// The numbers of Regions, instead of each test's own.
+    pub regions: Option<Vec<u32>>,
     /// Turns of each system, of which the median is taken.
     pub rounds: usize,
-    /// One for turns of two seconds.
-    pub scale: f64,
+    /// How long one system is measured at a time.
+    pub turn: Duration,
+    /// The round-trip time between servers.
+    pub rtt: Duration,
+    /// Whether etcd runs.
+    pub has_etcd: bool,
+    /// Further arguments of the stores.
+    pub stores: Vec<String>,
 }
 
-/// A row with its medians.
-struct Row {
-    comparison: Comparison,
-    own: Round,
-    peer: Round,
-}
-
-/// The columns, from left to right.
-#[rustfmt::skip]
-const COLUMNS: &[Column<Row>] = &[
-    column("", "test", 8, |row| row.comparison.name.into()),
-    column("", "clients", 7, |row| row.comparison.clients.to_string()),
-    column("", "NeoKV", 10, |row| row.comparison.systems.0.to_string()),
-    column("", "peer", 10, |row| row.comparison.systems.1.to_string()),
-    column("requests/s", "NeoKV", 7, |row| format!("{:.0}", row.own.rate)),
-    column("requests/s", "peer", 7, |row| format!("{:.0}", row.peer.rate)),
-    column("requests/s", "ratio", 5, |row| format!("{:.2}", row.ratio())),
-    column("requests/s", "target", 6, |row| row.target(|target| format!("{target:.2}"))),
-    column("requests/s", "verdict", 7, |row| {
-        row.target(|target| verdict(row.ratio() >= target).into())
-    }),
-    column("p50 ms", "NeoKV", 6, |row| format!("{:.2}", row.own.p50)),
-    column("p50 ms", "peer", 6, |row| format!("{:.2}", row.peer.p50)),
-    column("p99 ms", "NeoKV", 6, |row| format!("{:.2}", row.own.p99)),
-    column("p99 ms", "peer", 6, |row| format!("{:.2}", row.peer.p99)),
-    column("CPU us/request", "NeoKV", 6, |row| format!("{:.0}", row.own.processor_us)),
-    column("CPU us/request", "peer", 6, |row| format!("{:.0}", row.peer.processor_us)),
-    column("client us/request", "NeoKV", 7, |row| format!("{:.0}", row.own.generator_us)),
-    column("client us/request", "peer", 8, |row| format!("{:.0}", row.peer.generator_us)),
-];
-
-impl Row {
-    fn ratio(&self) -> f64 {
-        if self.peer.rate > 0.0 { self.own.rate / self.peer.rate } else { 0.0 }
-    }
-
-    fn target(&self, show: impl FnOnce(f64) -> String) -> String {
-        self.comparison.target.map_or_else(|| "-".into(), show)
+impl Default for Plan {
+    fn default() -> Plan {
+        let (tests, clients, regions, rtt, stores) = Default::default();
+        let turn = Duration::from_secs(1);
+        Plan { tests, clients, regions, rounds: 5, turn, rtt, has_etcd: true, stores }
     }
 }
 
 /// Measures, and gives the lines of the table as they come.
-pub fn measure(
-    rows: &[&Comparison],
-    stores: &[&str],
-    size: Size,
-    mut tell: impl FnMut(String),
-) -> io::Result<()> {
+pub fn measure(plan: &Plan, mut tell: impl FnMut(String)) -> io::Result<()> {
+    let tests: Vec<&Test> = TESTS.iter().filter(|test| plan.tests.contains(&test.name)).collect();
+    if tests.is_empty() {
+        return Ok(());
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    tell(format!("medians of {} rounds\n{}", size.rounds, columns::header(COLUMNS)));
-    for rows in rows.chunk_by(|left, right| left.systems == right.systems) {
-        let Some((own, peer)) = rows.first().map(|row| row.systems) else { continue };
-        let systems =
-            [System::start(&runtime, own, stores)?, System::start(&runtime, peer, stores)?];
-        runtime.block_on(measure_pair(rows, &systems, size, &mut tell))?;
+    let (network, header) = (describe_network(plan.rtt)?, columns::header(COLUMNS));
+    tell(format!("medians of {} rounds of {:?}; {network}\n{header}", plan.rounds, plan.turn));
+    let stores: Vec<&str> = plan.stores.iter().map(String::as_str).collect();
+    let start = |kind| {
+        let system = System::start(&runtime, kind, &stores, plan.rtt)?;
+        runtime.block_on(fill(&system)).map(|()| system)
+    };
+    for tests in tests.chunk_by(|left, right| left.peer == right.peer) {
+        let Some(first) = tests.first() else { continue };
+        for &regions in plan.regions.as_deref().unwrap_or(first.regions) {
+            let own = start(Kind::Cluster { regions })?;
+            let has_peer = tests.iter().any(|test| test.has_peer(plan));
+            let peer = has_peer.then(|| start(first.peer)).transpose()?;
+            let pair = Pair { plan, regions, own, peer };
+            runtime.block_on(pair.measure(tests, &mut tell))?;
+        }
     }
     Ok(())
 }
 
-/// The rows of the same two systems.
-async fn measure_pair(
-    rows: &[&Comparison],
-    systems: &[System; 2],
-    size: Size,
-    tell: &mut impl FnMut(String),
-) -> io::Result<()> {
-    for system in systems {
-        fill(system).await?;
+fn describe_network(rtt: Duration) -> io::Result<String> {
+    if rtt.is_zero() {
+        return Ok("no delay between servers".into());
     }
-    for row in rows {
-        let mut rounds = [Vec::new(), Vec::new()];
-        for number in 0..size.rounds {
-            // Whoever begins may have the other one's leftovers beside it.
-            for turn in [number % 2, (number + 1) % 2] {
-                let (Some(system), Some(rounds)) = (systems.get(turn), rounds.get_mut(turn)) else {
-                    continue;
-                };
-                let time = TURN.mul_f64(size.scale);
-                rounds.push(round(system, row.request, row.clients, time, number as u64).await?);
-            }
+    let priority = if relay::has_priority() { "with" } else { "without" };
+    let measured = relay::probe(rtt)?;
+    Ok(format!("round trip {rtt:?}, measured {measured:.2?}, relays {priority} real-time priority"))
+}
+
+impl Test {
+    /// Whether its peer runs and has the operation.
+    fn has_peer(&self, plan: &Plan) -> bool {
+        self.peer != Kind::Etcd || (plan.has_etcd && self.request != Request::Script)
+    }
+}
+
+/// A cluster, and the system that it is compared with.
+struct Pair<'a> {
+    plan: &'a Plan,
+    regions: u32,
+    own: System,
+    peer: Option<System>,
+}
+
+/// The turns of one row so far.
+struct Turns<'a> {
+    test: &'a Test,
+    clients: u32,
+    own: Vec<Round>,
+    peer: Vec<Round>,
+}
+
+impl Pair<'_> {
+    /// Each round goes through all rows, so that a slow minute of the machine affects them and the
+    /// floor alike.
+    async fn measure(&self, tests: &[&Test], tell: &mut impl FnMut(String)) -> io::Result<()> {
+        let Pair { plan, regions, .. } = *self;
+        let (mut rows, mut floors) = (Vec::new(), Vec::new());
+        for test in tests {
+            let clients = plan.clients.as_deref().unwrap_or(test.clients).iter();
+            rows.extend(clients.map(|&clients| Turns { test, clients, own: vec![], peer: vec![] }));
         }
-        let [own, peer] = rounds.map(|rounds| medians(&rounds));
-        tell(columns::line(COLUMNS, &Row { comparison: **row, own, peer }));
+        for number in 0..plan.rounds as u64 {
+            for row in &mut rows {
+                self.take_turns(row, number).await?;
+            }
+            let floor = rows.iter().find(|it| it.test.request == Request::Set && it.clients == 1);
+            floors.push(match floor.and_then(|row| row.own.last()) {
+                Some(floor) => *floor,
+                None => round(&self.own, Request::Set, 1, plan.turn, number).await?,
+            });
+        }
+        let (floor, rtt) = (medians(&floors).p50, plan.rtt);
+        for Turns { test: &Test { name, request, peer: kind, .. }, clients, own, peer } in rows {
+            let (own, peer) = (medians(&own), (!peer.is_empty()).then(|| (kind, medians(&peer))));
+            let row = Row { name, request, clients, regions, rtt, own, peer, floor };
+            tell(columns::line(COLUMNS, &row));
+        }
+        let mut idle = format!("NeoKV {:.1} % of a core", idle_load(&self.own, plan.turn).await?);
+        if let Some(peer) = &self.peer {
+            idle += &format!(", peer {:.1} %", idle_load(peer, plan.turn).await?);
+        }
+        tell(format!("floor: {floor:.2} ms; idle: {idle}"));
+        Ok(())
     }
-    let [own_load, peer_load] = idle_loads(systems, WATCH.mul_f64(size.scale)).await?;
-    let Some((own, peer)) = rows.first().map(|row| row.systems) else { return Ok(()) };
-    tell(format!("idle: {own} {own_load:.1} % of a core, {peer} {peer_load:.1} %"));
-    Ok(())
+
+    async fn take_turns(&self, row: &mut Turns<'_>, number: u64) -> io::Result<()> {
+        let peer = self.peer.as_ref().filter(|_| row.test.has_peer(self.plan));
+        let mut turns = [(Some(&self.own), &mut row.own), (peer, &mut row.peer)];
+        // The system that begins may have the other one's leftovers beside it.
+        if number % 2 == 1 {
+            turns.reverse();
+        }
+        for (system, rounds) in turns {
+            let Some(system) = system else { continue };
+            rounds
+                .push(round(system, row.test.request, row.clients, self.plan.turn, number).await?);
+        }
+        Ok(())
+    }
 }
 
 /// Each figure of the rounds has a median of its own.
@@ -197,12 +228,10 @@ fn medians(rounds: &[Round]) -> Round {
     }
 }
 
-/// The processor time that systems take while nobody uses them, in hundredths of a core.
-async fn idle_loads(systems: &[System; 2], watch: Duration) -> io::Result<[f64; 2]> {
-    let times = || Ok::<_, io::Error>([systems[0].processor_time()?, systems[1].processor_time()?]);
-    let (before, began) = (times()?, Instant::now());
+/// The processor time that a system takes without clients, in percent of a core.
+async fn idle_load(system: &System, watch: Duration) -> io::Result<f64> {
+    let (before, began) = (system.processor_time()?, Instant::now());
     tokio::time::sleep(watch).await;
-    let (after, elapsed) = (times()?, began.elapsed().as_secs_f64());
-    let load = |before: Duration, after: Duration| (after - before).as_secs_f64() / elapsed * 100.0;
-    Ok([load(before[0], after[0]), load(before[1], after[1])])
+    let spent = system.processor_time()?.saturating_sub(before);
+    Ok(spent.div_duration_f64(began.elapsed()) * 100.0)
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
@@ -20,6 +21,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(10);
 /// Errors of a Region that another store leads now, or none for a moment.
 const MOVED: [&str; 3] = ["MOVED ", "TRYAGAIN ", "CLUSTERDOWN "];
+
+/// Reads a key, writes it, and returns what it read.
+const SWAP: &str =
+    "local old = redis.call('GET', KEYS[1]) redis.call('SET', KEYS[1], ARGV[1]) return old";
+static SWAP_SHA: LazyLock<String> =
+    LazyLock::new(|| sha1_smol::Sha1::from(SWAP).digest().to_string());
 
 /// A client with its connections.
 pub struct Client {
@@ -43,7 +50,7 @@ impl Client {
 
     /// `SET`.
     pub async fn set(&mut self, key: &str, value: &str) -> io::Result<()> {
-        match self.call(key, &["SET", key, value]).await? {
+        match self.call(key, &[&["SET", key, value]]).await? {
             Value::Simple(ok) if ok == "OK" => Ok(()),
             reply => Err(wrong(&reply)),
         }
@@ -75,19 +82,38 @@ impl Client {
 
     /// `GET`.
     pub async fn get(&mut self, key: &str) -> io::Result<Option<Bytes>> {
-        match self.call(key, &["GET", key]).await? {
-            Value::Bulk(value) => Ok(Some(value)),
-            Value::Nil => Ok(None),
+        string(self.call(key, &[&["GET", key]]).await?)
+    }
+
+    /// `EVALSHA` of a script that replaces a value and returns the old one. As in client libraries,
+    /// `EVAL` follows if the store does not know the script.
+    pub async fn swap(&mut self, key: &str, value: &str) -> io::Result<Option<Bytes>> {
+        string(match self.call(key, &[&["EVALSHA", &SWAP_SHA, "1", key, value]]).await? {
+            Value::Error(error) if error.starts_with("NOSCRIPT") => {
+                self.call(key, &[&["EVAL", SWAP, "1", key, value]]).await?
+            }
+            reply => reply,
+        })
+    }
+
+    /// `WATCH` and `GET` in one pipeline, then `MULTI`, `SET` and `EXEC` in another. Returns
+    /// whether it wrote.
+    pub async fn try_update(&mut self, key: &str, value: &str) -> io::Result<bool> {
+        string(self.call(key, &[&["WATCH", key], &["GET", key]]).await?)?;
+        match self.call(key, &[&["MULTI"], &["SET", key, value], &["EXEC"]]).await? {
+            Value::Array(replies) if matches!(replies[..], [Value::Simple(_)]) => Ok(true),
+            Value::NilArray => Ok(false),
             reply => Err(wrong(&reply)),
         }
     }
 
-    /// Sends a command to the leader of its key, and to the next one while there is a change.
-    async fn call(&mut self, key: &str, command: &[&str]) -> io::Result<Value> {
+    /// Sends a pipeline to the leader of its key, and to the next one while there is a change.
+    /// Returns the first error or the last reply.
+    async fn call(&mut self, key: &str, commands: &[&[&str]]) -> io::Result<Value> {
         let began = Instant::now();
         loop {
             let reply = match self.leader(key) {
-                Some(connection) => connection.call(command).await?,
+                Some(connection) => connection.call(commands).await?,
                 None => Value::Error(format!("CLUSTERDOWN nobody leads {key}")),
             };
             match &reply {
@@ -113,9 +139,17 @@ impl Client {
         let Some(connection) = self.connections.values_mut().next() else {
             return Err(io::Error::other("there is no store"));
         };
-        let reply = connection.call(&["CLUSTER", "SLOTS"]).await?;
+        let reply = connection.call(&[&["CLUSTER", "SLOTS"]]).await?;
         self.leaders = leaders(&reply).ok_or_else(|| wrong(&reply))?;
         Ok(())
+    }
+}
+
+fn string(reply: Value) -> io::Result<Option<Bytes>> {
+    match reply {
+        Value::Bulk(value) => Ok(Some(value)),
+        Value::Nil => Ok(None),
+        reply => Err(wrong(&reply)),
     }
 }
 
@@ -151,10 +185,18 @@ impl Connection {
         Ok(Connection { socket, input: BytesMut::new(), output: BytesMut::new() })
     }
 
-    async fn call(&mut self, command: &[&str]) -> io::Result<Value> {
-        encode_command(command, &mut self.output);
+    /// Sends a pipeline, and returns the first error or the last reply.
+    async fn call(&mut self, commands: &[&[&str]]) -> io::Result<Value> {
+        commands.iter().for_each(|command| encode_command(command, &mut self.output));
         self.send().await?;
-        self.reply().await
+        let mut result = Value::Nil;
+        for _ in commands {
+            let reply = self.reply().await?;
+            if !result.is_error() {
+                result = reply;
+            }
+        }
+        Ok(result)
     }
 
     async fn send(&mut self) -> io::Result<()> {

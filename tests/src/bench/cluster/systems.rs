@@ -10,6 +10,7 @@ use tonic::transport::Channel;
 use super::client::Client;
 use super::{etcd, resp};
 use crate::bench::procfs::processor_time;
+use crate::cluster::network::Network;
 use crate::cluster::{Cluster, Options};
 use crate::process::Server;
 
@@ -46,7 +47,7 @@ pub struct System {
 
 enum Processes {
     Cluster(Box<Cluster>),
-    Others(Vec<Server>),
+    Others(Vec<Server>, Network),
 }
 
 /// Where clients connect.
@@ -59,28 +60,40 @@ enum Entrance {
 
 impl System {
     /// Starts a system with the settings that it has by default, NeoKV with these further ones, and
-    /// waits until it serves. Its connections live on `runtime`.
-    pub fn start(runtime: &Runtime, kind: Kind, neokv: &[&str]) -> io::Result<System> {
+    /// waits until it serves. Its connections live on `runtime`. `rtt` is the round-trip time
+    /// between its servers.
+    pub fn start(
+        runtime: &Runtime,
+        kind: Kind,
+        neokv: &[&str],
+        rtt: Duration,
+    ) -> io::Result<System> {
         match kind {
             Kind::Cluster { regions } => {
                 let cluster = Cluster::start(Options {
                     meta_arguments: vec![format!("--initial-regions={regions}")],
                     store_arguments: neokv.iter().map(ToString::to_string).collect(),
+                    rtt,
                     ..Options::default()
                 })?;
+                cluster.wait_until_whole()?;
                 let entrance = Entrance::Resp(ports(&cluster)?);
                 Ok(System { processes: Processes::Cluster(Box::new(cluster)), entrance })
             }
             Kind::Alone => {
                 let server = Server::neokv(&[&["--sync", "always"], neokv].concat())?;
                 let entrance = Entrance::Resp(vec![server.port()]);
-                Ok(System { processes: Processes::Others(vec![server]), entrance })
+                Ok(System {
+                    processes: Processes::Others(vec![server], Network::default()),
+                    entrance,
+                })
             }
             Kind::Etcd => {
-                let servers = etcd::start()?;
+                let mut network = Network::new(rtt);
+                let servers = etcd::start(&mut network)?;
                 let leader = runtime.block_on(etcd::leader(&servers))?;
                 let entrance = Entrance::Etcd(runtime.block_on(etcd::connect(leader))?);
-                Ok(System { processes: Processes::Others(servers), entrance })
+                Ok(System { processes: Processes::Others(servers, network), entrance })
             }
         }
     }
@@ -101,8 +114,17 @@ impl System {
     pub fn processor_time(&self) -> io::Result<Duration> {
         match &self.processes {
             Processes::Cluster(cluster) => cluster.processes().map(processor_time).sum(),
-            Processes::Others(servers) => servers.iter().map(processor_time).sum(),
+            Processes::Others(servers, _) => servers.iter().map(processor_time).sum(),
         }
+    }
+
+    /// Processor time of the relays between them since their start.
+    pub fn relay_time(&self) -> io::Result<Duration> {
+        let network = match &self.processes {
+            Processes::Cluster(cluster) => cluster.network(),
+            Processes::Others(_, network) => network,
+        };
+        network.relays().map(processor_time).sum()
     }
 }
 
