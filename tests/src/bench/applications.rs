@@ -162,7 +162,8 @@ fn drain(subscriber: &Connection, bytes: u64) -> io::Result<()> {
     }
 }
 
-fn join(clients: Vec<ScopedJoinHandle<'_, io::Result<()>>>) -> io::Result<()> {
+/// Waits for client threads, and returns the first failure.
+pub(super) fn join(clients: Vec<ScopedJoinHandle<'_, io::Result<()>>>) -> io::Result<()> {
     let mut clients = clients.into_iter();
     clients.try_for_each(|it| it.join().map_err(|_| io::Error::other("a client panicked"))?)
 }

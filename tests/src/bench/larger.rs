@@ -250,7 +250,7 @@ fn set(number: u32, random: &mut fastrand::Rng, connection: &mut Connection, noi
     connection.queue(&[b"SET", key(number).as_bytes(), value]);
 }
 
-fn key(number: u32) -> String {
+pub(super) fn key(number: u32) -> String {
     const DIGITS: usize = KEY - "larger:".len();
     format!("larger:{number:0>DIGITS$}")
 }
@@ -260,7 +260,7 @@ fn noise() -> Vec<u8> {
     (0..NOISE).map(|_| random.u8(..)).collect()
 }
 
-fn is_ok(reply: &Value) -> bool {
+pub(super) fn is_ok(reply: &Value) -> bool {
     reply.as_text() == Some("OK")
 }
 

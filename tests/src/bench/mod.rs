@@ -18,10 +18,13 @@
 //! | [`applications`] | transactions, scripts, a queue, a stream and messages |
 //! | [`backup`] | backup, restore, export and import |
 //! | [`proportion`] | inserts into ten million keys, and samples of large sets |
+//! | [`queues`] | queues that run for minutes, are drained, or have many blocked consumers |
+//! | [`ranks`] | ranks, counts and offsets in large sorted sets |
 //! | [`restart`] | the longest start after many kills under load |
 //! | [`regions`] | what many Regions cost |
 //! | [`clients`] | clients of our own, for what follows |
 //! | [`larger`], `page_cache` | a data set larger than memory |
+//! | [`loading`] | loading such a data set, beside Kvrocks |
 //! | [`cluster`] | a cluster beside etcd |
 //! | [`cost`] | instructions and other counts that repeat |
 
@@ -34,10 +37,13 @@ mod columns;
 pub mod cost;
 pub mod figures;
 pub mod larger;
+pub mod loading;
 mod page_cache;
 pub mod peers;
 pub mod procfs;
 pub mod proportion;
+pub mod queues;
+pub mod ranks;
 pub mod regions;
 pub mod restart;
 pub mod single;

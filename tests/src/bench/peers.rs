@@ -29,7 +29,7 @@ const LOAD_BATCH: u32 = 1_000;
 const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 /// A system that NeoKV is compared with.
-struct Peer {
+pub(super) struct Peer {
     name: &'static str,
     /// Its program, which is looked up in PATH.
     program: &'static str,
@@ -59,15 +59,17 @@ const PEERS: [Peer; 3] = [
         arguments: APPEND_ONLY,
         threads: ("--io-threads", &["1", "2"]),
     },
-    // A worker blocks during its sync, so only writes of different workers share one.
-    Peer {
-        name: "Kvrocks",
-        program: "kvrocks",
-        start: Server::kvrocks,
-        arguments: &["--rocksdb.write_options.sync", "yes", "--rocksdb.block_cache_size", "4096"],
-        threads: ("--workers", &["2", "8", "50", "128"]),
-    },
+    KVROCKS,
 ];
+
+/// A worker blocks during its sync, so only writes of different workers share one.
+pub(super) const KVROCKS: Peer = Peer {
+    name: "Kvrocks",
+    program: "kvrocks",
+    start: Server::kvrocks,
+    arguments: &["--rocksdb.write_options.sync", "yes", "--rocksdb.block_cache_size", "4096"],
+    threads: ("--workers", &["2", "8", "50", "128"]),
+};
 
 /// The built-in HSET and ZADD tests write a single key, which Kvrocks locks during each sync. These
 /// spread over the key space, like SET and INCR.
@@ -149,9 +151,17 @@ const COLUMNS: &[Column<Row>] = &[
     column("best thread count", "Kvrocks", 7, |row| row.threads(2)),
 ];
 
-/// Runs the comparison and passes each line of its output to `print`. `neokv` holds extra arguments
-/// for NeoKV, and `scale` multiplies the length of a turn.
+/// The names of the rows.
+pub fn tests() -> Vec<&'static str> {
+    let mut names = TESTS.map(|(name, ..)| name).to_vec();
+    names.dedup();
+    names
+}
+
+/// Runs the rows with these names and passes each line of the output to `print`. `neokv` holds
+/// extra arguments for NeoKV, and `scale` multiplies the length of a turn.
 pub fn measure(
+    names: &[&str],
     neokv: &[&str],
     rounds: usize,
     scale: f64,
@@ -179,7 +189,8 @@ pub fn measure(
         load_keys(&instance.server, read_keys)?;
     }
     print(&format!("\nmedians of {rounds} rounds\n{}", columns::header(COLUMNS)));
-    for (name, commands, clients, pipeline) in TESTS {
+    for (name, commands, clients, pipeline) in TESTS.into_iter().filter(|it| names.contains(&it.0))
+    {
         // The smallest run: two full pipelines from every client.
         let requests = (2 * clients * pipeline).max(100);
         let load = Load { commands, clients, pipeline, requests };
@@ -191,7 +202,7 @@ pub fn measure(
 }
 
 /// The version line of a peer's program, or the reason why the peer is skipped.
-fn version(peer: &Peer) -> Result<String, String> {
+pub(super) fn version(peer: &Peer) -> Result<String, String> {
     let program = peer.program;
     let output = match Command::new(program).arg("--version").output() {
         Ok(output) => output,

@@ -1,6 +1,4 @@
-//! `make bench`: prints the benchmark table. `bench [--rounds N] [--scale X] [--only TEST] [--
-//! NEOKV ARGUMENTS]`. TEST is that of a row, `applications`, `single`, `restart`, `regions`,
-//! `backup`, `inserts` or `samples`.
+//! `make bench`: prints the benchmark table, and the measures that follow it.
 //!
 //! `bench --larger-than-memory` measures a data set of four times the memory that the server may
 //! use instead, and takes about four minutes, or eight beside another build.
@@ -12,6 +10,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use neokv_tests::bench::applications;
+use neokv_tests::bench::arguments::{names, positive, scale, value};
 use neokv_tests::bench::backup;
 use neokv_tests::bench::larger;
 use neokv_tests::bench::peers;
@@ -23,17 +22,24 @@ use neokv_tests::bench::syscalls::HOW_TO_COUNT;
 use neokv_tests::bench::table;
 use neokv_tests::bench::throughput::Servers;
 use neokv_tests::bench::workloads::{WORKLOADS, Workload};
+use neokv_tests::bench::{loading, queues, ranks};
+use neokv_tests::process::prefer_programs_in;
 
 const USAGE: &str = "\
-usage: bench [--rounds N] [--scale X] [--only TEST] [-- NEOKV ARGUMENTS]
-       bench --peers [--rounds N] [--scale X] [-- NEOKV ARGUMENTS]
-       bench --larger-than-memory [--memory MIB] [--against NEOKV] [--cgroup FOLDER]
-             [--rounds N] [--scale X] [-- NEOKV ARGUMENTS]";
+usage: bench [--peers] [OPTIONS] [-- NEOKV ARGUMENTS]
+       bench --larger-than-memory [--memory MIB] [--against NEOKV] [--cgroup FOLDER] [OPTIONS]
+             [-- NEOKV ARGUMENTS]
+  --only TEST,...  tests to run
+  --rounds N       turns of each system, of which the median is shown [5]
+  --minutes N      length of the test `queue` [5]
+  --scale X        factor for all times and sizes [1]
+  --programs DIR   directory of neokv and neoctl [that of this program]";
 
 struct Options {
     rounds: usize,
     scale: f64,
-    only: Option<String>,
+    minutes: u32,
+    only: Option<Vec<&'static str>>,
     peers: bool,
     larger: Option<Larger>,
     neokv: Vec<String>,
@@ -46,42 +52,53 @@ struct Larger {
     cgroup: Option<PathBuf>,
 }
 
-fn options() -> Option<Options> {
+fn options() -> Result<Options, String> {
     let mut options = Options {
         rounds: 5,
         scale: 1.0,
+        minutes: 5,
         only: None,
         peers: false,
         larger: None,
         neokv: Vec::new(),
     };
-    let mut args = std::env::args().skip(1);
-    while let Some(arg) = args.next() {
-        match arg.as_str() {
-            "--rounds" => options.rounds = args.next()?.parse().ok()?,
-            "--scale" => options.scale = args.next()?.parse().ok()?,
-            "--only" => options.only = Some(args.next()?),
-            "--peers" => options.peers = true,
-            "--larger-than-memory" => {
-                options.larger = Some(Larger { memory: 256, against: None, cgroup: None });
+    let words = &mut std::env::args().skip(1);
+    let path = |text: &str| text.parse::<PathBuf>().map(Some);
+    while let Some(option) = words.next() {
+        let option = option.as_str();
+        match (option, &mut options.larger) {
+            ("--rounds", _) => options.rounds = value(option, words, positive)?,
+            ("--minutes", _) => options.minutes = value(option, words, positive)?,
+            ("--scale", _) => options.scale = value(option, words, scale)?,
+            ("--only", _) => options.only = Some(value(option, words, |it| names(it, &tests()))?),
+            ("--programs", _) => value(option, words, prefer_programs_in)?,
+            ("--peers", _) => options.peers = true,
+            ("--larger-than-memory", larger) => {
+                *larger = Some(Larger { memory: 256, against: None, cgroup: None });
             }
-            "--memory" => options.larger.as_mut()?.memory = args.next()?.parse().ok()?,
-            "--against" => options.larger.as_mut()?.against = Some(args.next()?.into()),
-            "--cgroup" => options.larger.as_mut()?.cgroup = Some(args.next()?.into()),
-            "--" => options.neokv = args.by_ref().collect(),
-            _ => return None,
+            ("--memory", Some(larger)) => larger.memory = value(option, words, positive)?,
+            ("--against", Some(larger)) => larger.against = value(option, words, path)?,
+            ("--cgroup", Some(larger)) => larger.cgroup = value(option, words, path)?,
+            ("--", _) => options.neokv = words.collect(),
+            _ => return Err(format!("unexpected option {option}")),
         }
     }
-    let is_known = options.only.as_ref().is_none_or(|only| tests().contains(&only.as_str()));
-    let conflicts = options.peers && (options.only.is_some() || options.larger.is_some());
-    (is_known && !conflicts).then_some(options)
+    if options.peers && options.larger.is_some() {
+        return Err("--peers and --larger-than-memory exclude each other".into());
+    }
+    if options.peers && options.only.iter().flatten().any(|it| !peers::tests().contains(it)) {
+        return Err(format!("the tests of --peers are {}", peers::tests().join(", ")));
+    }
+    Ok(options)
 }
 
 fn main() -> ExitCode {
-    let Some(options) = options() else {
-        eprintln!("{USAGE}");
-        eprintln!("TEST: {}", tests().join(", "));
-        return ExitCode::from(2);
+    let options = match options() {
+        Ok(options) => options,
+        Err(error) => {
+            eprintln!("bench: {error}\n{USAGE}\nTEST: {}", tests().join(", "));
+            return ExitCode::from(2);
+        }
     };
     match run(&options) {
         Ok(()) => ExitCode::SUCCESS,
@@ -97,18 +114,24 @@ fn tests() -> Vec<&'static str> {
     let mut tests: Vec<_> = WORKLOADS.iter().map(|row| row.name).collect();
     tests.dedup();
     tests.extend(["applications", "single", "restart", "regions", "backup", "inserts", "samples"]);
+    tests.extend(["queue", "drain", "waiters", "ranks", "load"]);
     tests
+}
+
+fn print(line: &str) {
+    println!("{line}");
 }
 
 fn run(options: &Options) -> io::Result<()> {
     let neokv: Vec<&str> = options.neokv.iter().map(String::as_str).collect();
     if options.peers {
-        return peers::measure(&neokv, options.rounds, options.scale, |line| println!("{line}"));
+        let names = options.only.clone().unwrap_or_else(peers::tests);
+        return peers::measure(&names, &neokv, options.rounds, options.scale, print);
     }
     if let Some(larger) = &options.larger {
         return larger_than_memory(&neokv, larger, options);
     }
-    let is_wanted = |name| options.only.as_ref().is_none_or(|only| only == name);
+    let is_wanted = |name| options.only.as_ref().is_none_or(|only| only.contains(&name));
     let rows: Vec<_> = WORKLOADS.iter().filter(|row| is_wanted(row.name)).collect();
     if !rows.is_empty() {
         throughput(&neokv, &rows, options)?;
@@ -116,7 +139,7 @@ fn run(options: &Options) -> io::Result<()> {
     let size = Size { rounds: options.rounds, scale: options.scale };
     if is_wanted("applications") {
         println!();
-        applications::measure(&neokv, size, |line| println!("{line}"))?;
+        applications::measure(&neokv, size, print)?;
     }
     if is_wanted("single") {
         println!();
@@ -131,14 +154,29 @@ fn run(options: &Options) -> io::Result<()> {
         region_figures(options.rounds)?;
     }
     if is_wanted("inserts") {
-        proportion::inserts(&neokv, options.scale, |line| println!("{line}"))?;
+        proportion::inserts(&neokv, options.scale, print)?;
     }
     if is_wanted("samples") {
-        proportion::samples(&neokv, size, |line| println!("{line}"))?;
+        proportion::samples(&neokv, size, print)?;
+    }
+    if is_wanted("queue") {
+        queues::steady(&neokv, options.minutes, options.scale, print)?;
+    }
+    if is_wanted("drain") {
+        print(&queues::drain(&neokv, size)?.line());
+    }
+    if is_wanted("waiters") {
+        queues::waiters(&neokv, size, print)?;
+    }
+    if is_wanted("ranks") {
+        ranks::measure(&neokv, size, print)?;
+    }
+    if is_wanted("load") {
+        loading::measure(&neokv, size, print)?;
     }
     if is_wanted("backup") {
         println!();
-        backup::measure(&neokv, options.scale, |line| println!("{line}"))?;
+        backup::measure(&neokv, options.scale, print)?;
     }
     Ok(())
 }

@@ -138,6 +138,49 @@ fn a_data_set_larger_than_memory_has_a_pause_a_ratio_and_a_budget() {
     }
 }
 
+/// The numbers among the words of a line.
+fn numbers(line: &str) -> Vec<f64> {
+    line.split([' ', '[', ']', '(', ',', ':']).filter_map(|word| word.parse().ok()).collect()
+}
+
+#[test]
+fn queues_have_a_rate_for_each_step_and_times_to_drain_and_to_wake() {
+    let arguments = "--only queue,drain,waiters --minutes 2 --rounds 1 --scale 0.01 -- --sync no";
+    let text = bench(&arguments.split(' ').collect::<Vec<_>>());
+    let lines: Vec<&str> = text.lines().collect();
+    assert_eq!(lines.len(), 6, "{text}");
+    for (line, name) in lines.iter().zip(["sorted set", "list", "stream"]) {
+        let [first, last, ratio, _target] = numbers(line)[..] else { panic!("{line}") };
+        assert!(line.starts_with(name) && first > 0.0 && (last > 0.0) == (ratio > 0.0), "{line}");
+    }
+    assert!(lines[3].starts_with("80 ZPOPMINs against 8 ") && numbers(lines[3])[4] > 0.0, "{text}");
+    for (line, count) in lines[4..].iter().zip([1.0, 10.0]) {
+        let numbers = numbers(line);
+        assert!(numbers[..3] == [10.0, 5.0, count] && numbers[5] > 0.0, "{line}");
+    }
+}
+
+#[test]
+fn ranks_are_timed_on_two_sizes_and_against_zscore() {
+    let text = bench(&["--only", "ranks", "--rounds", "1", "--scale", "0.002"]);
+    let lines: Vec<&str> = text.lines().collect();
+    assert_eq!((lines[0], lines.len()), ("sorted sets of 200 and 2000 members", 7), "{text}");
+    for (line, name) in lines[3..].iter().zip(["ZRANK", "ZCOUNT", "ZLEXCOUNT", "ZRANGE"]) {
+        assert!(line.starts_with(name) && numbers(line)[..7].iter().all(|it| *it > 0.0), "{line}");
+    }
+}
+
+#[test]
+fn a_load_has_a_rate_bytes_written_and_peak_memory() {
+    let text = bench(&["--only", "load", "--rounds", "1", "--scale", "0.001"]);
+    let lines: Vec<&str> = text.lines().collect();
+    assert!(lines[0].starts_with("loading 4000 values of 500 bytes"), "{text}");
+    // Random bytes reach the disk at least once.
+    let [rate, written, resident] = numbers(lines[1])[..] else { panic!("{text}") };
+    assert!(rate > 0.0 && written >= 1.0 && resident > 10.0, "{text}");
+    assert!(text.contains("Kvrocks: skipped, ") != text.contains("rate against Kvrocks"), "{text}");
+}
+
 #[test]
 fn a_cluster_is_measured_beside_a_single_server() {
     let text = output_of("bench-cluster", &["--rounds", "1", "--scale", "0.2", "--only", "alone"]);
