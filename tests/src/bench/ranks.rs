@@ -148,9 +148,9 @@ impl Client {
         Ok(median(times))
     }
 
-    /// Repeats a query until its time is steady, and returns when that began. The first query starts
-    /// to build an index in the background, and until that is done the time is steady too, but long.
-    /// So only a time near that of ZSCORE counts.
+    /// Repeats a query until its time is steady, and returns when that began. The first query
+    /// starts to build an index in the background, and until that is done the time is steady too,
+    /// but long. So only a time near that of ZSCORE counts.
     fn warm_up(&mut self, query: Query, size: u32) -> io::Result<Option<Duration>> {
         let fast = 2.0 * MAX_ZSCORES * self.turn(ZSCORE, size)?;
         let (began, mut previous) = (Instant::now(), None);

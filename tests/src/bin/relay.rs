@@ -2,16 +2,15 @@
 //! time. `bench-cluster --rtt` and `chaos --rtt` start one for each port between servers.
 
 use std::error::Error;
+use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use neokv_tests::cluster::relay::{parse_rtt, serve};
-use tokio::net::TcpListener;
 
 async fn run(from: &str, to: &str, rtt: &str) -> Result<(), Box<dyn Error>> {
-    let (to, rtt) = (to.parse()?, parse_rtt(rtt)?);
-    let listener = TcpListener::bind(from).await?;
-    println!("RELAY_READY port={}", listener.local_addr()?.port());
-    Ok(serve(listener, to, rtt).await?)
+    let (from, to, rtt) = (from.parse::<SocketAddr>()?, to.parse()?, parse_rtt(rtt)?);
+    println!("RELAY_READY port={}", from.port());
+    Ok(serve(from, to, rtt).await?)
 }
 
 #[tokio::main(flavor = "current_thread")]

@@ -37,6 +37,8 @@ const WINDOW: usize = 8 << 20;
 const READ_SIZE: usize = 64 << 10;
 /// The longest round trip. Servers take a longer one for a failure.
 const MAX_RTT: Duration = Duration::from_secs(1);
+/// How often a relay tries to reach a server that is down.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Round trips of which [`probe`] takes the median.
 const PROBES: usize = 21;
 
@@ -77,7 +79,12 @@ pub fn probe(rtt: Duration) -> io::Result<Duration> {
     let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     let from = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?));
     let _relay = start(Vec::new(), from, listener.local_addr()?, rtt)?;
-    let near = std::net::TcpStream::connect(from)?;
+    let _sentinel = listener.accept()?;
+    let near = (0..10_000).find_map(|_| {
+        std::thread::sleep(POLL_INTERVAL);
+        std::net::TcpStream::connect(from).ok()
+    });
+    let near = near.ok_or_else(|| io::Error::other("failed to connect to the relay"))?;
     let (far, _) = listener.accept()?;
     let mut times = Vec::new();
     for _ in 0..PROBES {
@@ -91,12 +98,33 @@ pub fn probe(rtt: Duration) -> io::Result<Duration> {
     Ok(*times.select_nth_unstable(PROBES / 2).1)
 }
 
-/// Relays every connection of a listener to an address. Returns only if accepting fails.
-pub async fn serve(listener: TcpListener, to: SocketAddr, rtt: Duration) -> io::Result<()> {
+/// Relays every connection from one address to another. Returns only if listening fails.
+///
+/// It listens only while the server does, because peers act on a refused connection: they elect a
+/// leader at once, and know that a request had no effect. An idle connection tells when the server
+/// has exited.
+pub async fn serve(from: SocketAddr, to: SocketAddr, rtt: Duration) -> io::Result<()> {
+    let mut open = None;
     loop {
-        let (near, _) = listener.accept().await?;
-        // A failure closes both connections, which tells both ends.
-        tokio::spawn(relay(near, to, rtt / 2));
+        let Ok(mut sentinel) = TcpStream::connect(to).await else {
+            open = None;
+            tokio::time::sleep(POLL_INTERVAL).await;
+            continue;
+        };
+        let listener = match open.take() {
+            Some(listener) => listener,
+            None => TcpListener::bind(from).await?,
+        };
+        let mut ignored = [0; 256];
+        loop {
+            tokio::select! {
+                biased;
+                read = sentinel.read(&mut ignored) => if !matches!(read, Ok(1..)) { break },
+                // A failure closes both connections, which tells both ends.
+                near = listener.accept() => drop(tokio::spawn(relay(near?.0, to, rtt / 2))),
+            }
+        }
+        open = Some(listener);
     }
 }
 
@@ -175,27 +203,60 @@ impl Timer {
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
     use std::time::{Duration, Instant};
 
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::{TcpListener, TcpStream};
 
-    use super::{WINDOW, parse_rtt, serve};
+    use super::{POLL_INTERVAL, WINDOW, parse_rtt, serve};
+    use crate::process::free_port;
 
-    /// The two ends of a connection through a relay.
-    async fn connection(rtt: Duration) -> (TcpStream, TcpStream) {
-        let relay = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let near = TcpStream::connect(relay.local_addr().unwrap()).await.unwrap();
-        near.set_nodelay(true).unwrap();
-        tokio::spawn(serve(relay, server.local_addr().unwrap(), rtt));
-        (near, server.accept().await.unwrap().0)
+    fn free_address() -> SocketAddr {
+        ([127, 0, 0, 1], free_port().unwrap()).into()
+    }
+
+    /// Starts a server behind a relay. Returns the two ends of a connection, and what keeps the
+    /// server listening.
+    async fn connect(from: SocketAddr, to: SocketAddr) -> (TcpStream, TcpStream, impl Sized) {
+        let server = TcpListener::bind(to).await.unwrap();
+        let sentinel = server.accept().await.unwrap();
+        loop {
+            if let Ok(near) = TcpStream::connect(from).await {
+                near.set_nodelay(true).unwrap();
+                return (near, server.accept().await.unwrap().0, (server, sentinel));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn connection(rtt: Duration) -> (TcpStream, TcpStream, impl Sized) {
+        let (from, to) = (free_address(), free_address());
+        tokio::spawn(serve(from, to, rtt));
+        connect(from, to).await
+    }
+
+    #[tokio::test]
+    async fn connections_are_refused_while_the_server_is_down() {
+        let (from, to) = (free_address(), free_address());
+        tokio::spawn(serve(from, to, Duration::from_millis(2)));
+        for _ in 0..2 {
+            let (mut near, far, server) = connect(from, to).await;
+            drop((far, server));
+            assert_eq!(near.read(&mut [0]).await.unwrap(), 0);
+            let refused = async {
+                while TcpStream::connect(from).await.is_ok() {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+            };
+            tokio::time::timeout(Duration::from_secs(60), refused).await.unwrap();
+        }
     }
 
     #[tokio::test]
     async fn no_byte_arrives_before_half_a_round_trip() {
         let rtt = Duration::from_millis(20);
-        let (mut one, mut other) = connection(rtt).await;
+        let (mut one, mut other, _server) = connection(rtt).await;
         for _ in 0..2 {
             let mut sent = Vec::new();
             for byte in 0..5 {
@@ -213,7 +274,7 @@ mod tests {
 
     #[tokio::test]
     async fn more_than_a_window_arrives_in_order_and_then_the_end() {
-        let (mut near, mut far) = connection(Duration::from_millis(100)).await;
+        let (mut near, mut far, _server) = connection(Duration::from_millis(100)).await;
         let (mut sent, mut received) = (vec![0; 3 * WINDOW], Vec::new());
         fastrand::Rng::with_seed(1).fill(&mut sent);
         let send = async { near.write_all(&sent).await.and(near.shutdown().await) };
