@@ -140,8 +140,8 @@ pub fn ids_needed(cluster: &proto::Cluster) -> u64 {
 }
 
 /// The first Regions: all slots in parts of about the same size, each on as many stores as it has
-/// replicas, the stores in turn. `ids` begin where nobody has one. `None` if there are too few
-/// stores.
+/// replicas, the stores in turn. The first peer of each is meant to lead it. `ids` begin where
+/// nobody has one. `None` if there are too few stores.
 pub fn first_regions(
     cluster: &proto::Cluster,
     stores: &[u64],

@@ -24,6 +24,19 @@ impl<M: StateMachine> Region<M> {
         self.published.is_relay.store(is_relay, Ordering::Release);
     }
 
+    /// Keeps a replica that was just bootstrapped from campaigning for two election timeouts, so
+    /// that another one becomes the first leader if it can. It still votes.
+    #[doc(hidden)]
+    pub fn defer_campaign(&self) {
+        let Some(raft) = self.raft.get().cloned() else { return };
+        let delay = self.config.election_max * 2;
+        raft.runtime_config().elect(false);
+        tokio::spawn(async move {
+            tokio::time::sleep(delay).await;
+            raft.runtime_config().elect(true);
+        });
+    }
+
     /// Whether the other voters that are healthy make a quorum.
     fn can_be_spared(&self, monitor: &Monitor) -> bool {
         let descriptor = self.descriptor();

@@ -53,7 +53,7 @@ pub async fn follow(store: &Store<RedisMachine>, routes: &Routes) {
             (region.peer(), conf_ver)
         });
         note(match change(descriptor, store.id(), here) {
-            Some(Change::Begin(descriptor)) => store.bootstrap(descriptor.clone()).await.map(drop),
+            Some(Change::Begin(descriptor)) => begin(store, descriptor).await,
             Some(Change::Join { region, peer }) if !has_older_owner(store, descriptor) => {
                 store.create_empty(region, peer).await.map(drop)
             }
@@ -61,6 +61,17 @@ pub async fn follow(store: &Store<RedisMachine>, routes: &Routes) {
             Some(Change::Join { .. }) | None => continue,
         });
     }
+}
+
+/// Creates a replica of an initial Region, whose first peer gets a head start in the election. The
+/// stores take turns in that place, so leaders begin balanced. Otherwise the store that creates its
+/// replicas first wins most elections, and the scheduler undoes that one transfer at a time.
+async fn begin(store: &Store<RedisMachine>, descriptor: &Descriptor) -> Result<(), StoreError> {
+    let region = store.bootstrap(descriptor.clone()).await?;
+    if descriptor.peers.first().is_some_and(|first| first.id != region.peer()) {
+        region.defer_campaign();
+    }
+    Ok(())
 }
 
 /// Whether a replica here still has slots of this Region. Its log may hold the split that makes the
@@ -107,6 +118,21 @@ mod tests {
     use neokv_encoding::slot::SlotRange;
 
     use super::*;
+    use crate::testing::cluster::{Cluster, Wires};
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn the_others_wait_for_the_first_peer_and_then_elect_without_it() {
+        let cluster = Cluster::open(2, Wires::Local, false).await;
+        let peer = |store| Peer { id: 70 + store, store, role: PeerRole::Voter };
+        let (peers, state) = ([3, 1, 2].map(peer).into(), RegionState::Normal);
+        let region = Descriptor { id: 7, slots: SlotRange::ALL, epoch: FIRST, peers, state };
+        let began = std::time::Instant::now();
+        for store in [1, 2] {
+            begin(cluster.store(store), &region).await.unwrap();
+        }
+        cluster.leader(7).await;
+        assert!(began.elapsed() >= cluster.store(1).config().election_max * 2);
+    }
 
     #[test]
     fn replicas_come_and_go_with_the_routes() {
