@@ -29,7 +29,7 @@ use std::sync::Arc;
 use neokv_encoding::family::Family;
 use rocksdb::{ReadOptions, WriteBatch};
 
-use crate::cursor::{self, Cursor};
+use crate::cursor::Cursor;
 use crate::db::Db;
 use crate::error::{EngineError, Result};
 use crate::fetch::{RowKeys, fetch};
@@ -37,7 +37,8 @@ use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::readers::{ReaderTicket, Readers};
 use crate::rows::pending::Pending;
-use crate::rows::{Direct, Found, RowTable, Sight};
+use crate::rows::{Direct, Found, RowTable, Scanner};
+use crate::source::{Caching, Source, State};
 
 /// A range delete and the number of writes before it.
 struct RangeDelete {
@@ -52,6 +53,7 @@ pub struct Batch<'a> {
     db: &'a Db,
     reads: &'a ReadOptions,
     table: &'a RowTable,
+    readers: &'a Readers,
     /// What its cursors look for stays where it is.
     _registration: ReaderTicket<'a>,
     /// The last write that was published when it began.
@@ -79,6 +81,7 @@ impl<'a> Batch<'a> {
             db,
             reads,
             table,
+            readers,
             _registration: readers.enter(),
             began_at: table.last_published(),
             pending: table.begin(),
@@ -215,10 +218,10 @@ impl Read for Batch<'_> {
     }
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
-        let options = cursor::read_options(family, &range, direction);
-        let raw = self.db.raw().raw_iterator_cf_opt(self.db.handle(family), options);
-        let rows = self.table.walk(family, &range, direction, Sight::Batch);
-        Ok(Cursor::new(raw, rows, range, direction))
+        let Batch { db, table, readers, .. } = *self;
+        let (state, scanner) = (State::Newest, Scanner::Batch(&self.pending));
+        let source = Source { db, table, readers, family, state, scanner, caching: Caching::Fill };
+        Ok(Cursor::new(source, range, direction))
     }
 
     fn get_cached(

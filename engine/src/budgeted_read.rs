@@ -26,10 +26,7 @@ use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::snapshot::Snapshot;
-
-/// Deleted or overwritten records that one step may pass. Neighbours that were deleted together
-/// make long runs of them, and passing them takes time without using up rows.
-const PASSED_PER_STEP: u64 = 100;
+use crate::source::Caching;
 
 /// A snapshot that reads only what is in memory, within a [`ReadBudget`]. From
 /// [`crate::Engine::budgeted_read`].
@@ -73,11 +70,7 @@ impl Read for BudgetedRead<'_> {
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
         self.remaining.charge_seek()?;
-        let cursor = self.snapshot.cursor_with(family, range, direction, |options| {
-            options.set_read_tier(ReadTier::BlockCache);
-            options.set_max_skippable_internal_keys(PASSED_PER_STEP);
-        });
-        Ok(cursor.limited(&self.remaining))
+        Ok(self.snapshot.cursor_with(family, range, direction, Caching::Only(&self.remaining)))
     }
 
     fn get_cached(

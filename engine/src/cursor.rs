@@ -18,16 +18,17 @@
 
 mod overlaid;
 
-use rocksdb::ReadOptions;
-
-pub(crate) use self::overlaid::{OverlayRows, WrittenRow};
-use crate::budget::Remaining;
-use crate::error::Result;
-use crate::families;
-use crate::range::{Direction, KeyRange};
-use crate::rows::{OpenRead, TableWalk};
-use crate::stored::{RawIterator, Stored};
 use neokv_encoding::family::Family;
+
+pub(crate) use self::overlaid::{OverlayRows, WrittenRow, split_gap};
+use crate::budget::Remaining;
+use crate::db::Db;
+use crate::error::Result;
+use crate::range::{Direction, KeyRange};
+use crate::readers::Readers;
+use crate::rows::{OpenRead, RowTable, Scanner};
+use crate::source::{Caching, Source, State};
+use crate::stored::Stored;
 
 /// Where the cursor stands relative to what the caller has seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,26 +64,38 @@ impl std::fmt::Debug for Cursor<'_> {
 }
 
 impl<'a> Cursor<'a> {
-    /// A cursor over the rows of RocksDB and of the table. Both must keep to the bounds of `range`.
-    pub(crate) fn new(
-        raw: RawIterator<'a>,
-        rows: TableWalk<'a>,
+    /// A cursor over the rows of RocksDB and of the table.
+    pub(crate) fn new(source: Source<'a>, range: KeyRange, direction: Direction) -> Cursor<'a> {
+        Cursor::over(Stored::new(source, &range, direction), range, direction)
+    }
+
+    /// A cursor over the last published state, which it keeps readable by itself.
+    pub(crate) fn of_newest(
+        (db, table, readers): (&'a Db, &'a RowTable, &'a Readers),
+        family: Family,
         range: KeyRange,
         direction: Direction,
     ) -> Cursor<'a> {
+        let source = |state, at| {
+            let (scanner, caching) = (Scanner::AsOf(at), Caching::Fill);
+            Source { db, table, readers, family, state, scanner, caching }
+        };
+        if table.tracks_gaps(family, &range) {
+            // A search opens further iterators, which must see the same state.
+            let (snapshot, open) = table.open(readers, || db.raw().snapshot());
+            let cursor = Cursor::new(source(State::Owned(snapshot), open.at), range, direction);
+            return Cursor { _open: Some(open), ..cursor };
+        }
+        let iterator = || source(State::Newest, 0).iterator(&range, direction, false);
+        let (raw, open) = table.open(readers, iterator);
+        let stored = Stored::over(raw, source(State::Newest, open.at), &range, direction);
+        Cursor { _open: Some(open), ..Cursor::over(stored, range, direction) }
+    }
+
+    fn over(stored: Stored<'a>, range: KeyRange, direction: Direction) -> Cursor<'a> {
         let position = if range.is_empty() { Position::End } else { Position::Edge };
-        let stored = Stored::new(raw, rows, direction);
-        Cursor { stored, _open: None, range, direction, position, remaining: None, overlay: None }
-    }
-
-    /// The same walk, which keeps a read open.
-    pub(crate) fn keeping(self, open: OpenRead<'a>) -> Cursor<'a> {
-        Cursor { _open: Some(open), ..self }
-    }
-
-    /// The same walk, within a budget.
-    pub(crate) fn limited(self, remaining: &'a Remaining) -> Cursor<'a> {
-        Cursor { stored: self.stored.limited(remaining), remaining: Some(remaining), ..self }
+        let remaining = stored.budget();
+        Cursor { stored, _open: None, range, direction, position, remaining, overlay: None }
     }
 
     /// The same walk, with these rows over the stored ones.
@@ -103,16 +116,14 @@ impl<'a> Cursor<'a> {
     }
 
     fn next_stored(&mut self) -> Result<Option<(&[u8], &[u8])>> {
-        match self.position {
+        // An error ends the walk too.
+        match std::mem::replace(&mut self.position, Position::End) {
             Position::End => return Ok(None),
             Position::Ready => {}
-            Position::Edge => self.stored.seek_edge(&self.range),
-            Position::Returned => self.stored.step(),
+            Position::Edge => self.stored.seek_edge(&self.range)?,
+            Position::Returned => self.stored.step(&self.range)?,
         }
-        let Some((key, value)) = self.stored.item() else {
-            self.position = Position::End;
-            return self.stored.status().map(|()| None);
-        };
+        let Some((key, value)) = self.stored.item() else { return Ok(None) };
         self.position = Position::Returned;
         if let Some(remaining) = self.remaining {
             remaining.charge(1, key.len() + value.len())?;
@@ -135,45 +146,19 @@ impl<'a> Cursor<'a> {
         if let Some(remaining) = self.remaining {
             remaining.charge_seek()?;
         }
-        match self.direction {
-            Direction::Forward if target <= self.range.start.as_slice() => {
-                self.stored.seek_edge(&self.range);
-            }
-            Direction::Reverse if !self.range.is_before_end(target) => {
-                self.stored.seek_edge(&self.range);
-            }
-            Direction::Forward | Direction::Reverse => self.stored.seek(target),
+        let is_before_edge = match self.direction {
+            Direction::Forward => target <= self.range.start.as_slice(),
+            Direction::Reverse => !self.range.is_before_end(target),
+        };
+        self.position = Position::End;
+        if is_before_edge {
+            self.stored.seek_edge(&self.range)?;
+        } else {
+            self.stored.seek(&self.range, target)?;
         }
         if self.stored.is_on_row() {
             self.position = Position::Ready;
-            return Ok(());
         }
-        self.position = Position::End;
-        self.stored.status()
+        Ok(())
     }
-}
-
-/// Read options for a walk over `range`: bounds for RocksDB, and the prefix filter where it cannot
-/// hide a key.
-///
-/// A filter knows only prefixes of collections. It may be asked when every key of the walk has the
-/// same one and every seek target has it too, which holds walking forward only: a reverse walk
-/// starts by seeking the end, and that key has the next prefix.
-///
-/// RocksDB need not be told to stop where the prefix ends (`prefix_same_as_start`): such a range
-/// ends within the prefix, and the prefix of every row would have to be computed, by a call back
-/// into this crate.
-pub(crate) fn read_options(family: Family, range: &KeyRange, direction: Direction) -> ReadOptions {
-    let mut options = ReadOptions::default();
-    if !range.start.is_empty() {
-        options.set_iterate_lower_bound(range.start.clone());
-    }
-    if !range.end.is_empty() {
-        options.set_iterate_upper_bound(range.end.clone());
-    }
-    let filtered = direction == Direction::Forward
-        && families::has_prefix_filter(family)
-        && families::in_one_collection(range);
-    options.set_total_order_seek(!filtered);
-    options
 }

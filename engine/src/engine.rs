@@ -33,7 +33,7 @@ use rocksdb::{DB, ReadOptions, WriteBatch, WriteOptions};
 use crate::batch::{Batch, LogBatch};
 use crate::budget::ReadBudget;
 use crate::budgeted_read::BudgetedRead;
-use crate::cursor::{self, Cursor};
+use crate::cursor::Cursor;
 use crate::db::Db;
 use crate::error::{EngineError, Result};
 use crate::families::{self, Shared};
@@ -48,7 +48,7 @@ use crate::readers::Readers;
 use crate::recovery;
 use crate::rows::pending::Pending;
 use crate::rows::room::RoomBounds;
-use crate::rows::{Behind, Bounds, Direct, RowTable, Sight};
+use crate::rows::{Behind, Bounds, Direct, RowTable};
 use crate::snapshot::Snapshot;
 use crate::synced::{LogFinder, SyncedNotes};
 
@@ -386,12 +386,8 @@ impl Read for Engine {
     }
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
-        let db = &*self.0.db;
-        let options = cursor::read_options(family, &range, direction);
-        let iterator = || db.raw().raw_iterator_cf_opt(db.handle(family), options);
-        let (raw, open) = self.0.rows.open(&self.0.readers, iterator);
-        let rows = self.0.rows.walk(family, &range, direction, Sight::AsOf(open.at));
-        Ok(Cursor::new(raw, rows, range, direction).keeping(open))
+        let Inner { db, rows, readers, .. } = &**self.0;
+        Ok(Cursor::of_newest((db, rows, readers), family, range, direction))
     }
 }
 

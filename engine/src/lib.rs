@@ -19,6 +19,7 @@
 //! | how a write becomes durable without holding up the other writer | [`families`], [`Engine::write`] |
 //! | where applied rows are before they are in RocksDB, and which of them a read sees | [`rows`] |
 //! | how a thread that must not wait reads a short range | [`budgeted_read`] |
+//! | how a scan jumps over deleted rows | [`gaps`], [`source`] |
 //! | how a deleted million-element collection disappears | [`orphans`], [`readers`] |
 //! | how a log torn by a crash is told from a damaged one | [`recovery`] |
 //! | whose directory it is | [`identity`] |
@@ -41,8 +42,9 @@
 //! | `marker`, `copy` | which directory is a store, the lock on it, and a copy of it |
 //! | [`wal`], [`recovery`], `synced` | what of the log is on the disk, before and after a crash |
 //! | `migrate` | the migration of a directory from format 1 |
+//! | `gaps` | key ranges that hold only tombstones |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
-//! | `budget`, `stored`, `cursor`, `read`, `fetch` | reading |
+//! | `budget`, `source`, `stored`, `cursor`, `read`, `fetch` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
 //! | `batch`, `overlay` | writing, and writing tentatively |
 //! | [`orphans`], `health` | RocksDB's work in the background |
@@ -89,6 +91,7 @@ mod engine;
 mod error;
 pub mod families;
 mod fetch;
+mod gaps;
 mod health;
 pub mod histogram;
 pub mod identity;
@@ -116,6 +119,7 @@ pub mod recovery;
 pub mod rows;
 mod size;
 mod snapshot;
+mod source;
 pub mod space;
 pub mod sst;
 pub mod staging;
@@ -135,6 +139,8 @@ pub use digest::{Digest, FrozenEngine};
 pub use engine::{Durability, Engine};
 pub use error::{Action, EngineError, Result};
 pub use fetch::RowKeys;
+#[doc(hidden)]
+pub use gaps::tombstones_skipped;
 pub use health::Health;
 pub use options::{DamagedLog, Options};
 pub use orphans::{OrphanGuard, OrphanStats};

@@ -14,9 +14,12 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use neokv_encoding::family::Family;
+use parking_lot::Mutex;
 
-use crate::cursor::{Cursor, OverlayRows, WrittenRow};
+use crate::cursor::{Cursor, OverlayRows, WrittenRow, split_gap};
 use crate::error::Result;
+use crate::gaps::GapSet;
+use crate::per_family::PerFamily;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::rows::pending::meter_write;
@@ -32,6 +35,8 @@ type Rows = BTreeMap<Vec<u8>, WrittenRow>;
 pub struct Overlay<'a> {
     base: Snapshot<'a>,
     families: BTreeMap<Family, Rows>,
+    /// The runs of rows that it has deleted, as far as walks have found them.
+    gaps: PerFamily<Mutex<GapSet>>,
     /// The first write of each row after each savepoint, in order.
     undo: Vec<Undo>,
     now: Savepoint,
@@ -99,7 +104,8 @@ impl<'a> Overlay<'a> {
     #[must_use]
     pub fn after(base: Snapshot<'a>, Unapplied { families, serial }: Unapplied) -> Overlay<'a> {
         let (now, saved) = (Savepoint { serial, ..Savepoint::default() }, AtomicUsize::new(serial));
-        Overlay { base, families, undo: Vec::new(), now, first_serial: serial, saved }
+        let (gaps, undo) = Default::default();
+        Overlay { base, families, gaps, undo, now, first_serial: serial, saved }
     }
 
     /// Its writes, and those of earlier overlays.
@@ -113,6 +119,9 @@ impl<'a> Overlay<'a> {
     pub fn write(&mut self, family: Family, key: &[u8], value: Option<Vec<u8>>) {
         let Savepoint { serial, written, metered } = self.now;
         let length = |row: &WrittenRow| row.value.as_ref().map_or(0, Vec::len);
+        if value.is_some() {
+            split_gap(self.gaps.get_mut(family).get_mut(), key);
+        }
         let row = WrittenRow { value, serial };
         let bytes = length(&row);
         let before = self.families.entry(family).or_default().insert(key.to_vec(), row);
@@ -164,6 +173,7 @@ impl<'a> Overlay<'a> {
         }
         let first = self.first_undo(to);
         for Undo { family, key, before, .. } in self.undo.drain(first..).rev() {
+            split_gap(self.gaps.get_mut(family).get_mut(), &key);
             let rows = self.families.entry(family).or_default();
             match before {
                 Some(row) => rows.insert(key, row),
@@ -205,7 +215,7 @@ impl Read for Overlay<'_> {
         });
         let cursor = self.base.cursor(family, range, direction)?;
         Ok(match rows {
-            Some(rows) => cursor.under(OverlayRows::new(rows)),
+            Some(rows) => cursor.under(OverlayRows::new(rows, self.gaps.get(family))),
             None => cursor,
         })
     }

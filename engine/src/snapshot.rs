@@ -11,13 +11,14 @@
 use neokv_encoding::family::Family;
 use rocksdb::ReadOptions;
 
-use crate::cursor::{self, Cursor};
+use crate::cursor::Cursor;
 use crate::db::Db;
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::readers::Readers;
-use crate::rows::{OpenRead, RowTable, Sight};
+use crate::rows::{OpenRead, RowTable, Scanner};
+use crate::source::{Caching, Source, State};
 
 /// A view of the store as it was when the snapshot was taken. From [`crate::Engine::snapshot`].
 pub struct Snapshot<'a> {
@@ -26,6 +27,7 @@ pub struct Snapshot<'a> {
     // Dropped in this order: RocksDB's snapshot first, then the registration that protects it.
     raw: rocksdb::Snapshot<'a>,
     rows: &'a RowTable,
+    readers: &'a Readers,
     open: OpenRead<'a>,
 }
 
@@ -36,7 +38,7 @@ impl<'a> Snapshot<'a> {
         let (raw, open) = rows.open(readers, || db.raw().snapshot());
         let mut options = ReadOptions::default();
         options.set_snapshot(&raw);
-        Snapshot { db, options, raw, rows, open }
+        Snapshot { db, options, raw, rows, readers, open }
     }
 
     /// Like [`Read::cursor`], for a walk over much data that will not be read again soon: it does
@@ -45,7 +47,7 @@ impl<'a> Snapshot<'a> {
     /// # Errors
     /// A damaged or unreadable file.
     pub fn scan(&self, family: Family, range: KeyRange) -> Result<Cursor<'_>> {
-        Ok(self.cursor_with(family, range, Direction::Forward, |options| options.fill_cache(false)))
+        Ok(self.cursor_with(family, range, Direction::Forward, Caching::Bypass))
     }
 
     /// Makes reads with `options` see this state.
@@ -84,20 +86,18 @@ impl<'a> Snapshot<'a> {
         Ok(found.map(Slice::pinned))
     }
 
-    /// A walk with further options.
-    pub(crate) fn cursor_with(
-        &self,
+    /// A walk that uses the block cache in this way.
+    pub(crate) fn cursor_with<'s>(
+        &'s self,
         family: Family,
         range: KeyRange,
         direction: Direction,
-        further: impl FnOnce(&mut ReadOptions),
-    ) -> Cursor<'_> {
-        let mut options = cursor::read_options(family, &range, direction);
-        self.bind(&mut options);
-        further(&mut options);
-        let raw = self.db.raw().raw_iterator_cf_opt(self.db.handle(family), options);
-        let rows = self.rows.walk(family, &range, direction, Sight::AsOf(self.open.at));
-        Cursor::new(raw, rows, range, direction)
+        caching: Caching<'s>,
+    ) -> Cursor<'s> {
+        let Snapshot { db, rows: table, readers, .. } = *self;
+        let (state, scanner) = (State::Shared(&self.raw), Scanner::AsOf(self.open.at));
+        let source = Source { db, table, readers, family, state, scanner, caching };
+        Cursor::new(source, range, direction)
     }
 }
 
@@ -108,7 +108,7 @@ impl Read for Snapshot<'_> {
     }
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
-        Ok(self.cursor_with(family, range, direction, |_| {}))
+        Ok(self.cursor_with(family, range, direction, Caching::Fill))
     }
 
     fn get_cached(

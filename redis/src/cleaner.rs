@@ -307,6 +307,27 @@ mod tests {
         assert_eq!(rounds, 3);
     }
 
+    #[test]
+    fn a_round_does_not_skip_the_tombstones_of_earlier_rounds() {
+        let mut bench = Bench::new();
+        for n in 0..2000 {
+            bench.run(&format!("SET {{{}}}{n} v PX 1", n % 4));
+        }
+        bench.run("SET {1}later v PX 1000");
+        bench.advance(1);
+        while bench.run("DBSIZE") != "1" {
+            bench.engine.flush().unwrap();
+            let found = find(&bench.engine, 0, |_| Some(bench.now_ms)).unwrap();
+            bench.apply(vec![purge(found)]).unwrap();
+        }
+        let skipped = [(); 2].map(|()| {
+            let before = neokv_engine::tombstones_skipped();
+            assert_eq!(find(&bench.engine, 0, |_| Some(bench.now_ms)).unwrap().keys, []);
+            neokv_engine::tombstones_skipped() - before
+        });
+        assert!(skipped[1] < 200, "{skipped:?}");
+    }
+
     /// A clock that the test moves.
     #[derive(Clone, Default)]
     struct Hands(Arc<AtomicU64>);

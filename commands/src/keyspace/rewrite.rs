@@ -1,6 +1,6 @@
 //! What is left of a collection of which a command deletes most: written again under a new version.
 //!
-//! A deleted row leaves a tombstone, which stays until compaction reaches it. Whoever walks over
+//! A deleted row leaves a tombstone, which stays until compaction reaches it. The first scan of
 //! the collection before that passes over every one of them:
 //!
 //! ```text
@@ -27,9 +27,8 @@
 //! too much; then, as in all other cases, the rows are deleted one by one.
 //!
 //! **What remains.** A command that deletes fewer rows leaves tombstones, and so do a thousand
-//! commands that delete one row each: a queue of ZADD and ZPOPMIN walks over those in front of its
-//! first member until they are compacted away. Passing over one costs about as much as reading a
-//! row.
+//! commands that delete one row each. The engine remembers long runs of them, so that later scans
+//! jump over them.
 //!
 //! The version is that of the command, as for a new collection: no row of this key ever had it.
 //! Should the collection have it already, because this very command has created it, its rows are

@@ -3,6 +3,7 @@
 mod draft;
 mod fetch;
 mod levels;
+mod removed;
 mod split;
 mod transaction;
 

@@ -5,9 +5,15 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Range;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
+use parking_lot::Mutex;
+
 use super::{Cursor, Position};
 use crate::error::Result;
+use crate::gaps::{self, GapSet, MIN_TOMBSTONES};
 use crate::range::{Direction, KeyRange};
+
+/// Maximum bytes of an overlay's gaps in one column family.
+const MAX_GAP_BYTES: usize = 256 << 10;
 
 /// A key and its value; `None` if the overlay has deleted it.
 type Row<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -23,6 +29,7 @@ pub(crate) struct WrittenRow {
 /// The overlay's side of a walk.
 pub(crate) struct OverlayRows<'a> {
     rows: &'a BTreeMap<Vec<u8>, WrittenRow>,
+    gaps: &'a Mutex<GapSet>,
     /// Where the walk begins, if not at the edge of its range.
     target: Option<Vec<u8>>,
     /// The rows that are left, once the walk has begun.
@@ -30,8 +37,11 @@ pub(crate) struct OverlayRows<'a> {
 }
 
 impl<'a> OverlayRows<'a> {
-    pub(crate) fn new(rows: &'a BTreeMap<Vec<u8>, WrittenRow>) -> OverlayRows<'a> {
-        OverlayRows { rows, target: None, left: None }
+    pub(crate) fn new(
+        rows: &'a BTreeMap<Vec<u8>, WrittenRow>,
+        gaps: &'a Mutex<GapSet>,
+    ) -> OverlayRows<'a> {
+        OverlayRows { rows, gaps, target: None, left: None }
     }
 
     pub(super) fn seek(&mut self, target: &[u8]) {
@@ -71,29 +81,70 @@ impl<'a> OverlayRows<'a> {
     }
 }
 
-impl Cursor<'_> {
+/// Splits an overlay's gap around a row that may exist now.
+pub(crate) fn split_gap(gaps: &mut GapSet, key: &[u8]) {
+    gaps.split(key);
+    limit(gaps);
+}
+
+fn limit(gaps: &mut GapSet) {
+    while gaps.bytes() > MAX_GAP_BYTES {
+        gaps.evict();
+    }
+}
+
+impl<'a> Cursor<'a> {
     /// [`Cursor::next`] with an overlay.
     pub(super) fn next_overlaid(&mut self) -> Result<Option<(&[u8], &[u8])>> {
-        loop {
-            let over = self.overlay.as_mut().and_then(|it| it.peek(&self.range, self.direction));
-            let Some((key, value)) = over else { return self.next_stored() };
-            let direction = self.direction;
-            let order = match self.next_stored()? {
-                Some((stored, _)) if direction == Direction::Forward => stored.cmp(key),
-                Some((stored, _)) => key.cmp(stored),
-                None => Ordering::Greater,
-            };
-            // A stored row was only looked at, unless the overlay replaces it.
-            if order != Ordering::Equal && self.position == Position::Returned {
-                self.position = Position::Ready;
-            }
-            if order == Ordering::Less {
-                return self.next_stored();
-            }
-            self.overlay.iter_mut().for_each(|it| it.skip(direction));
-            if let Some(value) = value {
-                return Ok(Some((key, value)));
-            }
+        match self.skip_deleted()? {
+            Some((key, Some(value))) => Ok(Some((key, value))),
+            _ => self.next_stored(),
         }
+    }
+
+    /// Passes the rows that the overlay has deleted, and keeps a long run of them as a gap. Returns
+    /// the next row if the overlay has it.
+    fn skip_deleted(&mut self) -> Result<Option<Row<'a>>> {
+        let mut row = self.take_overlaid()?;
+        let (Some((first, None)), Some(overlay)) = (row, &self.overlay) else { return Ok(row) };
+        let (gaps, mut last, mut found, mut has_jumped) = (overlay.gaps, first, 0, false);
+        while let Some((key, None)) = row {
+            gaps::count_tombstone();
+            (last, found) = (key, found + 1);
+            let to = gaps.lock().jump((key, self.direction), 0, |_, _| true);
+            if let Some(to) = to {
+                self.seek(&to)?;
+                has_jumped = true;
+            }
+            row = self.take_overlaid()?;
+        }
+        if has_jumped || found >= MIN_TOMBSTONES {
+            let range = KeyRange::new(first.min(last), gaps::after(first.max(last)));
+            let gaps = &mut *gaps.lock();
+            gaps.insert(&range, (0, found), |_, _| true);
+            limit(gaps);
+        }
+        Ok(row)
+    }
+
+    /// Takes the overlay's next row, unless a stored row comes before it.
+    fn take_overlaid(&mut self) -> Result<Option<Row<'a>>> {
+        let over = self.overlay.as_mut().and_then(|it| it.peek(&self.range, self.direction));
+        let Some((key, _)) = over else { return Ok(None) };
+        let direction = self.direction;
+        let order = match self.next_stored()? {
+            Some((stored, _)) if direction == Direction::Forward => stored.cmp(key),
+            Some((stored, _)) => key.cmp(stored),
+            None => Ordering::Greater,
+        };
+        // A stored row was only looked at, unless the overlay replaces it.
+        if order != Ordering::Equal && self.position == Position::Returned {
+            self.position = Position::Ready;
+        }
+        if order == Ordering::Less {
+            return Ok(None);
+        }
+        self.overlay.iter_mut().for_each(|it| it.skip(direction));
+        Ok(over)
     }
 }

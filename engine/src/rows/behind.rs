@@ -238,6 +238,8 @@ impl RowTable {
 
     /// The rows of a cut are in RocksDB. Returns those that were written again meanwhile.
     fn settle(&self, mut cut: Cut, readers: &Readers) -> Cut {
+        // Before the mark: a survey either sees this, or holds the rows.
+        self.gaps.written_back.store(cut.at, Ordering::SeqCst);
         let (mark, needed) = (readers.mark(), self.needed());
         let round = self.leaving.lock().next_round();
         let rows = std::mem::take(&mut cut.rows);
@@ -359,7 +361,7 @@ impl RowTable {
         written?;
         let no_read_opens = self.gate.write();
         let at = order.last + 1;
-        self.through.store(at, Ordering::Release);
+        self.through.store(at, Ordering::SeqCst);
         direct()?;
         self.note(at, changed);
         for pending in &*batches {
@@ -393,6 +395,10 @@ impl RowTable {
                 note_row(&mut shard, place, value.as_deref(), at);
                 clean.push(Place { shard: number, at: place });
             }
+            drop(shard);
+            if value.is_some() {
+                self.split_gap_untracked(*family, key);
+            }
         }
         // They have older versions, which go when the rows leave the next time.
         self.leaving.lock().clean.append(&mut clean);
@@ -421,17 +427,18 @@ impl RowTable {
         let mut order = self.order.lock();
         // It counts as a write past the table, so that nobody keeps a row that was read before.
         order.last += 1;
-        self.through.store(order.last, Ordering::Release);
+        self.through.store(order.last, Ordering::SeqCst);
         self.published.store(order.last, Ordering::Release);
         let mut leaving = self.leaving.lock();
         let mut gone = HashSet::new();
-        let ranges = FamilyRanges::new(ranges);
+        let replaced = FamilyRanges::new(ranges);
         for (number, mut shard) in self.shards.each() {
-            for place in shard.places_in(&ranges) {
+            for place in shard.places_in(&replaced) {
                 shard.remove(place);
                 gone.insert(Place { shard: number, at: place });
             }
         }
+        ranges.iter().for_each(|(family, range)| self.forget_gaps(*family, range));
         order.dirty.retain(|place| !gone.contains(place));
         if order.dirty.is_empty() {
             order.dirty_bytes = 0;

@@ -46,6 +46,11 @@
 //! ([`RowTable::write_through`]). They wait until everything before them is there, and no read
 //! opens while they are made.
 //!
+//! # Deleted rows
+//!
+//! A deleted row is a tombstone here and then in RocksDB. Scans remember long runs of them as
+//! [`gaps`], and jump over those.
+//!
 //! # Bounds
 //!
 //! Rows that RocksDB lacks take a bounded number of bytes: beyond it, writers wait. Of the others
@@ -55,6 +60,7 @@
 mod behind;
 mod body;
 mod cost;
+mod gaps;
 mod group;
 pub(crate) mod needed;
 mod page;
@@ -81,6 +87,8 @@ use behind::Leaving;
 use body::Body;
 pub(crate) use body::Value;
 use cost::FetchCost;
+use gaps::Gaps;
+pub(crate) use gaps::Scanner;
 use group::GroupOf;
 use needed::{Needed, OpenReads};
 use page::Seen;
@@ -153,6 +161,7 @@ pub(crate) struct RowTable {
     drained: Condvar,
     /// Told when rows should be.
     wanted: Condvar,
+    gaps: Gaps,
     counts: Counts,
     pub(crate) fetch_cost: FetchCost,
 }
@@ -179,6 +188,8 @@ pub(crate) enum Sight {
     AsOf(u64),
     /// The batch that is writing in the range.
     Batch,
+    /// The check of a new gap, which sees only the rows that contradict it.
+    Against(Made),
 }
 
 impl Sight {
@@ -187,6 +198,7 @@ impl Sight {
         match self {
             Sight::AsOf(at) => row.see_as_of(at),
             Sight::Batch => Some(row.see_newest()),
+            Sight::Against(since) => row.may_exist_after(since).then(|| row.see_newest()),
         }
     }
 }
@@ -208,6 +220,7 @@ impl RowTable {
             leaving: Mutex::default(),
             drained: Condvar::new(),
             wanted: Condvar::new(),
+            gaps: Gaps::default(),
             counts: Counts::default(),
             fetch_cost: FetchCost::default(),
         }
@@ -350,7 +363,17 @@ impl RowTable {
         direction: Direction,
         sight: Sight,
     ) -> TableWalk<'_> {
-        TableWalk::new(self, family, range, direction, sight)
+        let mut walk = TableWalk::new(self, family, range, direction, sight);
+        walk.seek_edge();
+        walk
+    }
+
+    /// Whether the table hides a row of RocksDB from `sight`.
+    pub(crate) fn is_deleted(&self, family: Family, key: &[u8], sight: Sight) -> bool {
+        let mut shard = self.shards.of(family, key);
+        let place = shard.find(family, key, self.shards.hash(family, key));
+        let seen = place.and_then(|place| sight.of(shard.at(place)?).map(|seen| seen.exists));
+        seen == Some(false)
     }
 
     /// Makes one write of what several batches hold.
@@ -388,6 +411,7 @@ impl RowTable {
                 shard.weigh(freed, 0);
             });
             self.make_room(LOOKS * pending.len());
+            self.publish_gaps(pending);
             pending.close();
         }
     }

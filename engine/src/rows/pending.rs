@@ -25,6 +25,7 @@
 use neokv_encoding::family::Family;
 
 use super::RowTable;
+use super::gaps::FoundGaps;
 use super::group::GroupOf;
 use super::row::{Found, Made, Replaced, Row, Version};
 use super::shard::{Place, short};
@@ -69,6 +70,7 @@ pub(crate) struct Pending {
     /// Bytes of the rows' keys and values.
     size: usize,
     meter: Meter,
+    pub(super) gaps: FoundGaps,
 }
 
 /// Counts the rows written since it was started.
@@ -109,7 +111,13 @@ impl Pending {
             has_foreign: false,
             size: 0,
             meter: Meter::default(),
+            gaps: FoundGaps::default(),
         }
+    }
+
+    /// Its first write, which stands for the batch.
+    pub(super) fn first_write(&self) -> Made {
+        Made::pending(self.batch, 0)
     }
 
     /// Number of rows written.
@@ -191,8 +199,11 @@ impl RowTable {
             None => (shard.insert(Row::new(family, short(hash), version)), None),
         };
         shard.show(at);
-        drop(shard);
         self.shards.note_slot(family, key);
+        drop(shard);
+        if value.is_some() {
+            self.split_gap(family, key);
+        }
         pending.wrote(
             Place { shard: number, at },
             key.len(),
@@ -220,6 +231,7 @@ impl RowTable {
             self.take_back(place, None);
         }
         pending.undo.clear();
+        self.publish_gaps(pending);
     }
 
     /// Whether the table keeps all rows that a batch has written.
@@ -264,15 +276,19 @@ impl RowTable {
         let mut shard = self.shards.lock(place.shard);
         let Some(row) = shard.at(place.at) else { return };
         let weight = row.weight();
+        let deleted = (!row.see_newest().exists).then(|| (row.family, row.key().to_vec()));
         let (is_left, is_written) = (row.undo(before), row.is_written());
-        if !is_left {
+        if is_left {
+            let now = row.weight();
+            shard.weigh(weight, now);
+        } else {
             shard.remove(place.at);
-            return;
         }
-        let now = row.weight();
-        shard.weigh(weight, now);
-        if !is_written {
-            drop(shard);
+        drop(shard);
+        if let Some((family, key)) = deleted {
+            self.split_gap_untracked(family, &key);
+        }
+        if is_left && !is_written {
             self.leaving.lock().clean.push(place);
         }
     }

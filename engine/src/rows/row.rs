@@ -62,6 +62,11 @@ impl Made {
         Made(Made::PENDING | u64::from(batch) << 32 | u64::from(serial))
     }
 
+    /// A number that orders writes. Pending ones come after all that are committed.
+    pub(crate) fn number(self) -> u64 {
+        self.0
+    }
+
     fn is_pending(self) -> bool {
         self.0 & Made::PENDING != 0
     }
@@ -295,6 +300,18 @@ impl Row {
     #[inline]
     pub(crate) fn as_of(&self, at: u64) -> Option<Found> {
         self.see_as_of(at).map(Found::of)
+    }
+
+    /// Whether it may exist in a state after a write. If that is pending, the states are the one
+    /// that its batch sees and those after the batch.
+    pub(crate) fn may_exist_after(&self, since: Made) -> bool {
+        let exists = self.marks.has(Marks::EXISTS);
+        if since.is_pending() {
+            // Another batch may commit its delete later than this one.
+            return exists || self.made.is_pending() && self.made.0 >> 32 != since.0 >> 32;
+        }
+        exists && self.made.0 > since.0
+            || self.older().any(|version| version.exists && version.made.0 > since.0)
     }
 
     /// Whether it has something that RocksDB lacks.

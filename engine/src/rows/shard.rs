@@ -8,6 +8,7 @@
 //! ```
 
 use std::hash::BuildHasher;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -248,6 +249,12 @@ impl Shard {
         page.len() == most
     }
 
+    /// Whether a group has rows.
+    pub(crate) fn has_group(&mut self, family: Family, group: GroupOf<'_>) -> bool {
+        self.sort_in();
+        self.groups.get(family, group, &self.hasher).is_some_and(|group| !group.is_empty())
+    }
+
     /// The places of the rows whose keys are in one of the ranges.
     pub(crate) fn places_in(&self, ranges: &FamilyRanges) -> Vec<u32> {
         let is_in = |(_, row): &(u32, &Row)| ranges.contain(row.family, row.key());
@@ -278,7 +285,7 @@ pub(crate) struct Shards {
     shards: Box<[Mutex<Shard>]>,
     hasher: RandomState,
     held: Arc<Held>,
-    /// Slots that ever had rows in `metadata`, in `expire` and in `slot_stats`, a bit for each.
+    /// Slots that may have rows in `metadata`, in `expire` and in `slot_stats`, a bit for each.
     slots: [Box<[AtomicU64]>; 3],
 }
 
@@ -299,6 +306,11 @@ impl Shards {
     #[inline]
     pub(crate) fn held(&self) -> usize {
         self.held.bytes()
+    }
+
+    /// Counts memory outside the shards: what took `before` bytes takes `now`.
+    pub(crate) fn weigh(&self, before: usize, now: usize) {
+        self.held.change(before, now);
     }
 
     /// The hash of a key.
@@ -366,20 +378,48 @@ impl Shards {
         (0..).zip(self.shards.iter().map(Mutex::lock))
     }
 
-    /// Whether the slot of a family may have rows.
-    pub(crate) fn has_slot(&self, family: Family, slot: u16) -> bool {
-        let (word, bit) = self.bit(family, slot);
-        word.is_none_or(|word| word.load(Ordering::Acquire) & bit != 0)
+    /// Takes slots off a range, in the order of a walk, up to the first that may have rows.
+    pub(crate) fn next_slot(
+        &self,
+        family: Family,
+        left: &mut RangeInclusive<u16>,
+        direction: Direction,
+    ) -> Option<u16> {
+        loop {
+            let is_forward = direction == Direction::Forward;
+            let slot = if is_forward { left.next() } else { left.next_back() }?;
+            let (word, bit) = self.bit(family, slot);
+            let word = word.map_or(u64::MAX, |word| word.load(Ordering::SeqCst));
+            if word & bit != 0 {
+                return Some(slot);
+            }
+            // None of the other slots of this word has rows either.
+            let inside = usize::from(slot % BITS);
+            match (word, is_forward) {
+                (0, true) if inside + 1 < BITS.into() => {
+                    _ = left.nth(usize::from(BITS) - 2 - inside)
+                }
+                (0, false) if inside > 0 => _ = left.nth_back(inside - 1),
+                _ => {}
+            }
+        }
     }
 
-    /// A row of this key is about to be in its group.
+    /// Notes that a row of this key is shown. The caller holds the lock of its shard.
     #[inline]
     pub(crate) fn note_slot(&self, family: Family, key: &[u8]) {
         let (word, bit) = self.bit(family, slot_at(key));
         if let Some(word) = word
-            && word.load(Ordering::Relaxed) & bit == 0
+            && word.load(Ordering::SeqCst) & bit == 0
         {
-            word.fetch_or(bit, Ordering::Release);
+            word.fetch_or(bit, Ordering::SeqCst);
+        }
+    }
+
+    /// Lets walks pass over a slot that has no rows. The caller holds the lock of its shard.
+    pub(crate) fn clear_slot(&self, family: Family, slot: u16) {
+        if let (Some(word), bit) = self.bit(family, slot) {
+            word.fetch_and(!bit, Ordering::SeqCst);
         }
     }
 

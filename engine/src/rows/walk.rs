@@ -35,14 +35,15 @@ pub(crate) struct TableWalk<'a> {
 }
 
 impl<'a> TableWalk<'a> {
-    pub(super) fn new(
+    /// A walk that stands nowhere until it seeks.
+    pub(crate) fn new(
         table: &'a RowTable,
         family: Family,
         range: &KeyRange,
         direction: Direction,
         sight: Sight,
     ) -> TableWalk<'a> {
-        let mut walk = TableWalk {
+        TableWalk {
             table,
             family,
             range: range.clone(),
@@ -53,9 +54,7 @@ impl<'a> TableWalk<'a> {
             page: Page::default(),
             last: None,
             from: None,
-        };
-        walk.seek_edge();
-        walk
+        }
     }
 
     /// The row it stands on: its key, and its value unless it does not exist.
@@ -85,6 +84,12 @@ impl<'a> TableWalk<'a> {
         self.last = None;
         self.page.clear();
         self.groups = Groups::of(self.table, self.family, &self.range, self.direction);
+        if let (Groups::Slots { left, .. }, Some(from)) = (&mut self.groups, &self.from) {
+            *left = match self.direction {
+                Direction::Forward => slot_at(from).max(*left.start())..=*left.end(),
+                Direction::Reverse => *left.start()..=slot_at(from).min(*left.end()),
+            };
+        }
         self.group = self.groups.next(self.table);
         if let Some(from) = &self.from {
             let prefix = name_of(self.family, from);
@@ -110,6 +115,11 @@ impl<'a> TableWalk<'a> {
             let is_full = is_forward(range) && {
                 let of = GroupOf::of(self.family, group);
                 let mut shard = shards.lock(shards.number(self.family, of));
+                if let GroupOf::Slot(slot) = of
+                    && !shard.has_group(self.family, of)
+                {
+                    shards.clear_slot(self.family, slot);
+                }
                 let walked = (range, self.direction);
                 shard.page((self.family, of), walked, self.sight, PAGE, &mut page)
             };
@@ -188,10 +198,7 @@ impl Groups {
         match self {
             Groups::Listed(groups) => groups.pop_front(),
             Groups::Slots { family, left, direction } => {
-                let slot = match direction {
-                    Direction::Forward => left.find(|slot| table.shards.has_slot(*family, *slot)),
-                    Direction::Reverse => left.rfind(|slot| table.shards.has_slot(*family, *slot)),
-                };
+                let slot = table.shards.next_slot(*family, left, *direction);
                 slot.map(|slot| slot.to_be_bytes().into())
             }
         }

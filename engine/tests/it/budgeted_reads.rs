@@ -78,15 +78,15 @@ fn rows_and_bytes_are_limited() {
 
 #[test]
 fn a_walk_pays_for_rows_that_were_deleted_and_are_still_in_memory() {
-    let dir = tempfile::tempdir().unwrap();
-    let engine = open(dir.path());
-    let range = fields(&engine, 2000);
-    let mut batch = engine.batch();
-    for number in 0..1999 {
-        batch.delete(Family::Subkey, user("h").subkey(1, format!("f{number:05}").as_bytes()));
-    }
-    engine.write_behind(vec![batch]).unwrap();
     for direction in [Direction::Forward, Direction::Reverse] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path());
+        let range = fields(&engine, 2000);
+        let mut batch = engine.batch();
+        for number in 0..1999 {
+            batch.delete(Family::Subkey, user("h").subkey(1, format!("f{number:05}").as_bytes()));
+        }
+        engine.write_behind(vec![batch]).unwrap();
         let read = engine.budgeted_read(ReadBudget { rows: 1000, ..PLENTY });
         let walked = walk(&read, range.clone(), direction);
         assert!(matches!(walked, Err(EngineError::BudgetExceeded)), "{walked:?}");

@@ -18,6 +18,11 @@ mod directories;
 #[cfg(test)]
 mod full_disk;
 #[cfg(test)]
+mod gaps;
+#[cfg(test)]
+#[path = "../../../tests/tests/it/length.rs"]
+mod length;
+#[cfg(test)]
 mod log_bytes;
 #[cfg(test)]
 mod memtables;
