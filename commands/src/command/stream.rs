@@ -27,6 +27,8 @@ mod write;
 
 use neokv_resp::Reply;
 
+#[doc(hidden)]
+pub use self::read::{Awaited, awaited};
 use super::declare::words::{block, integer, named_token, one_of, string, token};
 use super::declare::{Argument, commands, words};
 use super::{Args, Command, CommandResult, args, table};

@@ -63,6 +63,7 @@ pub struct Tx<'a> {
     dirty: bool,
     /// Whether its changes leave watches intact.
     spares_watches: bool,
+    spares_waiters: bool,
     /// Whether a string has been stored in chunks.
     pub(super) has_chunks: bool,
     /// What the batch's meter may show.
@@ -84,6 +85,7 @@ impl<'a> Tx<'a> {
             level,
             dirty: false,
             spares_watches: false,
+            spares_waiters: false,
             has_chunks: false,
             full_at,
             scratch: Vec::new(),
@@ -416,7 +418,7 @@ impl<'a> Tx<'a> {
         if stored.live {
             self.note_change(user);
         } else if stored.record {
-            self.source.batch.note_signal(user);
+            self.note_expiry(user);
         }
         if stored.v1 {
             self.delete_row(Family::Subkey, &user.v1_string());

@@ -23,10 +23,13 @@ pub trait WriteBatch: Read {
     fn metered(&self) -> u64;
     /// Notes that a key changes in a way that clients can see. Only evaluation listens.
     fn note_change(&mut self, _key: &UserKey) {}
-    /// Notes a change that concerns a key's waiters and breaks no WATCH: its consumer groups
-    /// change, or it is removed after it has expired. Only evaluation listens.
+    /// Notes a change of a key that breaks no WATCH: its consumer groups change, or it is removed
+    /// after it has expired. Only evaluation listens.
     #[doc(hidden)]
     fn note_signal(&mut self, _key: &UserKey) {}
+    /// Notes a change that may end the wait of a key's waiters. Only evaluation listens.
+    #[doc(hidden)]
+    fn note_wakeup(&mut self, _key: &UserKey) {}
     /// The batch as something to read from.
     fn as_read(&self) -> &dyn Read;
 }

@@ -64,6 +64,7 @@ pub struct Mark {
     rows: Savepoint,
     changes: usize,
     signals: usize,
+    wakeups: usize,
     logged: usize,
     logged_bytes: u64,
 }
@@ -78,6 +79,8 @@ struct Scratch<'e> {
     /// See [`WriteBatch::note_signal`].
     signals: Vec<UserKey>,
     earlier_signals: usize,
+    /// See [`WriteBatch::note_wakeup`].
+    wakeups: Vec<UserKey>,
 }
 
 impl<'e> Draft<'e> {
@@ -101,6 +104,7 @@ impl<'e> Draft<'e> {
                 earlier: 0,
                 signals: Vec::new(),
                 earlier_signals: 0,
+                wakeups: Vec::new(),
             },
             head: Head { stamp: cx.stamp, bounds, level: cx.level, evaluated_at: Some(cx.clock) },
             slots: cx.descriptor.slots,
@@ -238,6 +242,7 @@ impl<'e> Draft<'e> {
             rows: self.scratch.overlay.savepoint(),
             changes: self.scratch.changes.len(),
             signals: self.scratch.signals.len(),
+            wakeups: self.scratch.wakeups.len(),
             logged: self.logged.len(),
             logged_bytes: self.logged_bytes,
         }
@@ -248,6 +253,7 @@ impl<'e> Draft<'e> {
         self.scratch.overlay.rollback(mark.rows);
         self.scratch.changes.truncate(mark.changes);
         self.scratch.signals.truncate(mark.signals);
+        self.scratch.wakeups.truncate(mark.wakeups);
         self.logged.truncate(mark.logged);
         self.logged_bytes = mark.logged_bytes;
     }
@@ -269,6 +275,12 @@ impl<'e> Draft<'e> {
     #[doc(hidden)]
     pub fn signals_since(&self, mark: Mark) -> &[UserKey] {
         self.scratch.signals.get(mark.signals..).unwrap_or_default()
+    }
+
+    /// The keys whose waiters may be served after the changes since a mark, in order.
+    #[doc(hidden)]
+    pub fn wakeups_since(&self, mark: Mark) -> &[UserKey] {
+        self.scratch.wakeups.get(mark.wakeups..).unwrap_or_default()
     }
 
     /// The payload of the entry; `None` if nothing was written.
@@ -343,6 +355,10 @@ impl WriteBatch for Scratch<'_> {
         if self.signals.len() <= self.earlier_signals || self.signals.last() != Some(key) {
             self.signals.push(key.clone());
         }
+    }
+
+    fn note_wakeup(&mut self, key: &UserKey) {
+        self.wakeups.push(key.clone());
     }
 
     fn as_read(&self) -> &dyn Read {

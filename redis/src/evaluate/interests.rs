@@ -4,13 +4,13 @@
 //! The lock is held for single steps, never while a command runs.
 
 use std::collections::{BTreeMap, HashMap};
-use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::key::UserKey;
 use parking_lot::Mutex;
 
+use super::queue::{Lane, Queue, Turn, awaited};
 use super::waiter::Waiter;
 use super::watches::{self, Watch, Watches};
 use crate::budget::{self, Shares};
@@ -21,14 +21,14 @@ use crate::machine::LogCommand;
 /// The term of a leader, and the version of its Region's epoch.
 pub(super) type Tenure = (u64, u64);
 
-/// A waiter's place in a queue: when it arrived, and its id.
-pub(super) type Place = (u64, u64);
-
 /// See the module.
 pub struct Interests {
     regions: Mutex<HashMap<u64, OfRegion>>,
     /// Bytes that the watches of all Regions may take.
     watch_limit: usize,
+    /// How many turns waiters have had.
+    #[cfg(test)]
+    pub(crate) turns: std::sync::atomic::AtomicUsize,
 }
 
 impl Default for Interests {
@@ -41,8 +41,8 @@ impl Default for Interests {
 struct OfRegion {
     tenure: Tenure,
     watches: Watches,
-    /// By key, whatever its namespace.
-    queues: HashMap<Bytes, BTreeMap<Place, Arc<Waiter>>>,
+    /// By key and namespace.
+    queues: HashMap<Bytes, BTreeMap<u32, Queue>>,
 }
 
 impl OfRegion {
@@ -51,19 +51,28 @@ impl OfRegion {
         // MOVE and COPY also write to another database.
         let is_reached = |other: u32| other == namespace || command.database.is_some();
         keys(command.keys, args).any(|key| {
-            let mut waiters = self.queues.get(key).into_iter().flat_map(BTreeMap::values);
-            self.watches.has(key, is_reached) || waiters.any(|it| is_reached(it.namespace))
+            let mut namespaces = self.queues.get(key).into_iter().flat_map(BTreeMap::keys);
+            self.watches.has(key, is_reached) || namespaces.any(|it| is_reached(*it))
         })
     }
 
     fn waiters(&self) -> Vec<Arc<Waiter>> {
-        self.queues.values().flat_map(BTreeMap::values).cloned().collect()
+        self.queues.values().flat_map(BTreeMap::values).flat_map(Queue::waiters).cloned().collect()
+    }
+
+    fn queue(&mut self, key: &UserKey) -> Option<&mut Queue> {
+        self.queues.get_mut(&key.key)?.get_mut(&key.namespace)
     }
 }
 
 impl Interests {
     pub(super) fn new(shares: &Shares) -> Interests {
-        Interests { regions: Mutex::default(), watch_limit: shares.watches }
+        Interests {
+            regions: Mutex::default(),
+            watch_limit: shares.watches,
+            #[cfg(test)]
+            turns: Default::default(),
+        }
     }
 
     /// Changes the interests of a Region, if it has any.
@@ -166,43 +175,48 @@ impl Interests {
         tokens.is_empty() || self.change(region, count) == Some(tokens.len())
     }
 
-    /// Breaks the watches of keys that have changed. Returns the keys with waiters among those and
-    /// among the `signals`, which break no watch.
+    /// Breaks the watches of keys that have changed. Returns those of the `wakeups` that have
+    /// waiters.
     pub(super) fn touch(
         &self,
         region: u64,
         changes: &[UserKey],
-        signals: &[UserKey],
+        wakeups: &[UserKey],
     ) -> Vec<UserKey> {
-        if changes.is_empty() && signals.is_empty() {
+        if changes.is_empty() && wakeups.is_empty() {
             return Vec::new();
         }
         let touch = |of: &mut OfRegion| {
             changes.iter().for_each(|it| of.watches.touch(it.namespace, &it.key));
-            let keys = changes.iter().chain(signals);
-            keys.filter(|it| of.queues.contains_key(&it.key)).cloned().collect()
+            wakeups.iter().filter(|it| of.queue(it).is_some()).cloned().collect()
         };
         self.change(region, touch).unwrap_or_default()
     }
 
     /// Puts a waiter into the queues of its keys.
     pub(super) fn park(&self, region: u64, tenure: Tenure, waiter: &Arc<Waiter>, args: &Args) {
+        let awaited = awaited(waiter.command, args);
         self.add(region, tenure, |of| {
-            for key in awaited(waiter.command, args) {
+            for (key, lane, after) in awaited {
                 // An argument shares the connection's read buffer.
-                let queue = of.queues.entry(Bytes::copy_from_slice(key)).or_default();
-                queue.insert((waiter.arrived, waiter.id), Arc::clone(waiter));
+                let queues = of.queues.entry(Bytes::copy_from_slice(key)).or_default();
+                queues.entry(waiter.namespace).or_default().insert(waiter, lane, after);
             }
         });
     }
 
     /// Takes a waiter out of them.
     pub(super) fn unpark(&self, region: u64, waiter: &Waiter, args: &Args) {
+        let awaited = awaited(waiter.command, args);
         self.change(region, |of| {
-            for key in awaited(waiter.command, args) {
-                let Some(queue) = of.queues.get_mut(key) else { continue };
-                queue.remove(&(waiter.arrived, waiter.id));
+            for (key, lane, after) in awaited {
+                let Some(queues) = of.queues.get_mut(key) else { continue };
+                let Some(queue) = queues.get_mut(&waiter.namespace) else { continue };
+                queue.remove(waiter, &lane, after);
                 if queue.is_empty() {
+                    queues.remove(&waiter.namespace);
+                }
+                if queues.is_empty() {
                     of.queues.remove(key);
                 }
             }
@@ -210,33 +224,27 @@ impl Interests {
         });
     }
 
-    /// Marks the waiters that would take from a key. The others ask again by themselves.
-    pub(super) fn pass_over(&self, region: u64, key: &UserKey) {
-        let regions = self.regions.lock();
-        let Some(queue) = regions.get(&region).and_then(|of| of.queues.get(&key.key)) else {
-            return;
-        };
-        let takers = queue.values().filter(|it| it.takes && it.namespace == key.namespace);
-        takers.for_each(|waiter| waiter.pass_over());
-    }
-
-    /// The first waiter for a key behind a place in its queue.
-    pub(super) fn next_waiter(
+    /// Works on the queue of a key, if it has waiters.
+    pub(super) fn with_queue<T>(
         &self,
         region: u64,
         key: &UserKey,
-        after: Option<Place>,
-    ) -> Option<Arc<Waiter>> {
-        let regions = self.regions.lock();
-        let queue = regions.get(&region)?.queues.get(&key.key)?;
-        let behind = queue.range((after.map_or(Unbounded, Excluded), Unbounded));
-        behind.map(|(_, waiter)| waiter).find(|waiter| waiter.namespace == key.namespace).cloned()
+        work: impl FnOnce(&mut Queue) -> T,
+    ) -> Option<T> {
+        self.regions.lock().get_mut(&region)?.queue(key).map(work)
     }
-}
 
-/// The keys that a blocking command waits for.
-fn awaited<'a>(command: &'static Command, args: &'a Args) -> impl Iterator<Item = &'a Bytes> {
-    keys(command.keys.get(..1).unwrap_or_default(), args)
+    /// The first waiter of a lane after a turn.
+    pub(super) fn next_waiter(
+        &self,
+        region: u64,
+        (key, lane): (&UserKey, &Lane),
+        after: Option<Turn>,
+    ) -> Option<(Turn, Arc<Waiter>)> {
+        #[cfg(test)]
+        self.turns.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+        self.with_queue(region, key, |queue| queue.next(lane, after))?
+    }
 }
 
 #[cfg(test)]

@@ -16,6 +16,7 @@
 
 mod events;
 mod interests;
+mod queue;
 mod run;
 mod script;
 mod serve;

@@ -3,7 +3,7 @@
 //! A waiter's pop follows the write that feeds it in the same entry, behind the whole transaction
 //! or script. So a hand-over costs one commit, and nobody overtakes.
 
-use std::collections::VecDeque;
+use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::DataType;
 use neokv_resp::Reply;
 
+use super::queue::{Lane, Queue};
 use super::run::{Run, failure};
 use super::waiter::{End, Phase, Waiter};
 use crate::command::CommandResult;
@@ -22,6 +23,16 @@ struct Supply {
     kind: Option<DataType>,
     /// Of a list or a sorted set, the number of its elements.
     elements: Option<u64>,
+}
+
+/// What a waiter's turn has led to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    Claimed,
+    /// It is not parked any more.
+    Gone,
+    /// It has found nothing.
+    Starved,
 }
 
 impl Run<'_> {
@@ -58,58 +69,73 @@ impl Run<'_> {
     /// Tells watches and waiters of the changes since a mark. What waiters change in turn, as
     /// BLMOVE does, is told too.
     pub(super) fn propagate(&mut self, since: Mark) {
-        let mut ready = VecDeque::from(self.touch(since));
-        while let Some(key) = ready.pop_front() {
+        let (mut ready, mut is_ready) = (VecDeque::new(), HashSet::new());
+        let mut woken = self.touch(since);
+        loop {
+            // A key is in the list once, however often it was written.
+            ready.extend(woken.into_iter().filter(|key| is_ready.insert(key.clone())));
+            let Some(key) = ready.pop_front() else { return };
+            is_ready.remove(&key);
             let before = self.draft.mark();
             self.serve_queue(&key);
-            let mut changed = self.touch(before);
+            woken = self.touch(before);
             // Its waiters have just had their turn.
-            changed.retain(|other| *other != key);
-            changed.dedup();
-            ready.extend(changed);
+            woken.retain(|other| *other != key);
         }
     }
 
     /// Breaks the watches of what has changed since a mark, and returns the keys with waiters.
     fn touch(&self, since: Mark) -> Vec<UserKey> {
-        let (changes, signals) = (self.draft.changes_since(since), self.draft.signals_since(since));
-        self.evaluator.interests.touch(self.region(), changes, signals)
+        let (changes, wakeups) = (self.draft.changes_since(since), self.draft.wakeups_since(since));
+        self.evaluator.interests.touch(self.region(), changes, wakeups)
     }
 
-    /// Serves the waiters of a key in the order of their arrival, while there is something.
+    /// Serves the waiters for what a key holds now.
     fn serve_queue(&mut self, key: &UserKey) {
-        let (mut place, mut promised, mut supply) = (None, 0, self.supply(key));
-        while let Some(waiter) = self.evaluator.interests.next_waiter(self.region(), key, place) {
-            place = Some((waiter.arrived, waiter.id));
-            if supply.elements.is_some_and(|elements| elements <= promised) {
-                self.evaluator.interests.pass_over(self.region(), key);
-                return;
+        // Whatever it holds: the wait of a consumer ends with an error when its group is gone.
+        let groups = self.evaluator.interests.with_queue(self.region(), key, |it| it.groups());
+        groups.iter().flatten().for_each(|lane| self.serve_lane(key, lane));
+        match self.supply(key).kind {
+            Some(DataType::Stream) => self.serve_lane(key, &Lane::Read),
+            Some(kind) if is_popped(kind) => self.serve_lane(key, &Lane::Pop(kind)),
+            _ => {}
+        }
+    }
+
+    /// Serves the waiters of a lane in their order, while there is something.
+    fn serve_lane(&mut self, key: &UserKey, lane: &Lane) {
+        let (interests, region) = (&self.evaluator.interests, self.region());
+        let (mut last, mut promised) = (None, 0);
+        while let Some((turn, waiter)) = interests.next_waiter(region, (key, lane), last) {
+            last = Some(turn);
+            if let Lane::Pop(_) = lane {
+                let Some(elements) = self.supply(key).elements else { return };
+                if elements <= promised {
+                    interests.with_queue(region, key, Queue::pass_over);
+                    return;
+                }
             }
-            let Some(wanted) = waiter.command.blocks.map(|blocks| blocks.waits_for) else {
-                continue;
-            };
-            if (supply.kind != Some(wanted) && !is_consumer(&waiter)) || !self.serve(&waiter, key) {
-                continue;
-            }
-            promised += u64::from(!waiter.takes);
-            supply = self.supply(key);
-            if is_popped(wanted) && supply.kind.is_none() {
-                return;
+            match self.serve(&waiter, key) {
+                Outcome::Claimed => promised += u64::from(!waiter.takes),
+                Outcome::Gone => {}
+                Outcome::Starved => return,
             }
         }
     }
 
     /// Runs the command of a parked waiter whose turn it is on `key`, and claims the waiter if it
     /// finds something.
-    fn serve(&mut self, waiter: &Arc<Waiter>, key: &UserKey) -> bool {
+    fn serve(&mut self, waiter: &Arc<Waiter>, key: &UserKey) -> Outcome {
         let mut state = waiter.lock();
         if !matches!(state.phase, Phase::Parked) {
-            return false;
+            return Outcome::Gone;
         }
         let is_usable = |other: &Bytes| {
             *other == key.key || !self.is_ignored(waiter, other) && !self.overtakes(waiter, other)
         };
-        let Some(statement) = statement(waiter, &state.args, is_usable) else { return false };
+        let Some(statement) = statement(waiter, &state.args, is_usable) else {
+            return Outcome::Gone;
+        };
         let end = if self.draft.is_full() {
             End::Retry
         } else {
@@ -120,7 +146,7 @@ impl Run<'_> {
                 self.rollback(before);
             }
             if is_nothing(&reply) {
-                return false;
+                return Outcome::Starved;
             }
             self.draft.hold(&reply);
             if waiter.takes { End::Served(reply) } else { End::Ready }
@@ -128,7 +154,7 @@ impl Run<'_> {
         state.phase = Phase::Claimed;
         self.evaluator.interests.unpark(self.region(), waiter, &state.args);
         self.effects.claimed.push((Arc::clone(waiter), end));
-        true
+        Outcome::Claimed
     }
 
     /// Whether a key holds a type that a waiter ignores.
@@ -141,8 +167,9 @@ impl Run<'_> {
     /// Whether a waiter would take from a key what an earlier one waits for.
     fn overtakes(&self, waiter: &Waiter, key: &Bytes) -> bool {
         let key = UserKey::new(waiter.namespace, key.clone());
-        let first = self.evaluator.interests.next_waiter(self.region(), &key, None);
-        waiter.command.is_write() && first.is_some_and(|first| first.id != waiter.id)
+        let first = |queue: &mut Queue| queue.waiters().next().map(|first| first.id);
+        let first = self.evaluator.interests.with_queue(self.region(), &key, first).flatten();
+        waiter.command.is_write() && first.is_some_and(|first| first != waiter.id)
     }
 
     /// A key that cannot be read has nothing; the command that changed it has reported that.

@@ -19,6 +19,7 @@ const ATTEMPTS: u64 = 10;
 
 pub(super) fn xack(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     tx.spare_watches();
+    tx.spare_waiters();
     let [_, key, name, ids @ ..] = args else { return Err(CommandError::Syntax) };
     let Some(stream) = OpenStream::find(&tx.view(), key)? else { return Ok(Reply::Integer(0)) };
     let Some(mut group) = OpenGroup::find(&tx.view(), &stream, name)? else {
@@ -189,6 +190,7 @@ impl<'a> Claim<'a> {
 
 pub(super) fn xclaim(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     tx.spare_watches();
+    tx.spare_waiters();
     let [_, key, name, consumer, idle, rest @ ..] = args else { return Err(CommandError::Syntax) };
     let missing = || parse::no_key_or_group(key, name, "");
     let stream = OpenStream::find(&tx.view(), key)?.ok_or_else(missing)?;
@@ -237,6 +239,7 @@ fn scan_options(mut words: &Args) -> Result<(u64, bool), CommandError> {
 
 pub(super) fn xautoclaim(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     tx.spare_watches();
+    tx.spare_waiters();
     let [_, key, name, consumer, idle, start, options @ ..] = args else {
         return Err(CommandError::Syntax);
     };

@@ -152,6 +152,25 @@ fn resolve(view: &View<'_>, args: &Args) -> Result<Vec<Bytes>, CommandError> {
     Ok(words)
 }
 
+/// What a blocked XREAD or XREADGROUP waits for.
+#[doc(hidden)]
+#[derive(Debug, PartialEq, Eq)]
+pub enum Awaited<'a> {
+    /// Entries after these IDs, one for each key.
+    After(Vec<Id>),
+    /// Entries that the consumer group of this name has not read.
+    Group(&'a Bytes),
+}
+
+/// Tells what the arguments of a blocked command wait for, once each `$` is replaced.
+#[doc(hidden)]
+pub fn awaited(args: &Args) -> Awaited<'_> {
+    // A command with invalid arguments does not block.
+    let request = Request::parse(args, true).unwrap_or_default();
+    let ids = request.ids.iter().map(|id| parse::id(id).unwrap_or(Id::MAX));
+    request.reader.map_or_else(|| Awaited::After(ids.collect()), |(name, _)| Awaited::Group(name))
+}
+
 pub(super) fn xread(view: &View<'_>, args: &Args) -> CommandResult {
     let request = Request::parse(args, false)?;
     let (mut served, mut limit) = (Vec::new(), view.reply_limit());
@@ -173,6 +192,7 @@ fn keyed(served: Vec<(Reply, Reply)>) -> Reply {
 
 pub(super) fn xreadgroup(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     tx.spare_watches();
+    tx.spare_waiters();
     let request = Request::parse(args, true)?;
     let (name, consumer) =
         request.reader.ok_or(refusal("ERR Missing GROUP option for XREADGROUP"))?;

@@ -151,6 +151,7 @@ fn next_id(last: Id, wanted: Option<(u64, Option<u64>)>, now_ms: u64) -> Result<
 }
 
 pub(super) fn xtrim(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
+    tx.spare_waiters();
     let (options, []) = Options::parse(args::rest(args, 2), false)? else {
         return Err(CommandError::Syntax);
     };
@@ -194,6 +195,7 @@ fn trim(tx: &mut Tx<'_>, stream: &mut OpenStream, options: &Options) -> Result<u
 }
 
 pub(super) fn xdel(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
+    tx.spare_waiters();
     let Some(mut stream) = OpenStream::find(&tx.view(), args::get(args, 1)?)? else {
         return Ok(Reply::Integer(0));
     };
@@ -215,6 +217,7 @@ pub(super) fn xdel(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 }
 
 pub(super) fn xsetid(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
+    tx.spare_waiters();
     tx.spare_watches();
     let last = parse::id(args::get(args, 2)?)?;
     let (mut added, mut max_deleted) = (None, Id::ZERO);

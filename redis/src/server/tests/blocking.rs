@@ -1,9 +1,13 @@
 //! Blocking commands over sockets.
 
+use std::sync::atomic::Ordering;
+
 use neokv_encoding::level;
 
 use super::setups::{both_ways, proxies, standalone, until};
 use crate::testing::client::Client;
+
+const GROUP_READ: &str = "XREADGROUP GROUP g c BLOCK 0 STREAMS k >";
 
 /// A client that waits in this command, and its id.
 async fn waiting(port: u16, line: &str) -> (Client, String) {
@@ -186,4 +190,75 @@ async fn the_expiry_of_a_stream_ends_the_wait_of_its_consumers() {
         }
     })
     .await;
+}
+
+/// Half of the waiters can be fed, by a transaction, a script or a pipeline. The writes go on.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_costs_the_waiters_that_it_serves_and_not_all() {
+    const WAITERS: usize = 20;
+    const WRITES: usize = 50;
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let mut client = Client::connect(port).await;
+    let turns = || node.context().evaluator.interests().turns.load(Ordering::Relaxed);
+    let kinds = [
+        ("RPUSH k a", "BLPOP k 0", "BZPOPMIN k 0"),
+        ("ZINCRBY k 1 a", "BZPOPMIN k 0", "BLPOP k 0"),
+        ("XADD k * a b", "XREAD BLOCK 0 STREAMS k $", "XREAD BLOCK 0 STREAMS k 9999999999999#"),
+        ("XADD k * a b", GROUP_READ, GROUP_READ),
+    ];
+    for (write, fed, starved) in kinds {
+        let words = write.replace(' ', "','");
+        let script = format!("EVAL {} 0", format!("redis.call('{words}');").repeat(WRITES));
+        let pipeline = vec![write; WRITES];
+        let transaction = [&["MULTI"][..], &pipeline[..], &["EXEC"]].concat();
+        for writes in [transaction, vec![script.as_str()], pipeline] {
+            client.ask("DEL k").await;
+            if fed == GROUP_READ {
+                client.check(&[("XGROUP CREATE k g $ MKSTREAM", "OK")]).await;
+            }
+            let mut waiters = Vec::new();
+            for (number, line) in [fed, starved].repeat(WAITERS / 2).into_iter().enumerate() {
+                waiters.push(waiting(port, &line.replace('#', &number.to_string())).await);
+            }
+            let before = turns();
+            client.pipeline(&writes).await;
+            let taken = turns() - before;
+            let most = WAITERS + 3 * if writes.len() == WRITES { WRITES } else { 1 };
+            assert!(taken <= most, "{taken} turns for {:?}", &writes[..1]);
+            let reply = waiters[0].0.receive().await;
+            assert!(reply.contains("k "), "the first waiter is served: {reply}");
+            for (_, id) in waiters {
+                client.ask(&format!("CLIENT UNBLOCK {id}")).await;
+                until(&mut client, &format!("CLIENT LIST ID {id}"), |it| !it.contains("=b ")).await;
+            }
+        }
+    }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_group_serves_its_consumers_in_order_and_an_acknowledgement_wakes_none() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let mut client = Client::connect(port).await;
+    client.pipeline(&["XGROUP CREATE k g $ MKSTREAM", "XGROUP CREATE k h $"]).await;
+    let other = GROUP_READ.replace(" g ", " h ");
+    let readers = ["XREAD BLOCK 0 STREAMS k 2", "XREAD BLOCK 0 STREAMS k k 9 0"];
+    let mut waiters = Vec::new();
+    for line in [readers[0], GROUP_READ, &other, GROUP_READ, &other, readers[1]] {
+        waiters.push(waiting(port, line).await.0);
+    }
+    let entry = |id: u8| format!("[[k [[{id}-0 [a b]]]]]");
+    client.ask("XADD k 1 a b").await;
+    for at in [1, 2, 5] {
+        assert_eq!(waiters[at].receive().await, entry(1));
+    }
+    let turns = || node.context().evaluator.interests().turns.load(Ordering::Relaxed);
+    let before = turns();
+    client.check(&[("XACK k g 1", "1"), ("XDEL k 1", "1")]).await;
+    assert_eq!(turns(), before);
+    client.ask("XADD k 3 a b").await;
+    for at in [0, 3, 4] {
+        assert_eq!(waiters[at].receive().await, entry(3));
+    }
+    node.stop().await;
 }

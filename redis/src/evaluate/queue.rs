@@ -1,0 +1,105 @@
+//! The waiters of one key, sorted into lanes by what they wait for.
+//!
+//! If a waiter finds nothing, neither would those after it in its lane. So a write costs the
+//! waiters that it serves and one more for each lane that it can feed, however many are waiting.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use neokv_commands::command::stream::{self, Awaited};
+use neokv_encoding::metadata::DataType;
+use neokv_encoding::stream::Id;
+
+use super::waiter::Waiter;
+use crate::command::declare::keys::keys;
+use crate::command::{Args, Command};
+
+/// A waiter's place in a queue: when it arrived, and its id.
+type Place = (u64, u64);
+
+/// What the waiters of a lane wait for.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Lane {
+    /// An element of a list or a sorted set.
+    Pop(DataType),
+    /// A stream entry, without a consumer group.
+    Read,
+    /// A stream entry that the consumer group of this name has not read.
+    Group(Bytes),
+}
+
+/// The order in a lane: that of arrival. Only in [`Lane::Read`], where no waiter takes anything
+/// from another, the ID after which it reads comes first.
+pub(super) type Turn = (Id, Place);
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Queue {
+    waiters: BTreeMap<Place, Arc<Waiter>>,
+    lanes: BTreeMap<Lane, BTreeSet<Turn>>,
+    /// The waiters that would take from the key, and have not been passed over.
+    takers: BTreeSet<Place>,
+}
+
+impl Queue {
+    pub(super) fn is_empty(&self) -> bool {
+        self.waiters.is_empty()
+    }
+
+    /// All waiters, in the order of their arrival.
+    pub(super) fn waiters(&self) -> impl Iterator<Item = &Arc<Waiter>> {
+        self.waiters.values()
+    }
+
+    pub(super) fn insert(&mut self, waiter: &Arc<Waiter>, lane: Lane, after: Id) {
+        let place = (waiter.arrived, waiter.id);
+        self.waiters.insert(place, Arc::clone(waiter));
+        self.lanes.entry(lane).or_default().insert((after, place));
+        self.takers.extend(waiter.takes.then_some(place));
+    }
+
+    pub(super) fn remove(&mut self, waiter: &Waiter, lane: &Lane, after: Id) {
+        let place = (waiter.arrived, waiter.id);
+        self.waiters.remove(&place);
+        self.takers.remove(&place);
+        let Some(turns) = self.lanes.get_mut(lane) else { return };
+        turns.remove(&(after, place));
+        if turns.is_empty() {
+            self.lanes.remove(lane);
+        }
+    }
+
+    /// The first waiter of a lane after a turn.
+    pub(super) fn next(&self, lane: &Lane, after: Option<Turn>) -> Option<(Turn, Arc<Waiter>)> {
+        let later = (after.map_or(Unbounded, Excluded), Unbounded);
+        let mut turns = self.lanes.get(lane)?.range(later);
+        turns.find_map(|turn| Some((*turn, Arc::clone(self.waiters.get(&turn.1)?))))
+    }
+
+    /// The lanes of consumer groups.
+    pub(super) fn groups(&self) -> Vec<Lane> {
+        self.lanes.range(Lane::Group(Bytes::new())..).map(|(lane, _)| lane.clone()).collect()
+    }
+
+    /// Marks the waiters that would take from the key. The others ask again by themselves.
+    pub(super) fn pass_over(&mut self) {
+        let takers = std::mem::take(&mut self.takers);
+        takers.iter().filter_map(|place| self.waiters.get(place)).for_each(|it| it.pass_over());
+    }
+}
+
+/// The keys that a blocking command waits for, each with its lane and the ID of its turn.
+pub(super) fn awaited<'a>(command: &'static Command, args: &'a Args) -> Vec<(&'a Bytes, Lane, Id)> {
+    let keys = keys(command.keys.get(..1).unwrap_or_default(), args);
+    let Some(kind) = command.blocks.map(|blocks| blocks.waits_for) else { return Vec::new() };
+    let (lane, ids) = match (kind == DataType::Stream).then(|| stream::awaited(args)) {
+        None => (Lane::Pop(kind), Vec::new()),
+        Some(Awaited::After(ids)) => (Lane::Read, ids),
+        // An argument shares the connection's read buffer.
+        Some(Awaited::Group(name)) => (Lane::Group(Bytes::copy_from_slice(name)), Vec::new()),
+    };
+    let mut ids = ids.into_iter();
+    keys.map(|key| (key, lane.clone(), ids.next().unwrap_or_default())).collect()
+}
