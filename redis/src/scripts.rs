@@ -2,6 +2,7 @@
 //! interpreters that run them. Nothing here is stored, and namespaces share nothing.
 
 use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -40,6 +41,8 @@ pub struct Scripts {
     /// One for each script that may run at the same time.
     slots: Slots,
     caches: RwLock<HashMap<u32, Cache>>,
+    /// Bytes of all scripts that are cached, or evicted and still held by a call.
+    source_bytes: Arc<AtomicUsize>,
     /// With their namespaces; the one used last is last.
     idle: Mutex<VecDeque<(u32, Interpreter)>>,
     /// By Region: each runs one at a time.
@@ -57,6 +60,31 @@ struct Cache {
     /// Digests in the order of eviction.
     order: VecDeque<Bytes>,
     bytes: usize,
+}
+
+/// The text of a cached script. It is counted until the cache and all calls have dropped it.
+struct Source {
+    text: Box<[u8]>,
+    total: Arc<AtomicUsize>,
+}
+
+impl Source {
+    fn share(text: &[u8], total: &Arc<AtomicUsize>) -> Bytes {
+        total.fetch_add(text.len() + OVERHEAD, Ordering::Relaxed);
+        Bytes::from_owner(Source { text: text.into(), total: Arc::clone(total) })
+    }
+}
+
+impl AsRef<[u8]> for Source {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
+}
+
+impl Drop for Source {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.text.len() + OVERHEAD, Ordering::Relaxed);
+    }
 }
 
 struct Running {
@@ -81,9 +109,18 @@ impl Default for Scripts {
 
 impl Scripts {
     pub(crate) fn new(shares: &Shares) -> Scripts {
-        let (caches, idle, running, running_count) = Default::default();
+        let (caches, source_bytes, idle, running, running_count) = Default::default();
         let (slots, busy_after_ms) = (Slots::new(slot_count(shares)), AtomicU64::new(5000));
-        Scripts { shares: *shares, slots, caches, idle, running, running_count, busy_after_ms }
+        Scripts {
+            shares: *shares,
+            slots,
+            caches,
+            source_bytes,
+            idle,
+            running,
+            running_count,
+            busy_after_ms,
+        }
     }
 
     /// Refuses a source that is too long, before it is hashed, copied or compiled.
@@ -116,12 +153,13 @@ impl Scripts {
             return known.clone();
         }
         // An argument shares the connection's read buffer.
-        let (digest, body) = (Bytes::from(sha1_hex(body)), Bytes::copy_from_slice(body));
+        let (digest, body) = (Bytes::from(sha1_hex(body)), Source::share(body, &self.source_bytes));
         let mut caches = self.caches.write();
         caches.entry(namespace).or_default().insert(digest, body.clone());
         // The largest cache makes room, so that one namespace cannot empty those of the others.
-        while caches.values().map(|cache| cache.bytes).sum::<usize>() > self.shares.script_cache
+        while self.source_bytes.load(Ordering::Relaxed) > self.shares.script_cache
             && let Some(largest) = caches.values_mut().max_by_key(|cache| cache.bytes)
+            && largest.bytes > 0
         {
             largest.evict_oldest();
         }
@@ -278,5 +316,19 @@ mod tests {
         }
         let counts = [0, 1, 2].map(|namespace| scripts.count(namespace));
         assert_eq!((counts[0], counts[1] + counts[2]), (1, 8));
+    }
+
+    #[test]
+    fn a_script_counts_against_the_limit_while_a_call_holds_it() {
+        let scripts = Scripts::new(&Shares { script_cache: 100 << 10, ..Shares::default() });
+        let load_and_call = |byte| {
+            let body = Bytes::from(vec![byte; 10 << 10]);
+            scripts.remember(0, &body);
+            scripts.get(0, sha1_hex(&body).as_bytes())
+        };
+        let calls: Vec<Bytes> = (0..100).filter_map(load_and_call).collect();
+        assert_eq!(calls.len(), 9);
+        drop(calls);
+        assert!(load_and_call(0).is_some());
     }
 }

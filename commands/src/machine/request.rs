@@ -81,14 +81,16 @@ const KEY_EXPIRE_MS: u32 = 2;
 const HEAD_BYTES: usize = 64;
 
 impl LogCommand {
-    /// Roughly the bytes that the command takes in the log and in memory.
+    /// Roughly the bytes that the command takes in the log and in memory. The source that stands
+    /// for the digest of an EVALSHA does not count: it is shared, and never enters the log.
     pub fn weight(&self) -> usize {
         match self {
-            LogCommand::Client { args, .. } => weight(args),
+            LogCommand::Client { command, args, .. } => call_weight(command, args),
             LogCommand::Blocking { statement, .. } => weight(&statement.args),
-            LogCommand::Transaction(transaction) => {
-                transaction.statements.iter().fold(16, |sum, it| sum + weight(&it.args))
-            }
+            LogCommand::Transaction(transaction) => transaction
+                .statements
+                .iter()
+                .fold(16, |sum, it| sum + call_weight(it.command, &it.args)),
             LogCommand::Purge { keys, .. } => {
                 keys.iter().fold(16, |sum, key| sum + key.key.len() + 32)
             }
@@ -183,6 +185,13 @@ impl LogCommand {
 /// Roughly the bytes that these words take in the log and in memory.
 pub(super) fn weight(args: &[Bytes]) -> usize {
     args.iter().fold(16, |sum, arg| sum + arg.len() + 16)
+}
+
+/// The weight of a command with these words. The script cache accounts for an EVALSHA's source.
+fn call_weight(command: &Command, args: &[Bytes]) -> usize {
+    let is_digest =
+        matches!(command.handler, Handler::Evaluated) && command.name.starts_with("evalsha");
+    weight(args) - args.get(1).filter(|_| is_digest).map_or(0, Bytes::len)
 }
 
 /// Length of the words of a command as a repeated field, whose number takes one byte.

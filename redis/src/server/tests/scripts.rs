@@ -161,3 +161,20 @@ async fn a_proxy_counts_the_script_of_each_queued_digest() {
     client.check(&[("EXEC", "EXECABORT …")]).await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn calls_of_a_long_script_share_an_entry() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let mut client = Client::connect(port).await;
+    let script = format!("return(redis.call('incr',KEYS[1]))--{}", "x".repeat(500_000));
+    let call = format!("EVALSHA {} 1 n", client.ask(&format!(r#"SCRIPT LOAD "{script}""#)).await);
+    let region = node.context().store.region_of_slot(0).unwrap();
+    let last_index = || region.status().last_index.unwrap();
+    let before = last_index();
+    client.pipeline(&[&call; 100]).await;
+    client.check(&[("GET n", "100")]).await;
+    // Only two of these sources would fit into an entry.
+    let entries = last_index() - before;
+    assert!(entries <= 25, "{entries} entries");
+    node.stop().await;
+}
