@@ -13,6 +13,7 @@
 //! | | transactions, evaluated entries, databases, streams and the commands that go with them |
 //! | | restoring a backup into a cluster, shorter runs of rows for SPOP |
 //! | 5 | corrections to what apply does; `docs/upgrading.md` lists them |
+//! | | side rows, and the rank index of sorted sets |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -49,6 +50,10 @@ pub const SHORT_RUNS: u32 = 4;
 /// earlier releases may apply the same entry, and all must agree.
 #[doc(hidden)]
 pub const CORRECTIONS: u32 = 5;
+
+/// From this level on, collections may have side rows, and sorted sets get rank indexes in them.
+#[doc(hidden)]
+pub const RANK_INDEX: u32 = 5;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

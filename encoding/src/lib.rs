@@ -47,6 +47,8 @@
 //! | `layout` | how a format is written down once, and read by server and tools |
 //! | [`double`] | scores, in keys and in values |
 //! | [`v1`] | the older format of strings |
+//! | `side` | what a collection stores besides its elements |
+//! | `rank` | the rank index of a sorted set |
 //! | [`key`] | keys of every family, made to sort |
 //! | [`chunk`] | where the bytes of a long string are |
 //! | [`metadata`] | types, expiries, sizes: the record of a user key |
@@ -104,7 +106,11 @@ pub mod meta;
 pub mod metadata;
 pub mod proto;
 pub mod raft;
+#[doc(hidden)]
+pub mod rank;
 pub mod region;
+#[doc(hidden)]
+pub mod side;
 pub mod slot;
 pub mod slot_stats;
 pub mod snapshot;

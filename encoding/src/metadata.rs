@@ -9,10 +9,11 @@
 //! ```
 //!
 //! `flags` is 0x80 (times and sizes are 64 bits wide) plus the type, plus 0x40 for a string in
-//! chunks ([`crate::chunk`]). `expire_ms` is 0 for a key that never expires. `version` is new
-//! whenever the key is created, and when most of it is deleted at once: its parts in `subkey` and
-//! `zset_score` carry it, so dropping this one record drops a million of them at once. `size` makes
-//! HLEN, LLEN, SCARD and ZCARD one look-up, and `length` STRLEN.
+//! chunks ([`crate::chunk`]), or 0x20 for a hash, set or sorted set with side rows
+//! ([`crate::side`]). `expire_ms` is 0 for a key that never expires. `version` is new whenever the
+//! key is created, and when most of it is deleted at once: its parts in `subkey` and `zset_score`
+//! carry it, so dropping this one record drops a million of them at once. `size` makes HLEN, LLEN,
+//! SCARD and ZCARD one look-up, and `length` STRLEN.
 //!
 //! A list's elements sit at absolute positions `head..tail`, which start at [`LIST_MIDDLE`] and
 //! grow both ways: a push touches one element, and positions never shift.
@@ -36,6 +37,9 @@ const WIDE: u8 = 0x80;
 
 /// Set in `flags` of a string in chunks.
 const CHUNKED: u8 = 0x40;
+
+/// Set in `flags` of a collection with side rows.
+const SIDE_ROWS: u8 = 0x20;
 
 const FLAGS: &Field =
     &Field::new("flags", "0x80 (64-bit format) plus the type; 0x40 marks a chunked string")
@@ -137,6 +141,11 @@ impl DataType {
         WIDE | self as u8
     }
 
+    /// Whether its record has neither head nor tail, so that `head` can hold the flag.
+    const fn may_have_side_rows(self) -> bool {
+        matches!(self, DataType::Hash | DataType::Set | DataType::Zset)
+    }
+
     #[inline]
     fn from_flags(flags: u8) -> Option<DataType> {
         DataType::VARIANTS.iter().copied().find(|kind| kind.flags() == flags)
@@ -149,21 +158,26 @@ struct Form {
     kind: DataType,
     /// The bytes of a string are elsewhere.
     chunked: bool,
+    has_side_rows: bool,
 }
 
 impl Form {
     #[inline]
     fn from_flags(flags: u8) -> Option<Form> {
         if flags == DataType::String.flags() | CHUNKED {
-            return Some(Form { kind: DataType::String, chunked: true });
+            return Some(Form { kind: DataType::String, chunked: true, has_side_rows: false });
         }
-        Some(Form { kind: DataType::from_flags(flags)?, chunked: false })
+        let (kind, has_side_rows) =
+            (DataType::from_flags(flags & !SIDE_ROWS)?, flags & SIDE_ROWS != 0);
+        let form = Form { kind, chunked: false, has_side_rows };
+        (!has_side_rows || kind.may_have_side_rows()).then_some(form)
     }
 }
 
 fn show_flags(flags: u64) -> String {
     match u8::try_from(flags).ok().and_then(Form::from_flags) {
         Some(Form { chunked: true, .. }) => "chunked string".to_string(),
+        Some(Form { kind, has_side_rows: true, .. }) => format!("{} with side rows", kind.name()),
         Some(Form { kind, .. }) => kind.name().to_string(),
         None => format!("{flags:#04x}"),
     }
@@ -181,7 +195,7 @@ pub struct Collection {
     /// Number of elements; of a string its length in bytes.
     pub size: u64,
     /// Of a list, the position of the first element; of a stream, the milliseconds of its last id.
-    /// Otherwise 0, and not stored.
+    /// Otherwise 0, or 1 if the collection has side rows.
     pub head: u64,
     /// Of a list, one past the position of the last element; of a stream, the sequence number of
     /// its last id. Otherwise 0, and not stored.
@@ -195,6 +209,20 @@ impl Collection {
         Collection { kind, expire_ms: 0, version, size: 0, head: middle, tail: middle }
     }
 
+    /// Whether there are side rows ([`crate::side`]).
+    #[doc(hidden)]
+    pub fn has_side_rows(&self) -> bool {
+        self.kind.may_have_side_rows() && self.head == 1
+    }
+
+    /// The same record with or without side rows. Only hashes, sets and sorted sets can have any.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_side_rows(self, has_side_rows: bool) -> Collection {
+        let head = if self.kind.may_have_side_rows() { has_side_rows.into() } else { self.head };
+        Collection { head, ..self }
+    }
+
     /// The record of family `metadata`.
     ///
     /// # Panics
@@ -206,7 +234,8 @@ impl Collection {
             "a short string must be stored inline"
         );
         let mut out = Vec::with_capacity(41);
-        out.push(self.kind.flags() | if chunked { CHUNKED } else { 0 });
+        let side_rows = if self.has_side_rows() { SIDE_ROWS } else { 0 };
+        out.push(self.kind.flags() | side_rows | if chunked { CHUNKED } else { 0 });
         out.extend_from_slice(&self.expire_ms.to_be_bytes());
         out.extend_from_slice(&self.version.to_be_bytes());
         out.extend_from_slice(&self.size.to_be_bytes());
@@ -347,7 +376,7 @@ fn read_header<T: Trace>(r: &mut Reader<'_, T>) -> Result<(Form, u64)> {
 
 #[inline]
 pub(crate) fn read<'a, T: Trace>(r: &mut Reader<'a, T>) -> Result<MetadataRef<'a>> {
-    let (Form { kind, chunked }, expire_ms) = read_header(r)?;
+    let (Form { kind, chunked, has_side_rows }, expire_ms) = read_header(r)?;
     if chunked {
         let (version, size) = (r.u64(VERSION)?, r.counter(LENGTH)?);
         if size <= chunk::LONGEST_WHOLE {
@@ -367,7 +396,7 @@ pub(crate) fn read<'a, T: Trace>(r: &mut Reader<'a, T>) -> Result<MetadataRef<'a
         expire_ms,
         version: r.u64(VERSION)?,
         size: r.u64(if kind == DataType::Stream { ENTRIES } else { SIZE })?,
-        head: 0,
+        head: has_side_rows.into(),
         tail: 0,
     };
     if kind == DataType::Stream {

@@ -365,6 +365,7 @@ pub(crate) struct CollectionRow<'a> {
     /// What all rows of the collection begin with.
     pub(crate) collection: &'a [u8],
     pub(crate) slot: u16,
+    /// The version that keeps the row alive: of a side row, that of its collection.
     pub(crate) version: u64,
     pub(crate) metadata_key: Vec<u8>,
 }
@@ -377,7 +378,7 @@ pub(crate) fn row(family: Family, key: &[u8]) -> Option<CollectionRow<'_>> {
             SubkeyFamilyRef::Part(part) => Some(CollectionRow {
                 collection,
                 slot: part.slot,
-                version: part.version,
+                version: neokv_encoding::side::owner(part.version),
                 metadata_key: part.metadata(),
             }),
             SubkeyFamilyRef::V1String { .. } => None,

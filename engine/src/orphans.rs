@@ -32,6 +32,9 @@
 //!                                         sees row (k,7)                       the row may go
 //! ```
 //!
+//! A side row ([`neokv_encoding::side`]) counts as a row of its collection's version. The record's
+//! flag for side rows is not consulted: it may be set after the view was taken.
+//!
 //! Rows that fit no format are kept: a tool can still show them. So are phase-1 strings: their key
 //! carries no version.
 //!

@@ -4,6 +4,7 @@
 //! | --- | --- | --- |
 //! | `metadata` | one | what the key is |
 //! | `subkey` | of the version in the metadata | live: fields, members, elements, chunks |
+//! | | side rows of that version | live, in a group of their own: the rank index |
 //! | | of any other version | orphans: invisible, dropped by compaction |
 //! | | with the tag of the older format | live, or shadowed if there is a metadata record |
 //! | `zset_score` | as in `subkey` | members by score |
@@ -15,6 +16,8 @@
 //! The work is bounded by the limit, not by the size of the key: of each version at most that many
 //! rows are read, and the walk jumps over the rest.
 
+mod side_rows;
+
 use bytes::Bytes;
 use neokv_encoding::chunk;
 use neokv_encoding::explain::{self, Explained};
@@ -24,7 +27,7 @@ use neokv_encoding::key::{
 };
 use neokv_encoding::metadata::{DataType, Metadata};
 use neokv_encoding::stream::Subkey;
-use neokv_encoding::v1;
+use neokv_encoding::{side, v1};
 use neokv_engine::{Direction, KeyRange};
 
 use crate::error::InspectError;
@@ -214,6 +217,8 @@ pub fn dump(source: &Source, user: UserKey, limit: usize) -> Result<KeyDump, Ins
         let walked = collector.parts(family);
         collector.tolerate(walked);
     }
+    let walked = collector.side_rows();
+    collector.tolerate(walked);
     let walked = collector.expiries();
     collector.tolerate(walked);
     Ok(collector.finish())
@@ -339,6 +344,15 @@ impl Collector<'_> {
         let mut cursor = source.cursor(family, KeyRange::prefix(prefix), Direction::Forward)?;
         while let Some((key, value)) = cursor.next().map_err(failed)? {
             let (role, version) = match owner(family, key) {
+                // They get a group of their own.
+                Owner::Version(version)
+                    if family == Family::Subkey && Some(version) == live.map(side::version_of) =>
+                {
+                    cursor
+                        .seek(&prefix_end(&self.dump.user.subkey_prefix(version)))
+                        .map_err(failed)?;
+                    continue;
+                }
                 Owner::Version(version) if Some(version) == live => (Role::Live, Some(version)),
                 Owner::Version(version) => (Role::Orphan, Some(version)),
                 Owner::V1String if self.metadata.is_some() => (Role::Shadowed, None),

@@ -72,7 +72,8 @@ pub fn get(source: &Source, user: UserKey, limit: usize) -> Result<Found, Inspec
         dump.problems.push(format!("failed to reassemble the value: {error}"));
         None
     });
-    let more = dump.groups.iter().any(|group| group.role == Role::Live && group.more);
+    let more =
+        dump.groups.iter().any(|group| group.role == Role::Live && group.more && !group.is_side());
     // The rows left out of a stream may all be about its groups.
     let more = match &value {
         Some(Value::Stream(entries)) => more && dump.size > Some(entries.len() as u64),
@@ -86,7 +87,7 @@ pub fn get(source: &Source, user: UserKey, limit: usize) -> Result<Found, Inspec
 fn live(dump: &KeyDump, family: Family) -> impl Iterator<Item = &StoredRow> {
     let groups =
         dump.groups.iter().filter(move |group| (group.family, group.role) == (family, Role::Live));
-    groups.flat_map(|group| &group.rows)
+    groups.filter(|group| !group.is_side()).flat_map(|group| &group.rows)
 }
 
 fn value(kind: DataType, dump: &KeyDump) -> Result<Value, DecodeError> {

@@ -35,6 +35,7 @@
 //! | [`stats`], [`facts`], [`identity`], [`disk`] | counters, what INFO tells, names, free space |
 //! | [`topology`] | which Regions and nodes there are |
 //! | [`peers`], [`scripts`], [`services`] | what connections and the evaluator share |
+//! | `index_queue` | the sorted sets that wait for a rank index |
 //! | [`host`] | the process as commands about the connection see it |
 //! | [`command`] | every command: its declaration and its code |
 //! | [`evaluate`] | what the leader runs before it proposes |
@@ -78,6 +79,7 @@ pub mod facts;
 pub mod host;
 #[doc(hidden)]
 pub mod identity;
+mod index_queue;
 #[doc(hidden)]
 pub mod launch;
 #[doc(hidden)]

@@ -52,7 +52,7 @@ use crate::disk::{DiskGuard, Watcher};
 use crate::identity::NodeIdentity;
 use crate::machine::{Bounds, RedisMachine};
 use crate::process::memory_limit::memory_limit;
-use crate::server::{Context, ContextSource, Ports, Server, Threads, report, tls};
+use crate::server::{Context, ContextSource, Ports, Server, Threads, indexer, report, tls};
 use crate::{cleaner, metrics, process};
 
 /// How often the node checks whether a Region has failed.
@@ -75,9 +75,10 @@ pub struct Node {
     context: Arc<Context>,
     server: Option<Server>,
     disk_watcher: Option<Watcher>,
-    /// True ends the cleaner.
+    /// True ends the cleaner and the indexer.
     stop: watch::Sender<bool>,
     cleaner: Option<JoinHandle<()>>,
+    indexer: Option<JoinHandle<()>>,
     sampler: Option<JoinHandle<()>>,
     /// Records the time of a standalone server's run.
     recorder: Option<JoinHandle<()>>,
@@ -149,9 +150,9 @@ impl Node {
         });
         context.services.databases.adopt(order);
         let (stop, _) = watch::channel(false);
-        let (server, disk_watcher, cleaner, sampler, recorder) = Default::default();
+        let (server, disk_watcher, cleaner, indexer, sampler, recorder) = Default::default();
         let context = Arc::new(context);
-        Ok(Node { context, server, disk_watcher, stop, cleaner, sampler, recorder })
+        Ok(Node { context, server, disk_watcher, stop, cleaner, indexer, sampler, recorder })
     }
 
     /// Starts to serve and returns the port: the one for TLS, if there is no other.
@@ -178,6 +179,7 @@ impl Node {
             self.recorder = Some(tokio::spawn(last_run::keep_recording(config.dir.clone(), clock)));
         }
         self.cleaner = Some(self.start_cleaner());
+        self.indexer = Some(tokio::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
         let threads = Threads::start(config.threads)
             .map_err(|source| NodeError::Runtime { what: "the client I/O threads", source })?;
         let context = Arc::clone(context);
@@ -267,9 +269,9 @@ impl Node {
         }
         // No connection writes any more; the cleaner still may, so it ends before the Raft store.
         self.stop.send_replace(true);
-        if let Some(cleaner) = self.cleaner.take() {
-            // A cleaner that panicked has stopped too.
-            let _stopped = cleaner.await;
+        for task in [self.cleaner.take(), self.indexer.take()].into_iter().flatten() {
+            // A task that panicked has stopped too.
+            let _stopped = task.await;
         }
         drop(self.disk_watcher.take());
         if let Some(recorder) = self.recorder.take() {

@@ -9,6 +9,8 @@ use neokv_encoding::chunk::CHUNK_BYTES;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::prefix_end;
 use neokv_encoding::metadata::{DataType, Metadata};
+use neokv_encoding::rank::Shape;
+use neokv_encoding::side;
 use neokv_engine::{Direction, KeyRange};
 use neokv_resp::{Reply, parse_integer};
 
@@ -184,6 +186,13 @@ fn usage(view: &View<'_>, args: &Args) -> CommandResult {
         let prefix = user.subkey_prefix(meta.version);
         for family in [Family::Subkey, Family::ZsetScore] {
             bytes = bytes.saturating_add(estimate(view, family, &prefix, rows, samples)?);
+        }
+        if meta.has_side_rows() {
+            // A build fills runs to 75% and nodes to 50%.
+            let per_node = Shape::DEFAULT.max_run() * Shape::DEFAULT.max_entries() as u64 * 3 / 8;
+            let prefix = user.subkey_prefix(side::version_of(meta.version));
+            let side_rows = estimate(view, Family::Subkey, &prefix, rows / per_node, samples)?;
+            bytes = bytes.saturating_add(side_rows);
         }
     }
     Ok(Reply::count(bytes))

@@ -57,7 +57,9 @@ pub struct Index {
 
 const EMPTY: u16 = u16::MAX;
 
-static INDEX: LazyLock<Index> = LazyLock::new(|| Index::new(TABLES));
+/// Apply also knows the commands that only the server proposes. Clients' tables lack them.
+static INDEX: LazyLock<Index> =
+    LazyLock::new(|| Index::new(&[TABLES, &[super::zset::index::COMMANDS]].concat()));
 
 /// See [`CommandTable::all`].
 pub fn all() -> impl ExactSizeIterator<Item = &'static Command> {

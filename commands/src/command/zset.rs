@@ -14,10 +14,9 @@
 //! only code that writes either family, always both. A collection that becomes empty is deleted as
 //! a whole instead, by its header.
 //!
-//! There is no order statistic: the n-th row is found only by reading those before it. So what
-//! Redis finds in O(log N) by rank costs rows here, never more than from the nearer end: ZRANGE by
-//! index starts there, and ZRANK walks outward from the member until it meets either end. Ranges by
-//! score and by name, and pops, seek directly and read only what they return or count.
+//! Ranges by score and by name, and pops, seek directly and read only what they return. A rank, an
+//! offset or a count is found by scanning, from the nearer end where there is a choice. After a
+//! long scan the set gets a rank index (`keyspace::ranks`), which makes them O(log N).
 //!
 //! **Zero has one form.** ZADD stores -0 as 0, as Redis does in its compact encoding; the reply to
 //! the increment itself still says -0.
@@ -29,10 +28,12 @@
 //! | `read` | those that ask about single members or numbers: ZSCORE, ZRANK, ZCOUNT, ZSCAN, … |
 //! | `range` | ZRANGE and its six relatives, ZRANGESTORE |
 //! | `random` | ZRANDMEMBER |
+//! | `index` | the steps that build a rank index |
 //! | `rows` | reading, writing and selecting rows, for the others |
 //! | `survivors` | what is left when most members are removed at once |
 
 pub(super) mod add;
+pub(super) mod index;
 mod random;
 mod range;
 mod read;
@@ -42,6 +43,8 @@ mod survivors;
 #[cfg(test)]
 mod tests;
 
+#[doc(hidden)]
+pub use self::index::build_step;
 use super::Command;
 use super::declare::argument::words::{block, integer, token};
 use super::declare::{Argument, commands};
@@ -58,11 +61,10 @@ pub(super) const ENDS: &[Argument] = &[token("MIN"), token("MAX")];
 pub(super) const MULTI_POP_COST: &str =
     "O(K) + O(M*log(N)) for K keys given and M members popped from a sorted set of N";
 
-const RANGE_COST: &str = "O(log(N)+M) for M members skipped or read in a sorted set of N";
+const RANGE_COST: &str = "O(log(N)+M) for M members read in a sorted set of N";
 const POP_COST: &str = "O(log(N)*M) for M members popped from a sorted set of N";
 const REMOVAL_COST: &str = "O(log(N)+M) for M members removed from a sorted set of N";
-const COUNT_COST: &str = "O(log(N)+M) for M members counted in a sorted set of N";
-const RANK_COST: &str = "O(D), where D is the member's distance from the nearer end";
+const RANK_COST: &str = "O(log(N)) for a sorted set of N members, once it has a rank index";
 
 /// The sorted set commands.
 pub const COMMANDS: &[Command] = commands! { SortedSet;
@@ -112,8 +114,7 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
             integer("numkeys"), KEYS, one_of("where", ENDS),
             integer("count").after("COUNT").optional()
         ];
-    "zremrangebyrank", 4, Write(remove::zremrangebyrank), [Write], "2.0.0",
-        "O(D+M) for M members removed at distance D from the nearer end",
+    "zremrangebyrank", 4, Write(remove::zremrangebyrank), [Write], "2.0.0", REMOVAL_COST,
         "Delete the sorted set members ranked from start to stop.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("start"), integer("stop")];
@@ -146,11 +147,11 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
         "Return a member's rank, highest score first; nil if it is missing.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("member")];
-    "zcount", 4, Read(read::zcount, Budgeted), [ReadOnly Fast], "2.0.0", COUNT_COST,
+    "zcount", 4, Read(read::zcount, Budgeted), [ReadOnly Fast], "2.0.0", RANK_COST,
         "Count the members with scores between min and max.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, double("min"), double("max")];
-    "zlexcount", 4, Read(read::zlexcount, Budgeted), [ReadOnly Fast], "2.8.9", COUNT_COST,
+    "zlexcount", 4, Read(read::zlexcount, Budgeted), [ReadOnly Fast], "2.8.9", RANK_COST,
         "Count the members between min and max in lexicographic order.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("min"), string("max")];
@@ -168,9 +169,7 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
         keys: &[one(&[Ro, Access])],
         arguments: page::SCAN_ARGUMENTS,
         tips: &["nondeterministic_output"];
-    "zrange", -4, Read(range::zrange, Budgeted), [ReadOnly], "1.2.0",
-        "O(D+M) for M members read at distance D from the nearer end; O(log(N)+M) with BYSCORE or \
-         BYLEX in a sorted set of N",
+    "zrange", -4, Read(range::zrange, Budgeted), [ReadOnly], "1.2.0", RANGE_COST,
         "Read a range of a sorted set by rank, score or lexicographic order, optionally reversed.",
         keys: &[one(&[Ro, Access])],
         arguments: &[
@@ -185,8 +184,7 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
             ("6.2.0", "Accepts `BYSCORE`, `BYLEX`, `REV` and `LIMIT`."),
         ];
     "zrangestore", -5, Write(range::zrangestore), [Write DenyOom], "6.2.0",
-        "O(D+M) for M members copied from distance D of the nearer end; O(log(N)+M) with BYSCORE \
-         or BYLEX in a sorted set of N",
+        "O(log(N)+M) for M members copied from a sorted set of N",
         "Replace the destination key with the members that ZRANGE selects; returns their number.",
         keys: &[one(&[Ow, Update]), at(2, &[Ro, Access])],
         level: APPLICATIONS,
@@ -195,8 +193,7 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
             one_of("sortby", &[token("BYSCORE"), token("BYLEX")]).optional(),
             token("REV").optional(), LIMIT
         ];
-    "zrevrange", -4, Read(range::zrevrange, Budgeted), [ReadOnly], "1.2.0",
-        "O(D+M) for M members read at distance D from the nearer end",
+    "zrevrange", -4, Read(range::zrevrange, Budgeted), [ReadOnly], "1.2.0", RANGE_COST,
         "Read the members ranked from start to stop, highest score first.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("stop"), token("WITHSCORES").optional()],

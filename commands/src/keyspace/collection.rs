@@ -2,7 +2,7 @@
 //! memory, written back by [`super::Tx::save`].
 
 use neokv_encoding::key::UserKey;
-use neokv_encoding::{DecodeError, metadata};
+use neokv_encoding::{DecodeError, metadata, side};
 
 use super::view::Stored;
 use crate::error::CommandError;
@@ -91,6 +91,17 @@ impl Collection {
     /// Bytes of the engine's key of each row, without the subkey. The user's key is in it.
     pub fn prefix_len(&self) -> usize {
         self.prefix.len()
+    }
+
+    /// The engine's key of a side row.
+    pub(super) fn side_row(&self, subkey: side::Subkey) -> Vec<u8> {
+        self.key.subkey(side::version_of(self.meta.version), &subkey.encode())
+    }
+
+    /// The same collection, with its side rows in place of its elements.
+    pub(super) fn side(&self) -> Collection {
+        let prefix = self.key.subkey_prefix(side::version_of(self.meta.version));
+        Collection { prefix, ..self.clone() }
     }
 
     /// The engine's key of the row of `subkey`.

@@ -1,8 +1,9 @@
 //! Copying a key of any type, to another name or namespace.
 //!
 //! Every row contains its key, so nothing can be relinked: the record and all rows of its version
-//! are written again, under the version of the command. The rows are not interpreted, which makes
-//! this work for every type. A bounded run of them is in memory at a time, besides the batch.
+//! are written again, side rows too, under the version of the command. The rows are not
+//! interpreted, which makes this work for every type. A bounded run of them is in memory at a time,
+//! besides the batch.
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
@@ -41,6 +42,9 @@ impl Tx<'_> {
                 self.check_room(&to)?;
                 self.copy_rows(Family::Subkey, &from, &to)?;
                 self.copy_rows(Family::ZsetScore, &from, &to)?;
+                if meta.has_side_rows() {
+                    self.copy_rows(Family::Subkey, &from.side(), &to.side())?;
+                }
                 // Not through `save`: a type may exist without elements.
                 let record = Metadata::Collection(meta).encode();
                 self.put_record(target, stored, meta.expire_ms, record)?;

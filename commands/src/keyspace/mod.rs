@@ -27,6 +27,7 @@
 //!   invisible at once and dropped by compaction. What a command leaves of a collection of which it
 //!   deletes most is written again under a new version ([`rewrite`]), which makes orphans of the
 //!   rest.
+//! * `ranks` reads and maintains the rank index of a sorted set, which is stored in side rows.
 //! * [`export`] writes a namespace as an RDB file. `elements` and `load` convert one value to RDB
 //!   elements and back.
 //!
@@ -51,6 +52,7 @@ mod iterate;
 mod latest;
 mod load;
 pub mod range;
+mod ranks;
 pub mod reply_limit;
 mod rewrite;
 pub mod sample;
@@ -66,6 +68,9 @@ pub use self::cursor_table::CursorTable;
 pub use self::deprecated::*;
 pub use self::iterate::{ScoreSpan, Scores, Subkeys};
 pub use self::latest::Latest;
+#[doc(hidden)]
+pub use self::ranks::RankDemand;
+pub(crate) use self::ranks::RankIndex;
 pub use self::reply_limit::ReplyLimit;
 pub use self::rewrite::Survivors;
 pub(crate) use self::string_value::MAX_STRING;

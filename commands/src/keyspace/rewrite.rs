@@ -108,7 +108,8 @@ impl Tx<'_> {
     }
 
     /// Makes a collection consist of these elements alone. The caller saves it, of a list after it
-    /// has said where they are.
+    /// has said where they are. A rank index stays behind with the old version, until a query asks
+    /// for a new one.
     pub fn rewrite(
         &mut self,
         c: &mut Collection,
@@ -116,7 +117,7 @@ impl Tx<'_> {
     ) -> Result<(), CommandError> {
         let size = survivors.count();
         let meta = metadata::Collection { version: self.version(), size, ..c.meta };
-        *c = Collection::new(c.key.clone(), meta, c.stored, false);
+        *c = Collection::new(c.key.clone(), meta.with_side_rows(false), c.stored, false);
         for (subkey, value) in survivors.rows {
             if c.meta.kind == DataType::Zset {
                 self.put_score(c, double::decode_value(&value)?, &subkey)?;

@@ -6,6 +6,7 @@
 //! * a record with an expiry has exactly one row in family `expire`, with that very instant; one
 //!   without has none. Only [`Tx::clear`] may leave rows without a record;
 //! * the number of keys of each slot is exactly the number of its records;
+//! * a rank index counts exactly the rows of its sorted set in family `zset_score`;
 //! * a string of the older format is gone once its key has been written;
 //! * a command that writes too much fails when it does, and whatever it wrote is undone;
 //! * a collection or a string in chunks that replaces something else gets the version of this
@@ -17,6 +18,7 @@
 //! (`DEL k k`, `MSET k 1 k 2`) sees its own first change.
 
 mod changes;
+mod indexes;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
@@ -28,6 +30,7 @@ use neokv_encoding::{double, key};
 use neokv_engine::{Direction, KeyRange};
 use neokv_raftstore::SplitMix64;
 
+use super::ranks::Editor;
 use super::view::Stored;
 use super::write_batch::WriteBatch;
 use super::{Collection, View, ViewSource};
@@ -70,6 +73,8 @@ pub struct Tx<'a> {
     full_at: u64,
     /// For building row keys without an allocation each.
     scratch: Vec<u8>,
+    /// Changes to a rank index, until its sorted set is saved.
+    pub(super) ranks: Option<Box<Editor>>,
 }
 
 impl<'a> Tx<'a> {
@@ -89,6 +94,7 @@ impl<'a> Tx<'a> {
             has_chunks: false,
             full_at,
             scratch: Vec::new(),
+            ranks: None,
         }
     }
 
@@ -303,34 +309,9 @@ impl<'a> Tx<'a> {
         self.check()
     }
 
-    /// Stores a row of the score index.
-    pub fn put_score(
-        &mut self,
-        c: &Collection,
-        score: f64,
-        member: &[u8],
-    ) -> Result<(), CommandError> {
-        self.build_row(c, Some(score), member);
-        self.mark();
-        self.source.batch.put(Family::ZsetScore, &self.scratch, Vec::new());
-        self.check()
-    }
-
-    /// Removes a row of the score index.
-    pub fn delete_score(
-        &mut self,
-        c: &Collection,
-        score: f64,
-        member: &[u8],
-    ) -> Result<(), CommandError> {
-        self.build_row(c, Some(score), member);
-        self.mark();
-        self.source.batch.delete(Family::ZsetScore, &self.scratch);
-        self.check()
-    }
-
     /// Writes the header of a collection; without elements, deletes the key, unless it is a stream.
     pub fn save(&mut self, c: Collection) -> Result<(), CommandError> {
+        self.save_ranks(&c)?;
         if c.is_empty() && c.meta.kind != DataType::Stream {
             self.drop_record(&c.key, c.stored)?;
         } else if c.saved.as_ref() != Some(&c.meta) {

@@ -21,10 +21,11 @@ use neokv_encoding::key::{self, UserKey};
 use neokv_encoding::metadata::{self, DataType, Metadata};
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_encoding::slot_stats::SlotStats;
-use neokv_encoding::{DecodeError, v1};
+use neokv_encoding::{DecodeError, side, v1};
 use neokv_engine::{Direction, KeyRange, Read, Slice};
 use neokv_raftstore::SplitMix64;
 
+use super::ranks::{LONG_SCAN, RankDemand};
 use super::{Collection, CursorTable, ReplyLimit, ScoreSpan, Scores, Subkeys};
 use crate::error::CommandError;
 
@@ -65,6 +66,7 @@ pub struct View<'a> {
     source: ViewSource<'a>,
     /// Gets the latest deadline that has hidden a key.
     expired: Option<&'a AtomicU64>,
+    rank_demand: Option<&'a dyn RankDemand>,
     level: u32,
 }
 
@@ -120,7 +122,7 @@ impl HeaderRow<'_> {
 impl<'a> View<'a> {
     /// A view over `source`.
     pub fn new(source: ViewSource<'a>) -> View<'a> {
-        View { source, expired: None, level: neokv_encoding::level::BASE }
+        View { source, expired: None, rank_demand: None, level: neokv_encoding::level::BASE }
     }
 
     /// The same view at this format level, which decides how elements are sampled and which
@@ -139,6 +141,20 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn noting(self, expired: &'a AtomicU64) -> View<'a> {
         View { expired: Some(expired), ..self }
+    }
+
+    /// The same view, which reports the sorted sets that need a rank index.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reporting(self, demand: &'a dyn RankDemand) -> View<'a> {
+        View { rank_demand: Some(demand), ..self }
+    }
+
+    /// Notes that a query has scanned this many rows of a sorted set only to count them.
+    pub(crate) fn note_counted(&self, zset: &Collection, rows: u64) {
+        if let Some(demand) = self.rank_demand.filter(|_| rows > LONG_SCAN) {
+            demand.report(&zset.key, rows);
+        }
     }
 
     /// The same view of another namespace.
@@ -252,6 +268,16 @@ impl<'a> View<'a> {
             .read
             .get(Family::Subkey, &c.row(subkey))?
             .map(|value| Bytes::copy_from_slice(&value)))
+    }
+
+    /// The value of a side row.
+    pub(crate) fn side_row(
+        &self,
+        c: &Collection,
+        subkey: side::Subkey,
+    ) -> Result<Option<Bytes>, CommandError> {
+        let value = self.source.read.get(Family::Subkey, &c.side_row(subkey))?;
+        Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     /// Whether a subkey exists.

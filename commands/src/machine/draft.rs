@@ -20,7 +20,7 @@ use super::{Bounds, EntryContext, ExpiredKey, LogCommand, Statement};
 use crate::command::{CommandResult, Handler};
 use crate::error::CommandError;
 use crate::keyspace::reply_limit::reply_bytes;
-use crate::keyspace::{CursorTable, View, ViewSource, WriteBatch};
+use crate::keyspace::{CursorTable, RankDemand, View, ViewSource, WriteBatch};
 
 /// See the module.
 pub struct Draft<'e> {
@@ -28,6 +28,7 @@ pub struct Draft<'e> {
     head: Head,
     slots: SlotRange,
     cursors: &'e CursorTable,
+    rank_demand: Option<&'e dyn RankDemand>,
     /// The commands of the entry.
     logged: Vec<LogCommand>,
     /// Their weight.
@@ -109,12 +110,20 @@ impl<'e> Draft<'e> {
             head: Head { stamp: cx.stamp, bounds, level: cx.level, evaluated_at: Some(cx.clock) },
             slots: cx.descriptor.slots,
             cursors,
+            rank_demand: None,
             logged: Vec::new(),
             logged_bytes: 0,
             answered: 0,
             exempt: Usage::default(),
             seeds: SplitMix64::new(!cx.stamp.seed),
         }
+    }
+
+    /// The same draft, whose reads report the sorted sets that need a rank index.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn reporting(self, demand: &'e dyn RankDemand) -> Draft<'e> {
+        Draft { rank_demand: Some(demand), ..self }
     }
 
     /// The entry's time: milliseconds since the Unix epoch.
@@ -198,7 +207,8 @@ impl<'e> Draft<'e> {
             Handler::Write(handler) => handler,
             Handler::Read(handler, _) => {
                 let seed = self.seed();
-                return handler(&self.seeded_view(*namespace, seed), args);
+                let view = self.seeded_view(*namespace, seed);
+                return handler(&self.rank_demand.map_or(view, |it| view.reporting(it)), args);
             }
             _ => {
                 let name = command.name;

@@ -41,6 +41,7 @@ mod limit;
 mod message;
 mod record;
 pub mod render;
+mod side;
 mod span;
 
 use record::{Format, record};
@@ -116,6 +117,11 @@ pub fn key(family: Family, bytes: &[u8]) -> Explained {
             );
             if let Some(SubkeyFamilyRef::Part(part)) = part {
                 note_position(&mut explained, part.subkey);
+                if let Some((subkey, span)) =
+                    side::subkey(part).zip(explained.root.children.last_mut())
+                {
+                    span.value = subkey.to_string();
+                }
             }
             explained
         }
@@ -201,6 +207,9 @@ pub fn value(family: Family, key: &[u8], value: &[u8]) -> Explained {
         Family::Metadata => metadata(value),
         Family::Subkey => match SubkeyFamilyRef::decode(key) {
             Ok(SubkeyFamilyRef::V1String { .. }) => v1_string(value),
+            Ok(SubkeyFamilyRef::Part(part)) if let Some(subkey) = side::subkey(part) => {
+                side::value(subkey, value)
+            }
             Ok(SubkeyFamilyRef::Part(_)) => {
                 record(&PART, value, |r| {
                     r.rest(PART_FIELD);

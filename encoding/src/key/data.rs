@@ -6,6 +6,7 @@ use crate::{
     double,
     error::DecodeError,
     layout::{self, Field, Reader, Result, Trace, evidence, show},
+    side,
     slot::{self, SLOTS},
     v1,
 };
@@ -24,6 +25,9 @@ const LENGTHY_KEY: &Field = &Field::new("user key", "keeps all subkeys of one ke
 const VERSION: &Field = &Field::new("version", "subkeys of other versions of the key are ignored")
     .show(show::hlc)
     .evidence(evidence::hlc);
+const SUBKEY_VERSION: &Field = &Field::new(VERSION.name, VERSION.why)
+    .show(side::show_version)
+    .evidence(side::version_evidence);
 const SUBKEY: &Field = &Field::new(
     "subkey",
     "hash field, set or sorted set member, or an 8-byte list position or chunk number",
@@ -361,7 +365,7 @@ pub(crate) fn read_subkey_family<'a, T: Trace>(
         v1::read_tag(r)?;
         return Ok(SubkeyFamilyRef::V1String { slot, namespace, key });
     }
-    let version = r.u64(VERSION)?;
+    let version = r.u64(SUBKEY_VERSION)?;
     Ok(SubkeyFamilyRef::Part(SubkeyRef { slot, namespace, key, version, subkey: r.rest(SUBKEY) }))
 }
 

@@ -10,7 +10,7 @@ use prost::Message as _;
 const ID: Id = Id { ms: 1, seq: 2 };
 
 /// Hex in which `#n` stands for the digit `n` as a number of 8 bytes.
-fn golden(text: &str) -> Vec<u8> {
+pub(crate) fn golden(text: &str) -> Vec<u8> {
     hex::decode(text.replace('#', "000000000000000").replace(' ', "")).unwrap()
 }
 

@@ -16,7 +16,9 @@ use neokv_encoding::{
     marker,
     metadata::{Collection, DataType, Metadata},
     raft::{Entry, LogId, Membership, Payload, Peer, PeerRole, Vote},
+    rank::{self, Node, Root, Separator, Shape},
     region::{Applied, Descriptor, Epoch, RegionState, Replica, ReplicaState},
+    side,
     slot::SlotRange,
     slot_stats::SlotStats,
     snapshot::{File, Manifest},
@@ -121,6 +123,19 @@ fn records(family: Family) -> Records {
     Records { family, keys, values }
 }
 
+/// Roots of rank indexes of both heights, with a short and a long separator.
+fn rank_roots() -> Vec<Explained> {
+    let key = users()[0].subkey(side::version_of(7), &side::Subkey::RankRoot.encode());
+    let separators = [Separator::default(), Separator::new(&[1; rank::INLINE_BYTES], Some(2))];
+    let entries = separators.map(|separator| rank::Entry::new(separator, 5, 1));
+    let explain = |height| {
+        let mut root = Root::new(Shape::DEFAULT, 0);
+        root.node = Node::new(height, entries.to_vec());
+        explain::value(Family::Subkey, &key, &root.encode())
+    };
+    [1, 0].map(explain).into()
+}
+
 /// Every format, by the name of its table, with its samples explained.
 fn formats() -> Vec<(String, Vec<Explained>)> {
     let mut formats = Vec::new();
@@ -158,6 +173,7 @@ fn formats() -> Vec<(String, Vec<Explained>)> {
     formats.push(("phase-1 string".into(), value_of(old_keys[0].clone(), old)));
     let score = explain::part(DataType::Zset, &double::encode_value(1.5));
     formats.push(("score".into(), vec![score]));
+    formats.push(("rank index root".into(), rank_roots()));
     let manifests = descriptors().into_iter().zip(applied()).enumerate();
     let manifests = manifests.map(|(more, (descriptor, applied))| {
         let names = [Family::Metadata, Family::SlotStats, Family::Subkey];

@@ -12,3 +12,5 @@ mod frozen;
 mod golden;
 mod meta;
 mod properties;
+#[cfg(test)]
+mod ranks;

@@ -1,6 +1,7 @@
 //! Digests: the same for states that mean the same, and for no others.
 
 use neokv_encoding::family::Family;
+use neokv_encoding::side;
 use neokv_engine::transfer::Pace;
 use neokv_engine::{Digest, Engine, FrozenEngine, KeyRange};
 
@@ -25,12 +26,13 @@ fn what_a_compaction_drops_does_not_count() {
     let without = digest(&engine);
     put_hash(&engine, &user("deleted"), 14, &["a", "b", "c"]);
     put(&engine, Family::ZsetScore, &user("deleted").score(14, 1.5, b"a"), b"");
+    put(&engine, Family::Subkey, &user("deleted").subkey(side::version_of(14), b"\0"), b"");
     assert_ne!(digest(&engine), without);
     del(&engine, &user("deleted"));
     assert_eq!(digest(&engine), without, "they are there, and nobody finds them");
     set_clock(&engine, 20);
     flush_and_compact(&engine);
-    assert_eq!(engine.stats().orphans.dropped_rows, 4);
+    assert_eq!(engine.stats().orphans.dropped_rows, 5);
     assert_eq!(digest(&engine), without);
 }
 
@@ -44,6 +46,7 @@ fn every_row_counts_and_so_does_its_place() {
     for (family, key, value) in [
         (Family::Subkey, key.subkey(13, b"a"), &b"other"[..]),
         (Family::Subkey, key.subkey(13, b"c"), b""),
+        (Family::Subkey, key.subkey(side::version_of(13), b"\0"), b""),
         (Family::Expire, key.expire(5), b""),
         (Family::ZsetScore, key.score(13, 1.5, b"a"), b""),
         (Family::Metadata, user("more").metadata(), b"unreadable"),

@@ -1,8 +1,8 @@
 //! The orphan filter: what it reclaims, and what it must leave alone.
 
-use neokv_encoding::chunk;
 use neokv_encoding::family::Family;
 use neokv_encoding::metadata::{Collection, DataType, encode_string};
+use neokv_encoding::{chunk, side};
 use neokv_engine::{Direction, Durability, Engine, KeyRange, Read};
 
 use crate::support::{
@@ -79,6 +79,23 @@ fn chunks_go_with_their_string() {
     expected.sort();
     assert_eq!(left, expected);
     assert_eq!(dropped(&engine), 9);
+}
+
+#[test]
+fn side_rows_go_with_their_collection_and_not_before() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    let side_row = |name, version| user(name).subkey(side::version_of(version), b"\0");
+    for (name, version) in [("deleted", 5), ("replaced", 6), ("kept", 7)] {
+        put_hash(&engine, &user(name), version, &[]);
+        put(&engine, Family::Subkey, &side_row(name, version), b"");
+    }
+    del(&engine, &user("deleted"));
+    put_hash(&engine, &user("replaced"), 8, &[]);
+    set_clock(&engine, 10);
+    flush_and_compact(&engine);
+    let left = keys(&engine, Family::Subkey, KeyRange::all(), Direction::Forward);
+    assert_eq!(left, [side_row("kept", 7)]);
 }
 
 #[test]

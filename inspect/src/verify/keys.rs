@@ -10,10 +10,10 @@ use neokv_encoding::key::{self, ExpireKey, ScoreRef, SubkeyFamilyRef, UserKey};
 use neokv_encoding::metadata::{Collection, DataType, MetadataRef};
 use neokv_encoding::slot::slot_of;
 use neokv_encoding::slot_stats::SlotStats;
-use neokv_encoding::{DecodeError, chunk, double, v1};
+use neokv_encoding::{DecodeError, chunk, double, side, v1};
 use neokv_engine::KeyRange;
 
-use super::Verified;
+use super::{Verified, ranks};
 use crate::scan::{Problems, Report, scan};
 use crate::source::Source;
 use crate::stream::Census;
@@ -93,6 +93,7 @@ impl Checker<'_> {
         }
         if let MetadataRef::Collection(collection) = record {
             self.collection(&user, &collection);
+            self.side_rows(&user, &collection);
         }
         Ok(())
     }
@@ -136,6 +137,24 @@ impl Checker<'_> {
             if scores > parts {
                 self.wrong(user, &format!("has {parts} members, but {scores} in the score index"));
             }
+        }
+    }
+
+    /// The side rows of a collection must be exactly its rank index, if its record announces one.
+    fn side_rows(&mut self, user: &UserKey, record: &Collection) {
+        // For other types, a scan each would slow the check down for the sake of a rare defect.
+        if record.kind != DataType::Zset && !record.has_side_rows() {
+            return;
+        }
+        let range = KeyRange::prefix(&user.subkey_prefix(side::version_of(record.version)));
+        let stored = scan(self.source, Family::Subkey, range, &mut |_| {}, |_, _| {});
+        let Some(stored) = self.problems.note(stored) else { return };
+        self.counted.parts += stored;
+        let used = record.has_side_rows().then(|| ranks::check(self.source, user, record.version));
+        match used.unwrap_or(Ok(0)) {
+            Ok(used) if used == stored => {}
+            Ok(used) => self.wrong(user, &format!("has {stored} side rows, but uses {used}")),
+            Err(why) => self.wrong(user, &why.to_string()),
         }
     }
 

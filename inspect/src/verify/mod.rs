@@ -8,6 +8,7 @@
 //! | keys | each is in the slot of its name, and in a Region of this store |
 //! | collections | as many rows as the record says; a list has no hole, a string no chunk behind its end |
 //! | sorted sets | each member is in the index of scores, with its score, and nothing else is |
+//! | rank indexes | every count is right, the tree is balanced, and no side row is left over |
 //! | streams | recorded first ids and counts of groups, consumers and pending entries are right |
 //! | expiries | each key that expires is in the index of the cleaner |
 //! | counts | each slot has as many keys as its count says |
@@ -16,6 +17,7 @@
 //! purpose. RocksDB compares the checksum of each block that is read.
 
 mod keys;
+mod ranks;
 mod regions;
 
 use neokv_encoding::slot::SlotRange;
@@ -33,7 +35,7 @@ pub struct Verified {
     pub entries: u64,
     /// User keys; of a meta server its records.
     pub keys: u64,
-    /// Fields, members, elements and chunks that belong to a key.
+    /// Fields, members, elements, chunks and side rows that belong to a key.
     pub parts: u64,
     /// Rows of the index of scores that belong to a key.
     pub scores: u64,

@@ -8,7 +8,9 @@ use neokv_encoding::meta::proto::{self, record::Kind};
 use neokv_encoding::meta::{Name, Stored};
 use neokv_encoding::metadata::{Collection, DataType, LIST_MIDDLE, encode_string};
 use neokv_encoding::raft::{Entry, LogId, Payload};
+use neokv_encoding::rank::{self, Root, Separator, Shape};
 use neokv_encoding::region::{Descriptor, Epoch, RegionState};
+use neokv_encoding::side;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::stream::{self, Consumer, Group, Id, Pending, State};
 use neokv_engine::{Batch, Durability, Engine, Options};
@@ -111,6 +113,40 @@ fn a_string_whose_length_is_wrong_is_found_and_not_put_together() {
         let found = value::get(&changed(long(size)).0, user("greeting"), 1).unwrap();
         assert!(found.value.is_none() && !found.problems.is_empty(), "{found:?}");
     }
+}
+
+/// Gives the sorted set an index whose two runs have these counts. The right ones are 1 and 2.
+fn index(counts: [u64; 2], batch: &mut Batch<'_>) {
+    let record = Collection { size: 3, ..Collection::new(DataType::Zset, version()) };
+    batch.put(Metadata, user("board").metadata(), record.with_side_rows(true).encode());
+    let mut root = Root::new(Shape::DEFAULT, counts[0]);
+    let separator = Separator::new(&neokv_encoding::double::encode_key(10.0), None);
+    root.node.entries.push(rank::Entry::new(separator, counts[1], 0));
+    batch.put(Subkey, side_row(side::Subkey::RankRoot), root.encode());
+}
+
+fn side_row(subkey: side::Subkey) -> Vec<u8> {
+    user("board").subkey(side::version_of(version()), &subkey.encode())
+}
+
+#[test]
+fn a_rank_index_is_shown_and_its_counts_are_checked() {
+    let (source, _dir) = changed(|batch| index([1, 2], batch));
+    let verified = verify(&source, &mut |_| {});
+    assert_eq!((verified.problems, verified.parts, verified.orphans), (Vec::new(), 11, 2));
+    let dump = key_dump::dump(&source, user("board"), 9).unwrap();
+    let side = dump.groups.iter().find(|group| group.is_side()).unwrap();
+    assert_eq!(side.rows[0].explained_value().what, "rank index root");
+    assert!(dump.problems.is_empty(), "{dump:?}");
+    assert!(dump.groups.iter().all(|group| group.role == key_dump::Role::Live));
+    finds("a count differs from the number of members", |batch| index([2, 1], batch));
+    finds("the root is missing", |batch| {
+        index([1, 2], batch);
+        batch.delete(Subkey, side_row(side::Subkey::RankRoot));
+    });
+    finds("has 1 side rows, but uses 0", |batch| {
+        batch.put(Subkey, side_row(side::Subkey::RankNode(1)), b"");
+    });
 }
 
 /// Replaces a string with a stream that has one entry, pending for one consumer.

@@ -190,11 +190,11 @@ const DIFFERENCES: &[(&str, &str)] = &[
          order, but does not guarantee it.",
     ),
     (
-        "zrank zrevrank zrange zrevrange zrangestore zremrangebyrank",
-        "There is no rank index: finding a rank takes time linear in its distance from the nearer \
-         end of the set, instead of O(log N).",
+        "zrank zrevrank zcount zlexcount zrange zrevrange zrangestore zremrangebyrank",
+        "Ranks, counts and offsets are O(log N) once the set has a \
+         [rank index](book/sorted-sets.md#the-rank-index). The first query that scans more than \
+         256 members starts its build; until then they take linear time.",
     ),
-    ("zcount zlexcount", "Takes time linear in the number of members counted."),
     (
         "zadd zincrby zunionstore zinterstore",
         "A score of -0 is stored as 0. Redis does that only in small sorted sets.",

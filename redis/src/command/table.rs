@@ -41,6 +41,13 @@ pub fn find(args: &Args) -> Result<(usize, &'static Command), NotFound> {
     INDEX.find(args)
 }
 
+/// The command that these words of a log entry or a forwarded write call. Unlike [`find`], it also
+/// knows those that only the server proposes.
+#[doc(hidden)]
+pub fn find_logged(args: &Args) -> Option<&'static Command> {
+    find(args).or_else(|_| data::find(args)).ok().map(|(_, command)| command)
+}
+
 /// See [`CommandTable::lookup`].
 pub fn lookup(name: &[u8]) -> Option<&'static Command> {
     INDEX.lookup(name)

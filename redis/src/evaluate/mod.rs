@@ -41,6 +41,7 @@ use crate::budget::{Shares, Slots};
 use crate::command::declare::CommandGroup;
 use crate::disk::DiskGuard;
 use crate::identity;
+use crate::index_queue::IndexQueue;
 use crate::keyspace::CursorTable;
 use crate::machine::{Bounds, LogCommand, RedisMachine, Statement};
 use crate::services::Services;
@@ -59,6 +60,7 @@ pub struct RedisEvaluator {
     last_id: AtomicU64,
     /// For evaluations of transactions. Each may use as much memory as an entry in apply.
     transactions: Slots,
+    index_queue: IndexQueue,
 }
 
 /// A waiter that the evaluator knows, until this is dropped.
@@ -95,12 +97,18 @@ impl RedisEvaluator {
             waiters,
             last_id,
             transactions,
+            index_queue: IndexQueue::default(),
         }
     }
 
     /// The keys that clients watch or wait for.
     pub fn interests(&self) -> &Interests {
         &self.interests
+    }
+
+    /// The sorted sets for which scripts, transactions and plain reads need a rank index.
+    pub(crate) fn index_queue(&self) -> &IndexQueue {
+        &self.index_queue
     }
 
     /// Makes a blocking command known before it is submitted. Waiters are served in the order in

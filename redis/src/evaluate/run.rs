@@ -56,6 +56,7 @@ impl<'e> Run<'e> {
         let services = Arc::clone(&evaluator.services);
         let effects = Effects { services, messages: Vec::new(), claimed: Vec::new() };
         let draft = Draft::after(cx, earlier, evaluator.bounds, &evaluator.cursors);
+        let draft = draft.reporting(evaluator.index_queue());
         Run { evaluator, cx, draft, effects }
     }
 

@@ -59,6 +59,7 @@
 //! | [`admin`] | the slow log, MONITOR, CLIENT PAUSE and SWAPDB |
 //! | [`remote`] | running it on the node that leads the Region |
 //! | [`restore`] | clearing a Region, and writing rows of a backup to it |
+//! | [`indexer`] | building the rank indexes that queries need |
 //! | [`buffers`], [`output`], [`pressure`] | bytes and their bounds |
 //! | [`host`], [`report`] | what commands hear about the process |
 
@@ -75,6 +76,7 @@ mod flush;
 mod gathered;
 mod host;
 mod immediate;
+pub(crate) mod indexer;
 mod info;
 mod link;
 pub mod listener;

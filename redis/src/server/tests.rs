@@ -6,6 +6,7 @@ mod blocking;
 mod cluster;
 mod overlap;
 mod pubsub;
+mod ranks;
 mod scripts;
 mod setups;
 mod transactions;

@@ -34,8 +34,6 @@ const REWRITES: &str = "a value is written again under its new name";
 const SEEKS: &str = "each element is found by a seek";
 /// Lists are rows with an index, not linked nodes.
 const INDEXED: &str = "elements of a list are found by their index";
-/// Sorted sets are rows in order, without ranks.
-const NO_RANKS: &str = "ranks are counted from the nearer end";
 /// A command that clients of today send when they connect.
 const NEWER: &str = "introduced after 7.0, served because clients send it when they connect";
 
@@ -62,17 +60,9 @@ const DIFFERENCES: &[(&str, &[&str], &str)] = &[
     ("linsert", &["complexity"], INDEXED),
     ("lrange", &["complexity"], INDEXED),
     ("lset", &["complexity"], INDEXED),
-    ("zrank", &["complexity"], NO_RANKS),
-    ("zrevrank", &["complexity"], NO_RANKS),
-    ("zrange", &["complexity"], NO_RANKS),
-    ("zrevrange", &["complexity"], NO_RANKS),
-    ("zremrangebyrank", &["complexity"], NO_RANKS),
-    ("zrangestore", &["complexity"], NO_RANKS),
     ("zrandmember", &["complexity"], SEEKS),
     ("zdiff", &["complexity"], "each member of the first input is looked up in the others"),
     ("zdiffstore", &["complexity"], "each member of the first input is looked up in the others"),
-    ("zcount", &["complexity"], NO_RANKS),
-    ("zlexcount", &["complexity"], NO_RANKS),
     ("cluster|getkeysinslot", &["complexity"], "each key in the reply is one row to read"),
     ("client|unblock", &["complexity"], "no client is ever blocked, so none is looked up"),
     ("monitor", &["complexity"], "Redis states none"),

@@ -57,6 +57,8 @@ mod prefetch;
 #[cfg(test)]
 mod promises;
 #[cfg(test)]
+mod ranks;
+#[cfg(test)]
 mod readme;
 #[cfg(test)]
 mod refusals;

@@ -5,8 +5,9 @@ use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{SubkeyKey, list_position};
 use neokv_encoding::metadata::{DataType, LIST_MIDDLE};
+use neokv_encoding::rank::{Node, Root};
 use neokv_encoding::slot::hash_tag;
-use neokv_encoding::stream;
+use neokv_encoding::{side, stream};
 use neokv_inspect::key::Key;
 use neokv_inspect::key_dump::{Group, KeyDump, KeyState, Role, StoredRow};
 
@@ -114,6 +115,7 @@ fn meaning(group: &Group, dump: &KeyDump) -> &'static str {
         (Role::Shadowed, _) => "legacy-format row, superseded by the metadata record",
         (Role::Stale, _) => "stale expiry index entry, removed in the background",
         (Role::Damaged, _) => "corrupt keys",
+        _ if group.is_side() => "rank index: counts of members, used by ZRANK and ZCOUNT",
         (Role::Live, Family::Metadata) => "type and expiry",
         (Role::Live, Family::Expire) => "expiry index entry",
         (Role::Live, Family::ZsetScore) => "score index: members sorted by score, used by ZRANGE",
@@ -133,6 +135,10 @@ fn meaning(group: &Group, dump: &KeyDump) -> &'static str {
 
 /// All rows of a group, a line each.
 fn list(group: &Group, dump: &KeyDump) -> Table {
+    if group.is_side() {
+        let rows = group.rows.iter().map(|row| table::Row::new(side_cells(row))).collect();
+        return Table { titles: vec!["row", ">members", ">bytes"], rows, overflow: Overflow::Cut };
+    }
     let kind = dump.kind.filter(|_| group.role == Role::Live);
     let titles = match (group.family, kind) {
         _ if matches!(group.role, Role::Shadowed | Role::Damaged) => vec!["key", "value"],
@@ -153,6 +159,20 @@ fn list(group: &Group, dump: &KeyDump) -> Table {
     let row = |row| table::Row::new(cells(row, titles.len()));
     let rows = group.rows.iter().map(row).collect();
     Table { titles, rows, overflow: Overflow::Cut }
+}
+
+fn side_cells(row: &StoredRow) -> Vec<String> {
+    let subkey = SubkeyKey::decode(&row.key).and_then(|key| side::Subkey::decode(&key.subkey));
+    let node = match subkey {
+        Ok(side::Subkey::RankRoot) => Root::decode(&row.value).map(|root| root.node).ok(),
+        Ok(side::Subkey::RankNode(_)) => Node::decode(&row.value).ok(),
+        _ => None,
+    };
+    vec![
+        subkey.map_or_else(|_| quoted(&row.key), |subkey| subkey.to_string()),
+        node.map(|node| node.members().to_string()).unwrap_or_default(),
+        row.value.len().to_string(),
+    ]
 }
 
 fn cells(row: &StoredRow, columns: usize) -> Vec<String> {

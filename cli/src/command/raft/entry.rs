@@ -111,7 +111,7 @@ pub fn keys(command: &WriteCommand) -> Vec<UserKey> {
 }
 
 fn named_keys(namespace: u32, words: &[Bytes]) -> Vec<UserKey> {
-    let Ok((_, declared)) = table::find(words) else { return Vec::new() };
+    let Some(declared) = table::find_logged(words) else { return Vec::new() };
     let keys = declare::keys::keys(declared.keys, words);
     // MOVE and COPY also write to another database.
     let database = declared.database.and_then(|find| parse_database(words.get(find(words)?)?).ok());

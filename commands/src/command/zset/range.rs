@@ -8,6 +8,7 @@
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
+use super::index::Scanned;
 use super::rows::{self, Limit, ScoredMember, Selection};
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
@@ -56,7 +57,9 @@ pub fn zrevrangebylex(view: &View<'_>, args: &Args) -> CommandResult {
 /// `ZRANGESTORE destination source min max [BYSCORE|BYLEX] [REV] [LIMIT offset count]`
 pub fn zrangestore(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let mut options = RangeOptions { is_stored: true, ..RangeOptions::new(None, None) };
-    let selected = select(&tx.view(), args::rest(args, 2), &mut options)?;
+    let scanned = Scanned::default();
+    let selected = select(&scanned.view(tx), args::rest(args, 2), &mut options)?;
+    scanned.build(tx, args::get(args, 2)?)?;
     Ok(Reply::count(rows::store(tx, args::get(args, 1)?, selected)?))
 }
 

@@ -4,6 +4,7 @@
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
+use super::index::Scanned;
 use super::rows::{self, Limit, ScoredMember, Selection};
 use super::survivors;
 use crate::command::multi_pop::MultiPop;
@@ -140,7 +141,10 @@ pub fn zremrangebylex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 }
 
 fn remove_selected(tx: &mut Tx<'_>, zset: Collection, selection: &Selection) -> CommandResult {
-    let selected = rows::select(tx.view(), &zset, selection, Direction::Forward, Limit::ALL)?;
+    let (scanned, key) = (Scanned::default(), zset.key.key.clone());
+    let view = scanned.view(tx);
+    let selected = rows::select(view, &zset, selection, Direction::Forward, Limit::ALL)?;
     rows::remove_all(tx, zset, &selected)?;
+    scanned.build(tx, &key)?;
     Ok(Reply::count(selected.len().try_into().unwrap_or(u64::MAX)))
 }

@@ -10,7 +10,7 @@ use neokv_resp::Reply;
 use super::survivors;
 use crate::error::CommandError;
 use crate::keyspace::range::{IndexRange, LexRange, ScoreRange};
-use crate::keyspace::{Collection, ScoreSpan, Tx, View};
+use crate::keyspace::{Collection, RankIndex, ScoreSpan, Tx, View};
 
 /// The type of every collection here.
 pub const TYPE: DataType = DataType::Zset;
@@ -157,9 +157,9 @@ pub fn select(
             }
             None => Ok(Vec::new()),
         },
-        Selection::Lex(range) => {
-            collect(view, take, |visit| visit_lex(view, zset, range, direction, skip, visit))
-        }
+        Selection::Lex(range) => collect(view, take, |visit| {
+            visit_lex(view, zset, (range, lex_order(view, zset, range)?), direction, skip, visit)
+        }),
     }
 }
 
@@ -182,17 +182,31 @@ pub fn count_scores(
     if range.is_everything() {
         return Ok(zset.size());
     }
-    let Some(span) = range.span() else { return Ok(0) };
-    count(|visit| visit_scores(view, zset, &span, Direction::Forward, 0, visit))
+    range.span().map_or(Ok(0), |span| count_span(view, zset, &span))
 }
 
 /// How many members lie in a range of names.
 pub fn count_lex(view: View<'_>, zset: &Collection, range: &LexRange) -> Result<u64, CommandError> {
-    count(|visit| visit_lex(view, zset, range, Direction::Forward, 0, visit))
+    match lex_order(view, zset, range)? {
+        LexOrder::Span(span) => count_span(view, zset, &span),
+        order => count(|visit| visit_lex(view, zset, (range, order), Direction::Forward, 0, visit)),
+    }
 }
 
-/// How many members come before this one, which has this score. Walks away from it in both
-/// directions at once, so that it costs twice the distance to the nearer end.
+/// How many members lie in a stretch of the score index.
+fn count_span(view: View<'_>, zset: &Collection, span: &ScoreSpan) -> Result<u64, CommandError> {
+    if let Some(index) = RankIndex::open(view, zset)?
+        && let Some(count) = index.count(span)?
+    {
+        return Ok(count);
+    }
+    let count = count(|visit| visit_scores(view, zset, span, Direction::Forward, 0, visit))?;
+    view.note_counted(zset, count);
+    Ok(count)
+}
+
+/// How many members come before this one, which has this score. Without an index it scans away
+/// from the member in both directions at once, which costs twice the distance to the nearer end.
 pub fn rank(
     view: View<'_>,
     zset: &Collection,
@@ -200,6 +214,11 @@ pub fn rank(
     member: &[u8],
 ) -> Result<u64, CommandError> {
     let here = ScoreSpan::position(score, member);
+    if let Some(index) = RankIndex::open(view, zset)?
+        && let Some(rank) = index.below(Some(&here))?
+    {
+        return Ok(rank);
+    }
     let mut after = here.clone();
     after.push(0);
     let mut lower =
@@ -207,15 +226,17 @@ pub fn rank(
     let mut higher =
         view.scores(zset, &ScoreSpan { start: after, end: None }, Direction::Forward)?;
     let mut steps = 0u64;
-    loop {
+    let rank = loop {
         if lower.next_ref()?.is_none() {
-            return Ok(steps);
+            break steps;
         }
         if higher.next_ref()?.is_none() {
-            return zset.behind(steps);
+            break zset.behind(steps)?;
         }
         steps += 1;
-    }
+    };
+    view.note_counted(zset, 2 * steps);
+    Ok(rank)
 }
 
 /// The opposite direction.
@@ -240,7 +261,8 @@ fn by_index(
         return Ok(Vec::new());
     }
     let behind = zset.size() - ranks.end;
-    view.expect_rows(take + ranks.start.min(behind))?;
+    let skipped = if zset.meta.has_side_rows() { 0 } else { ranks.start.min(behind) };
+    view.expect_rows(take + skipped)?;
     let everything = ScoreSpan::all();
     if ranks.start <= behind {
         return collect(view, take, |visit| {
@@ -290,54 +312,86 @@ pub fn visit_scores(
     zset: &Collection,
     span: &ScoreSpan,
     direction: Direction,
-    mut skip: u64,
+    skip: u64,
     visit: &mut Visitor<'_>,
 ) -> Result<(), CommandError> {
-    let mut rows = view.scores(zset, span, direction)?;
+    let index = if skip > 0 { RankIndex::open(view, zset)? } else { None };
+    let shortcut = match index.filter(|index| skip > index.max_run()) {
+        Some(index) => index.skip(span, direction, skip)?,
+        None => None,
+    };
+    let (span, skip) = shortcut.as_ref().map_or((span, skip), |(span, skip)| (span, *skip));
+    let (mut rows, mut skipped) = (view.scores(zset, span, direction)?, 0);
     while let Some((score, member)) = rows.next_ref()? {
-        if skip > 0 {
-            skip -= 1;
+        if skipped < skip {
+            skipped += 1;
         } else if !visit(score, member) {
             break;
         }
     }
+    view.note_counted(zset, skipped);
     Ok(())
 }
 
-/// Visits a range of names, but for its first `skip` members.
+/// How the members in a range of names are found.
 ///
 /// Such a range has a meaning only if all members have the same score, because then members stand
 /// in the order of their names. Otherwise Redis returns what its search happens to meet: in a
 /// compact sorted set that is well defined ([`visit_mixed`]), in a larger one it depends on the
 /// random heights of a skip list, and here members come by name.
-fn visit_lex(
+enum LexOrder {
+    /// There are none.
+    Empty,
+    /// All scores are equal, so they are this stretch of the score index.
+    Span(ScoreSpan),
+    /// By [`visit_mixed`].
+    Mixed,
+    /// By [`visit_names`].
+    Names,
+}
+
+fn lex_order(
     view: View<'_>,
     zset: &Collection,
     range: &LexRange,
-    direction: Direction,
-    skip: u64,
-    visit: &mut Visitor<'_>,
-) -> Result<(), CommandError> {
-    let Some((start, end)) = range.span() else { return Ok(()) };
+) -> Result<LexOrder, CommandError> {
+    let Some((start, end)) = range.span() else { return Ok(LexOrder::Empty) };
     let everything = ScoreSpan::all();
     let lowest = view.scores(zset, &everything, Direction::Forward)?.next()?;
     let highest = view.scores(zset, &everything, Direction::Reverse)?.next()?;
-    let (Some((score, first)), Some((highest, last))) = (lowest, highest) else { return Ok(()) };
-    if score == highest {
+    let Some(((score, first), (highest, last))) = lowest.zip(highest) else {
+        return Ok(LexOrder::Empty);
+    };
+    Ok(if score == highest {
         let end = match end {
             Some(end) => Some(ScoreSpan::position(score, &end)),
             None => ScoreSpan::after(score),
         };
-        let span = ScoreSpan { start: ScoreSpan::position(score, &start), end };
-        return visit_scores(view, zset, &span, direction, skip, visit);
+        LexOrder::Span(ScoreSpan { start: ScoreSpan::position(score, &start), end })
+    } else if zset.size() > COMPACT {
+        LexOrder::Names
+    } else if range.reaches(&last) && range.holds(&first) {
+        LexOrder::Mixed
+    } else {
+        LexOrder::Empty
+    })
+}
+
+/// Visits a range of names, but for its first `skip` members.
+fn visit_lex(
+    view: View<'_>,
+    zset: &Collection,
+    (range, order): (&LexRange, LexOrder),
+    direction: Direction,
+    skip: u64,
+    visit: &mut Visitor<'_>,
+) -> Result<(), CommandError> {
+    match order {
+        LexOrder::Empty => Ok(()),
+        LexOrder::Span(span) => visit_scores(view, zset, &span, direction, skip, visit),
+        LexOrder::Mixed => visit_mixed(view, zset, range, direction, skip, visit),
+        LexOrder::Names => visit_names(view, zset, range, direction, skip, visit),
     }
-    if zset.size() > COMPACT {
-        return visit_names(view, zset, range, direction, skip, visit);
-    }
-    if range.reaches(&last) && range.holds(&first) {
-        visit_mixed(view, zset, range, direction, skip, visit)?;
-    }
-    Ok(())
 }
 
 /// Visits what Redis finds when it looks for a range of names in a compact sorted set whose members

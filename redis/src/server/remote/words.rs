@@ -111,7 +111,7 @@ pub(super) fn to_attempt<I>(reply: Reply, statement: &mut Statement) -> Option<A
 }
 
 fn statement(namespace: u32, args: Vec<Bytes>) -> Option<Statement> {
-    let (_, command) = table::find(&args).ok()?;
+    let command = table::find_logged(&args)?;
     command.check_arity(&args).ok()?;
     Some(Statement { namespace, command, args })
 }

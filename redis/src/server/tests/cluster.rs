@@ -29,7 +29,7 @@ async fn served(client: &mut Client, line: &str) -> String {
 }
 
 /// Moves the leader of a Region, and waits until all three replicas know.
-async fn lead(cluster: &Cluster, region: u64, store: u64) {
+pub(super) async fn lead(cluster: &Cluster, region: u64, store: u64) {
     cluster.hand_over(region, store).await;
     while (1..=3).any(|at| cluster.region(at, region).status().leader_store != Some(store)) {
         tokio::task::yield_now().await;

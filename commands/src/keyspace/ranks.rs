@@ -1,0 +1,229 @@
+//! Ranks in O(log N): reading the rank index of a sorted set. [`neokv_encoding::rank`] has its
+//! format, and `edit` builds and maintains it.
+//!
+//! An index makes every write to its set cost more, so a set has none until a query scans more
+//! than [`LONG_SCAN`] rows only to count them. The query reports that to the [`RankDemand`] of its
+//! view. What a query answers never depends on the index: where there is none, or the build has
+//! not got that far, the query scans.
+
+mod edit;
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use neokv_encoding::DecodeError;
+use neokv_encoding::key::UserKey;
+use neokv_encoding::rank::{Entry, Node, Root, Separator, corrupt};
+use neokv_encoding::side::Subkey;
+use neokv_engine::Direction;
+
+pub(super) use self::edit::Editor;
+use super::{Collection, ScoreSpan, View};
+use crate::error::CommandError;
+
+/// Up to this many rows, a scan costs about as much as a request's way through the network.
+pub(super) const LONG_SCAN: u64 = 256;
+
+const MISSING: DecodeError = corrupt("a row is missing");
+const MISCOUNTED: DecodeError = corrupt("a count does not match the members");
+
+/// Learns which sorted sets need a rank index.
+#[doc(hidden)]
+pub trait RankDemand: Sync {
+    /// A query has scanned this many rows of the set under `key`, only to count them.
+    fn report(&self, key: &UserKey, rows: u64);
+}
+
+/// Keeps the longest scan, for a command that reads a single set.
+impl RankDemand for AtomicU64 {
+    fn report(&self, _: &UserKey, rows: u64) {
+        self.fetch_max(rows, Ordering::Relaxed);
+    }
+}
+
+/// The rank index of one sorted set, for reading.
+pub(crate) struct RankIndex<'a> {
+    view: View<'a>,
+    zset: &'a Collection,
+    root: Root,
+}
+
+/// Consecutive members that the index counts together.
+struct Run {
+    /// The number of members before it.
+    before: u64,
+    members: u64,
+    start: Separator,
+    /// `None` for the last run.
+    end: Option<Separator>,
+}
+
+impl<'a> RankIndex<'a> {
+    /// The index of a set, if it has one.
+    pub(crate) fn open(
+        view: View<'a>,
+        zset: &'a Collection,
+    ) -> Result<Option<RankIndex<'a>>, CommandError> {
+        if !zset.meta.has_side_rows() {
+            return Ok(None);
+        }
+        let root = Root::decode(&row(view, zset, Subkey::RankRoot)?)?;
+        if root.node.members() != zset.size() {
+            return Err(MISCOUNTED.into());
+        }
+        Ok(Some(RankIndex { view, zset, root }))
+    }
+
+    /// The most rows that a look-up scans.
+    pub(crate) fn max_run(&self) -> u64 {
+        self.root.shape.max_run()
+    }
+
+    /// Whether the build has reached the last member.
+    pub(crate) fn is_complete(&self) -> Result<bool, CommandError> {
+        Ok(self.run_of_rank(self.zset.size().saturating_sub(1))?.is_some())
+    }
+
+    /// The number of members below a position, where `None` is above all. The result is `None` if
+    /// the build has not got there.
+    pub(crate) fn below(&self, position: Option<&[u8]>) -> Result<Option<u64>, CommandError> {
+        let position = match position {
+            None => return Ok(Some(self.zset.size())),
+            Some([]) => return Ok(Some(0)),
+            Some(position) => position,
+        };
+        let run = self.descend(|node, _| find(self.view, self.zset, node, position))?;
+        let Some(run) = run else { return Ok(None) };
+        let start = whole(self.view, self.zset, &run.start)?;
+        let span = ScoreSpan { start, end: Some(position.to_vec()) };
+        let mut rows = self.view.scores(self.zset, &span, Direction::Forward)?;
+        let mut below = run.before;
+        while rows.next_ref()?.is_some() {
+            below += 1;
+        }
+        Ok(Some(below))
+    }
+
+    /// The number of members in a span; `None` if the build has not got there.
+    pub(crate) fn count(&self, span: &ScoreSpan) -> Result<Option<u64>, CommandError> {
+        let Some(end) = self.below(span.end.as_deref())? else { return Ok(None) };
+        Ok(self.below(Some(&span.start))?.map(|start| end.saturating_sub(start)))
+    }
+
+    /// A span and a number to skip that select the same members as the given ones, but skip less
+    /// than a run. `None` if the build has not got there.
+    pub(crate) fn skip(
+        &self,
+        span: &ScoreSpan,
+        direction: Direction,
+        skip: u64,
+    ) -> Result<Option<(ScoreSpan, u64)>, CommandError> {
+        let edge = match direction {
+            Direction::Forward => Some(span.start.as_slice()),
+            Direction::Reverse => span.end.as_deref(),
+        };
+        let Some(edge) = self.below(edge)? else { return Ok(None) };
+        let rank = match direction {
+            Direction::Forward => edge.checked_add(skip),
+            Direction::Reverse => edge.checked_sub(skip).and_then(|rank| rank.checked_sub(1)),
+        };
+        let nothing = || (ScoreSpan { start: Vec::new(), end: Some(Vec::new()) }, 0);
+        let Some(rank) = rank.filter(|rank| *rank < self.zset.size()) else {
+            return Ok(Some(nothing()));
+        };
+        let Some(run) = self.run_of_rank(rank)? else { return Ok(None) };
+        let (offset, whole) = (rank - run.before, |it| whole(self.view, self.zset, it));
+        let (start, end, skip) = match direction {
+            Direction::Forward => (whole(&run.start)?, span.end.clone(), offset),
+            Direction::Reverse => {
+                let end = run.end.as_ref().map(whole).transpose()?;
+                (span.start.clone(), end, run.members - 1 - offset)
+            }
+        };
+        let is_beyond = end.as_ref().is_some_and(|end| *end <= start);
+        Ok(Some(if is_beyond { nothing() } else { (ScoreSpan { start, end }, skip) }))
+    }
+
+    /// The run that has the member with this rank.
+    fn run_of_rank(&self, rank: u64) -> Result<Option<Run>, CommandError> {
+        self.descend(|node, mut end| {
+            let at = node.entries.iter().position(|entry| {
+                end = end.saturating_add(entry.members);
+                rank < end
+            });
+            Ok(at.ok_or(MISCOUNTED)?)
+        })
+    }
+
+    /// Goes from the root to a run; `None` if that is the part that the build has not reached.
+    /// `choose` gets each node with the number of members before it, and picks an entry.
+    fn descend(
+        &self,
+        choose: impl Fn(&Node, u64) -> Result<usize, CommandError>,
+    ) -> Result<Option<Run>, CommandError> {
+        let mut run = Run { before: 0, members: 0, start: Separator::default(), end: None };
+        let mut child = None;
+        loop {
+            let node = child.as_ref().unwrap_or(&self.root.node);
+            let at = choose(node, run.before)?;
+            let Some((before, [entry, after @ ..])) = node.entries.split_at_checked(at) else {
+                return Err(MISCOUNTED.into());
+            };
+            // `child_of` has checked that all counts add up to the size.
+            run.before += before.iter().map(|it| it.members).sum::<u64>();
+            run.members = entry.members;
+            if at > 0 {
+                run.start = entry.separator.clone();
+            }
+            if let Some(next) = after.first() {
+                run.end = Some(next.separator.clone());
+            }
+            if node.height == 0 {
+                return Ok((run.members <= self.max_run()).then_some(run));
+            }
+            let bytes = row(self.view, self.zset, Subkey::RankNode(entry.child))?;
+            child = Some(child_of(node.height, entry, &bytes)?);
+        }
+    }
+}
+
+/// A row of the index that must exist.
+fn row(view: View<'_>, zset: &Collection, subkey: Subkey) -> Result<Bytes, CommandError> {
+    Ok(view.side_row(zset, subkey)?.ok_or(MISSING)?)
+}
+
+/// Decodes the child of an entry in a node of this height. The height must fall, so that a corrupt
+/// index cannot lead in a circle.
+fn child_of(height: u8, entry: &Entry, bytes: &Bytes) -> Result<Node, DecodeError> {
+    let child = Node::decode(bytes)?;
+    if child.height + 1 != height || child.members() != entry.members {
+        return Err(corrupt("a node does not match its parent"));
+    }
+    Ok(child)
+}
+
+/// All bytes of a separator.
+fn whole(view: View<'_>, zset: &Collection, of: &Separator) -> Result<Vec<u8>, CommandError> {
+    let rest = of.overflow.map(|id| row(view, zset, Subkey::RankOverflow(id))).transpose()?;
+    Ok([&of.inline[..], &rest.unwrap_or_default()].concat())
+}
+
+/// The entry of a node that a position belongs to: the last one that does not start above it.
+fn find(
+    view: View<'_>,
+    zset: &Collection,
+    node: &Node,
+    position: &[u8],
+) -> Result<usize, CommandError> {
+    let (mut low, mut high) = (0, node.entries.len());
+    while high - low > 1 {
+        let middle = low.midpoint(high);
+        let separator = &node.entries.get(middle).ok_or(MISSING)?.separator;
+        let is_reached = match (separator.overflow, position.strip_prefix(&separator.inline[..])) {
+            (Some(id), Some(rest)) => *row(view, zset, Subkey::RankOverflow(id))? <= *rest,
+            _ => *separator.inline <= *position,
+        };
+        if is_reached { low = middle } else { high = middle }
+    }
+    Ok(low)
+}

@@ -1,0 +1,66 @@
+//! The rows that follow from the elements of a collection: the score index, and side rows
+//! ([`neokv_encoding::side`]).
+
+use neokv_encoding::family::Family;
+use neokv_encoding::side::Subkey;
+
+use super::Tx;
+use crate::error::CommandError;
+use crate::keyspace::Collection;
+
+impl Tx<'_> {
+    /// Stores a row of the score index, which must not be there yet: a rank index counts it.
+    pub fn put_score(
+        &mut self,
+        c: &Collection,
+        score: f64,
+        member: &[u8],
+    ) -> Result<(), CommandError> {
+        self.build_row(c, Some(score), member);
+        self.mark();
+        self.source.batch.put(Family::ZsetScore, &self.scratch, Vec::new());
+        self.check()?;
+        self.count_score(c, (score, member), true)
+    }
+
+    /// Removes a row of the score index, which must be there: a rank index counts it.
+    pub fn delete_score(
+        &mut self,
+        c: &Collection,
+        score: f64,
+        member: &[u8],
+    ) -> Result<(), CommandError> {
+        self.build_row(c, Some(score), member);
+        self.mark();
+        self.source.batch.delete(Family::ZsetScore, &self.scratch);
+        self.check()?;
+        self.count_score(c, (score, member), false)
+    }
+
+    /// Stores a side row, or removes it. By itself that is no change for watches and waiters.
+    pub(in crate::keyspace) fn put_side_row(
+        &mut self,
+        c: &Collection,
+        subkey: Subkey,
+        value: Option<Vec<u8>>,
+    ) -> Result<(), CommandError> {
+        let row = c.side_row(subkey);
+        self.mark();
+        match value {
+            Some(value) => self.source.batch.put(Family::Subkey, &row, value),
+            None => self.source.batch.delete(Family::Subkey, &row),
+        }
+        self.check()
+    }
+
+    /// Marks the stored record of an unchanged collection as having side rows.
+    pub(in crate::keyspace) fn announce_side_rows(
+        &mut self,
+        c: &Collection,
+    ) -> Result<(), CommandError> {
+        self.mark();
+        let record = c.meta.with_side_rows(true).encode();
+        self.source.batch.put(Family::Metadata, &c.key.metadata(), record);
+        self.check()
+    }
+}

@@ -1,0 +1,85 @@
+//! The sorted sets that wait for a rank index.
+//!
+//! The queue is in memory only. If a request is lost or does not fit, the next slow query repeats
+//! it, and the build continues where the stored index ends.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use neokv_encoding::key::UserKey;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use crate::keyspace::RankDemand;
+
+/// The most keys in the queue.
+const MAX_KEYS: usize = 256;
+/// Once the keys in the queue have this many bytes, no other is added.
+const MAX_BYTES: usize = 1 << 20;
+
+/// The keys of sorted sets, each once, in the order of their next build steps.
+#[derive(Default)]
+pub(crate) struct IndexQueue {
+    keys: Mutex<VecDeque<UserKey>>,
+    added: Notify,
+}
+
+impl IndexQueue {
+    /// Waits for the key whose turn it is. It stays in the queue until [`IndexQueue::end_turn`].
+    pub(crate) async fn next(&self) -> UserKey {
+        loop {
+            if let Some(key) = self.keys.lock().front() {
+                return key.clone();
+            }
+            self.added.notified().await;
+        }
+    }
+
+    /// Removes the first key, or moves it to the end if its build `continues`.
+    pub(crate) fn end_turn(&self, continues: bool) {
+        let mut keys = self.keys.lock();
+        let first = keys.pop_front();
+        keys.extend(first.filter(|_| continues));
+    }
+}
+
+impl RankDemand for IndexQueue {
+    fn report(&self, key: &UserKey, _rows: u64) {
+        let mut keys = self.keys.lock();
+        let bytes: usize = keys.iter().map(|it| it.key.len()).sum();
+        if keys.len() < MAX_KEYS && bytes < MAX_BYTES && !keys.contains(key) {
+            // An argument shares the connection's read buffer.
+            keys.push_back(UserKey { key: Bytes::copy_from_slice(&key.key), ..*key });
+            self.added.notify_one();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(name: impl ToString) -> UserKey {
+        UserKey::new(0, name.to_string().into())
+    }
+
+    #[tokio::test]
+    async fn sets_take_turns() {
+        let queue = IndexQueue::default();
+        ["a", "b", "a"].iter().for_each(|name| queue.report(&key(name), 1000));
+        for (name, continues) in [("a", true), ("b", false), ("a", false)] {
+            assert_eq!(queue.next().await, key(name));
+            queue.end_turn(continues);
+        }
+        assert!(queue.keys.lock().is_empty());
+    }
+
+    #[test]
+    fn the_queue_is_bounded() {
+        for (width, expected) in [(1, MAX_KEYS), (MAX_BYTES / 32, 32)] {
+            let queue = IndexQueue::default();
+            (0..300).for_each(|number| queue.report(&key(format!("{number:width$}")), 1000));
+            assert_eq!(queue.keys.lock().len(), expected);
+        }
+    }
+}
