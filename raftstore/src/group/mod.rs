@@ -9,6 +9,28 @@
 //! ```
 //!
 //! Everything above this module speaks to a group through [`Raft`].
+//!
+//! # Faults of the pinned openraft
+//!
+//! openraft 0.10.2 fixes three faults that 0.10.0-alpha.37 has. None of them takes effect here:
+//!
+//! * **An append may carry the commit position of a later leadership.** The replication task checks
+//!   that it still leads, and then reads the position. With several Raft threads the replica can
+//!   be deposed, have its log overwritten, be elected again and commit in between. A follower that
+//!   is still in the old term would apply the overwritten entries. A leader advances the position
+//!   only to entries of its own term, so such a position always has a later term than the append's
+//!   vote, and a correct one never has. `transport::wire` drops it, which only delays an apply.
+//! * **A snapshot that is not needed is acknowledged at once.** A follower skips a snapshot that
+//!   its commit position covers, but those entries may not be synced yet, and the leader counts
+//!   the answer as a durable copy. Raft has queued them in the log writer before it answers, so
+//!   `store::endpoint` waits for a sync of that queue.
+//! * **The vote request of a leader transfer overrides the lease of any leader**, not only of the
+//!   one that asked for it. The request is for the term after that leader's, `T + 1`. With one
+//!   leader per term (`leader_id_std`), a follower of a leader of `T + 1` or later has a greater
+//!   vote and rejects it. The leader of `T` answers no read by its lease once it has asked, and
+//!   does not resume its term after a restart. Earlier leaders lost their leases before it won.
+//!   The transfers that bypass Raft (`operation::takeover`, `operation::step_down`) are off where
+//!   reads rely on leases.
 
 mod log_store;
 mod network;

@@ -47,6 +47,7 @@ use crate::digest;
 use crate::error::StoreError;
 use crate::group::Raft;
 use crate::inspection::EventKind;
+use crate::log::LogWriter;
 use crate::machine::StateMachine;
 use crate::records;
 use crate::region::Region;
@@ -79,6 +80,7 @@ impl<M: StateMachine> Endpoint for Inner<M> {
             operations: Arc::clone(&self.operations),
             receiver: Arc::clone(&self.receiver),
             space: Arc::clone(&self.space),
+            writer: self.writer.clone(),
             quiet: self.is_quiet(message.region),
         };
         // Without a task: appends reach Raft in the order in which they came, because its queue
@@ -163,6 +165,7 @@ struct Handler<M: StateMachine> {
     operations: Arc<dyn Operations>,
     receiver: Arc<Receiver>,
     space: Arc<SpaceAlarm>,
+    writer: LogWriter,
     quiet: bool,
 }
 
@@ -345,7 +348,10 @@ impl<M: StateMachine> Handler<M> {
         let answer = self.claim_and_install(region, raft, vote, package).await;
         region.installs.fetch_sub(1, Ordering::AcqRel);
         absorbed.into_iter().for_each(|old| self.operations.merged(old));
-        answer
+        let answer = answer?;
+        // Raft skips a snapshot that committed entries cover, and answers before they are synced.
+        self.writer.synced_barrier().await.map_err(|error| self.refused(&error))?;
+        Ok(answer)
     }
 
     /// Ends the groups of Regions that were merged into the one of this shape, and returns their

@@ -1,6 +1,7 @@
 //! A store whose disk is full, answers that come late, and rows that change hands.
 
 mod janitor;
+mod openraft_faults;
 mod panics;
 mod removed_peers;
 mod unknown_rows;

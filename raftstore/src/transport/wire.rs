@@ -226,14 +226,19 @@ fn garbled(why: String) -> TransportError {
     TransportError::Garbled(why)
 }
 
+/// Drops a commit position of a later term than the append's: see [`crate::group`]. Both ends do
+/// that, because either may run an earlier release.
+fn commit_known_to(vote: &Vote, commit: Option<LogId>) -> Option<LogId> {
+    commit.filter(|id| id.leader_id.term <= vote.leader_id.term)
+}
+
 /// The body of an append: its first part and the others. A large command is a part by itself, and
 /// is not copied.
 pub(crate) fn append_parts(request: &AppendEntriesRequest<TypeConfig>) -> (Bytes, Vec<Bytes>) {
     const LARGE: usize = 1 << 20;
     let (mut out, mut parts) = (Writer::new(), Vec::new());
-    out.vote(&request.vote)
-        .log_id(request.prev_log_id.as_ref())
-        .log_id(request.leader_commit.as_ref());
+    let commit = commit_known_to(&request.vote, request.leader_commit);
+    out.vote(&request.vote).log_id(request.prev_log_id.as_ref()).log_id(commit.as_ref());
     out.count(request.entries.len());
     out.0.reserve(request.entries.iter().map(entry_weight).filter(|it| *it < LARGE).sum());
     for entry in request.entries.iter().map(entry_out) {
@@ -264,7 +269,7 @@ pub(crate) fn append_in(body: Bytes) -> Result<AppendEntriesRequest<TypeConfig>>
     let mut from = Reader::new(body)?;
     let vote = from.vote()?;
     let prev_log_id = from.log_id()?;
-    let leader_commit = from.log_id()?;
+    let leader_commit = commit_known_to(&vote, from.log_id()?);
     let mut entries = Vec::new();
     for _ in 0..from.u32()? {
         let entry = stored::Entry::decode(&from.bytes()?);
@@ -517,7 +522,7 @@ mod tests {
         assert!(!refused(|_| {}));
         assert!(refused(|request| request.vote = vote(u64::MAX)));
         assert!(refused(|request| request.prev_log_id = Some(log_id(1, u64::MAX))));
-        assert!(refused(|request| request.leader_commit = Some(log_id(u64::MAX, 1))));
+        assert!(refused(|request| request.leader_commit = Some(log_id(1, u64::MAX))));
         assert!(refused(|request| request.entries[1].log_id = log_id(3, u64::MAX)));
         let answer = AppendEntriesResponse::PartialSuccess(Some(log_id(1, u64::MAX)));
         assert!(append_answer_in(append_answer_out(&answer)).is_err());

@@ -23,6 +23,9 @@
 //! | a message comes twice, late or out of order | any of these | `doubled`, `whatever_happens_no_write_is_lost_or_doubled` |
 //! | a healthy group stays without a leader | no service | `transfer_fails`, `transfer_cut_off`, `whatever_happens_no_write_is_lost_or_doubled` |
 //! | a leader that was paused takes old answers for new ones | stale read | `a_success_is_not_told_while_an_append_without_entries_follows` |
+//! | an append of an old term carries a later commit position | replicas differ | `an_old_append_with_a_later_commit_position_applies_no_overwritten_entry`, `an_append_leaves_without_the_commit_position_of_a_later_term` |
+//! | a skipped snapshot is acknowledged before the log is synced | lost write | `a_skipped_snapshot_is_acknowledged_only_after_the_log_is_synced` |
+//! | a late vote request of a transfer overrides a lease | stale read | `a_late_vote_request_of_a_transfer_does_not_override_the_next_lease`, `a_leader_does_not_resume_its_term_after_a_restart` |
 //! | a change of voters leaves no majority that lives | no service | `voters_silent` |
 //! | a peer that was removed deposes a leader | no service | `a_removed_peer_deposes_nobody_and_a_new_one_gets_its_vote` |
 //! | one slow store or Region slows all writes | long waits | `a_follower_that_hangs_costs_one_pause_and_not_one_for_each_write`, `an_entry_that_hangs_holds_the_others_up_once` |

@@ -26,3 +26,14 @@ impl InProgress {
         self.0.lock().map_or(Duration::ZERO, |due| due.elapsed())
     }
 }
+
+#[cfg(test)]
+impl super::LogWriter {
+    /// Keeps the thread from writing until the result is dropped, as a slow disk does.
+    pub(crate) fn stall(&self) -> impl Sized {
+        match &self.0.mode {
+            super::RunMode::Thread { batcher, .. } => batcher.lock(),
+            super::RunMode::Inline(_) => panic!("the writer has no thread"),
+        }
+    }
+}

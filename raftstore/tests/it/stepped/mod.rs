@@ -6,8 +6,10 @@
 //!
 //! [`script`] runs the stories in `tests/scripts/cluster`, [`histories`] draws steps from a seed,
 //! and [`merges`], [`races`] and [`removals`] play the races of merges, splits and removals.
+//! [`late`] delivers messages of former leaders and candidates.
 
 mod histories;
+mod late;
 mod merges;
 mod races;
 mod removals;

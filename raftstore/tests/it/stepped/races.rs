@@ -22,12 +22,12 @@ use crate::installs::install_file;
 /// Longer than a failed replication pauses.
 const BACKOFF: Duration = Duration::from_secs(3);
 
-fn is_kind(kind: MessageKind) -> impl Fn(&WaitingMessage) -> bool {
+pub(super) fn is_kind(kind: MessageKind) -> impl Fn(&WaitingMessage) -> bool {
     move |waiting| waiting.message.kind == kind
 }
 
 impl Cluster {
-    fn first(&self, is_it: impl Fn(&WaitingMessage) -> bool) -> WaitingMessage {
+    pub(super) fn first(&self, is_it: impl Fn(&WaitingMessage) -> bool) -> WaitingMessage {
         self.network.waiting().into_iter().find(is_it).unwrap()
     }
 
