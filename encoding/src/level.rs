@@ -55,6 +55,10 @@ pub const CORRECTIONS: u32 = 5;
 #[doc(hidden)]
 pub const RANK_INDEX: u32 = 5;
 
+/// From this level on, stores confirm leadership for reads with a message of their own.
+#[doc(hidden)]
+pub const READ_CONFIRMATION: u32 = 5;
+
 /// What `--version` prints after a program's name.
 #[doc(hidden)]
 pub fn version() -> String {

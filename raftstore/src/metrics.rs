@@ -62,6 +62,13 @@ declare! {
         "Commands proposed again because their log entry reached its size limit.";
     MISROUTED, "neokv_raft_commands_misrouted_total", Counter,
         "Commands rerouted because their Region descriptor was stale.";
+    CONFIRMATIONS, "neokv_raft_read_confirmations_total", Counter,
+        "Messages sent to confirm leadership for reads. One covers all Regions shared with a \
+         store.";
+    READS_CONFIRMED, "neokv_raft_reads_confirmed_total", Counter,
+        "Reads that a quorum confirmed in one round trip.";
+    READ_FALLBACKS, "neokv_raft_read_fallbacks_total", Counter,
+        "Reads that fell back to a round of heartbeats because their confirmation failed.";
     APPLIED, "neokv_raft_entries_applied_total", Counter, "Log entries applied.";
     APPLY_WRITES, "neokv_raft_apply_writes_total", Counter,
         "Write batches issued to the storage engine by Raft apply. One batch may cover several \
@@ -114,6 +121,18 @@ pub(crate) fn log_write(took: Duration, operations: usize) {
     metrics::counter!(LOG_WRITES).increment(1);
     metrics::counter!(LOG_OPS).increment(operations as u64);
     metrics::histogram!(LOG_WRITE_SECONDS).record(took.as_secs_f64());
+}
+
+pub(crate) fn confirmation_sent() {
+    metrics::counter!(CONFIRMATIONS).increment(1);
+}
+
+pub(crate) fn reads_confirmed(reads: usize) {
+    metrics::counter!(READS_CONFIRMED).increment(reads as u64);
+}
+
+pub(crate) fn reads_fell_back(reads: usize) {
+    metrics::counter!(READ_FALLBACKS).increment(reads as u64);
 }
 
 pub(crate) fn hibernating(replicas: usize) {

@@ -39,6 +39,8 @@ type Watch = Box<dyn Fn(Leadership) + Send + Sync>;
 pub(crate) struct Published {
     applied_index: AtomicU64,
     applied_term: AtomicU64,
+    /// The greatest commit index that this replica has begun to apply, or has sent to a follower.
+    committed: AtomicU64,
     clock: AtomicU64,
     serving: AtomicBool,
     sole: AtomicBool,
@@ -49,6 +51,8 @@ pub(crate) struct Published {
     /// Index of the newest membership entry in the log: an older one that is applied later is
     /// ignored.
     membership: AtomicU64,
+    /// Index of the newest membership entry that was appended since this replica last won.
+    own_membership: AtomicU64,
     /// Changes of peers or slots that were proposed here and are not over.
     changes: AtomicUsize,
     /// Whether this replica works on a merge, as its source or its target.
@@ -116,12 +120,14 @@ impl Published {
         Published {
             applied_index: AtomicU64::new(start.index),
             applied_term: AtomicU64::new(start.term),
+            committed: AtomicU64::new(0),
             clock: AtomicU64::new(start.clock),
             serving: AtomicBool::new(false),
             sole: AtomicBool::new(start.sole),
             is_suspended: AtomicBool::new(false),
             is_relay: AtomicBool::new(false),
             membership: AtomicU64::new(0),
+            own_membership: AtomicU64::new(0),
             changes: AtomicUsize::new(0),
             is_merging: AtomicBool::new(false),
             sleep: Sleep::default(),
@@ -157,6 +163,23 @@ impl Published {
         self.applied_index.load(Ordering::Acquire)
     }
 
+    /// The log is committed up to here. Called before this replica applies that much, and before it
+    /// tells a follower: Raft may do either first.
+    pub(crate) fn committed(&self, index: u64) {
+        self.committed.fetch_max(index, Ordering::AcqRel);
+    }
+
+    /// On a leader that serves: no replica has applied an entry after this index, unless a later
+    /// leader told it to.
+    pub(crate) fn read_index(&self) -> u64 {
+        self.committed.load(Ordering::Acquire).max(self.applied_index())
+    }
+
+    /// On a leader: index of the newest membership entry of its term, or 0.
+    pub(crate) fn own_membership(&self) -> u64 {
+        self.own_membership.load(Ordering::Acquire)
+    }
+
     /// Entries up to `(term, index)` are in the engine, and the clock stands at `clock`.
     pub(crate) fn applied(&self, term: u64, index: u64, clock: u64) {
         self.events.step(EventKind::Applied, index, None);
@@ -170,6 +193,7 @@ impl Published {
 
     /// Our own committed vote for `term` is durable: we lead.
     pub(crate) fn lead(&self, term: u64) {
+        self.own_membership.store(0, Ordering::Release);
         self.update(|inputs| inputs.leader_term = term);
     }
 
@@ -195,6 +219,7 @@ impl Published {
     /// apply.
     pub(crate) fn membership_appended(&self, index: u64, sole: bool) {
         self.membership.fetch_max(index, Ordering::AcqRel);
+        self.own_membership.fetch_max(index, Ordering::AcqRel);
         if !sole {
             self.sole.store(false, Ordering::Release);
         }
@@ -376,6 +401,16 @@ mod tests {
         region.stop("second");
         assert!(!region.serving());
         assert_eq!(region.stopped().as_deref(), Some("first"));
+    }
+
+    #[test]
+    fn a_truncated_membership_is_not_one_of_the_next_leadership() {
+        let region = published(1, 5, 0);
+        region.membership_appended(9, false);
+        region.lead(3);
+        assert_eq!(region.own_membership(), 0);
+        region.membership_appended(8, false);
+        assert_eq!(region.own_membership(), 8);
     }
 
     #[test]

@@ -2,17 +2,21 @@
 //!
 //! ```text
 //!   lone voter:   serving?  ── yes ────────────────────────────────▶ ReadPoint   no await, no lock
-//!   more voters:  join the NEXT round ──▶ leader asks its majority
-//!                 "still me?" ──▶ wait until applied ───────────────▶ ReadPoint
-//!   follower:     join the NEXT round ──▶ ask the leader, which does the line above
+//!   more voters:  note the commit index ──▶ ask a quorum "still me?"
+//!                 ──▶ wait until that index is applied ─────────────▶ ReadPoint
+//!   follower:     ask the leader, which does the line above
 //!                 ──▶ wait until applied here as far ───────────────▶ ReadPoint
 //!
 //!   ReadPoint ──▶ Region::read_…(point, work) ──▶ work reads the engine ──▶ same shape? ── answer
 //! ```
 //!
-//! A round of heartbeats costs the same for one read or ten thousand. So one round is in flight per
-//! Region, and reads that arrive meanwhile join the next one. They must not join the one in flight:
-//! its question may have been asked before an earlier write of theirs was acknowledged elsewhere.
+//! Reads that arrive together share a round. None joins a round in flight: its question may have
+//! been answered before an earlier write was acknowledged elsewhere. There are two kinds of rounds:
+//!
+//! * From format level 5, [`confirm`] asks the other stores directly, with many rounds in flight.
+//!   A read takes one round trip.
+//! * Raft's round of heartbeats serves lower levels, leases, and reads that [`confirm`] cannot
+//!   decide. A Region has one in flight, so a read may wait for two round trips.
 //!
 //! # Followers
 //!
@@ -33,18 +37,25 @@
 //!
 //! A lease saves the round, where it is wanted: [`lease`].
 
+mod confirm;
 mod lease;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use neokv_encoding::level;
 use neokv_encoding::region::Descriptor;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ForwardReason, LinearizableReadError, RaftError};
 use openraft::metrics::WaitError;
 use openraft::raft::linearizable_read::LinearizerOption;
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, oneshot};
 
+pub(crate) use self::confirm::Confirmations;
+use self::confirm::Read;
 use self::lease::Lease;
 use crate::config::Config;
 use crate::error::ReadError;
@@ -59,8 +70,12 @@ use crate::types::TypeConfig;
 /// Reads that may wait for a round.
 const WAITING: usize = 65_536;
 
-/// For so many reads a Region keeps memory between its rounds.
-const KEPT: usize = 64;
+/// Most rounds that one follower has in flight, from format level 5.
+const FOLLOWER_DEPTH: usize = 32;
+
+const TOO_MANY: &str = "too many pending reads";
+const NO_QUORUM: &str = "the leader cannot reach a quorum";
+const SHUTTING_DOWN: &str = "the Region is shutting down";
 
 /// Permission to read a Region: its replica here holds every write acknowledged before the read
 /// began.
@@ -93,61 +108,88 @@ pub(crate) struct Asked {
     leader: mpsc::Receiver<Asker>,
 }
 
-/// The queues of reads that wait for a round.
+/// Where the reads of one replica wait for a round. Clones share it.
 #[derive(Clone)]
-pub(crate) struct ReadRounds {
+pub(crate) struct ReadRounds(Arc<Queues>);
+
+struct Queues {
     majority: mpsc::Sender<Asker>,
     leader: mpsc::Sender<Asker>,
     region: u64,
+    /// Set once the group runs.
+    confirmer: OnceLock<Arc<Confirmer>>,
 }
 
 impl ReadRounds {
-    /// The queues, and the ends that [`run`] works on.
+    /// The queues, and the ends that [`start`](Self::start) works on.
     pub(crate) fn new(region: u64) -> (ReadRounds, Asked) {
         let (majority, majority_asked) = mpsc::channel(WAITING);
         let (leader, leader_asked) = mpsc::channel(WAITING);
         let asked = Asked { majority: majority_asked, leader: leader_asked };
-        (ReadRounds { majority, leader, region }, asked)
+        let queues = Queues { majority, leader, region, confirmer: OnceLock::new() };
+        (ReadRounds(Arc::new(queues)), asked)
+    }
+
+    /// Returns the task that makes the rounds of the queues. A replica makes one kind of them at a
+    /// time, except while its role changes.
+    pub(crate) fn start(
+        &self,
+        confirmer: Confirmer,
+        asked: Asked,
+    ) -> impl Future<Output = ()> + use<> {
+        let confirmer = Arc::clone(self.0.confirmer.get_or_init(|| Arc::new(confirmer)));
+        async move {
+            let lease =
+                &Lease::new(Arc::clone(&confirmer.config), Arc::clone(&confirmer.published));
+            let majority =
+                confirmer.make_rounds(asked.majority, 1, || confirmer.ask_majority(lease));
+            let leader =
+                confirmer.make_rounds(asked.leader, FOLLOWER_DEPTH, || confirmer.ask_leader());
+            futures_util::future::join(majority, leader).await;
+        }
     }
 
     /// Joins the next round of a leader: returns when a majority has confirmed this replica, and it
     /// has applied what was committed then.
     pub(crate) async fn join(&self) -> Result<Confirmed, ReadError> {
-        self.join_queue(&self.majority).await
+        self.join_as(false).await
     }
 
     /// Joins the next round of a follower: returns when the leader has answered, and this replica
     /// has applied as much as the leader said.
     pub(crate) async fn join_followers(&self) -> Result<Confirmed, ReadError> {
-        self.join_queue(&self.leader).await
+        self.join_as(true).await
     }
 
-    async fn join_queue(&self, queue: &mpsc::Sender<Asker>) -> Result<Confirmed, ReadError> {
-        let (answer, wait) = oneshot::channel();
-        let not_ready = |why| ReadError::NotReady { region: self.region, why };
-        queue.try_send(answer).map_err(|_| not_ready("too many pending reads"))?;
-        wait.await.map_err(|_| not_ready("the Region is shutting down"))?
+    async fn join_as(&self, follows: bool) -> Result<Confirmed, ReadError> {
+        let (asker, wait) = oneshot::channel();
+        match self.0.confirmer.get().filter(|it| it.overlaps_rounds()) {
+            // Only Raft's rounds use and renew a lease.
+            Some(confirmer) if follows || !confirmer.config.lease_reads => {
+                confirmer.confirmations.gather(Read { reads: self.clone(), asker, follows });
+            }
+            _ => self.enqueue(if follows { &self.0.leader } else { &self.0.majority }, asker),
+        }
+        wait.await.map_err(|_| self.not_ready(SHUTTING_DOWN))?
+    }
+
+    fn enqueue(&self, queue: &mpsc::Sender<Asker>, asker: Asker) {
+        if let Err(TrySendError::Full(asker)) = queue.try_send(asker) {
+            answer([asker], &Err(self.not_ready(TOO_MANY)));
+        }
+    }
+
+    fn not_ready(&self, why: &'static str) -> ReadError {
+        ReadError::NotReady { region: self.0.region, why }
     }
 }
 
-/// The task that makes the rounds. A replica makes one kind of them at a time, except while its
-/// role changes.
-pub(crate) async fn run(confirmer: Confirmer, asked: Asked) {
-    let confirmer = &confirmer;
-    let lease = &Lease::new(Arc::clone(&confirmer.config), Arc::clone(&confirmer.published));
-    let majority = confirmer.make_rounds(asked.majority, || confirmer.ask_majority(lease));
-    let leader = confirmer.make_rounds(asked.leader, || confirmer.ask_leader());
-    futures_util::future::join(majority, leader).await;
-}
-
-/// Tells everybody in a round what has become of it. A large round gives its memory back: the next
-/// one may be long in coming.
-fn answer(round: &mut Vec<Asker>, outcome: &Result<Confirmed, ReadError>) {
-    for asker in round.drain(..) {
+/// Tells the reads of a round what has become of it.
+fn answer(round: impl IntoIterator<Item = Asker>, outcome: &Result<Confirmed, ReadError>) {
+    for asker in round {
         // One that does not wait any more is not told.
         let _ = asker.send(outcome.clone());
     }
-    round.shrink_to(KEPT);
 }
 
 /// Finds out on behalf of reads that this replica may answer them.
@@ -158,21 +200,45 @@ pub(crate) struct Confirmer {
     pub(crate) published: Arc<Published>,
     pub(crate) config: Arc<Config>,
     pub(crate) sender: Sender,
+    pub(crate) confirmations: Arc<Confirmations>,
 }
 
 impl Confirmer {
-    /// Makes one round after the other, each for all who wait when it begins.
-    async fn make_rounds<F>(&self, mut asked: mpsc::Receiver<Asker>, confirm: impl Fn() -> F)
-    where
+    fn overlaps_rounds(&self) -> bool {
+        self.config.level.get() >= level::READ_CONFIRMATION
+    }
+
+    /// Makes rounds, each for all who wait when it begins, with up to `depth` in flight.
+    async fn make_rounds<F>(
+        &self,
+        mut asked: mpsc::Receiver<Asker>,
+        depth: usize,
+        confirm: impl Fn() -> F,
+    ) where
         F: Future<Output = Result<Confirmed, ReadError>>,
     {
         let limit = self.config.read_timeout * 2;
-        let mut round = Vec::new();
-        while asked.recv_many(&mut round, WAITING).await > 0 {
-            // Raft answers in time, unless its core waits for the disk. Reads do not wait with it.
-            let outcome = tokio::time::timeout(limit, confirm()).await;
-            let busy = self.not_ready("the Raft group is blocked on disk I/O");
-            answer(&mut round, &outcome.unwrap_or(Err(busy)));
+        let (mut rounds, mut round) = (FuturesUnordered::new(), Vec::new());
+        loop {
+            let overlaps = (1..depth).contains(&rounds.len()) && self.overlaps_rounds();
+            let shared = &self.confirmations.follower_rounds;
+            let permit = overlaps.then(|| shared.try_acquire().ok()).flatten();
+            let has_room = rounds.is_empty() || permit.is_some();
+            tokio::select! {
+                biased;
+                Some(()) = rounds.next() => continue,
+                count = asked.recv_many(&mut round, WAITING), if has_room => if count == 0 {
+                    return;
+                },
+            }
+            let (round, confirmed) = (std::mem::take(&mut round), confirm());
+            rounds.push(async move {
+                // Raft answers in time, unless its core waits for the disk. Reads do not wait too.
+                let outcome = tokio::time::timeout(limit, confirmed).await;
+                let busy = self.not_ready("the Raft group is blocked on disk I/O");
+                answer(round, &outcome.unwrap_or(Err(busy)));
+                drop(permit);
+            });
         }
     }
 
@@ -207,7 +273,7 @@ impl Confirmer {
         let forward = match error {
             RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => forward,
             RaftError::APIError(LinearizableReadError::QuorumNotEnough(_)) => {
-                return self.not_ready("the leader cannot reach a quorum");
+                return self.not_ready(NO_QUORUM);
             }
             RaftError::Fatal(fatal) => return self.stopped(&fatal),
         };
@@ -259,26 +325,5 @@ impl Confirmer {
 
     fn stopped(&self, why: &dyn ToString) -> ReadError {
         ReadError::Stopped { region: self.region, why: Arc::from(why.to_string()) }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_large_round_is_answered_and_gives_its_memory_back() {
-        let (mut round, waits): (Vec<Asker>, Vec<_>) =
-            (0..100 * KEPT).map(|_| oneshot::channel()).unzip();
-        answer(&mut round, &Err(ReadError::NeedsQuorum { region: 1 }));
-        for mut wait in waits {
-            assert_eq!(wait.try_recv(), Ok(Err(ReadError::NeedsQuorum { region: 1 })));
-        }
-        assert!(round.is_empty() && round.capacity() <= KEPT, "{}", round.capacity());
-        // A small one keeps it.
-        round.push(oneshot::channel().0);
-        let kept = round.capacity();
-        answer(&mut round, &Ok(Confirmed { index: 1, now_ms: 1 }));
-        assert_eq!(round.capacity(), kept);
     }
 }

@@ -90,7 +90,10 @@ impl Messages {
             to_store: region.timeline.peers.get(&exchange.to).copied().map(Number),
             to_peer: Number(exchange.to),
             term: Number(exchange.term),
-            kind: name(exchange.request().as_str_name()),
+            kind: match exchange.request {
+                CONFIRMATION => "confirm".into(),
+                _ => name(exchange.request().as_str_name()),
+            },
             outcome: name(exchange.outcome().as_str_name()),
             microseconds: Number(exchange.answered_us.saturating_sub(exchange.sent_us)),
             count: Number(exchange.count),
@@ -130,6 +133,9 @@ impl Messages {
     }
 }
 
+/// The request of a confirmation for reads, which [`Request`] has no name for.
+const CONFIRMATION: i32 = 7;
+
 fn request(exchange: &Exchange) -> String {
     let Exchange { after, last, .. } = *exchange;
     match exchange.request() {
@@ -144,6 +150,7 @@ fn request(exchange: &Exchange) -> String {
         Request::Heartbeat => "heartbeat".into(),
         Request::Snapshot => "snapshot".into(),
         Request::TransferLeader => "leader transfer".into(),
+        Request::Unknown if exchange.request == CONFIRMATION => "confirm leadership".into(),
         Request::Unknown => "unknown (from a newer release)".into(),
     }
 }

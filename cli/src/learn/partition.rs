@@ -192,8 +192,8 @@ fn read_index(class: &mut Class<'_>, id: u64) -> Result {
     })?;
     class.neoctl(&format!("region peers {id}"))?;
     let why = "A read writes nothing, but it is not local either. The leader notes its commit \
-               index, confirms its leadership with a round of heartbeats to a quorum, and replies \
-               once it has applied that index. This is ReadIndex. Next we see why it is needed.";
+               index, confirms its leadership with a quorum, and replies once it has applied that \
+               index. This is ReadIndex. Next we see why it is needed.";
     class.reveal(entries, added, why)
 }
 

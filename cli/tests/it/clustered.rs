@@ -139,6 +139,7 @@ fn a_leader_and_a_replica_move_and_the_timeline_tells_why() {
     real.has_sent("1 2 transfer_leader");
     real.has_sent("2 1 append accepted");
     real.has_sent("2 3 heartbeat accepted");
+    real.has_sent("2 3 confirm accepted");
     real.until("raft messages", "vote granted");
     real.until("wal --store 2 --family raft_state --limit 0", "vote");
 

@@ -163,6 +163,7 @@ impl PeerConnection {
         request: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.check_not_suspended()?;
+        self.published.committed(request.leader_commit.map_or(0, |id| id.index));
         let kind =
             if self.appends == MessageKind::Append { Request::Append } else { Request::Heartbeat };
         let sent = self.begin(kind, &request.vote, [request.prev_log_id, last_of(request)]);

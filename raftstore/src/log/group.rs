@@ -208,7 +208,9 @@ impl GroupLog {
         let mut state = self.state.lock();
         state.committed_moved |= state.committed != committed;
         state.committed = committed;
-        self.published.events.step(EventKind::Committed, committed.map_or(0, |id| id.index), None);
+        let index = committed.map_or(0, |id| id.index);
+        self.published.committed(index);
+        self.published.events.step(EventKind::Committed, index, None);
     }
 
     /// The committed log id.

@@ -14,7 +14,7 @@
 //! | a replica has stopped | all others |
 //! | half an hour | a follower, in case it was forgotten, and it the others |
 //!
-//! A read wakes nobody: its round of heartbeats needs no timer.
+//! A read wakes nobody: its confirmation needs no timer.
 //!
 //! Only timers stop, and every message is still answered. So hibernation can delay an election, but
 //! it cannot make Raft unsafe.

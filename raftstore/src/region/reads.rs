@@ -11,7 +11,9 @@ use super::Region;
 use crate::error::ReadError;
 use crate::machine::StateMachine;
 use crate::read::ReadPoint;
+use crate::transport::confirmation::Verdict;
 use crate::transport::wire::Confirmed;
+use crate::types::Vote;
 
 impl<M: StateMachine> Region<M> {
     /// Permission to read now, without asking anybody: only where this replica is the one voter.
@@ -77,9 +79,11 @@ impl<M: StateMachine> Region<M> {
 
     /// What this replica, as the leader, says to a follower that wants to read.
     pub(crate) async fn confirm_for_follower(&self) -> Result<Confirmed, ReadError> {
-        let Confirmed { index, now_ms } = match self.published.may_read_alone() {
-            true => Confirmed { index: 0, now_ms: self.now_ms() },
-            false if self.is_serving() => self.reads.join().await?,
+        // Taken first, so that the writes in flight settle while the quorum is asked.
+        let now_ms = self.now_ms();
+        let index = match self.published.may_read_alone() {
+            true => 0,
+            false if self.is_serving() => self.reads.join().await?.index,
             false => return Err(self.not_serving().into()),
         };
         // The follower cannot know what is in flight here, so it gets a time that is settled.
@@ -95,6 +99,16 @@ impl<M: StateMachine> Region<M> {
                 });
             }
             tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// What this replica says to a leader that asks whether its vote is still `asked`.
+    pub(crate) fn verdict(&self, asked: Vote) -> Verdict {
+        let is_voting = || self.stopped().is_none() && self.sender.may_vote();
+        match self.log.vote() {
+            Some(vote) if vote == asked && is_voting() => Verdict::Yes,
+            Some(vote) if vote.leader_id.term > asked.leader_id.term => Verdict::LaterTerm,
+            _ => Verdict::Unknown,
         }
     }
 

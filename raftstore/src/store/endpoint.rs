@@ -54,6 +54,7 @@ use crate::region::Region;
 use crate::snapshot::{Arrived, Package, Received, Receiver, SnapshotData};
 use crate::space::SpaceAlarm;
 use crate::transport::comparison::Consistency;
+use crate::transport::confirmation::{self, Verdict};
 use crate::transport::wire::{VoteAnswer, Writer};
 use crate::transport::{Endpoint, Message, MessageKind, TransportError, probe, wire};
 use crate::types::{SnapshotMeta, TypeConfig, Vote, log_id_in, membership_in};
@@ -73,6 +74,13 @@ impl<M: StateMachine> Endpoint for Inner<M> {
             let answer =
                 probe::answer_out(message.body, now_ms, level, self.config.monitor.as_deref());
             return Box::pin(std::future::ready(Ok(answer)));
+        }
+        if message.kind == MessageKind::Confirm {
+            let answer = confirmation::answer_out(message.body, |question| {
+                let region = self.directory.running(question.region, question.peer);
+                region.map_or(Verdict::Unknown, |region| region.verdict(question.vote))
+            });
+            return Box::pin(std::future::ready(answer));
         }
         let handler = Handler {
             store,
@@ -248,7 +256,7 @@ impl<M: StateMachine> Handler<M> {
             }
             MessageKind::Reshape | MessageKind::Hibernate => self.operations.receive(message).await,
             // Whoever understands it stands before this endpoint.
-            MessageKind::Command | MessageKind::Probe => {
+            MessageKind::Command | MessageKind::Probe | MessageKind::Confirm => {
                 Err(self.refused(&"the store does not accept forwarded commands"))
             }
         }

@@ -41,6 +41,7 @@ use crate::machine::StateMachine;
 use crate::metrics;
 use crate::ownership::Ownership;
 use crate::propose::{EvaluatorSlot, QueueQuota, Rounds};
+use crate::read::Confirmations;
 use crate::records;
 use crate::region::Region;
 use crate::snapshot::{Receiver, SendLimits};
@@ -83,6 +84,7 @@ pub(crate) struct Inner<M: StateMachine> {
     pub(crate) transport: Arc<dyn Transport>,
     /// The stores that have connections to this one.
     pub(crate) callers: Arc<Callers>,
+    confirmations: Arc<Confirmations>,
     pub(crate) space: Arc<SpaceAlarm>,
     pool: ApplyPool,
     prefetcher: Arc<Prefetcher>,
@@ -266,7 +268,11 @@ impl<M: StateMachine> Inner<M> {
         } else {
             (Rounds::start(&handle, config.round_timeout), Periods::new(config.follower_pause))
         };
+        let config = Arc::new(config);
+        let confirmations =
+            Confirmations::new(Arc::clone(&config), Arc::clone(&transport), handle.clone());
         Ok(Arc::new_cyclic(|inner| Inner {
+            confirmations: Arc::new(confirmations),
             operations: operations(Weak::clone(inner)),
             receiver: Arc::new(Receiver::new(&config)),
             digesting: DigestLimits::new(sending.pace()),
@@ -283,7 +289,7 @@ impl<M: StateMachine> Inner<M> {
             sessions: Sessions::new(),
             free_bytes: AtomicU64::new(u64::MAX),
             restarts: Restarts::new(config.restart_pause),
-            config: Arc::new(config),
+            config,
             engine,
             machine,
             directory,

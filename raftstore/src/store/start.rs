@@ -22,7 +22,7 @@ use crate::machine::{Leadership, StateMachine};
 use crate::panics;
 use crate::propose::{EvaluationParts, Proposer, ProposerParts};
 use crate::published::{Published, StartPoint};
-use crate::read::{self, Asked, Confirmer, ReadRounds};
+use crate::read::{Asked, Confirmer, ReadRounds};
 use crate::records::{self, Recorded};
 use crate::region::{OperationTimeouts, Region};
 use crate::region_clock::RegionClock;
@@ -294,8 +294,9 @@ impl<M: StateMachine> Inner<M> {
             published: Arc::clone(&region.published),
             config: Arc::clone(config),
             sender: region.sender.clone(),
+            confirmations: Arc::clone(&self.confirmations),
         };
-        let reading = read::run(confirmer, asked);
+        let reading = region.reads.start(confirmer, asked);
         self.spawn_of(region, "the ReadIndex task", reading);
         // From here on messages reach the group.
         let _ = region.raft.set(raft);

@@ -1,5 +1,6 @@
 //! A store whose disk is full, answers that come late, and rows that change hands.
 
+mod confirmations;
 mod janitor;
 mod openraft_faults;
 mod panics;

@@ -26,6 +26,7 @@
 
 pub(crate) mod callers;
 pub(crate) mod comparison;
+pub(crate) mod confirmation;
 pub mod grpc;
 pub(crate) mod link;
 pub mod local;
@@ -78,6 +79,9 @@ pub enum MessageKind {
     Reshape,
     /// The leader of an idle Region lets a follower sleep, or a stopped replica wakes the others.
     Hibernate,
+    /// Asks a store whether its replicas still follow their leaders, for reads of any number of
+    /// Regions. `from` and `to` are the stores.
+    Confirm,
 }
 
 impl MessageKind {
@@ -98,6 +102,7 @@ impl MessageKind {
             MessageKind::Probe => "probe",
             MessageKind::Reshape => "reshape",
             MessageKind::Hibernate => "hibernate",
+            MessageKind::Confirm => "confirm",
         }
     }
 }
@@ -140,7 +145,10 @@ impl Message {
 impl fmt::Display for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Message { region, from, to, kind, body, .. } = self;
-        write!(f, "Region {region}: {from} -> {to}: {}", kind.name())?;
+        match kind {
+            MessageKind::Confirm => write!(f, "store {from} -> {to}: {}", kind.name())?,
+            _ => write!(f, "Region {region}: {from} -> {to}: {}", kind.name())?,
+        }
         match wire::describe(*kind, body) {
             Some(text) => write!(f, " {text}"),
             None => Ok(()),

@@ -75,7 +75,7 @@ impl Writer {
     ///
     /// Above 2³². Nothing so large is ever put into one message, and a wrong number would make the
     /// other end read something else.
-    fn count(&mut self, number: usize) -> &mut Self {
+    pub(crate) fn count(&mut self, number: usize) -> &mut Self {
         let Ok(number) = u32::try_from(number) else {
             panic!("length {number} does not fit in a message's 32-bit length field")
         };
@@ -210,6 +210,7 @@ pub(crate) fn describe(kind: MessageKind, body: &Bytes) -> Option<String> {
         MessageKind::Reshape => {
             Some(super::reshape::Request::decode(body.clone()).ok()?.to_string())
         }
+        MessageKind::Confirm => super::confirmation::describe(body.clone()),
         MessageKind::TransferLeader
         | MessageKind::Hibernate
         | MessageKind::ReadIndex

@@ -16,7 +16,7 @@ const ELECTION: Duration = Duration::from_secs(4);
 fn sleepy(config: &mut Config) {
     config.monitor = Some(Monitor::new(config.clock.clone(), Duration::ZERO));
     config.hibernate_after = Some(Duration::from_millis(500));
-    config.level.activate(level::HIBERNATION);
+    config.level.activate(level::MAX);
 }
 
 async fn asleep() -> Cluster {

@@ -11,7 +11,8 @@ use neokv_resp::client::Value;
 
 use super::stage::Stage;
 use super::upgrade::upgrade;
-use crate::cluster::client::{Client, Outcome};
+use crate::client::Connection;
+use crate::cluster::client::{Client, Outcome, key_in};
 use crate::cluster::meta::Wish;
 use crate::cluster::{Cluster, Direction, Exit, Release};
 
@@ -20,6 +21,9 @@ pub const MIXED_RELEASES: &str = "mixed-releases";
 
 /// Longer than an election takes.
 const ELECTION: Duration = Duration::from_secs(4);
+
+/// How long a leader that has resumed may take to answer or refuse a read.
+const RESUMED_READ: Duration = Duration::from_secs(30);
 
 /// How far a clock jumps, in milliseconds.
 const JUMP_MS: i64 = 2_000;
@@ -164,12 +168,36 @@ fn slow(stage: &mut Stage<'_>) -> io::Result<()> {
     Ok(())
 }
 
+/// The old leader also resumes with reads in its sockets that were sent after its successors wrote.
+/// The other clients have mostly turned away from it by then.
 fn pause(stage: &mut Stage<'_>) -> io::Result<()> {
     let leader = stage.cluster.busiest()?;
+    let mut readers = Vec::new();
+    for slots in stage.cluster.led_by(leader)? {
+        let connection = Connection::open_at(stage.cluster.address(leader)?, RESUMED_READ)?;
+        readers.push((format!("{{{}}}paused", key_in(slots)?), connection));
+    }
     stage.cluster.pause(leader)?;
     stage.cluster.wait_until_deposed(leader)?;
     stage.wait(&[leader])?;
-    stage.cluster.resume(leader)
+    let others = stage.cluster.running().into_iter().filter(|store| *store != leader);
+    let others = others.map(|store| stage.cluster.address(store));
+    let (mut writer, mut counts) = (Client::new(others.collect::<io::Result<_>>()?), Vec::new());
+    for (key, connection) in &mut readers {
+        counts.push(writer.insist(&["INCR", key.as_str()])?);
+        connection.queue(&["GET", key.as_str()]);
+        connection.flush()?;
+    }
+    stage.cluster.resume(leader)?;
+    for ((key, mut connection), count) in readers.into_iter().zip(counts) {
+        let reply = connection.receive()?;
+        let read: i64 = reply.as_text().and_then(|text| text.parse().ok()).unwrap_or(0);
+        if !reply.is_error() && !matches!(count, Value::Integer(count) if read >= count) {
+            let why = format!("stale read at a paused leader: {key} is {count:?}, not {reply:?}");
+            return Err(io::Error::other(why));
+        }
+    }
+    Ok(())
 }
 
 fn transfer(stage: &mut Stage<'_>) -> io::Result<()> {

@@ -43,6 +43,7 @@ pub(super) fn call(number: u64, message: Message) -> Call {
         MessageKind::Probe => Kind::Probe,
         MessageKind::Reshape => Kind::Reshape,
         MessageKind::Hibernate => Kind::Hibernate,
+        MessageKind::Confirm => Kind::Confirm,
     };
     Call {
         number,
@@ -74,6 +75,7 @@ pub(super) fn message(call: Call) -> Result<Message, TransportError> {
         Ok(Kind::Probe) => MessageKind::Probe,
         Ok(Kind::Reshape) => MessageKind::Reshape,
         Ok(Kind::Hibernate) => MessageKind::Hibernate,
+        Ok(Kind::Confirm) => MessageKind::Confirm,
         Ok(Kind::Unknown) | Err(_) => {
             return Err(TransportError::Garbled(format!("unknown message kind {}", call.kind)));
         }
@@ -184,6 +186,7 @@ mod tests {
             MessageKind::SnapshotChunk,
             MessageKind::SnapshotEnd,
             MessageKind::Command,
+            MessageKind::Confirm,
         ] {
             let (epoch, body) = (Epoch { version: 4, conf_ver: 5 }, Bytes::from_static(b"body"));
             let sent = Message { region: 1, epoch, from: 2, to: 3, kind, body };

@@ -2,7 +2,7 @@
 //!
 //! | lane | messages | why |
 //! | --- | --- | --- |
-//! | control | heartbeats, votes, transfers, questions about indexes and digests | small, and late is lost: an election |
+//! | control | heartbeats, votes, transfers, confirmations, questions about indexes and digests | small, and late is lost: an election |
 //! | log | appends | what writes wait for, in order |
 //! | snapshot | offers, chunks, ends | much, and nobody waits for it |
 //! | command | commands of clients, for the leader | they may ask for much, and it is not Raft's |
@@ -34,6 +34,7 @@ impl Lane {
             | MessageKind::PreVote
             | MessageKind::TransferLeader
             | MessageKind::ReadIndex
+            | MessageKind::Confirm
             | MessageKind::Probe
             | MessageKind::Reshape
             | MessageKind::Hibernate

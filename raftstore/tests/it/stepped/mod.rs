@@ -6,12 +6,13 @@
 //!
 //! [`script`] runs the stories in `tests/scripts/cluster`, [`histories`] draws steps from a seed,
 //! and [`merges`], [`races`] and [`removals`] play the races of merges, splits and removals.
-//! [`late`] delivers messages of former leaders and candidates.
+//! [`late`] delivers messages of former leaders and candidates, and [`reads`] races confirmations.
 
 mod histories;
 mod late;
 mod merges;
 mod races;
+mod reads;
 mod removals;
 mod script;
 
@@ -73,6 +74,8 @@ pub struct Cluster {
     pub down: BTreeMap<u64, tempfile::TempDir>,
     /// Whether leaders trust in the promise of their followers.
     pub lease_reads: bool,
+    /// The format level, unless it is the highest.
+    pub level: Option<u32>,
 }
 
 impl Cluster {
@@ -96,10 +99,11 @@ impl Cluster {
     /// Opens a store that gives no vote for so long.
     pub async fn open_quiet(&mut self, id: u64, quiet: Duration) {
         let dir = self.down.remove(&id).unwrap_or_else(|| tempfile::tempdir().unwrap());
-        let lease_reads = self.lease_reads;
+        let (lease_reads, level) = (self.lease_reads, self.level.unwrap_or(level::MAX));
         let tune = |config: &mut Config| {
             tune(config, quiet);
             config.lease_reads = lease_reads;
+            config.level.activate(level);
         };
         let options = Options { max_wal_bytes: WAL_BYTES, ..engine_options() };
         let node = Node::open_with(dir, id, self.network.for_store(id), &options, tune).await;
@@ -322,7 +326,6 @@ impl Cluster {
 
 fn tune(config: &mut Config, quiet: Duration) {
     config.execution = Execution::Stepped;
-    config.level.activate(level::MAX);
     config.clock = Clock::new(Noon);
     // A process that is killed loses nothing that it has written.
     config.sync = SyncMode::Never;
