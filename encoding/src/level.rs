@@ -59,6 +59,10 @@ pub const RANK_INDEX: u32 = 5;
 #[doc(hidden)]
 pub const READ_CONFIRMATION: u32 = 5;
 
+/// From this level on, a write-ahead log may end in zeros that later writes overwrite.
+#[doc(hidden)]
+pub const PADDED_WAL: u32 = 5;
+
 /// What `--version` prints after a program's name.
 #[doc(hidden)]
 pub fn version() -> String {

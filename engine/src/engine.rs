@@ -21,6 +21,8 @@
 //! What [`Engine::write_behind`] is given is in memory until it is drained. Whoever calls it can
 //! make the write again: the Raft log has it.
 
+mod current_log;
+mod secondary;
 mod write_behind;
 
 use std::path::{Path, PathBuf};
@@ -28,6 +30,7 @@ use std::sync::Arc;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::IDENTITY;
+use parking_lot::Mutex;
 use rocksdb::{DB, ReadOptions, WriteBatch, WriteOptions};
 
 use crate::batch::{Batch, LogBatch};
@@ -42,6 +45,7 @@ use crate::marker::{self, DirLock};
 use crate::migrate;
 use crate::options::Options;
 use crate::orphans::{self, OrphanControl, OrphanGuard};
+use crate::padding::Padding;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::readers::Readers;
@@ -65,14 +69,14 @@ pub enum Durability {
 }
 
 /// How a directory is opened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum Mode {
     /// The one owner.
     Owner,
     /// A tool that looks at a state and changes nothing.
     ReadOnly,
-    /// A tool that follows a running owner.
-    Secondary,
+    /// A tool that follows a running owner, with the directory for its copies of the logs.
+    Secondary { copies: Mutex<PathBuf> },
 }
 
 /// One open store. Clones share it; the last one closes it.
@@ -102,6 +106,7 @@ pub(crate) struct Inner {
     /// What each batch says in the log; `None` in a store that is open for reading only.
     pub(crate) notes: Option<SyncedNotes>,
     log_finder: LogFinder,
+    padding: Padding,
     pub(crate) mode: Mode,
     pub(crate) readers: Arc<Readers>,
     pub(crate) rows: RowTable,
@@ -150,32 +155,6 @@ impl Engine {
             let descriptors = orphans::descriptors(&parts.shared, &parts.orphans);
             DB::open_cf_descriptors_read_only(&parts.rocksdb_options, dir, descriptors, false)
         })
-    }
-
-    /// Follows the store of a running process: [`Engine::catch_up`] moves to its newest state.
-    /// `scratch` is an existing directory of the tool's own.
-    ///
-    /// # Errors
-    /// There is no store, it has another format, or its data are damaged.
-    pub fn open_secondary(dir: &Path, scratch: &Path) -> Result<Engine> {
-        marker::read(dir)?;
-        Parts::for_tool().open(dir, Mode::Secondary, None, |parts| {
-            let descriptors = orphans::descriptors(&parts.shared, &parts.orphans);
-            DB::open_cf_descriptors_as_secondary(&parts.rocksdb_options, dir, scratch, descriptors)
-        })
-    }
-
-    /// Moves a secondary to the newest state of the store that it follows.
-    ///
-    /// # Errors
-    /// The engine is not a secondary, or the files cannot be read.
-    pub fn catch_up(&self) -> Result<()> {
-        if self.0.mode != Mode::Secondary {
-            return Err(EngineError::Invalid {
-                detail: "only a secondary instance can catch up with the primary".into(),
-            });
-        }
-        Ok(self.0.db.raw().try_catch_up_with_primary()?)
     }
 
     /// The newest committed value of `key`.
@@ -347,12 +326,18 @@ impl Engine {
         }
         let db = self.0.db.raw();
         let written = match batch {
-            Some(batch) => notes.write(batch, |batch| db.write_opt(batch, &self.0.writes)),
+            Some(batch) => notes.write(batch, |batch| {
+                self.0.padding.wrote(batch.size_in_bytes());
+                db.write_opt(batch, &self.0.writes)
+            }),
             None => Ok(()),
         };
         let written = written.and_then(|()| match durability {
             Durability::Buffered => Ok(()),
-            Durability::Synced => notes.sync(|| db.flush_wal(true), |write| self.log_of(write)),
+            Durability::Synced => {
+                self.pad_log();
+                notes.sync(|| db.flush_wal(true), |write| self.log_of(write))
+            }
         });
         let written = written.map_err(EngineError::from_rocksdb);
         if let Err(error) = &written {
@@ -370,12 +355,6 @@ impl Engine {
         {
             self.0.health.fail(error);
         }
-    }
-
-    /// The number of the log that holds a write.
-    fn log_of(&self, write: u64) -> u64 {
-        let current = || self.0.db.raw().get_current_wal_file().ok().map(|log| log.log_number());
-        self.0.log_finder.log_of(write, self.0.health.logs_begun(), current)
     }
 }
 
@@ -441,11 +420,12 @@ impl Parts {
     ) -> Result<Engine> {
         let db = open(&self).map_err(|error| explain_open(dir, error))?;
         let db = Db::resolve(db)?;
-        if mode == Mode::Owner {
+        let is_owner = matches!(mode, Mode::Owner);
+        if is_owner {
             self.orphans.arm(&db);
         }
         // Only the owner knows of every write, so only it may keep what it has read.
-        let most = if mode == Mode::Owner { self.options.row_bytes } else { 0 };
+        let most = if is_owner { self.options.row_bytes } else { 0 };
         let rows = RoomBounds { first: self.options.first_row_bytes, most };
         let bounds = Bounds { dirty: self.options.dirty_bytes, rows };
         let inner = Arc::new(Inner {
@@ -454,6 +434,7 @@ impl Parts {
             writes: WriteOptions::default(),
             notes: lock.as_ref().map(|lock| SyncedNotes::new(lock.tag)),
             log_finder: LogFinder::new(dir.to_path_buf()),
+            padding: Padding::default(),
             mode,
             readers: self.readers,
             rows: RowTable::new(bounds),
@@ -468,7 +449,7 @@ impl Parts {
         });
         // The thread has a handle of its own, without a thread.
         let own = Engine(Arc::new(Handle { _thread: None, inner: Arc::clone(&inner) }));
-        let thread = (mode == Mode::Owner).then(|| WriteBehind::start(own)).transpose()?;
+        let thread = is_owner.then(|| WriteBehind::start(own)).transpose()?;
         let engine = Engine(Arc::new(Handle { _thread: thread, inner }));
         if let Some(notes) = &engine.0.notes {
             // RocksDB has flushed what it recovered from the write-ahead log.

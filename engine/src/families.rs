@@ -25,9 +25,10 @@
 //!   ours never skip it.
 //! * **`unordered_write` is off, forever.** With it a snapshot may miss a write that a later one
 //!   shows.
-//! * **Log files are not recycled.** Overwriting an old file spares an fsync the change of the file
-//!   size: on ext4 that was a tenth of its time. Without it nothing follows a torn tail, no old
-//!   records of a reused file, and recovery can be strict ([`crate::recovery`]).
+//! * **Log files are padded, not recycled.** A sync that overwrites blocks takes 30% to 50% less
+//!   time on ext4 than one that appends. The engine gets that from zeros that it writes ahead
+//!   (`padding.rs`). So no old records of a reused file follow a torn tail, and recovery can be
+//!   strict ([`crate::recovery`]).
 //! * **`avoid_unnecessary_blocking_io` is on.** Closing a cursor may be the last use of an obsolete
 //!   file; a background thread deletes it then, not the thread that answers a client.
 //!

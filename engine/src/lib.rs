@@ -41,6 +41,7 @@
 //! | [`staging`] | a store that is being restored |
 //! | `marker`, `copy` | which directory is a store, the lock on it, and a copy of it |
 //! | [`wal`], [`recovery`], `synced` | what of the log is on the disk, before and after a crash |
+//! | `padding` | zeros ahead of the log's writer, for cheaper syncs |
 //! | `migrate` | the migration of a directory from format 1 |
 //! | `gaps` | key ranges that hold only tombstones |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
@@ -107,6 +108,7 @@ mod migrate;
 mod options;
 pub mod orphans;
 mod overlay;
+mod padding;
 mod per_family;
 #[doc(hidden)]
 pub mod permissions;

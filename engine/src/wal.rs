@@ -106,6 +106,21 @@ pub(crate) fn fragment(bytes: &[u8], number: u64) -> Fragment<'_> {
     Fragment::Good { part, payload, length: end }
 }
 
+/// Splits bytes of one block behind the good fragments with which they begin.
+pub(crate) fn split_good(bytes: &[u8], number: u64) -> (&[u8], &[u8]) {
+    let mut end = 0;
+    while let Some(Fragment::Good { length, .. }) = bytes.get(end..).map(|it| fragment(it, number))
+    {
+        end += length;
+    }
+    bytes.split_at_checked(end).unwrap_or((bytes, &[]))
+}
+
+/// The name of the log with this number.
+pub(crate) fn file_name(number: u64) -> String {
+    format!("{number:06}.log")
+}
+
 fn part(kind: u8) -> Option<(Part, usize)> {
     Some(match kind {
         1 => (Part::Full, HEADER),

@@ -4,7 +4,7 @@
 //! | --- | --- | --- |
 //! | no server runs on it: stopped, or killed | read-only | everything up to the last complete write |
 //! | it was copied ([`StoreCopy`]) | read-only | what whoever changed the copy has made of it |
-//! | a server runs on it | a secondary, with a scratch folder of its own that is removed afterwards | everything in RocksDB up to now |
+//! | a server runs on it | a secondary, with a copy of the write-ahead log in a scratch folder that is removed afterwards | everything in RocksDB up to now |
 //! | a server runs on it, and is asked ([`Source::online`]) | not at all | everything that the server has applied |
 //!
 //! Either way nothing in the directory is created, changed or removed, and the server is not

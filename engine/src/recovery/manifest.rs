@@ -61,6 +61,15 @@ pub(super) fn first_log(dir: &Path) -> Result<u64> {
     }
 }
 
+/// The name and length of the MANIFEST, one of which changes with every edit. The length is `None`
+/// if RocksDB has just replaced the file.
+pub(crate) fn end(dir: &Path) -> Result<(String, Option<u64>)> {
+    let current = dir.join("CURRENT");
+    let name = fs::read_to_string(&current).map_err(|e| EngineError::from_io(&current, e))?;
+    let length = dir.join(name.trim_end()).metadata().ok().map(|file| file.len());
+    Ok((name, length))
+}
+
 /// The edits read so far.
 #[derive(Default)]
 struct Edits {

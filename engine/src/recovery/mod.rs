@@ -12,6 +12,7 @@
 //!
 //! ```text
 //!   15.log  ██████████████████▒         bad bytes, nothing behind them: torn → open
+//!   15.log  ██████████████████░░░░      zeros that the engine wrote ahead, and nothing else → open
 //!   15.log  ██████████▒████████         bad bytes, batches behind them, and of these
 //!                                         none says that more than █ was synced → cut, open
 //!                                         one says that more was synced: damaged → refuse
@@ -49,12 +50,13 @@ mod scan;
 mod tests;
 
 use std::fs::{self, File};
-use std::io::{self, ErrorKind, Read as _, Seek as _, SeekFrom};
+use std::io::{self, BufReader, ErrorKind, Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use neokv_encoding::synced::Tag;
 
 use self::history::{History, Hole, Outcome, Place};
+pub(crate) use self::manifest::end as manifest_end;
 use crate::error::{EngineError, Result};
 use crate::marker;
 use crate::options::DamagedLog;
@@ -95,13 +97,15 @@ pub fn check(dir: &Path) -> Result<()> {
 pub(crate) fn recover(dir: &Path, tag: &Tag, damaged: DamagedLog) -> Result<()> {
     let logs = needed_logs(dir)?;
     match read(&logs, tag)? {
-        Outcome::Whole => Ok(()),
+        Outcome::Whole => {}
         Outcome::Torn(Hole { at, what, .. }) => {
-            tracing::warn!(
-                file = %path_of(&logs, at).display(), at.offset, what,
-                "the write-ahead log ends in a torn record, which is typical after a crash"
-            );
-            Ok(())
+            let file = path_of(&logs, at);
+            if !is_padding(&file, at.offset).map_err(|e| EngineError::from_io(&file, e))? {
+                tracing::warn!(
+                    file = %file.display(), at.offset, what,
+                    "the write-ahead log ends in a torn record, which is typical after a crash"
+                );
+            }
         }
         Outcome::Missing { hole, behind, synced } => {
             let file = path_of(&logs, hole.at);
@@ -123,9 +127,36 @@ pub(crate) fn recover(dir: &Path, tag: &Tag, damaged: DamagedLog) -> Result<()> 
                 );
             }
             let keep = if synced { Keep::Always } else { Keep::IfThereIsRoom };
-            cut(dir, &logs, hole.at, keep, copy)
+            cut(dir, &logs, hole.at, keep, copy)?;
         }
     }
+    logs.iter().try_for_each(|(number, log)| {
+        trim_padding(log, *number).map_err(|e| EngineError::from_io(log, e))
+    })
+}
+
+/// Whether a log has only zeros from an offset on ([`crate::padding`]).
+fn is_padding(log: &Path, offset: u64) -> io::Result<bool> {
+    let mut file = File::open(log)?;
+    file.seek(SeekFrom::Start(offset))?;
+    let other = BufReader::new(file).bytes().find(|byte| !matches!(byte, Ok(0)));
+    Ok(other.transpose()?.is_none())
+}
+
+/// Cuts off zeros at the end of a log that are too few for a header, as a power loss may leave of
+/// its padding. RocksDB would take them for a torn record, and skip the later logs if a file was
+/// ingested in between.
+fn trim_padding(log: &Path, number: u64) -> io::Result<()> {
+    let mut file = File::open(log)?;
+    let length = file.metadata()?.len();
+    file.seek(SeekFrom::Start(length - length % wal::BLOCK as u64))?;
+    let mut block = Vec::new();
+    file.read_to_end(&mut block)?;
+    let (_, rest) = wal::split_good(&block, number);
+    if (1..wal::HEADER).contains(&rest.len()) && rest.iter().all(|byte| *byte == 0) {
+        File::options().write(true).open(log)?.set_len(length.saturating_sub(rest.len() as u64))?;
+    }
+    Ok(())
 }
 
 /// A log file and its number.
@@ -190,7 +221,7 @@ fn needed_logs(dir: &Path) -> Result<Vec<Numbered>> {
 }
 
 /// The log files of a directory, oldest first.
-fn logs(dir: &Path) -> Result<Vec<Numbered>> {
+pub(crate) fn logs(dir: &Path) -> Result<Vec<Numbered>> {
     let mut logs = Vec::new();
     for entry in fs::read_dir(dir).map_err(|e| EngineError::from_io(dir, e))? {
         let path = entry.map_err(|e| EngineError::from_io(dir, e))?.path();

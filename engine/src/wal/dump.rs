@@ -115,7 +115,7 @@ pub fn read(dir: &Path, visit: &mut dyn FnMut(WalBatch)) -> Result<Vec<String>> 
     let mut numbers: Vec<u64> = files.flatten().filter_map(number).collect();
     numbers.sort_unstable();
     let unread = numbers.into_iter().filter_map(|number| {
-        let name = format!("{number:06}.log");
+        let name = super::file_name(number);
         read_log(&dir.join(&name), number, &tag, visit).err().map(|why| format!("{name}: {why}"))
     });
     Ok(unread.collect())

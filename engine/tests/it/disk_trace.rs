@@ -24,7 +24,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::log_bytes::{Random, lose_pages};
+use crate::log_bytes::{Random, lose_pages, revert_pages};
 
 /// What a process did, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -366,8 +366,9 @@ impl Disk {
             let Losable::Bytes { file } = file else { continue };
             let Node { durable, current, .. } = &self.nodes[*file];
             let mut left = durable.clone();
-            if let Some(random) = any_pages.as_deref_mut().filter(|_| current.len() > left.len()) {
+            if let Some(random) = any_pages.as_deref_mut().filter(|_| current.len() >= left.len()) {
                 left = current.clone();
+                revert_pages(&mut left, durable, random);
                 lose_pages(&mut left, durable.len(), random);
             }
             bytes.insert(*file, left);

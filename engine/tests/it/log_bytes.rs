@@ -44,3 +44,14 @@ pub(crate) fn lose_pages(bytes: &mut Vec<u8>, durable: usize, random: &mut Rando
         bytes.truncate(durable + random.below(length - durable + 1));
     }
 }
+
+/// Takes any pages of a file back to what the disk had before they were overwritten.
+#[allow(dead_code, reason = "only the tests inside the crate use it")]
+pub(crate) fn revert_pages(bytes: &mut [u8], durable: &[u8], random: &mut Random) {
+    for (page, old) in bytes.chunks_mut(PAGE).zip(durable.chunks(PAGE)) {
+        let length = page.len().min(old.len());
+        if page[..length] != old[..length] && random.below(2) == 0 {
+            page[..length].copy_from_slice(&old[..length]);
+        }
+    }
+}

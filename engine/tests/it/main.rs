@@ -29,6 +29,7 @@ mod memtables;
 #[cfg(test)]
 mod orphans;
 #[cfg(test)]
+mod padding;
 mod power_loss;
 #[cfg(test)]
 mod reclaim;

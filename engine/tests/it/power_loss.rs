@@ -10,12 +10,15 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use neokv_encoding::family::Family;
+use neokv_encoding::level;
 use neokv_engine::{
     DamagedLog, Direction, Durability, Engine, EngineError, KeyRange, Options, recovery,
 };
 
 use crate::log_bytes::{Random, encode, lose_pages};
-use crate::support::{copy, crash, files, keys, open, options};
+use crate::support::{
+    copy, crash, files, keys, length_without_zeros, open, open_synced_often, options,
+};
 
 /// A store whose records are numbered, and what of it a power loss must leave.
 struct Machine {
@@ -33,6 +36,13 @@ impl Machine {
         let dir = tempfile::tempdir().unwrap();
         let engine = open(dir.path());
         Machine { engine, dir, written: 0, synced: 0, durable: BTreeMap::new() }
+    }
+
+    /// One whose log is padded with zeros.
+    fn padded() -> Machine {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open_synced_often(dir.path(), level::PADDED_WAL);
+        Machine { engine, durable: lengths(dir.path()), dir, written: 0, synced: 0 }
     }
 
     /// Writes the next record, in both families.
@@ -76,10 +86,12 @@ impl Machine {
     }
 }
 
-/// The logs of a directory and their lengths.
+/// The logs of a directory and their lengths, without padding.
 fn lengths(dir: &Path) -> BTreeMap<PathBuf, usize> {
     let length = |log: PathBuf| {
-        let length = usize::try_from(log.metadata().unwrap().len()).unwrap();
+        // A record may end in some zeros of its own.
+        let whole = usize::try_from(log.metadata().unwrap().len()).unwrap();
+        let length = Some(length_without_zeros(&log)).filter(|it| whole - it > 64).unwrap_or(whole);
         (PathBuf::from(log.file_name().unwrap()), length)
     };
     files(dir, "log").into_iter().map(length).collect()
@@ -101,10 +113,9 @@ fn accepting() -> Options {
 
 /// Runs random work, loses power in several ways, and opens what is left. Returns in how many of
 /// them the log had a hole.
-fn survive(seed: u64, syncs: bool) -> usize {
+fn survive(mut machine: Machine, seed: u64, syncs: bool) -> usize {
     let mut holes = 0;
     let mut random = Random(seed);
-    let mut machine = Machine::start();
     for _ in 0..10 + random.below(40) {
         let length = [20, 300, 5000, 40_000][random.below(4)];
         let is_synced = syncs && random.below(8) == 0;
@@ -133,19 +144,29 @@ fn survive(seed: u64, syncs: bool) -> usize {
 
 #[test]
 fn whatever_was_synced_survives_and_no_legal_state_is_refused() {
-    let holes: usize = (0..25).map(|seed| survive(seed, true)).sum();
+    let holes: usize = (0..25).map(|seed| survive(Machine::start(), seed, true)).sum();
     assert!(holes > 10, "only {holes} holes");
 }
 
 #[test]
 fn nor_is_one_where_hardly_anything_is_ever_synced() {
-    let holes: usize = (100..115).map(|seed| survive(seed, false)).sum();
+    let holes: usize = (100..115).map(|seed| survive(Machine::start(), seed, false)).sum();
     assert!(holes > 10, "only {holes} holes");
 }
 
 #[test]
+fn nor_is_one_whose_log_is_padded() {
+    let holes: usize = (200..212).map(|seed| survive(Machine::padded(), seed, true)).sum();
+    assert!(holes > 5, "only {holes} holes");
+}
+
+#[test]
 fn a_flipped_bit_below_what_was_synced_is_refused_by_name() {
-    let mut machine = Machine::start();
+    flip_bits(Machine::start());
+    flip_bits(Machine::padded());
+}
+
+fn flip_bits(mut machine: Machine) {
     for n in 0..30 {
         machine.write(if n % 7 == 0 { 40_000 } else { 900 }, Durability::Synced);
     }

@@ -8,7 +8,7 @@ use neokv_encoding::key::{RegionKind, UserKey, region};
 use neokv_encoding::metadata::{Collection, DataType};
 use neokv_encoding::region::{Applied, Descriptor, Epoch, RegionState};
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::{Cursor, Direction, Durability, Engine, KeyRange, Options, Read};
+use neokv_engine::{Cursor, Direction, Durability, Engine, KeyRange, Options, Read, identity};
 
 pub fn options() -> Options {
     Options { block_cache_bytes: 8 << 20, low_space_bytes: 0, ..Options::default() }
@@ -16,6 +16,22 @@ pub fn options() -> Options {
 
 pub fn open(dir: &Path) -> Engine {
     Engine::open(dir, &options()).unwrap()
+}
+
+/// A store of this format level after many small syncs: from level 5 on its log is padded.
+pub fn open_synced_often(dir: &Path, level: u32) -> Engine {
+    let engine = open(dir);
+    identity::raise_format_level(&engine, level).unwrap();
+    for _ in 0..30 {
+        put(&engine, Family::Default, b"small", b"1");
+        engine.sync().unwrap();
+    }
+    engine
+}
+
+/// Bytes of a log up to the zeros at its end.
+pub fn length_without_zeros(log: &Path) -> usize {
+    std::fs::read(log).unwrap().iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
 pub fn put(engine: &Engine, family: Family, key: &[u8], value: &[u8]) {

@@ -164,6 +164,11 @@ fn newest_log(dir: &Path) -> PathBuf {
     files(dir, "log").into_iter().rfind(|log| log.metadata().unwrap().len() > 0).unwrap()
 }
 
+/// Bytes of a log up to the zeros at its end.
+fn without_padding(log: &[u8]) -> usize {
+    log.iter().rposition(|byte| *byte != 0).unwrap() + 1
+}
+
 /// A killed server with 300 acknowledged writes, and its log.
 fn killed() -> (Server, PathBuf) {
     let mut server = Server::neokv(&[]).unwrap();
@@ -282,7 +287,7 @@ fn a_flipped_bit_in_the_middle_of_the_log_is_refused_by_name() {
     let whole = std::fs::read(&log).unwrap();
     for percent in [10, 35, 50, 90] {
         let mut bytes = whole.clone();
-        bytes[whole.len() * percent / 100] ^= 0x04;
+        bytes[without_padding(&whole) * percent / 100] ^= 0x04;
         std::fs::write(&log, &bytes).unwrap();
         let (code, said) = refused(server.data());
         assert_eq!(code, Some(3), "{said}");
@@ -299,7 +304,7 @@ fn a_flipped_bit_in_the_middle_of_the_log_is_refused_by_name() {
 fn an_operator_can_go_on_with_what_stands_before_the_damage() {
     let (server, log) = killed();
     let mut bytes = std::fs::read(&log).unwrap();
-    let middle = bytes.len() / 2;
+    let middle = without_padding(&bytes) / 2;
     bytes[middle] ^= 0x04;
     std::fs::write(&log, &bytes).unwrap();
     assert_eq!(refused(server.data()).0, Some(3));

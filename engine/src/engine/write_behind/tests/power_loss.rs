@@ -11,7 +11,7 @@ use std::path::Path;
 use std::process::Command;
 
 use neokv_encoding::family::Family;
-use neokv_encoding::key;
+use neokv_encoding::{key, level};
 
 use crate::disk_trace::{Disk, Event, Loss, note, record, without_syncs};
 use crate::engine::{Durability, Engine};
@@ -25,6 +25,8 @@ const ROUNDS: u8 = 3;
 const ROWS: u8 = 12;
 /// Mebibytes of a large file.
 const LARGE: u8 = 8;
+/// Small syncs after which the log of a new store is padded.
+const SYNCS_UNTIL_PADDED: usize = 30;
 /// The child process, and what it is to do.
 const CHILD: &str = "engine::write_behind::tests::power_loss::the_process_that_is_recorded";
 const WORK: &str = "NEOKV_RECORD_WORK";
@@ -86,6 +88,11 @@ fn the_process_that_is_recorded() {
     let engine = Engine::open(Path::new(&dir), &options()).unwrap();
     match &*std::env::var(WORK).unwrap() {
         "rounds" => (1..=ROUNDS).for_each(|round| work(&engine, round, Durability::Synced)),
+        "padded" => {
+            crate::identity::raise_format_level(&engine, level::PADDED_WAL).unwrap();
+            (0..SYNCS_UNTIL_PADDED).for_each(|_| engine.sync().unwrap());
+            (1..=ROUNDS).for_each(|round| work(&engine, round, Durability::Synced));
+        }
         "unsynced" => [2, 4, 5].into_iter().for_each(|round| {
             assert!(is_many(round));
             work(&engine, round, Durability::Buffered);
@@ -235,6 +242,18 @@ fn a_power_loss_at_any_moment_leaves_the_state_of_one_round_and_the_log_behind_i
     let images = Trace::of_rounds("rounds")
         .survive_sampled(Promise::default(), short_or_long(3, 1))
         .unwrap();
+    assert!(images > 150, "{images}");
+}
+
+#[test]
+fn a_power_loss_at_any_moment_takes_nothing_that_was_synced_over_zeros() {
+    let trace = Trace::of_rounds("padded");
+    let padded = trace.events.iter().filter_map(|event| match event {
+        Event::Write { inode, bytes, .. } if *bytes == [0; 4096] => Some(inode),
+        _ => None,
+    });
+    assert!(padded.collect::<BTreeSet<_>>().len() > 1, "fewer than two logs are padded");
+    let images = trace.survive_sampled(Promise::default(), short_or_long(3, 1)).unwrap();
     assert!(images > 150, "{images}");
 }
 
