@@ -29,6 +29,15 @@ use crate::types::LogId;
 /// How long one step may take.
 const STEP: Duration = Duration::from_secs(10);
 
+/// What a purge does about applied rows that RocksDB lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DirtyRows {
+    /// It writes them back first, so that their entries can go.
+    Drain,
+    /// It keeps their entries.
+    Leave,
+}
+
 /// Whether a purge of the Region is under way.
 #[derive(Debug, Default)]
 pub(crate) struct Compacting(AtomicBool);
@@ -75,7 +84,7 @@ impl<M: StateMachine> Region<M> {
     ///
     /// [`StoreError::Group`] if the group has died or does not answer.
     pub async fn compact_log(&self, bytes: u64, entries: u64) -> Result<bool, StoreError> {
-        self.compact_log_up_to(u64::MAX, bytes, entries).await
+        self.compact_log_up_to(u64::MAX, bytes, entries, DirtyRows::Drain).await
     }
 
     /// The same, but nothing above `index` is purged.
@@ -84,13 +93,14 @@ impl<M: StateMachine> Region<M> {
         index: u64,
         bytes: u64,
         entries: u64,
+        dirty: DirtyRows,
     ) -> Result<bool, StoreError> {
         // A frozen replica takes no snapshot, so it must be able to catch up from the log.
         if index <= self.log.ends().0.map_or(0, |purged| purged.index) || self.is_frozen() {
             return Ok(false);
         }
         let Some(_ongoing) = self.compacting.begin() else { return Ok(false) };
-        let most = self.applied_behind().await?.min(index);
+        let most = self.applied_behind(dirty).await?.min(index);
         let Some(upto) = self.log.cut(bytes, entries, most) else { return Ok(false) };
         let raft = self.group()?;
         let trigger = raft.trigger();
@@ -107,11 +117,13 @@ impl<M: StateMachine> Region<M> {
         Ok(true)
     }
 
-    /// Brings what is applied into RocksDB. Returns the index of the applied record there.
-    async fn applied_behind(&self) -> Result<u64, StoreError> {
+    /// The index of the applied record in RocksDB.
+    async fn applied_behind(&self, dirty: DirtyRows) -> Result<u64, StoreError> {
         let (engine, region) = (self.engine.clone(), self.id);
         let applied = blocking(move || {
-            engine.drain()?;
+            if dirty == DirtyRows::Drain {
+                engine.drain()?;
+            }
             records::applied_behind(&engine, region)
         });
         let applied = applied.await.map_err(|error| self.group_error(&error))??;

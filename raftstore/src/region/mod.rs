@@ -2,7 +2,7 @@
 //!
 //! What changes the Region itself (peers, splits, its end) is told in [`crate::operation`].
 
-mod compact;
+pub(crate) mod compact;
 mod prefetch;
 mod reads;
 mod sleep;

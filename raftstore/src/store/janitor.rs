@@ -7,6 +7,8 @@
 //!
 //! A log that grows beyond its bound is purged to much less than the bound, and the memtable in
 //! which RocksDB has the logs is flushed behind it: what was purged is not written to a file.
+//! Entries can go as soon as their rows are in RocksDB, so the logs are also checked after each
+//! write-back: under load the memtable fills several times a second.
 //!
 //! A purge of what a follower lacks costs it a snapshot; a purge while it gets one costs it the
 //! next, and a busy Region would never have its replica back. So with `Config::log_retention` the
@@ -18,8 +20,12 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use neokv_encoding::region::ReplicaState;
 use neokv_engine::Engine;
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout_at};
 
 use super::Inner;
 use crate::blocking::blocking;
@@ -29,6 +35,7 @@ use crate::machine::StateMachine;
 use crate::metrics;
 use crate::panics;
 use crate::region::Region;
+use crate::region::compact::DirtyRows;
 
 /// How many times its limit a log may reach while a follower needs it that is a little behind.
 const WHILE_BEHIND: u64 = 2;
@@ -42,11 +49,26 @@ const TICKS_PER_ROUND: u64 = 4;
 
 /// Looks after the store until it ends.
 pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
+    let written_back = Arc::new(Notify::new());
+    if let Some(store) = store.upgrade() {
+        let written_back = Arc::clone(&written_back);
+        store.engine.on_write_back(move || written_back.notify_one());
+    }
+    // Whether rows were written back since the last round.
+    let mut is_written_back = false;
     for tick in 1u64.. {
-        tokio::time::sleep(TICK).await;
+        let due = Instant::now() + TICK;
+        while timeout_at(due, written_back.notified()).await.is_ok() {
+            let Some(store) = store.upgrade() else { return };
+            let purge = || store.compact_logs(&store.directory.all(), DirtyRows::Leave);
+            // The next round meets the same panic, and reports it.
+            is_written_back = panics::catch(purge).is_ok();
+        }
         let Some(store) = store.upgrade() else { return };
         if tick % TICKS_PER_ROUND == 0 {
-            store.look_after();
+            // While rows are written back that often, a drain would only add a small file.
+            let is_busy = std::mem::take(&mut is_written_back);
+            store.look_after(if is_busy { DirtyRows::Leave } else { DirtyRows::Drain });
         } else {
             // The next round meets the same panic, and reports it.
             let expire = || store.directory.all_awake().iter().for_each(|it| it.proposer.expire());
@@ -58,14 +80,14 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
 impl<M: StateMachine> Inner<M> {
     /// Looks after every Region, then after what they share. A defect in one look must not end all
     /// later ones: it stops the Region that it is about, and no other.
-    pub(super) fn look_after(self: &Arc<Self>) {
+    pub(super) fn look_after(self: &Arc<Self>, dirty: DirtyRows) {
         let regions = self.directory.all();
         for region in &regions {
             if let Err(why) = panics::catch(|| self.look_after_region(region)) {
                 region.failure_handler().panicked("the maintenance task", &why);
             }
         }
-        if let Err(why) = panics::catch(|| self.look_after_store(&regions)) {
+        if let Err(why) = panics::catch(|| self.look_after_store(&regions, dirty)) {
             metrics::panicked();
             tracing::error!(why, "internal error: the maintenance task panicked");
         }
@@ -90,11 +112,11 @@ impl<M: StateMachine> Inner<M> {
     }
 
     /// Keeps logs and transfers within their bounds, and measures.
-    fn look_after_store(self: &Arc<Self>, regions: &[Arc<Region<M>>]) {
+    fn look_after_store(self: &Arc<Self>, regions: &[Arc<Region<M>>], dirty: DirtyRows) {
         let receiver = Arc::clone(&self.receiver);
         // Removes directories.
         self.handle.spawn(blocking(move || receiver.drop_stuck()));
-        self.compact_logs(regions);
+        self.compact_logs(regions, dirty);
         let stopped = regions.iter().filter(|region| region.published.stopped().is_some()).count();
         metrics::regions(regions.len(), stopped);
         metrics::clock_offset(self.config.clock.offset_ms());
@@ -102,13 +124,14 @@ impl<M: StateMachine> Inner<M> {
 
     /// Purges logs that have too many entries, and the largest ones while all of them together have
     /// too many bytes.
-    fn compact_logs(&self, regions: &[Arc<Region<M>>]) {
+    fn compact_logs(&self, regions: &[Arc<Region<M>>], dirty: DirtyRows) {
         let sizes: Vec<(u64, u64)> = regions.iter().map(|region| region.log.size()).collect();
         let total: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
         metrics::log_bytes(total);
         let may_retain = self.may_retain(total);
         let are_replicated = regions.iter().any(|region| region.descriptor().peers.len() > 1);
         let limits = LogLimits::new(&self.config, are_replicated);
+        let mut tasks = Vec::new();
         for (number, purge) in purges(&sizes, &limits) {
             let Some(region) = regions.get(number) else { continue };
             let followers = region.followers();
@@ -116,7 +139,10 @@ impl<M: StateMachine> Inner<M> {
             let live = followers.hold.filter(|_| may_retain || purge.times <= most);
             let absent = may_retain.then(|| region.hold_for_absent()).flatten();
             let upto = live.into_iter().chain(absent).min().unwrap_or(u64::MAX);
-            self.compact(Arc::clone(region), upto, purge.keep_bytes, purge.keep_entries);
+            tasks.push(self.handle.spawn(compact(Arc::clone(region), upto, purge, dirty)));
+        }
+        if !tasks.is_empty() {
+            self.handle.spawn(flush_log(tasks, self.engine.clone(), self.writer.clone()));
         }
     }
 
@@ -125,24 +151,27 @@ impl<M: StateMachine> Inner<M> {
         let room = self.free_bytes.load(Ordering::Relaxed).saturating_add(total) / 4;
         !self.config.log_retention.is_zero() && total < room.min(self.config.log_retention_bytes)
     }
-
-    /// Purges one log, in a task of its own.
-    fn compact(&self, region: Arc<Region<M>>, upto: u64, bytes: u64, entries: u64) {
-        let (engine, writer) = (self.engine.clone(), self.writer.clone());
-        self.handle.spawn(async move {
-            match region.compact_log_up_to(upto, bytes, entries).await {
-                Ok(true) => flush_log(engine, &writer).await,
-                Ok(false) => {}
-                Err(error) => {
-                    tracing::warn!(region = region.id, %error, "failed to purge the Raft log")
-                }
-            }
-        });
-    }
 }
 
-/// Behind a purge: the memtable of the logs is flushed while little of what it holds is left.
-async fn flush_log(engine: Engine, writer: &LogWriter) {
+/// Purges one log; `true` if there was something to purge.
+async fn compact<M: StateMachine>(
+    region: Arc<Region<M>>,
+    upto: u64,
+    purge: Purge,
+    dirty: DirtyRows,
+) -> bool {
+    let purged = region.compact_log_up_to(upto, purge.keep_bytes, purge.keep_entries, dirty).await;
+    purged.unwrap_or_else(|error| {
+        tracing::warn!(region = region.id, %error, "failed to purge the Raft log");
+        false
+    })
+}
+
+/// Flushes the memtable of the logs after all these purges, while little of what it holds is left.
+async fn flush_log(purges: Vec<JoinHandle<bool>>, engine: Engine, writer: LogWriter) {
+    if !join_all(purges).await.into_iter().any(|purged| purged.unwrap_or(false)) {
+        return;
+    }
     // The purge is in the queue of the writer.
     let purged = writer.barrier().await;
     let flushed = match purged {

@@ -44,7 +44,14 @@ impl Engine {
         self.drain_at_pace()
     }
 
-    /// The same at a pace at which others hardly notice, unless somebody waits.
+    /// Sets what the write-back thread calls each time it has brought rows into RocksDB. It must
+    /// not block, nor hold the engine.
+    #[doc(hidden)]
+    pub fn on_write_back(&self, call: impl Fn() + Send + 'static) {
+        *self.0.on_write_back.lock() = Some(Box::new(call));
+    }
+
+    /// Drains at a pace at which others hardly notice, unless somebody waits.
     fn drain_at_pace(&self) -> Result<()> {
         self.0.rows.drain(&self.0.readers, |rows| self.write_rows(rows)).map(drop)
     }
@@ -144,6 +151,9 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
             );
             thread::sleep(AFTER_FAILURE);
             continue;
+        }
+        if let Some(call) = &*engine.0.on_write_back.lock() {
+            call();
         }
         // What was written is in memory until those have ended who may look for it there.
         for _ in 0..LOOKS {

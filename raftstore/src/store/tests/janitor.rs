@@ -18,8 +18,10 @@ use super::unwatched;
 use crate::config::Config;
 use crate::error::StoreError;
 use crate::operation::Dispatch;
+use crate::records;
 use crate::region::Region;
-use crate::store::{Inner, Store};
+use crate::region::compact::DirtyRows;
+use crate::store::{Inner, Store, janitor};
 use crate::testing::{self, Nothing};
 use crate::transport::local::LocalTransport;
 use crate::transport::{Message, MessageKind, Transport, TransportError};
@@ -41,9 +43,9 @@ async fn what_a_region_needed_for_its_writes_is_given_back_when_it_is_idle() {
     let (busy, idle) = (store.region(1).unwrap(), store.region(2).unwrap());
     write(&busy).await;
     write(&idle).await;
-    store.0.look_after();
+    store.0.look_after(DirtyRows::Drain);
     write(&busy).await;
-    store.0.look_after();
+    store.0.look_after(DirtyRows::Drain);
     assert_eq!(idle.proposer.capacity(), (0, 0));
     assert_ne!(busy.proposer.capacity(), (0, 0));
     store.shutdown().await;
@@ -63,7 +65,7 @@ async fn a_purge_that_does_not_end_holds_up_neither_the_janitor_nor_other_region
     stuck.group().unwrap().external_request(block).await.unwrap();
     for _ in 0..2 {
         write(&other).await;
-        store.0.look_after();
+        store.0.look_after(DirtyRows::Drain);
         let last = other.status().last_index;
         let purged = other.group().unwrap().wait(None);
         let purged = purged.metrics(|now| now.purged.map(|id| id.index) == last, "purge");
@@ -113,10 +115,47 @@ async fn behind_a_purge_the_memtable_of_the_logs_is_flushed() {
         engine.write_log(batch, Durability::Buffered).unwrap();
     }
     write(&store.region(1).unwrap()).await;
-    store.0.look_after();
+    store.0.look_after(DirtyRows::Drain);
     while held() >= full {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
+    store.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_purge_that_leaves_dirty_rows_keeps_their_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = unwatched(dir.path(), |_| {}, Dispatch::of).await;
+    let (engine, region) = (store.0.engine.clone(), store.region(1).unwrap());
+    write(&region).await;
+    engine.drain().unwrap();
+    assert!(region.compact_log_up_to(u64::MAX, 0, 0, DirtyRows::Leave).await.unwrap());
+    write(&region).await;
+    region.compact_log_up_to(u64::MAX, 0, 0, DirtyRows::Leave).await.unwrap();
+    let stored = records::applied_behind(&engine, 1).unwrap().unwrap().log_id.unwrap();
+    assert!(region.log.ends().0.unwrap().index <= stored.index);
+    store.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_write_back_is_followed_by_a_purge_without_waiting_for_a_round() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = unwatched(dir.path(), |config| config.log_bytes = 0, Dispatch::of).await;
+    let (engine, region) = (store.0.engine.clone(), store.region(1).unwrap());
+    // This task never sleeps, so the clock stands still and no round comes.
+    tokio::time::pause();
+    tokio::spawn(janitor::run(Arc::downgrade(&store.0)));
+    write(&region).await;
+    let (last, began) = (region.status().last_index, std::time::Instant::now());
+    // Enough for a write-back.
+    let mut batch = engine.batch();
+    batch.put(Family::Metadata, b"large", vec![7; engine.options().dirty_bytes]);
+    engine.write_behind(vec![batch]).unwrap();
+    while region.log.ends().0.map(|id| id.index) != last {
+        assert!(began.elapsed() < Duration::from_secs(120), "no purge");
+        tokio::task::yield_now().await;
+    }
+    tokio::time::resume();
     store.shutdown().await;
 }
 
@@ -233,7 +272,7 @@ async fn while_a_follower_gets_a_snapshot_the_log_behind_it_stays() {
         write(&leader).await;
     }
     for _ in 0..50 {
-        one.0.look_after();
+        one.0.look_after(DirtyRows::Drain);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     ends_passed.add_permits(10);

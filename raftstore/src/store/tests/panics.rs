@@ -14,6 +14,7 @@ use crate::apply::{AdminOutcome, Change, OperationContext, Operations};
 use crate::error::{Action, ProposeError, ReadError};
 use crate::machine::ApplyError;
 use crate::operation::Dispatch;
+use crate::region::compact::DirtyRows;
 use crate::store::{SHUT_DOWN, Store};
 use crate::testing::{Counted, Nothing};
 
@@ -91,7 +92,7 @@ async fn a_panic_of_the_janitor_stops_the_region_it_is_about_and_no_look_after_i
     let (one, other) = (store.region(1).unwrap(), store.region(2).unwrap());
     let panics = Counted::new("neokv_raft_panics_total");
     let look = || {
-        ::metrics::with_local_recorder(&panics, || store.0.look_after());
+        ::metrics::with_local_recorder(&panics, || store.0.look_after(DirtyRows::Drain));
         panics.count.load(Ordering::SeqCst)
     };
     assert_eq!(look(), 0);
@@ -122,7 +123,7 @@ async fn a_group_that_has_panicked_starts_again() {
     old.group().unwrap().external_request(|_| panic!("told to")).await.unwrap();
     old.wait_stopped().await;
     assert!(Arc::ptr_eq(&old, &store.region(1).unwrap()), "nobody has looked");
-    store.0.look_after();
+    store.0.look_after(DirtyRows::Drain);
     let new = loop {
         let found = store.region(1).unwrap();
         if !Arc::ptr_eq(&old, &found) {
@@ -134,7 +135,7 @@ async fn a_group_that_has_panicked_starts_again() {
     assert!(old.stopped().is_some() && Arc::ptr_eq(&new, &store.region_of_slot(7).unwrap()));
     // One that was removed, or ended with its store, does not.
     store.destroy(1).await.unwrap();
-    store.0.look_after();
+    store.0.look_after(DirtyRows::Drain);
     store.shutdown().await;
     assert!(store.region(1).is_none() && new.stopped().is_some());
 }
@@ -155,7 +156,7 @@ async fn a_start_that_fails_after_a_panic_is_tried_again() {
             if is_so() {
                 return;
             }
-            store.0.look_after();
+            store.0.look_after(DirtyRows::Drain);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         panic!("{:?}", store.region(1).unwrap().stopped());
