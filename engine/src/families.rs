@@ -251,7 +251,14 @@ fn levels(cf: &mut rocksdb::Options) {
 }
 
 fn metadata(cf: &mut rocksdb::Options, table: &mut BlockBasedOptions) {
-    written_behind(cf);
+    // Hashed slots spread every file over all keys, so each compaction of level 0 rewrites the
+    // whole next level. Twice the files at once halve that, and cost a look-up only more filters.
+    // The level's size must admit them, and a larger one would make a compaction so long that
+    // writers time out. RocksDB slows the log's writer down only if write-back did not wait.
+    cf.set_level_zero_file_num_compaction_trigger(level0_trigger(Family::Metadata).into());
+    cf.set_max_bytes_for_level_base(u64_of(512 * MIB));
+    cf.set_level_zero_slowdown_writes_trigger(40);
+    cf.set_level_zero_stop_writes_trigger(48);
     // Nearly every read is of one record, for which a whole block is decompressed.
     cf.set_bottommost_compression_type(DBCompressionType::Lz4);
     cf.set_memtable_whole_key_filtering(true);
@@ -269,7 +276,7 @@ fn collections(
     prefix: fn(&[u8]) -> &[u8],
     in_domain: fn(&[u8]) -> bool,
 ) {
-    written_behind(cf);
+    cf.set_level_zero_file_num_compaction_trigger(level0_trigger(Family::Subkey).into());
     cf.set_prefix_extractor(SliceTransform::create(name, prefix, Some(in_domain)));
     cf.set_memtable_whole_key_filtering(true);
     cf.set_memtable_prefix_bloom_ratio(0.1);
@@ -277,10 +284,11 @@ fn collections(
     table.set_whole_key_filtering(true);
 }
 
-/// A family whose rows come as files of some megabytes ([`crate::engine`]). Twice as many of them
-/// as RocksDB would have are merged at once, so that the next level is rewritten half as often.
-fn written_behind(cf: &mut rocksdb::Options) {
-    cf.set_level_zero_file_num_compaction_trigger(8);
+/// Files of level 0 at which RocksDB compacts a family whose rows come as files of some megabytes
+/// ([`crate::engine`]). More than its default of 4, so that the next level is rewritten less often;
+/// fewer where scans are common, which seek in every such file.
+pub(crate) fn level0_trigger(family: Family) -> u8 {
+    if family == Family::Metadata { 16 } else { 8 }
 }
 
 fn raft_log(cf: &mut rocksdb::Options, table: &mut BlockBasedOptions) {

@@ -15,14 +15,15 @@ use neokv_encoding::family::Family;
 
 use super::{Durability, Engine, Inner};
 use crate::error::{EngineError, Result};
+use crate::families::level0_trigger;
 use crate::rows::Behind;
 
 /// How long a row waits at most, if the disk takes it.
 const INTERVAL: Duration = Duration::from_secs(3);
 /// How often the thread looks whether RocksDB has caught up.
 const WHILE_IT_LAGS: Duration = Duration::from_millis(20);
-/// Files of a family that RocksDB has not merged yet: with so many it is not given more.
-const UNMERGED: u64 = 24;
+/// Files of level 0 beyond a family's compaction trigger at which write-back waits.
+const MAX_BACKLOG_FILES: u64 = 16;
 /// How often, and in which intervals, the thread looks whether clean rows may go.
 const LOOKS: u32 = 20;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
@@ -58,7 +59,8 @@ impl Engine {
 
     /// Whether RocksDB has more files to merge than it should.
     fn lags(&self) -> bool {
-        Family::DATA.into_iter().any(|family| self.level0_files(family) >= UNMERGED)
+        let limit = |family| u64::from(level0_trigger(family)) + MAX_BACKLOG_FILES;
+        Family::DATA.into_iter().any(|family| self.level0_files(family) >= limit(family))
     }
 
     /// Writes rows of the table into RocksDB: all of them or nothing.
