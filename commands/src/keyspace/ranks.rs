@@ -3,7 +3,7 @@
 //!
 //! An index makes every write to its set cost more, so a set has none until a query scans more
 //! than [`LONG_SCAN`] rows only to count them. The query reports that to the [`RankDemand`] of its
-//! view. What a query answers never depends on the index: where there is none, or the build has
+//! view. A rank or a count never depends on the index: where there is none, or the build has
 //! not got that far, the query scans.
 
 mod edit;

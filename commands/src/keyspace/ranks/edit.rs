@@ -21,7 +21,7 @@ use super::{MISCOUNTED, MISSING, child_of, find, row, whole};
 use crate::error::CommandError;
 use crate::keyspace::{Collection, ScoreSpan, Tx};
 
-/// A build step counts this many bytes of a member as one more row.
+/// A build step counts this many bytes of key and member as one more row.
 const BYTES_PER_ROW: usize = 256;
 
 /// The index of one sorted set, while a command changes it.
@@ -220,7 +220,8 @@ impl Editor {
         let (mut last, mut next) = (Vec::new(), Vec::new());
         for left in (0..=members).rev() {
             let (score, member) = rows.next_ref()?.ok_or(MISCOUNTED)?;
-            self.scanned += 1 + (member.len() / BYTES_PER_ROW) as u64;
+            // Every side row repeats the key, so a long key makes a step write more.
+            self.scanned += 1 + ((self.zset.prefix_len() + member.len()) / BYTES_PER_ROW) as u64;
             if left <= 1 {
                 last = mem::replace(&mut next, ScoreSpan::position(score, member));
             }

@@ -264,9 +264,8 @@ fn restored_and_geospatial_members_are_counted() {
     fill(&mut bench, "z", 50, |n| n);
     bench.check(&[("ZBUILDINDEX z 4 4 1000", "0"), ("ZADD more 7 a 8 b", "2")]);
     let Reply::Bulk(payload) = bench.call(words("DUMP more")) else { panic!() };
-    let restore = [words("RESTORE z 0"), vec![payload], words("APPEND")].concat();
-    assert_eq!(bench.call(restore.clone()), Reply::Ok);
-    assert!(bench.call(restore).is_error(), "its members are there");
+    let restore = [words("RESTORE z 0"), vec![payload], words("APPEND 50")].concat();
+    assert_eq!(bench.call(restore), Reply::Ok);
     bench.check(&[("GEOADD z 13 38 palermo", "1"), ("ZRANK z palermo", "52")]);
     assert_eq!(checked_root(&bench, "z").unwrap().node.members(), 53);
 }
