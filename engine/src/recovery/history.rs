@@ -20,6 +20,9 @@ pub(super) struct Place {
     pub(super) offset: u64,
 }
 
+/// What a hole of zeros is called.
+pub(super) const UNWRITTEN: &str = "unwritten space";
+
 /// A place from which on batches are missing, or seem to be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Hole {
@@ -161,6 +164,8 @@ impl History {
     /// Bytes that are no batch; in this log, only [`History::behind`] follows.
     pub(super) fn bad(&mut self, offset: u64, what: &'static str) {
         let at = self.place(offset);
+        // Zeros at the end of an earlier log are its padding, most likely, and not to blame.
+        self.torn.take_if(|hole| hole.what == UNWRITTEN && hole.at.log < at.log);
         self.torn.get_or_insert(Hole { at, what, after: self.last });
     }
 

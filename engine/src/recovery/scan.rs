@@ -6,7 +6,7 @@ use std::path::Path;
 
 use neokv_encoding::synced::Tag;
 
-use super::history::History;
+use super::history::{History, UNWRITTEN};
 use crate::error::{EngineError, Result};
 use crate::wal::{self, BATCH_HEADER, BLOCK, Fragment, HEADER, NOTE_RECORD, Part};
 
@@ -76,7 +76,7 @@ impl Scan<'_> {
                     continue;
                 }
                 Fragment::Bad(what) => what,
-                Fragment::Blank | Fragment::Stale => "unwritten space",
+                Fragment::Blank | Fragment::Stale => UNWRITTEN,
             };
             self.stop(offset, what);
             // Where a length is damaged, so is the position of the next fragment.

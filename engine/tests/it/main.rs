@@ -30,6 +30,7 @@ mod memtables;
 mod orphans;
 #[cfg(test)]
 mod padding;
+#[cfg(test)]
 mod power_loss;
 #[cfg(test)]
 mod reclaim;
