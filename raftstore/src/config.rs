@@ -136,8 +136,8 @@ pub struct Config {
     /// How long a follower may have to wait for what no client waits for: the news that entries are
     /// committed, and entries for which others make the majority. Zero: everything is sent at once.
     pub follower_pause: Duration,
-    /// The Regions of a store propose their entries together, in rounds. The longest time
-    /// for which a round gathers, however busy the stores are. Zero: each Region proposes when it can.
+    /// The Regions of a store propose their entries together, in rounds. The longest time for which
+    /// a round gathers, however busy the stores are. Zero: each Region proposes when it can.
     pub round_timeout: Duration,
     /// Interval of a leader's heartbeats.
     pub heartbeat: Duration,

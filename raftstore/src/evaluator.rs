@@ -61,11 +61,16 @@ pub struct Projection {
     pub clock: u64,
     /// The rows that they write.
     pub rows: Unapplied,
+    /// Bytes that the last evaluation holds until its replies are released.
+    pub held: usize,
+    /// Whether the replies of the last evaluation may show data. If they do not and nothing was
+    /// written, a deposed leader may send them.
+    pub shows_data: bool,
 }
 
 /// Where commands are evaluated.
 pub struct EvaluationContext {
-    /// Holds the state of the Region after all earlier entries.
+    /// Holds the state of the Region after all earlier entries, except those that overlap.
     pub engine: Engine,
     /// The Region.
     pub descriptor: Arc<Descriptor>,

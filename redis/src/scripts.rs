@@ -60,18 +60,22 @@ struct Cache {
     /// Digests in the order of eviction.
     order: VecDeque<Bytes>,
     bytes: usize,
+    /// Those bytes, and the bytes of its evicted scripts that calls still hold.
+    held: Arc<AtomicUsize>,
 }
 
 /// The text of a cached script. It is counted until the cache and all calls have dropped it.
 struct Source {
     text: Box<[u8]>,
-    total: Arc<AtomicUsize>,
+    totals: [Arc<AtomicUsize>; 2],
 }
 
 impl Source {
-    fn share(text: &[u8], total: &Arc<AtomicUsize>) -> Bytes {
-        total.fetch_add(text.len() + OVERHEAD, Ordering::Relaxed);
-        Bytes::from_owner(Source { text: text.into(), total: Arc::clone(total) })
+    fn share(text: &[u8], totals: [&Arc<AtomicUsize>; 2]) -> Bytes {
+        for total in totals {
+            total.fetch_add(text.len() + OVERHEAD, Ordering::Relaxed);
+        }
+        Bytes::from_owner(Source { text: text.into(), totals: totals.map(Arc::clone) })
     }
 }
 
@@ -83,7 +87,9 @@ impl AsRef<[u8]> for Source {
 
 impl Drop for Source {
     fn drop(&mut self) {
-        self.total.fetch_sub(self.text.len() + OVERHEAD, Ordering::Relaxed);
+        for total in &self.totals {
+            total.fetch_sub(self.text.len() + OVERHEAD, Ordering::Relaxed);
+        }
     }
 }
 
@@ -153,13 +159,20 @@ impl Scripts {
             return known.clone();
         }
         // An argument shares the connection's read buffer.
-        let (digest, body) = (Bytes::from(sha1_hex(body)), Source::share(body, &self.source_bytes));
+        let (digest, limit) = (Bytes::from(sha1_hex(body)), self.shares.script_cache);
         let mut caches = self.caches.write();
-        caches.entry(namespace).or_default().insert(digest, body.clone());
+        let own = caches.entry(namespace).or_default();
+        let body = Source::share(body, [&self.source_bytes, &own.held]);
+        own.insert(digest, body.clone());
+        // A namespace whose calls hold evicted scripts pays for them with its own cache.
+        while self.source_bytes.load(Ordering::Relaxed) > limit
+            && (1..own.held.load(Ordering::Relaxed)).contains(&own.bytes)
+        {
+            own.evict_oldest();
+        }
         // The largest cache makes room, so that one namespace cannot empty those of the others.
-        while self.source_bytes.load(Ordering::Relaxed) > self.shares.script_cache
+        while caches.values().map(|cache| cache.bytes).sum::<usize>() > limit
             && let Some(largest) = caches.values_mut().max_by_key(|cache| cache.bytes)
-            && largest.bytes > 0
         {
             largest.evict_oldest();
         }
@@ -186,7 +199,9 @@ impl Scripts {
 
     /// SCRIPT FLUSH.
     pub fn flush(&self, namespace: u32) {
-        self.caches.write().remove(&namespace);
+        if let Some(cache) = self.caches.write().get_mut(&namespace) {
+            *cache = Cache { held: Arc::clone(&cache.held), ..Cache::default() };
+        }
         self.idle.lock().retain(|(owner, _)| *owner != namespace);
     }
 
@@ -319,6 +334,16 @@ mod tests {
     }
 
     #[test]
+    fn scripts_that_one_namespace_holds_do_not_empty_the_cache_of_another() {
+        let scripts = Scripts::new(&Shares { script_cache: 100 << 10, ..Shares::default() });
+        let body = |byte| Bytes::from(vec![byte; 10 << 10]);
+        scripts.remember(0, &body(0));
+        let _held: Vec<Bytes> = (0..100).map(|byte| scripts.remember(1, &body(byte))).collect();
+        scripts.remember(0, &body(1));
+        assert_eq!([0, 1].map(|namespace| scripts.count(namespace)), [2, 0]);
+    }
+
+    #[test]
     fn a_script_counts_against_the_limit_while_a_call_holds_it() {
         let scripts = Scripts::new(&Shares { script_cache: 100 << 10, ..Shares::default() });
         let load_and_call = |byte| {
@@ -327,7 +352,8 @@ mod tests {
             scripts.get(0, sha1_hex(&body).as_bytes())
         };
         let calls: Vec<Bytes> = (0..100).filter_map(load_and_call).collect();
-        assert_eq!(calls.len(), 9);
+        // Nine fit. The tenth evicts the first, which frees nothing, and no other gets in after it.
+        assert_eq!(calls.len(), 10);
         drop(calls);
         assert!(load_and_call(0).is_some());
     }

@@ -35,6 +35,8 @@ pub struct Draft<'e> {
     logged_bytes: u64,
     /// Bytes of the replies that wait for the entry.
     answered: u64,
+    /// The most that was in use after a write.
+    peak: u64,
     /// What does not count against the client's current request.
     exempt: Usage,
     /// For reads; a write's seed follows from its position.
@@ -114,6 +116,7 @@ impl<'e> Draft<'e> {
             logged: Vec::new(),
             logged_bytes: 0,
             answered: 0,
+            peak: 0,
             exempt: Usage::default(),
             seeds: SplitMix64::new(!cx.stamp.seed),
         }
@@ -302,13 +305,16 @@ impl<'e> Draft<'e> {
     #[doc(hidden)]
     pub fn project(self) -> (Option<Bytes>, Option<Projection>) {
         // Near its limit a bulk removal deletes row by row, where apply, which has no limit, may
-        // rewrite the collection (`Tx::survivors`). That takes a third of the limit or more.
-        let is_exact = self.usage().above(Usage::default()) < self.head.bounds.command_bytes / 4;
+        // rewrite the collection (`Tx::survivors`). That leaves a third of the limit used, or more.
+        let is_exact = self.peak < self.head.bounds.command_bytes / 4;
+        let held = self.logged_bytes.saturating_add(self.answered);
+        let held = usize::try_from(held).unwrap_or(usize::MAX / 2);
         let Draft { head, logged, scratch, .. } = self;
         let payload = (!logged.is_empty()).then(|| request::encode(&head, &logged));
         let unchanged = head.evaluated_at.filter(|_| logged.is_empty());
         let clock = unchanged.unwrap_or(head.stamp.hlc + logged.len() as u64);
-        (payload, is_exact.then(|| Projection { clock, rows: scratch.overlay.into_unapplied() }))
+        let rows = is_exact.then(|| scratch.overlay.into_unapplied());
+        (payload, rows.map(|rows| Projection { clock, rows, held, shows_data: true }))
     }
 
     fn has_written_since(&self, mark: Mark) -> bool {
@@ -318,6 +324,7 @@ impl<'e> Draft<'e> {
     fn log(&mut self, command: LogCommand) {
         self.logged_bytes += command.weight() as u64;
         self.logged.push(command);
+        self.peak = self.peak.max(self.usage().above(Usage::default()));
     }
 
     /// The position that the next write gets in the entry.

@@ -14,11 +14,11 @@
 //! ```
 //!
 //! The next entries leave before the earlier ones are answered ([`IN_FLIGHT`]), so that a write
-//! takes one round trip and the follower's disk does not wait for the network. They arrive in order, because appends have a lane of their
-//! own and the other end hands them to Raft as they come ([`crate::store`]). Answers are told to
-//! Raft in the same order; the first one that is no success ends the stream, and Raft begins
-//! another. Two answers are not told as they are: see [`Answers`]. When an append leaves is up to
-//! [`super::pace`].
+//! takes one round trip and the follower's disk does not wait for the network. They arrive in
+//! order, because appends have a lane of their own and the other end hands them to Raft as they
+//! come ([`crate::store`]). Answers are told to Raft in the same order; the first one that is no
+//! success ends the stream, and Raft begins another. Two answers are not told as they are: see
+//! [`Answers`]. When an append leaves is up to [`super::pace`].
 
 use std::collections::VecDeque;
 use std::future::{Future, ready};

@@ -29,7 +29,7 @@
 //! Raft alone decides what is committed.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt};
@@ -88,6 +88,8 @@ pub(crate) struct Pace {
 
 #[derive(Default)]
 struct Follower {
+    /// Its newest stream.
+    stream: Weak<()>,
     /// The last index that it has acknowledged.
     matched: Option<u64>,
     hurried_until: Option<Instant>,
@@ -110,9 +112,12 @@ impl Pace {
     where
         S: Stream<Item = Append> + Send + Unpin + 'static,
     {
-        self.followers.lock().insert(peer, Follower::default());
+        let stream = Arc::new(());
+        let follower = Follower { stream: Arc::downgrade(&stream), ..Follower::default() };
+        self.followers.lock().insert(peer, follower);
         let paced = Paced {
             pace: self,
+            stream,
             peer,
             sent_all: None,
             period_end: Instant::now(),
@@ -169,6 +174,8 @@ impl Pace {
 /// One stream of appends.
 struct Paced {
     pace: Arc<Pace>,
+    /// Tells it from an earlier stream to the same follower, which may end after it has begun.
+    stream: Arc<()>,
     peer: u64,
     /// Where the last append ended, if the log ended there, too.
     sent_all: Option<u64>,
@@ -241,7 +248,12 @@ impl Paced {
 impl Drop for Paced {
     /// Nobody counts on a follower whose stream has ended.
     fn drop(&mut self) {
-        self.pace.followers.lock().remove(&self.peer);
+        let mut followers = self.pace.followers.lock();
+        let own = Arc::downgrade(&self.stream);
+        if followers.get(&self.peer).is_some_and(|follower| follower.stream.ptr_eq(&own)) {
+            followers.remove(&self.peer);
+        }
+        drop(followers);
         self.pace.changed.notify_waiters();
     }
 }

@@ -90,6 +90,11 @@ impl Window {
         self.in_flight.fetch_add(1, Ordering::AcqRel);
     }
 
+    /// An entry that has left holds so many bytes more.
+    pub(super) fn grow(&self, bytes: usize) {
+        self.bytes.fetch_add(bytes, Ordering::AcqRel);
+    }
+
     /// An entry is committed, or it is over without.
     pub(super) fn settled(&self) {
         self.unsettled.fetch_sub(1, Ordering::AcqRel);

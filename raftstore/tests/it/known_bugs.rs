@@ -30,7 +30,7 @@
 //! | a late vote request of a transfer overrides a lease | stale read | `a_late_vote_request_of_a_transfer_does_not_override_the_next_lease`, `a_leader_does_not_resume_its_term_after_a_restart` |
 //! | a change of voters leaves no majority that lives | no service | `voters_silent` |
 //! | a peer that was removed deposes a leader | no service | `a_removed_peer_deposes_nobody_and_a_new_one_gets_its_vote` |
-//! | one slow store or Region slows all writes | long waits | `a_follower_that_hangs_costs_one_pause_and_not_one_for_each_write`, `an_entry_that_hangs_holds_the_others_up_once` |
+//! | one slow store or Region slows all writes | long waits | `a_follower_that_hangs_costs_one_pause_and_not_one_for_each_write`, `without_a_queueing_delay_no_round_waits_for_an_entry_that_hangs` |
 
 use std::path::Path;
 

@@ -1,6 +1,7 @@
 //! What the leader evaluates before it proposes: scripts, transactions that read or are watched,
 //! blocking commands, every write to a key that a client watches or waits for, and all writes while
-//! keyspace notifications are on.
+//! keyspace notifications are on. In a cluster the next few entries are evaluated too, so that
+//! scripts overlap with them.
 //!
 //! ```text
 //! queued    EVAL …          RPUSH q a    EXEC (watched)    BLPOP r 0

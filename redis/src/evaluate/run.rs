@@ -98,14 +98,18 @@ impl<'e> Run<'e> {
         }
         let Run { draft, effects, .. } = self;
         let settle = Box::new(move |has_effect| effects.settle(has_effect));
-        let (payload, projection) = draft.project();
+        let (payload, mut projection) = draft.project();
+        // A token is valid in this term only, and its EXEC finds out whether the term has lasted.
+        if let Some(projection) = &mut projection {
+            projection.shows_data = !commands.iter().all(is_watch);
+        }
         (Evaluation { outcomes, payload, settle }, projection)
     }
 
     /// Runs what one client has submitted.
     fn request(&mut self, command: &LogCommand) -> CommandResult {
         match command {
-            LogCommand::Client { namespace, command, args } if command.name == "watch" => {
+            LogCommand::Client { namespace, args, .. } if is_watch(command) => {
                 self.watch(*namespace, args::rest(args, 1))
             }
             LogCommand::Client { namespace, command, args } => {
@@ -259,4 +263,8 @@ impl Drop for Effects {
     fn drop(&mut self) {
         self.claimed.drain(..).for_each(|(waiter, _)| waiter.end(End::Unknown));
     }
+}
+
+fn is_watch(command: &LogCommand) -> bool {
+    matches!(command, LogCommand::Client { command, .. } if command.name == "watch")
 }

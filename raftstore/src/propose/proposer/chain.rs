@@ -17,11 +17,13 @@ use tokio::sync::oneshot;
 
 use crate::evaluator::Projection;
 
+/// The term, the version of the epoch and the era of the clock. A chain ends with each of them.
+pub(super) type Tenure = (u64, u64, u64);
+
 /// See the module. Its links own it, so its rows are freed with the last one.
 #[derive(Default)]
 pub(super) struct Chain {
-    /// The term and the version of the epoch in which it was begun.
-    tenure: (u64, u64),
+    tenure: Tenure,
     /// `None` during an evaluation, and when no link can be added.
     end: Mutex<Option<End>>,
     /// How many writes of the projection are applied.
@@ -50,13 +52,13 @@ pub(super) struct Link {
 
 impl Chain {
     /// A chain without links.
-    pub(super) fn new(tenure: (u64, u64)) -> Arc<Chain> {
+    pub(super) fn new(tenure: Tenure) -> Arc<Chain> {
         Arc::new(Chain { tenure, ..Chain::default() })
     }
 
     /// Takes the end out, if a link of this tenure may follow. The caller must take its snapshot
     /// afterwards, so that it has the rows that are dropped here.
-    pub(super) fn take_end(&self, tenure: (u64, u64)) -> Option<End> {
+    pub(super) fn take_end(&self, tenure: Tenure) -> Option<End> {
         let is_usable = self.tenure == tenure && !self.is_broken.load(Ordering::Acquire);
         let mut end = self.end.lock().take().filter(|_| is_usable)?;
         end.projection.rows.forget(self.applied.load(Ordering::Acquire));
@@ -111,12 +113,13 @@ mod tests {
 
     use super::*;
 
-    const TENURE: (u64, u64) = (3, 7);
+    const TENURE: Tenure = (3, 7, 0);
 
     fn links<const N: usize>(chain: &Arc<Chain>) -> [Link; N] {
         std::array::from_fn(|_| {
             let before = chain.take_end(TENURE).map(|end| end.last);
-            Arc::clone(chain).add(before, Some(Projection { clock: 0, rows: Unapplied::default() }))
+            let rows = Unapplied::default();
+            chain.add(before, Some(Projection { clock: 0, rows, held: 0, shows_data: true }))
         })
     }
 
@@ -144,8 +147,8 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_ends_with_its_term_and_its_epoch() {
-        for other in [(4, 7), (3, 8)] {
+    fn a_chain_ends_with_its_term_its_epoch_and_its_era() {
+        for other in [(4, 7, 0), (3, 8, 0), (3, 7, 1)] {
             let chain = Chain::new(TENURE);
             let [_link] = links(&chain);
             assert!(chain.take_end(other).is_none());

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
+use neokv_encoding::hlc;
 use neokv_encoding::region::Epoch;
 use neokv_engine::{Engine, Unapplied};
 use tokio::sync::oneshot;
@@ -75,6 +76,10 @@ struct Pending<M: StateMachine> {
     term: u64,
     /// The time of its stamp.
     now_ms: u64,
+    /// See [`Projection::held`].
+    held: usize,
+    /// See [`Projection::shows_data`].
+    shows_data: bool,
     link: Link,
 }
 
@@ -114,7 +119,10 @@ impl<M: StateMachine> Proposer<M> {
         };
         // The time that a script takes does not count against the write timeout.
         waiters.iter_mut().for_each(|waiter| waiter.deadline += began.elapsed());
-        let draft = Draft { commands: Vec::new(), bytes, waiters };
+        // A short script may have a long reply, and many of them may wait for a quorum.
+        let held = evaluated.as_ref().map_or(0, |pending| pending.held);
+        self.window.grow(held);
+        let draft = Draft { commands: Vec::new(), bytes: bytes + held, waiters };
         let (entry, mut pending) = match (self.begin(epoch.version, draft, round), evaluated) {
             (Some(entry), Ok(pending)) => (entry, pending),
             (Some(entry), Err(error)) => return entry.fail(&error),
@@ -149,16 +157,18 @@ impl<M: StateMachine> Proposer<M> {
         commands: usize,
     ) -> Result<Prepared, ProposeError> {
         let published = &self.parts.published;
+        let tenure = |term| (term, epoch.version, hlc::era(published.clock()));
         let continued = std::mem::take(&mut state.chain).upgrade().and_then(|chain| {
             let term = published.serving_term()?;
-            Some((chain.take_end((term, epoch.version))?, chain, term))
+            Some((chain.take_end(tenure(term))?, chain, term))
         });
-        let (term, chain, before, Projection { clock, rows }) = match continued {
-            Some((End { projection, last }, chain, term)) => (term, chain, Some(last), projection),
+        let (term, chain, before, clock, rows) = match continued {
+            Some((End { projection: Projection { clock, rows, .. }, last }, chain, term)) => {
+                (term, chain, Some(last), clock, rows)
+            }
             None => {
                 let term = self.drain(&state.parts.log).await?;
-                let applied = Projection { clock: published.clock(), rows: Unapplied::default() };
-                (term, Chain::new((term, epoch.version)), None, applied)
+                (term, Chain::new(tenure(term)), None, published.clock(), Unapplied::default())
             }
         };
         state.chain = Arc::downgrade(&chain);
@@ -226,7 +236,10 @@ impl<M: StateMachine> Proposer<M> {
         state.projects = projection.is_some();
         // No later entry may leave the clock at a value that a link of this chain expects.
         projection.iter().for_each(|projection| stamps.skip_to(projection.clock));
-        Ok(Pending { commands, evaluation, term, now_ms, link: chain.add(before, projection) })
+        let held = projection.as_ref().map_or(0, |projection| projection.held);
+        let shows_data = projection.as_ref().is_none_or(|projection| projection.shows_data);
+        let link = chain.add(before, projection);
+        Ok(Pending { commands, evaluation, term, now_ms, held, shows_data, link })
     }
 
     /// Ends an evaluation that wrote nothing. It counts if this replica still led then, and if what
@@ -239,7 +252,8 @@ impl<M: StateMachine> Proposer<M> {
         epoch: Epoch,
     ) {
         let published = &self.parts.published;
-        let is_confirmed = published.may_read_alone() || reads.join().await.is_ok();
+        let is_confirmed =
+            !pending.shows_data || published.may_read_alone() || reads.join().await.is_ok();
         if !is_confirmed {
             // The earlier links may wait for a quorum much longer.
             return drop(self.release(entry, pending, false));
@@ -247,7 +261,7 @@ impl<M: StateMachine> Proposer<M> {
         let is_valid = pending.link.turn().await
             && published.serving_term() == Some(pending.term)
             && self.accepts(epoch.version);
-        self.advance_settled(&pending, is_valid);
+        self.advance_settled(&pending, is_valid && pending.shows_data);
         self.release(entry, pending, is_valid).release(is_valid);
     }
 

@@ -142,10 +142,11 @@ async fn a_write_back_is_followed_by_a_purge_without_waiting_for_a_round() {
     let dir = tempfile::tempdir().unwrap();
     let store = unwatched(dir.path(), |config| config.log_bytes = 0, Dispatch::of).await;
     let (engine, region) = (store.0.engine.clone(), store.region(1).unwrap());
+    write(&region).await;
     // This task never sleeps, so the clock stands still and no round comes.
     tokio::time::pause();
     tokio::spawn(janitor::run(Arc::downgrade(&store.0)));
-    write(&region).await;
+    tokio::task::yield_now().await;
     let (last, began) = (region.status().last_index, std::time::Instant::now());
     // Enough for a write-back.
     let mut batch = engine.batch();

@@ -201,11 +201,11 @@ async fn a_queued_write_is_dropped_when_its_client_has_gone() {
     let (region, key) = (context.store.region(1).unwrap(), KEYS[0]);
     let (mut connection, _theirs) = connect(&context).await;
     stores.cut();
-    // Writes of other clients, until the log takes no further small entry.
-    let mut others = Vec::new();
+    // Writes of other clients, until the entries in flight fill the window.
+    let (mut others, value) = (Vec::new(), "v".repeat(2 << 20));
     while region.status().in_flight < 2 && region.is_serving() {
         let (mut other, theirs) = connect(&context).await;
-        arrive(&mut other, &[&format!("SET {NEIGHBOUR} v")]);
+        arrive(&mut other, &[&format!("SET {NEIGHBOUR} {value}")]);
         assert!(poll!(pin!(other.run_batch())).is_pending());
         others.push((other, theirs));
         tokio::time::sleep(Duration::from_millis(20)).await;

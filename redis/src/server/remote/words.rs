@@ -113,6 +113,12 @@ pub(super) fn to_attempt<I>(reply: Reply, statement: &mut Statement) -> Option<A
 fn statement(namespace: u32, args: Vec<Bytes>) -> Option<Statement> {
     let command = table::find_logged(&args)?;
     command.check_arity(&args).ok()?;
+    // A forwarded EVALSHA brings its own copy of the source, so it weighs what an EVAL does.
+    let command = match command.name {
+        "evalsha" => table::lookup(b"eval")?,
+        "evalsha_ro" => table::lookup(b"eval_ro")?,
+        _ => command,
+    };
     Some(Statement { namespace, command, args })
 }
 
@@ -128,6 +134,15 @@ fn number<T: std::str::FromStr>(word: Option<Bytes>) -> Option<T> {
 mod tests {
     use super::*;
     use crate::testing::words;
+
+    #[test]
+    fn the_source_of_a_forwarded_evalsha_counts() {
+        let source = "x".repeat(5000);
+        for line in ["evalsha S 0", "evalsha_ro S 0", "exec 0 0 3 evalsha S 0"] {
+            let write = to_write(0, words(&line.replace('S', &source))).unwrap();
+            assert!(write.weight() > source.len(), "{line}");
+        }
+    }
 
     /// Stores of two releases must agree on them.
     #[test]

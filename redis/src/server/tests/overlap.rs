@@ -95,6 +95,24 @@ async fn messages_leave_in_the_order_of_the_evaluations_and_not_before_the_commi
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replies_that_wait_for_a_quorum_count_against_the_window() {
+    const LONG: &str = r#"EVAL "redis.call('incr', KEYS[1]) return string.rep('x', 2^21)" 1 b"#;
+    let stage = Stage::held().await;
+    let mut clients = vec![stage.send(LONG, true).await, stage.send(LONG, true).await];
+    for _ in 0..4 {
+        clients.push(Client::connect(stage.port).await);
+        clients.last_mut().unwrap().send(LONG).await;
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    assert_eq!(stage.status().in_flight, 2);
+    stage.gate.open();
+    for client in &mut clients {
+        assert_eq!(client.receive().await.len(), 1 << 21);
+    }
+    stage.stores.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn entries_behind_one_without_effect_are_evaluated_again() {
     let stage = Stage::held().await;
     let mut clients = vec![stage.send(INCR, true).await];
@@ -114,5 +132,17 @@ async fn entries_behind_one_without_effect_are_evaluated_again() {
     replies.sort();
     assert_eq!(replies, ["1", "2", "3", "4"]);
     clients[0].check(&[("GET b", "4")]).await;
+    stage.stores.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_needs_no_quorum_but_its_transaction_does() {
+    let stage = Stage::held().await;
+    stage.stores.cut();
+    let mut client = Client::connect(stage.port).await;
+    client.check(&[("WATCH b", "OK"), ("MULTI", "OK"), ("GET b", "QUEUED")]).await;
+    client.send("EXEC").await;
+    assert_ne!(client.receive().await, "[0]");
+    stage.stores.heal();
     stage.stores.stop().await;
 }

@@ -99,7 +99,8 @@ impl Client {
     /// `WATCH` and `GET` in one pipeline, then `MULTI`, `SET` and `EXEC` in another. Returns
     /// whether it wrote.
     pub async fn try_update(&mut self, key: &str, value: &str) -> io::Result<bool> {
-        string(self.call(key, &[&["WATCH", key], &["GET", key]]).await?)?;
+        // A redirection leaves a watch on the connection that it came from.
+        string(self.call(key, &[&["UNWATCH"], &["WATCH", key], &["GET", key]]).await?)?;
         match self.call(key, &[&["MULTI"], &["SET", key, value], &["EXEC"]]).await? {
             Value::Array(replies) if matches!(replies[..], [Value::Simple(_)]) => Ok(true),
             Value::NilArray => Ok(false),
