@@ -8,7 +8,7 @@ ARGS ?=
 PREFIX ?= /usr/local
 BIN_DIR := $(CARGO_TARGET_DIR)/release
 PROGRAMS := neokv neostore neometa neoctl neotui
-UNPUBLISHED := neokv-tests neokv-release neokv-book
+UNPUBLISHED := neokv-tests neokv-simulation neokv-release neokv-book
 
 # Always the whole workspace: another selection of packages changes the features of dependencies,
 # and compiles them again.
@@ -33,7 +33,7 @@ SKIP := $$(scripts/skipped-tests)
 
 .PHONY: help setup rocksdb build run cluster install dist test test-one test-long test-package lint fix \
 	record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
-	book screenshot ci
+	simulate book screenshot ci
 
 help: ## Show this list
 	@awk -F ':[a-z -]*## ' '/^[a-z-]+:[a-z -]*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -97,7 +97,7 @@ test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 test-long: setup build previous-release ## Run the suite at full length in the release profile, then the long fault runs
 	@scripts/setup long
 	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast -- $(SKIP)
-	$(MAKE) book test-package oracle crash histories chaos fuzz ARGS=
+	$(MAKE) book test-package oracle crash histories simulate chaos fuzz ARGS=
 
 test-package: ## Check that every crate builds from its .crate file alone
 	@scripts/setup build
@@ -151,6 +151,10 @@ crash: setup build ## Kill a server 500 times and check every acknowledged write
 
 chaos: setup build ## Check linearizability and liveness of a cluster under faults: make chaos ARGS='--minutes 10 --seed 7'
 	$(BUILD) --bin $@ --bin relay
+	@"$(BIN_DIR)/$@" $(ARGS)
+
+simulate: rocksdb ## Simulate whole clusters under faults: make simulate ARGS=0..1000, or ARGS='--seed 7 --trace'
+	$(BUILD) --bin $@
 	@"$(BIN_DIR)/$@" $(ARGS)
 
 histories: setup rocksdb ## Simulate Raft groups with crashes and lost messages: make histories ARGS=5000..9000

@@ -62,6 +62,7 @@ use rocksdb::{
 
 use crate::options::{DamagedLog, Options};
 use crate::range::KeyRange;
+use crate::simulation;
 
 /// The directory, inside that of the store, of files on their way into RocksDB.
 pub(crate) const BEHIND_DIR: &str = "behind";
@@ -148,7 +149,8 @@ fn background_work(db: &mut rocksdb::Options, options: &Options) {
     // would wait behind.
     db.set_bytes_per_sync(u64_of(MIB));
     db.set_compaction_readahead_size(2 * MIB);
-    if let Some(rate) = options.background_bytes_per_second {
+    // The limiter would mix the simulated clock with the real one of RocksDB's threads.
+    if let Some(rate) = options.background_bytes_per_second.filter(|_| !simulation::is_active()) {
         // Refilled ten times a second; a compaction gets every tenth turn even when flushes could
         // use them all.
         db.set_ratelimiter(i64::try_from(rate.get()).unwrap_or(i64::MAX), 100_000, 10);

@@ -35,6 +35,7 @@
 //! | module | what it is |
 //! | --- | --- |
 //! | `error`, `options`, `range`, `per_family` | what every other module speaks of |
+//! | `simulation` | whether this process is a simulation |
 //! | [`histogram`] | latency distributions |
 //! | [`families`], `db` | RocksDB, opened and tuned |
 //! | `permissions` | who may read a store's files |
@@ -119,6 +120,8 @@ pub mod readers;
 pub mod reclaim;
 pub mod recovery;
 pub mod rows;
+#[doc(hidden)]
+pub mod simulation;
 mod size;
 mod snapshot;
 mod source;

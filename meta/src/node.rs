@@ -292,7 +292,7 @@ async fn follow_level(store: Store<MetaMachine>, mut stop: watch::Receiver<bool>
         let target = levels::target(&records);
         if identity::format_level(&engine) < target {
             let raising = move || identity::raise_format_level(&engine, target);
-            if let Ok(Err(error)) = tokio::task::spawn_blocking(raising).await {
+            if let Ok(Err(error)) = neokv_raftstore::spawn_blocking(raising).await {
                 tracing::error!(%error, target, "failed to raise the directory's format level");
                 tokio::time::sleep(LEVEL_INTERVAL * 10).await;
             }

@@ -2,7 +2,9 @@
 
 use std::io;
 
+use neokv_engine::simulation;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::JoinHandle;
 
 /// Runs `work` on a thread that may block, and waits for it. On a runtime of one thread, which only
 /// tests that step through a history use, it runs at once: there nothing else runs meanwhile, and
@@ -18,6 +20,17 @@ pub(crate) async fn blocking<T: Send + 'static>(
         return Ok(work());
     }
     tokio::task::spawn_blocking(work).await.map_err(io::Error::from)
+}
+
+/// Tokio's function of this name. A simulation has one thread, and runs `work` as a task.
+#[doc(hidden)]
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    if simulation::is_active() {
+        return tokio::spawn(async move { work() });
+    }
+    tokio::task::spawn_blocking(work)
 }
 
 /// Runs `work` on a thread that may block, and does not wait for it. Outside of a runtime, and on

@@ -29,8 +29,8 @@
 //! whose clock is a year ahead must not drag the others with it. The Regions that it has stamped do
 //! not go back all the same: each has a clock of its own for that ([`crate::region_clock`]).
 
-use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
@@ -59,6 +59,11 @@ impl TimeSource for SystemTimeSource {
     }
 
     fn monotonic(&self) -> Duration {
+        if neokv_engine::simulation::is_active() {
+            // The call below bypasses the C library, where a simulation keeps its clock.
+            static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+            return ORIGIN.elapsed();
+        }
         let time = clock_gettime(ClockId::Boottime);
         let nanos = u32::try_from(time.tv_nsec).unwrap_or(0);
         Duration::new(u64::try_from(time.tv_sec).unwrap_or(0), nanos)

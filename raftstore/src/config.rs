@@ -189,6 +189,11 @@ pub struct Config {
 }
 
 impl Config {
+    /// Whether the store runs on the caller's thread alone.
+    pub(crate) fn is_single_threaded(&self) -> bool {
+        self.execution == Execution::Stepped || neokv_engine::simulation::is_active()
+    }
+
     /// Defaults for a store with this id, whose snapshots pass through `snapshot_dir`.
     pub fn new(store_id: u64, snapshot_dir: impl Into<PathBuf>) -> Config {
         Config {

@@ -134,6 +134,8 @@ mod store;
 pub mod transport;
 pub(crate) mod types;
 
+#[doc(hidden)]
+pub use blocking::spawn_blocking;
 pub use clock::Clock;
 pub use config::{Config, Execution, FatalError, FatalHook, SyncMode};
 pub use deprecated::*;

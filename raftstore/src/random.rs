@@ -22,7 +22,7 @@ impl SplitMix64 {
     /// A generator with an unpredictable seed, from the keys that the system gives every hash map.
     pub fn from_entropy() -> SplitMix64 {
         use std::hash::{BuildHasher, RandomState};
-        SplitMix64 { state: RandomState::new().hash_one(std::process::id()) }
+        SplitMix64 { state: RandomState::new().hash_one(()) }
     }
 
     /// The next number, uniform over all 64-bit values.

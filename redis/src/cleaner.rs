@@ -150,7 +150,7 @@ async fn round(
     removed: &(impl Fn(u64) + Sync),
 ) -> bool {
     let (reader, from) = (Arc::clone(store), *next);
-    let found = tokio::task::spawn_blocking(move || {
+    let found = neokv_raftstore::spawn_blocking(move || {
         // Where another replica leads, that one cleans. The leader's clock only decides what is
         // proposed, never what is applied.
         let now_ms_of = |slot| {

@@ -373,7 +373,7 @@ async fn start_alone(store: &Store<RedisMachine>, config: &Config) -> Result<(),
 /// Writes what is in memory to files, so that the next start has less to replay. Failing loses
 /// nothing.
 async fn flush(engine: Engine) {
-    match tokio::task::spawn_blocking(move || engine.flush()).await {
+    match neokv_raftstore::spawn_blocking(move || engine.flush()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => {
             tracing::warn!(%error, "the final flush failed; the next start recovers from the log")
@@ -396,7 +396,8 @@ async fn sample(context: Arc<Context>) {
 /// that serves connections.
 async fn publish(context: Arc<Context>) {
     if let Err(error) =
-        tokio::task::spawn_blocking(move || metrics::publish(&report::facts(&context, None))).await
+        neokv_raftstore::spawn_blocking(move || metrics::publish(&report::facts(&context, None)))
+            .await
     {
         tracing::warn!(%error, "failed to sample metrics");
     }

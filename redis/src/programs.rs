@@ -47,7 +47,8 @@ async fn serve_standalone(settings: Settings) -> Result<(), NodeError> {
 
 /// Serves until a signal asks for a clean stop, or the directory is found stale. A Region that has
 /// failed is no reason to end: the others have replicas of it.
-async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeError> {
+#[doc(hidden)]
+pub async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeError> {
     // A store that has lost synced writes is stale by definition, so that needs both options.
     if !settings.config.trust_directory {
         settings.config.damaged_log = DamagedLog::Refuse;

@@ -349,5 +349,5 @@ impl MetaService {
 /// An id that no other cluster has: the random keys of a hash map are the standard library's only
 /// source of randomness. Never 0, which stands for no cluster.
 fn random_id() -> u64 {
-    RandomState::new().hash_one(std::process::id()).max(1)
+    RandomState::new().hash_one(()).max(1)
 }

@@ -67,7 +67,9 @@ impl Recorder {
 
     /// Something rare has happened. The kind tells what the numbers mean.
     pub(crate) fn record(&self, kind: EventKind, position: u64, peer: Option<u64>) {
-        self.of_store.push(self.region, kind, position, peer.unwrap_or(0), "");
+        let (region, peer) = (self.region, peer.unwrap_or(0));
+        tracing::debug!(region, kind = kind.as_str_name(), position, peer, "replica event");
+        self.of_store.push(region, kind, position, peer, "");
     }
 
     /// The leader of this term hands over to a peer.

@@ -28,7 +28,9 @@
 //! voters: they count this replica's copy of an entry as one of the majority's, and it must still
 //! be there after a power loss. The relaxed modes are for lone voters.
 
+mod disk;
 mod in_progress;
+mod simulated;
 mod stand_in;
 
 use std::collections::VecDeque;
@@ -40,13 +42,15 @@ use std::time::{Duration, Instant};
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, RaftStateKind};
-use neokv_engine::{Durability, Engine, EngineError, LogBatch};
+use neokv_engine::{Engine, EngineError, LogBatch};
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use self::disk::Disk;
 use self::in_progress::InProgress;
+use self::simulated::SimulatedDisk;
 use self::stand_in::StandIn;
 use super::group::{AppendTicket, GroupLog};
 use crate::config::{FatalError, FatalHook, SyncMode};
@@ -114,6 +118,8 @@ enum RunMode {
     },
     /// By the caller, one at a time: for tests that step through a history.
     Inline(Mutex<Batcher>),
+    /// By a task.
+    Simulated(Arc<SimulatedDisk>),
 }
 
 /// What the writer is made from.
@@ -173,6 +179,7 @@ impl LogWriter {
     pub(crate) fn submit(&self, op: Op) -> io::Result<()> {
         match (&self.0.mode, Handle::try_current()) {
             (RunMode::Inline(batcher), _) => batcher.lock().write_all(&mut vec![op]),
+            (RunMode::Simulated(disk), _) => disk.submit(op),
             (RunMode::Thread { queue, .. }, Ok(runtime)) if op.may_wait() => {
                 if queue.leave(op).map_err(|_| stopped())? {
                     let stand_in = StandIn::new(self.clone());
@@ -222,38 +229,13 @@ impl LogWriter {
                 }
             }
             RunMode::Inline(batcher) => batcher.lock().end(),
+            RunMode::Simulated(disk) => disk.end(),
         }
     }
 }
 
 fn stopped() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the log writer has stopped")
-}
-
-/// Where batches are written: the engine, or in tests a disk that fails when it is told to.
-trait Disk: Send {
-    /// Writes a batch, without syncing it.
-    fn write(&self, batch: LogBatch) -> Result<(), EngineError>;
-
-    /// Whether the disk takes writes, by what is known; tries to go on after it was full.
-    fn resume(&self) -> Result<(), EngineError>;
-
-    /// Makes durable what was written.
-    fn sync(&self) -> Result<(), EngineError>;
-}
-
-impl Disk for Engine {
-    fn write(&self, batch: LogBatch) -> Result<(), EngineError> {
-        self.write_log(batch, Durability::Buffered)
-    }
-
-    fn resume(&self) -> Result<(), EngineError> {
-        Engine::resume(self)
-    }
-
-    fn sync(&self) -> Result<(), EngineError> {
-        Engine::sync(self)
-    }
 }
 
 /// What the thread does.
@@ -506,6 +488,8 @@ mod tests {
     use neokv_engine::Options;
     use openraft::EntryPayload;
     use openraft::type_config::TypeConfigExt;
+
+    use neokv_engine::Durability;
 
     use super::*;
     use crate::log::group::TailLimits;
@@ -910,7 +894,7 @@ mod tests {
         let Fixture { engine, writer, logs, _dir } = Fixture::new(SyncMode::Never);
         let thread = match &writer.0.mode {
             RunMode::Thread { thread, .. } => thread.lock().take().unwrap(),
-            RunMode::Inline(_) => unreachable!("it has a thread"),
+            RunMode::Inline(_) | RunMode::Simulated(_) => unreachable!("it has a thread"),
         };
         let vote = vote_in(neokv_encoding::raft::Vote { term: 3, node: Some(1), committed: false });
         let (done, _wait) = oneshot::channel();

@@ -298,7 +298,14 @@ pub(super) fn apply(cx: &mut OperationContext<'_, '_>, membership: &Membership) 
     let old = &**cx.descriptor;
     // The next one fits: larger ones are refused where they come in.
     let epoch = Epoch { conf_ver: old.epoch.conf_ver + 1, ..old.epoch };
-    let peers = membership.nodes.iter().map(peer).collect();
+    let peers: Vec<Peer> = membership.nodes.iter().map(peer).collect();
+    tracing::debug!(
+        region = old.id,
+        conf_ver = epoch.conf_ver,
+        voters = ?membership.configs.iter().map(Vec::from_iter).collect::<Vec<_>>(),
+        peers = ?peers.iter().map(|peer| [peer.id, peer.store]).collect::<Vec<_>>(),
+        "applied a configuration"
+    );
     *cx.descriptor = Arc::new(Descriptor { epoch, peers, ..old.clone() });
 }
 

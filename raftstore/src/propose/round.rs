@@ -144,7 +144,9 @@ async fn run(mut joining: mpsc::UnboundedReceiver<oneshot::Sender<Round>>, delay
 /// Tokio's timer rounds up to milliseconds, which is as long as a round trip between zones.
 async fn sleep_until(due: Instant) {
     let left = move || due.saturating_duration_since(Instant::now());
-    if left() >= SHORTEST_WAIT {
+    if neokv_engine::simulation::is_active() {
+        tokio::time::sleep(left()).await;
+    } else if left() >= SHORTEST_WAIT {
         // It fails only when the runtime ends.
         let _ = tokio::task::spawn_blocking(move || std::thread::sleep(left())).await;
     }

@@ -23,7 +23,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use super::dir::Dir;
 use super::source::{SnapshotData, Source};
 use crate::blocking::{DroppedInBackground, blocking};
-use crate::config::{Config, Execution};
+use crate::config::Config;
 use crate::error::StoreError;
 use crate::metrics;
 use crate::transport::link::Link;
@@ -128,10 +128,7 @@ async fn send_files(
 /// How many finished files may wait to be sent. Where everything runs on one thread the export
 /// cannot wait, so there all of them may.
 fn files_ahead(config: &Config) -> usize {
-    match config.execution {
-        Execution::Threads => 1,
-        Execution::Stepped => 1 << 16,
-    }
+    if config.is_single_threaded() { 1 << 16 } else { 1 }
 }
 
 /// Gives a file to the sender; waits while there are enough before it.

@@ -25,6 +25,10 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
         drop(inner);
         let measured = blocking(move || {
             fence.as_deref().into_iter().for_each(save_marks);
+            if neokv_engine::simulation::is_active() {
+                // In place of the write-back thread.
+                engine.drain()?;
+            }
             engine.free_space()
         });
         if let (Ok(Ok(free)), Some(inner)) = (measured.await, store.upgrade()) {

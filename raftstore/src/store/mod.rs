@@ -208,7 +208,7 @@ impl<M: StateMachine> Store<M> {
         let (pool, writer) = (self.0.pool.clone(), self.0.writer.clone());
         let (fence, prefetcher) = (self.0.config.fence.clone(), Arc::clone(&self.0.prefetcher));
         let runtime = self.0.runtime.lock().take();
-        let threads = tokio::task::spawn_blocking(move || {
+        let threads = crate::blocking::spawn_blocking(move || {
             prefetcher.stop();
             pool.stop();
             writer.stop();
@@ -316,7 +316,7 @@ impl<M: StateMachine> Drop for Inner<M> {
 
 /// The threads that apply entries, and those that load their rows.
 fn apply_threads(engine: &Engine, config: &Config) -> Result<(ApplyPool, Prefetcher), StoreError> {
-    if config.execution == Execution::Stepped {
+    if config.is_single_threaded() {
         return Ok((ApplyPool::inline(engine, config.apply_bytes), Prefetcher::new(engine, 0)));
     }
     let pool = ApplyPool::start(config.apply_threads, engine, config.apply_bytes)?;
@@ -326,7 +326,7 @@ fn apply_threads(engine: &Engine, config: &Config) -> Result<(ApplyPool, Prefetc
 
 /// The runtime of the groups: one of their own, or the caller's.
 fn runtime(config: &Config) -> Result<(Option<Runtime>, Handle), StoreError> {
-    if config.execution == Execution::Stepped {
+    if config.is_single_threaded() {
         return Ok((None, Handle::current()));
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -355,6 +355,7 @@ fn writer(
         space: Arc::clone(space),
     };
     match config.execution {
+        Execution::Threads if config.is_single_threaded() => Ok(LogWriter::simulated(parts)),
         Execution::Threads => LogWriter::start(parts),
         Execution::Stepped => Ok(LogWriter::inline(parts)),
     }

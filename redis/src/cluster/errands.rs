@@ -99,7 +99,7 @@ impl Errands {
             .split_first()
             .ok_or_else(|| refused("the split request has no ID for the new Region".into()))?;
         let (meter, measured) = (self.meter.clone(), seen.clone());
-        let slot = tokio::task::spawn_blocking(move || match (meter, cut) {
+        let slot = neokv_raftstore::spawn_blocking(move || match (meter, cut) {
             (Some(meter), _) => meter.cut(&measured, cut),
             (None, Cut::At(slot)) => slot,
             (None, _) => measured.slots.start.midpoint(measured.slots.end),

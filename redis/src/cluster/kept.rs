@@ -54,7 +54,7 @@ impl KeptFile {
         };
         if !has_writer {
             let this = self.clone();
-            let writer = tokio::task::spawn_blocking(move || this.write_pending());
+            let writer = neokv_raftstore::spawn_blocking(move || this.write_pending());
             let _goes_on = tokio::time::timeout(WAIT, writer).await;
         }
     }

@@ -83,7 +83,7 @@ impl LoadMeter {
         });
         self.loads = loads.collect();
         let (busy, idle) = now.cpu.percent_since(&last.cpu, passed);
-        self.cpu = Some(api::Cpu { busy, idle });
+        self.cpu = (!neokv_engine::simulation::is_active()).then_some(api::Cpu { busy, idle });
     }
 
     /// The load of a Region, if it is known for its present slots.

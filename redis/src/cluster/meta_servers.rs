@@ -91,7 +91,7 @@ impl MetaServers {
         let (engine, level) = (self.engine.clone(), *target_level);
         if identity::format_level(&engine) < level {
             let raising = move || identity::raise_format_level(&engine, level);
-            match tokio::task::spawn_blocking(raising).await {
+            match neokv_raftstore::spawn_blocking(raising).await {
                 Ok(Err(error)) => {
                     tracing::error!(%error, level, "failed to raise the format level")
                 }

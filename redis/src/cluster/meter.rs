@@ -16,7 +16,7 @@ use neokv_encoding::key::slot_bounds;
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::slot_stats::SlotStats;
-use neokv_engine::{Compression, Direction, Engine, EngineError, KeyRange, Read};
+use neokv_engine::{Compression, Direction, Engine, EngineError, KeyRange, Read, simulation};
 use neokv_meta::api;
 use neokv_meta::operator::Cut;
 use neokv_raftstore::{StateMachine, Status};
@@ -31,6 +31,9 @@ const INTERVALS: (Duration, Duration) = (Duration::from_secs(2), Duration::from_
 
 /// How often the compression is looked up.
 const COMPRESSION_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What a key counts in a simulation. The sizes of files depend on RocksDB's threads.
+const SIMULATED_KEY_BYTES: u64 = 64 << 10;
 
 /// The measurements of one store. All methods may block on disk.
 pub(super) struct Meter {
@@ -106,8 +109,12 @@ impl Meter {
             (state.compression, state.compression_at) = (engine.compression(), Some(now));
         }
         let ranges = self.context.store.machine().ranges(&status.descriptor);
-        let (file_bytes, keys) = (engine.file_bytes(&ranges)?, count_keys(engine, slots)?);
-        let size = engine.data_size(&ranges, &state.compression)?;
+        let keys = count_keys(engine, slots)?;
+        let (file_bytes, size) = if simulation::is_active() {
+            (0, keys.saturating_mul(SIMULATED_KEY_BYTES))
+        } else {
+            (engine.file_bytes(&ranges)?, engine.data_size(&ranges, &state.compression)?)
+        };
         Ok(Data { slots, at: now, applied, file_bytes, size, keys })
     }
 
@@ -122,6 +129,7 @@ impl Meter {
         let found = match cut {
             Cut::At(slot) => Some(slot),
             Cut::ByLoad => middle(region.slots, |slots| state.load.heat(slots)),
+            Cut::BySize if simulation::is_active() => None,
             Cut::BySize => middle(region.slots, size),
         };
         // Young rows are in no file yet.

@@ -72,7 +72,7 @@ impl NamespaceTable {
     /// Whether the file says that this backup is being restored.
     async fn has_kept(&self, backup: &str) -> bool {
         let file = self.file.clone();
-        let reading = tokio::task::spawn_blocking(move || file.load::<api::Namespaces>());
+        let reading = neokv_raftstore::spawn_blocking(move || file.load::<api::Namespaces>());
         let kept = tokio::time::timeout(READ_BACK, reading).await;
         matches!(kept, Ok(Ok(Some(kept))) if kept.restoring == backup)
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::level;
-use neokv_engine::identity;
+use neokv_engine::{identity, simulation};
 use neokv_meta::api;
 use neokv_raftstore::{Region, Status, Store};
 
@@ -18,10 +18,11 @@ pub(super) async fn report(
     meter: Arc<Meter>,
     routes: Arc<Routes>,
 ) -> api::HeartbeatRequest {
-    let reading = tokio::task::spawn_blocking(move || {
+    let reading = neokv_raftstore::spawn_blocking(move || {
         // Without the reserved blocks, so that `used / capacity` is the percentage that `df` shows.
         let space = store.engine().used_space().ok().zip(store.engine().free_space().ok());
-        let (used, free) = space.unwrap_or_default();
+        let (used, free) =
+            if simulation::is_active() { (0, 1 << 40) } else { space.unwrap_or_default() };
         let mut led = store.regions();
         led.retain(|region| region.is_serving());
         let statuses: Vec<Status> = led.iter().map(|region| region.status()).collect();

@@ -44,7 +44,7 @@ impl Directory {
     /// The directory is in use, of another format, damaged, or cannot be written.
     pub async fn open(config: &Config) -> Result<Directory, NodeError> {
         let config = config.clone();
-        let opening = tokio::task::spawn_blocking(move || {
+        let opening = neokv_raftstore::spawn_blocking(move || {
             let at = |source| NodeError::Directory { dir: config.dir.clone(), source };
             let engine = Engine::open(&config.dir, &engine_options(&config)).map_err(at)?;
             let known = neokv_engine::identity::read(&engine).map_err(at)?;
@@ -77,7 +77,8 @@ impl Directory {
     pub(crate) async fn start_run(&self) -> Result<(Arc<Fence>, Arc<Monitor>), NodeError> {
         let (engine, level) = (self.engine.clone(), self.level.clone());
         let is_trusted = self.config.trust_directory;
-        let opened = tokio::task::spawn_blocking(move || Fence::open(&engine, level, is_trusted));
+        let opened =
+            neokv_raftstore::spawn_blocking(move || Fence::open(&engine, level, is_trusted));
         let fence = match opened.await.map_err(|error| NodeError::Crashed(error.to_string()))? {
             Ok(fence) => fence,
             Err(FenceError::Io(source)) => {
@@ -108,7 +109,7 @@ impl Directory {
         let cluster_id = cluster_id
             .or(known.map(|identity| identity.cluster_id))
             .unwrap_or_else(identity::random);
-        let writing = tokio::task::spawn_blocking(move || {
+        let writing = neokv_raftstore::spawn_blocking(move || {
             neokv_engine::identity::establish(&engine, cluster_id, store_id)
                 .map_err(|source| NodeError::Directory { dir: config.dir, source })?;
             let format_version = neokv_engine::identity::format_level(&engine);

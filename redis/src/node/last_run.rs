@@ -97,7 +97,7 @@ pub(super) fn check(engine: &Engine, clock: &Clock) -> Result<(), NodeError> {
 /// Records the clocks as of now, on a thread that may wait for the disk.
 pub(super) async fn record(dir: &Path, clock: &Clock) {
     let (file, clock) = (StateFile::new(dir, FILE), clock.clone());
-    let written = tokio::task::spawn_blocking(move || file.write(&Moment::now(&clock))).await;
+    let written = neokv_raftstore::spawn_blocking(move || file.write(&Moment::now(&clock))).await;
     if let Ok(Err(error)) = written {
         tracing::warn!(%error, "failed to save the timestamp used to detect clock jumps at the \
             next start");

@@ -102,7 +102,8 @@ impl Exchange {
             Some(_closed) => {
                 let databases = Arc::clone(&context.services.databases);
                 let dir = context.engine.dir().to_path_buf();
-                let swapped = tokio::task::spawn_blocking(move || databases.swap(&dir, indexes));
+                let swapped =
+                    neokv_raftstore::spawn_blocking(move || databases.swap(&dir, indexes));
                 let swapped = swapped.await.unwrap_or_else(|error| Err(error.into()));
                 context.evaluator.interests().reset();
                 swapped.map(|()| Reply::Ok).map_err(|error| {

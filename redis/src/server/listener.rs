@@ -129,7 +129,7 @@ impl Server {
         // The acceptors have ended, so nobody else has the threads. Connections that are cut off
         // may still hold the engine, so their end is waited for.
         if let Some(threads) = Arc::into_inner(self.threads) {
-            let _panicked = tokio::task::spawn_blocking(move || threads.end()).await;
+            let _panicked = neokv_raftstore::spawn_blocking(move || threads.end()).await;
         }
         left
     }

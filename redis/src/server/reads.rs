@@ -324,7 +324,8 @@ impl Exchange {
         let lost = |error: JoinError| {
             if error.is_panic() { CloseReason::Panicked } else { CloseReason::Stopping }
         };
-        let (args, mut buffer, failure) = tokio::task::spawn_blocking(task).await.map_err(lost)?;
+        let (args, mut buffer, failure) =
+            neokv_raftstore::spawn_blocking(task).await.map_err(lost)?;
         self.args = args;
         // After CLIENT REPLY OFF or SKIP the client wants no reply. A read that has to run again
         // has written none.

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use neokv_engine::simulation;
 use tokio::runtime::{Builder, Runtime};
 
 /// How long the end waits for reads on the blocking pool.
@@ -40,6 +41,7 @@ impl Threads {
     /// The operating system's reason.
     pub fn start(count: usize) -> io::Result<Threads> {
         let count = match count {
+            _ if simulation::is_active() => 0,
             0 => std::thread::available_parallelism().map_or(1, usize::from),
             count => count,
         };
@@ -48,6 +50,9 @@ impl Threads {
 
     /// Runs a connection on the thread that has the fewest.
     pub(super) fn spawn(&self, connection: impl Future<Output = ()> + Send + 'static) {
+        if simulation::is_active() {
+            return drop(tokio::spawn(connection));
+        }
         let fewest = self.0.iter().min_by_key(|one| one.connections.load(Ordering::Relaxed));
         if let Some(Loop { runtime: Some(runtime), connections }) = fewest {
             let counted = Counted::new(connections);

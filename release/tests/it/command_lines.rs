@@ -26,7 +26,14 @@ const BEFORE_COMMAND: [&str; 8] = ["$", ">", "{", "*", "do", "then", "sudo", "ex
 /// Inline code that only looks like one of our command lines.
 const EXEMPT: &[&str] = &[
     // Flags of other programs.
+    "-- ARGUMENTS",
     "--against PATH",
+    "--only TEST,...",
+    "--programs DIR",
+    "--rounds N",
+    "--rtt",
+    "--scale X",
+    "--seconds",
     "--keep FOLDER",
     "--larger-than-memory",
     "--no-reshape",

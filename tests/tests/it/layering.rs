@@ -38,6 +38,18 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("neokv-inspect", &["neokv-encoding", "neokv-engine", "neokv-resp"]),
     ("neokv-check", &[]),
     ("neokv-book", &[]),
+    (
+        "neokv-simulation",
+        &[
+            "neokv-check",
+            "neokv-encoding",
+            "neokv-engine",
+            "neokv-meta",
+            "neokv-raftstore",
+            "neokv-redis",
+            "neokv-resp",
+        ],
+    ),
     ("neotui", &["neokv-encoding", "neokv-inspect", "neokv-options", "neoctl"]),
     (
         "neoctl",
@@ -65,9 +77,28 @@ const HOMES: &[(&str, &[&str])] = &[
     ("openraft", &["neokv-raftstore"]),
     (
         "tokio",
-        &["neokv-raftstore", "neokv-redis", "neokv-meta", "neokv-inspect", "neoctl", "neokv-tests"],
+        &[
+            "neokv-raftstore",
+            "neokv-redis",
+            "neokv-meta",
+            "neokv-inspect",
+            "neoctl",
+            "neokv-tests",
+            "neokv-simulation",
+        ],
     ),
-    ("clap", &["neokv-options", "neokv-redis", "neokv-meta", "neoctl", "neotui", "neokv-release"]),
+    (
+        "clap",
+        &[
+            "neokv-options",
+            "neokv-redis",
+            "neokv-meta",
+            "neoctl",
+            "neotui",
+            "neokv-release",
+            "neokv-simulation",
+        ],
+    ),
     ("mlua", &["neokv-script"]),
     ("ratatui", &["neotui"]),
 ];

@@ -98,6 +98,12 @@ fn first_name(path: &str) -> &str {
     &path[..end]
 }
 
+/// The text of the root of a crate: its library, or else its program.
+fn root(src: &Path) -> String {
+    let read = |name| std::fs::read_to_string(src.join(name));
+    read("lib.rs").or_else(|_| read("main.rs")).unwrap()
+}
+
 /// The modules of the names that the root of a crate exports.
 fn exports(root: &str) -> BTreeMap<String, String> {
     let mut exports = BTreeMap::new();
@@ -117,7 +123,7 @@ fn exports(root: &str) -> BTreeMap<String, String> {
 
 /// What the modules below `src` use.
 fn uses(src: &Path) -> Uses {
-    let exports = exports(&code(&std::fs::read_to_string(src.join("lib.rs")).unwrap()));
+    let exports = exports(&code(&root(src)));
     let mut files = Vec::new();
     sources(src, &mut files);
     let mut uses = Uses::new();
@@ -187,8 +193,8 @@ fn the_modules_of_every_crate_use_only_those_above_them() {
             continue;
         }
         seen += uses.values().map(BTreeSet::len).sum::<usize>();
-        let order = order(&std::fs::read_to_string(src.join("lib.rs")).unwrap());
-        assert!(!order.is_empty(), "{name}/src/lib.rs has no table after \"{ORDERED}\"");
+        let order = order(&root(&src));
+        assert!(!order.is_empty(), "the root of {name} has no table after \"{ORDERED}\"");
         wrong.extend(faults(&order, &uses).into_iter().map(|fault| format!("{name}: {fault}")));
     }
     assert!(seen > 300, "only {seen} uses were found");

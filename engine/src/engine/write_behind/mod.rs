@@ -134,9 +134,11 @@ fn guarded(engine: &Engine, work: impl FnOnce()) {
 /// What the thread does.
 fn run(engine: &Engine, stopping: &AtomicBool) {
     let is_over = || stopping.load(Ordering::Acquire);
+    // A simulation drains by its own clock.
+    let interval = if crate::simulation::is_active() { INTERVAL * 100_000 } else { INTERVAL };
     while !is_over() {
         let Inner { rows, readers, .. } = &**engine.0;
-        if !rows.wait_for_work(INTERVAL, is_over) {
+        if !rows.wait_for_work(interval, is_over) {
             // What a long read has held since the last time may go.
             rows.release_clean(readers);
             continue;

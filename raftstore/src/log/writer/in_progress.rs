@@ -14,11 +14,19 @@ pub(super) struct InProgress(Mutex<Option<Instant>>);
 impl InProgress {
     /// Runs a write of this many bytes.
     pub(super) fn time<T>(&self, bytes: usize, write: impl FnOnce() -> T) -> T {
+        self.begin(bytes);
+        let outcome = write();
+        self.end();
+        outcome
+    }
+
+    pub(super) fn begin(&self, bytes: usize) {
         let allowance = u64::try_from(bytes / MIN_BYTES_PER_MILLISECOND).unwrap_or(0);
         *self.0.lock() = Some(Instant::now() + Duration::from_millis(allowance));
-        let outcome = write();
+    }
+
+    pub(super) fn end(&self) {
         *self.0.lock() = None;
-        outcome
     }
 
     /// How long the write in progress is overdue.
@@ -33,7 +41,7 @@ impl super::LogWriter {
     pub(crate) fn stall(&self) -> impl Sized {
         match &self.0.mode {
             super::RunMode::Thread { batcher, .. } => batcher.lock(),
-            super::RunMode::Inline(_) => panic!("the writer has no thread"),
+            _ => panic!("the writer has no thread"),
         }
     }
 }

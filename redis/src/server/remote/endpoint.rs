@@ -132,7 +132,7 @@ async fn answer(context: Arc<Context>, body: Bytes) -> Result<Bytes, TransportEr
         return Ok(answer.encode(head.protocol));
     }
     // Other messages do not wait until a long one is written.
-    let encoded = tokio::task::spawn_blocking(move || answer.encode(head.protocol)).await;
+    let encoded = neokv_raftstore::spawn_blocking(move || answer.encode(head.protocol)).await;
     encoded.map_err(|error| crashed(store, &error))
 }
 
@@ -232,7 +232,7 @@ async fn read_one(
     read.renew();
     let context = Arc::clone(context);
     let work = move || read.run_on_snapshot(&context, handler, &args);
-    let ran = tokio::task::spawn_blocking(work).await;
+    let ran = neokv_raftstore::spawn_blocking(work).await;
     Ok(ran.unwrap_or_else(|_| Ok(Ok(Reply::error(CRASHED))))?)
 }
 

@@ -1,0 +1,126 @@
+//! Many runs, each in a process of its own, and the shrinking of one that fails.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use parking_lot::Mutex;
+
+use crate::run::{Outcome, RARE};
+use crate::scenario::Scenario;
+
+/// From so many seeds on, a rare event that none reaches is a failure.
+const LONG: usize = 500;
+
+/// Starts runs.
+#[derive(Clone, Copy)]
+pub struct Runner {
+    /// The number of stores, unless the seed draws it.
+    pub stores: Option<usize>,
+}
+
+impl Runner {
+    /// Runs one seed. `only` names the faults that happen, if not all.
+    pub fn run(self, seed: u64, only: Option<&[usize]>) -> io::Result<Outcome> {
+        let memory = Path::new("/dev/shm");
+        let root = tempfile::tempdir_in(memory).or_else(|_| tempfile::tempdir())?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command.arg("--in").arg(root.path()).args(self.arguments(seed, only));
+        let output = command.stdin(Stdio::null()).output()?;
+        let last = output.stdout.rsplit(|byte| *byte == b'\n').find(|line| !line.is_empty());
+        Ok(last.and_then(|line| serde_json::from_slice(line).ok()).unwrap_or_else(|| {
+            let (status, said) = (output.status, String::from_utf8_lossy(&output.stderr));
+            let violation = Some(format!("the run was aborted: {status}: {}", said.trim()));
+            Outcome { seed, violation, ..Outcome::default() }
+        }))
+    }
+
+    fn arguments(self, seed: u64, only: Option<&[usize]>) -> Vec<String> {
+        let list = |only: &[usize]| only.iter().map(usize::to_string).collect::<Vec<_>>().join(",");
+        let stores = self.stores.map(|stores| format!("--stores={stores}"));
+        let only = only.map(|only| {
+            if only.is_empty() { "--faults".into() } else { format!("--faults={}", list(only)) }
+        });
+        [Some(format!("--seed={seed}")), stores, only].into_iter().flatten().collect()
+    }
+
+    /// Runs seeds on all cores, and prints each failure and a summary. Returns whether all passed.
+    pub fn run_all(self, seeds: Range<u64>, keeps_going: bool) -> io::Result<bool> {
+        let (seeds, outcomes) = (Mutex::new(seeds), Mutex::new(Vec::new()));
+        let next = || seeds.lock().next();
+        let work = || {
+            while let Some(seed) = next() {
+                let outcome = Outcome { events: Vec::new(), ..self.run(seed, None)? };
+                if let Some(violation) = &outcome.violation {
+                    println!("seed {seed}: {violation}");
+                    if !keeps_going {
+                        *seeds.lock() = 0..0;
+                    }
+                }
+                outcomes.lock().push(outcome);
+            }
+            io::Result::Ok(())
+        };
+        std::thread::scope(|scope| {
+            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            let threads: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
+            threads
+                .into_iter()
+                .try_for_each(|it| it.join().map_err(|_| io::Error::other("a thread panicked"))?)
+        })?;
+        Ok(summarize(&outcomes.into_inner()))
+    }
+
+    /// Leaves out faults for as long as the same invariant fails, and prints those that remain.
+    pub fn shrink(self, failed: &Outcome) -> io::Result<()> {
+        let invariant =
+            |outcome: &Outcome| Some(outcome.violation.as_ref()?.split(':').next()?.to_owned());
+        let faults = Scenario::draw(failed.seed, self.stores).faults;
+        let mut kept: Vec<usize> = (0..faults.len()).collect();
+        let mut chunk = kept.len();
+        while chunk > 0 {
+            for dropped in kept.clone().chunks(chunk) {
+                let rest: Vec<usize> =
+                    kept.iter().copied().filter(|it| !dropped.contains(it)).collect();
+                if invariant(&self.run(failed.seed, Some(&rest))?) == invariant(failed) {
+                    kept = rest;
+                }
+            }
+            chunk /= 2;
+        }
+        println!("it also fails with {} of the {} faults:", kept.len(), faults.len());
+        for (number, fault) in faults.iter().enumerate().filter(|(number, _)| kept.contains(number))
+        {
+            println!("  #{number} at {} ms: {fault}", fault.during.start);
+        }
+        println!(
+            "make simulate ARGS='{} --trace'",
+            self.arguments(failed.seed, Some(&kept)).join(" ")
+        );
+        Ok(())
+    }
+}
+
+/// Prints the totals. Returns whether all passed.
+fn summarize(outcomes: &[Outcome]) -> bool {
+    let sum = |of: fn(&Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
+    let (failed, simulated) = (sum(|it| it.violation.is_some().into()), sum(|it| it.simulated_ms));
+    println!(
+        "{} seeds, {failed} failed; {} commands in {} simulated seconds, {:.1} per second of CPU",
+        outcomes.len(),
+        sum(|it| it.commands as u64),
+        simulated / 1000,
+        simulated as f64 / sum(|it| it.cpu_ms).max(1) as f64,
+    );
+    let count = |name| outcomes.iter().filter_map(|outcome| outcome.rare.get(name)).sum::<usize>();
+    let counts: BTreeMap<&str, usize> =
+        RARE.iter().map(|(name, _)| (*name, count(*name))).collect();
+    counts.iter().for_each(|(name, count)| println!("{count:9} {name}"));
+    let is_covered = outcomes.len() < LONG || counts.values().all(|count| *count > 0);
+    if !is_covered {
+        println!("some rare events were never reached");
+    }
+    failed == 0 && is_covered
+}

@@ -1,0 +1,128 @@
+//! Runs whole clusters on one thread, under a simulated clock, network and disk. A seed is a
+//! history: it draws the faults, and gives the same trace every time.
+//!
+//! The servers are the real `neometa` and `neostore`, with gRPC, Redis connections and RocksDB.
+//! Each is a tokio runtime that runs only when it is stepped, above a C library whose clock,
+//! entropy and sockets are replaced. A module uses only those above it:
+//!
+//! | module | what it is |
+//! | --- | --- |
+//! | [`clock`], [`network`], [`disk`] | the simulated machine |
+//! | [`system`] | the functions of the C library that lead there |
+//! | [`scenario`], [`trace`] | what a seed draws, and what is recorded |
+//! | [`process`], [`machine`] | a runtime, and a server with its directory |
+//! | [`clients`], [`operator`] | who uses the cluster |
+//! | [`faults`] | how the faults are carried out |
+//! | [`invariants`], [`recovery`] | what is checked |
+//! | [`run`], [`campaign`] | one seed, and many |
+
+mod campaign;
+mod clients;
+mod clock;
+mod disk;
+mod faults;
+mod invariants;
+mod machine;
+mod network;
+mod operator;
+mod process;
+mod recovery;
+mod run;
+mod scenario;
+mod system;
+mod trace;
+
+use std::io::{self, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Parser;
+
+use crate::campaign::Runner;
+use crate::scenario::Scenario;
+
+/// The real time after which a run counts as hung.
+const HUNG: Duration = Duration::from_secs(500);
+
+/// Simulates NeoKV clusters under faults, and checks their invariants.
+#[derive(Parser)]
+struct Options {
+    /// Seeds to run, on all cores
+    #[arg(value_name = "FROM..TO", default_value = "0..1000", value_parser = seeds)]
+    seeds: Range<u64>,
+    /// Go on after a seed has failed
+    #[arg(long, conflicts_with = "seed")]
+    keep_going: bool,
+    /// Number of stores, instead of the one that the seed draws
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=9))]
+    stores: Option<u8>,
+    /// Run one seed. If it fails, find a small set of its faults that still does
+    #[arg(long, value_name = "N", conflicts_with = "seeds")]
+    seed: Option<u64>,
+    /// Inject only the faults with these numbers, as the trace shows them
+    #[arg(long, value_name = "N,...", requires = "seed", value_delimiter = ',', num_args = 0..)]
+    faults: Option<Vec<usize>>,
+    /// Print faults, elections, operators and warnings, instead of shrinking
+    #[arg(long, requires = "seed")]
+    trace: bool,
+    /// Print the outcome and the whole trace as JSON, instead of shrinking
+    #[arg(long, requires = "seed", conflicts_with = "trace")]
+    json: bool,
+    /// Be the process of one run, with its directories here
+    #[arg(long = "in", requires = "seed", hide = true)]
+    root: Option<PathBuf>,
+}
+
+fn seeds(text: &str) -> Result<Range<u64>, String> {
+    let range =
+        text.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
+    range.filter(|it| !it.is_empty()).ok_or_else(|| "expected a range such as 0..1000".into())
+}
+
+fn main() -> ExitCode {
+    let options = Options::parse();
+    let runner = Runner { stores: options.stores.map(usize::from) };
+    let passed = match (options.seed, &options.root) {
+        (Some(seed), Some(root)) => be_one_run(seed, runner, options.faults.as_deref(), root),
+        (Some(seed), None) => replay(seed, runner, &options),
+        (None, _) => runner.run_all(options.seeds, options.keep_going),
+    };
+    passed.map_or_else(
+        |error| {
+            eprintln!("simulate: {error}");
+            ExitCode::from(2)
+        },
+        |passed| ExitCode::from(u8::from(!passed)),
+    )
+}
+
+fn be_one_run(seed: u64, runner: Runner, only: Option<&[usize]>, root: &Path) -> io::Result<bool> {
+    std::thread::spawn(|| {
+        std::thread::sleep(HUNG);
+        eprintln!("it has not ended within {HUNG:?}");
+        system::exit(1);
+    });
+    let outcome = run::run(seed, Scenario::draw(seed, runner.stores), only, root)?;
+    writeln!(io::stdout(), "{}", serde_json::to_string(&outcome)?)?;
+    system::exit(0)
+}
+
+fn replay(seed: u64, runner: Runner, options: &Options) -> io::Result<bool> {
+    let (outcome, mut out) = (runner.run(seed, options.faults.as_deref())?, io::stdout());
+    if options.json {
+        writeln!(out, "{}", serde_json::to_string(&outcome)?)?;
+        return Ok(outcome.violation.is_none());
+    }
+    writeln!(out, "seed {seed}: {}", outcome.scenario)?;
+    for event in outcome.events.iter().filter(|event| options.trace && event.is_notable()) {
+        writeln!(out, "{event}")?;
+    }
+    let verdict = outcome.violation.as_deref().unwrap_or("passed");
+    writeln!(out, "{verdict}\n{} commands, digest {}", outcome.commands, outcome.digest)?;
+    if outcome.violation.is_some() && !options.trace && options.faults.is_none() {
+        runner.shrink(&outcome)?;
+    }
+    Ok(outcome.violation.is_none())
+}

@@ -1,0 +1,135 @@
+//! What must hold once the faults have ended: the cluster repairs itself, comes to rest, and has
+//! every key on replicas that agree.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use neokv_encoding::raft::PeerRole;
+use neokv_encoding::region::{Descriptor, RegionState};
+use neokv_encoding::slot::SLOTS;
+use neokv_meta::api::{DescribeReply, DescribedRegion};
+use tokio::time::sleep;
+
+use crate::clients::Client;
+use crate::machine::DOWN_AFTER;
+use crate::operator::{KEY_BYTES, Operator, regions};
+use crate::scenario::Scenario;
+use crate::{clock, trace};
+
+/// How long the cluster may take to come to rest.
+const BOUND_MS: u64 = 240_000;
+
+/// How long nothing must happen.
+const REST_MS: u64 = 15_000;
+
+/// Waits for the cluster, and checks it. Returns the zone of every store.
+///
+/// # Errors
+/// The invariant that does not hold.
+pub async fn check(
+    scenario: &Scenario,
+    operator: &Operator,
+    reader: Client,
+) -> Result<BTreeMap<u64, String>, String> {
+    let mut last = "the meta servers do not answer".to_owned();
+    let resting = wait_for_rest(scenario, operator, &mut last);
+    let Ok(known) = tokio::time::timeout(Duration::from_millis(BOUND_MS), resting).await else {
+        return Err(format!("no rest within {} s of the last fault: {last}", BOUND_MS / 1000));
+    };
+    reader.read_all().await?;
+    for (region, _) in regions(&known) {
+        let compared = operator.0.compare(&known, region.id).await;
+        if let Ok(compared) = &compared
+            && compared.is_violated()
+        {
+            return Err(format!("replicas differ: {compared:?}"));
+        }
+    }
+    let zone = |it: &neokv_meta::api::DescribedStore| {
+        Some((it.id, it.store.as_ref()?.labels.first()?.value.clone()))
+    };
+    Ok(known.stores.iter().filter_map(zone).collect())
+}
+
+async fn wait_for_rest(
+    scenario: &Scenario,
+    operator: &Operator,
+    last: &mut String,
+) -> DescribeReply {
+    let mut troubled_ms = clock::now_ms();
+    loop {
+        let known = operator.describe().await;
+        if let Some(store) = awaited_in_vain(&known) {
+            operator.declare_lost(store).await;
+        }
+        if let Some(trouble) = trouble(scenario, &known) {
+            (*last, troubled_ms) = (trouble, clock::now_ms());
+        } else if let Some((at_ms, what)) = last_activity().filter(|(at, _)| *at > troubled_ms) {
+            (*last, troubled_ms) = (what, at_ms);
+        } else if clock::now_ms() >= troubled_ms + REST_MS {
+            return known;
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+/// A store that is down for good while another needs it as a witness. `neoctl doctor` tells the
+/// operator to declare it lost.
+fn awaited_in_vain(known: &DescribeReply) -> Option<u64> {
+    let reported =
+        known.stores.iter().filter(|it| it.silent_ms < 2000).filter_map(|it| it.health.as_ref());
+    let is_down =
+        |id: &u64| known.stores.iter().any(|it| it.id == *id && it.silent_ms > DOWN_AFTER * 1000);
+    reported.flat_map(|health| &health.witnessed).map(|awaited| awaited.store).find(is_down)
+}
+
+/// The last operator or election.
+fn last_activity() -> Option<(u64, String)> {
+    trace::with(|events| {
+        let found = events.iter().rfind(|it| it.message == "operator started" || it.is("LEADS"))?;
+        Some((found.at_ms, found.to_string()))
+    })
+}
+
+/// What is still wrong.
+fn trouble(scenario: &Scenario, known: &DescribeReply) -> Option<String> {
+    if let Some(operator) = known.operators.first().and_then(|it| it.operator.as_ref()) {
+        return Some(format!("an operator is in progress: {}", operator.reason));
+    }
+    let live: Vec<u64> =
+        known.stores.iter().filter(|it| it.silent_ms < 3000).map(|it| it.id).collect();
+    let mut next_slot = 0;
+    for (region, described) in regions(known) {
+        if std::mem::replace(&mut next_slot, region.slots.end) != region.slots.start {
+            return Some(format!("the slots before Region {} have no owner, or two", region.id));
+        }
+        if let Some(what) = region_trouble(scenario, &region, described, &live) {
+            return Some(format!("Region {} {what}; {}", region.id, described.waiting));
+        }
+    }
+    (next_slot != SLOTS).then(|| format!("the slots from {next_slot} on have no owner"))
+}
+
+fn region_trouble(
+    scenario: &Scenario,
+    region: &Descriptor,
+    described: &DescribedRegion,
+    live: &[u64],
+) -> Option<String> {
+    let peers = || region.peers.iter().filter(|peer| live.contains(&peer.store));
+    let healthy =
+        peers().filter(|it| it.role == PeerRole::Voter && !described.pending.contains(&it.id));
+    let (healthy, wanted) = (healthy.count(), scenario.replicas.min(live.len()));
+    let size = described.usage.as_ref().map_or(0, |usage| usage.size);
+    if !peers().any(|peer| peer.id == described.leader) {
+        Some("has no leader".into())
+    } else if healthy != wanted || region.peers.len() > scenario.replicas {
+        Some(format!("has {healthy} healthy voters of {wanted}, and {} peers", region.peers.len()))
+    } else if region.state != RegionState::Normal {
+        Some("is frozen for a merge".into())
+    } else if size > scenario.split_keys * KEY_BYTES && region.slots.len() > 1 {
+        Some(format!("has {} keys and does not split", size / KEY_BYTES))
+    } else {
+        None
+    }
+}

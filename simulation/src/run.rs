@@ -1,0 +1,158 @@
+//! One run, which takes over the process that it is in.
+//!
+//! ```text
+//!   every 2 ms:  faults ─▶ each meta server, each store, the clients: until idle ─▶ the network
+//! ```
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::clients::{Client, History};
+use crate::clock::{self, Context};
+use crate::faults::Cluster;
+use crate::operator::Operator;
+use crate::process::{Exit, Process};
+use crate::scenario::{FAULTS, Scenario};
+use crate::trace::{self, Event};
+use crate::{invariants, network, recovery, system};
+
+/// The step of the clock, and so the shortest delay of a message.
+const TICK_MS: u64 = 2;
+
+/// Clients that share keys.
+const CLIENT_COUNT: u64 = 3;
+
+/// Tells whether a line of the trace is of some kind.
+type Matcher = fn(&Event) -> bool;
+
+/// Events that a long run must reach, or it has not tested them.
+pub const RARE: [(&str, Matcher); 10] = [
+    ("elections", |it| it.is("LEADS")),
+    ("truncated logs", |it| it.is("TRUNCATED")),
+    ("snapshots", |it| it.is("SNAPSHOT_INSTALLED")),
+    ("splits", |it| it.is("SPLIT")),
+    ("merges", |it| it.is("MERGED")),
+    ("aborted merges", |it| it.is("THAWED")),
+    ("repairs", |it| it.message == "operator started" && it.field("reason").contains("been down")),
+    ("interrupted joint changes", |it| it.message.contains("interrupted membership change")),
+    ("stalled disks", |it| it.message.starts_with("disk stalled")),
+    ("stale directories", |it| it.message.starts_with("wiped the directory")),
+];
+
+/// What a run reports.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Outcome {
+    pub seed: u64,
+    pub scenario: String,
+    /// The invariant that does not hold.
+    pub violation: Option<String>,
+    pub simulated_ms: u64,
+    pub cpu_ms: u64,
+    /// Commands that were answered.
+    pub commands: usize,
+    /// A hash of the trace and of the clients' history.
+    pub digest: String,
+    pub rare: BTreeMap<String, usize>,
+    pub events: Vec<Event>,
+}
+
+/// The zones of the stores, once the cluster has recovered.
+type Zones = Arc<OnceLock<BTreeMap<u64, String>>>;
+
+/// Runs a scenario with its directories below `root`, and checks it.
+pub fn run(
+    seed: u64,
+    scenario: Scenario,
+    only: Option<&[usize]>,
+    root: &Path,
+) -> io::Result<Outcome> {
+    clock::start(seed);
+    trace::start(root);
+    let (scenario, history, zones) = (Arc::new(scenario), History::default(), Zones::default());
+    let exit = drive(&scenario, only, root, (&history, &zones))?;
+    let (history, events) = (history.lock(), trace::with(<[Event]>::to_vec));
+    let panic = events.iter().find(|event| event.level == "panic");
+    let violations = [
+        panic.map(|event| format!("a server panicked: {}: {}", event.host, event.message)),
+        invariants::linearizable(&history).err(),
+        invariants::configurations(&events, zones.get_or_init(BTreeMap::new)).err(),
+        exit.err(),
+    ];
+    let mut digest = DefaultHasher::new();
+    (&events, format!("{history:?}")).hash(&mut digest);
+    let count = |matcher: Matcher| events.iter().filter(|event| matcher(event)).count();
+    Ok(Outcome {
+        seed,
+        scenario: scenario.to_string(),
+        violation: violations.into_iter().flatten().next(),
+        simulated_ms: clock::now_ms(),
+        cpu_ms: u64::try_from(system::cpu_time().as_millis()).unwrap_or(u64::MAX),
+        commands: history.iter().filter(|operation| operation.answer.is_some()).count(),
+        digest: format!("{:016x}", digest.finish()),
+        rare: RARE.iter().map(|(name, matcher)| ((*name).into(), count(*matcher))).collect(),
+        events,
+    })
+}
+
+/// Steps all processes until that of the clients ends, or a server fails.
+fn drive(
+    scenario: &Arc<Scenario>,
+    only: Option<&[usize]>,
+    root: &Path,
+    (history, zones): (&History, &Zones),
+) -> io::Result<Exit> {
+    let mut cluster = Cluster::start(scenario, root, only)?;
+    let operator = Arc::new(OnceLock::new());
+    let main = use_cluster(
+        Arc::clone(scenario),
+        Arc::clone(&operator),
+        Arc::clone(history),
+        Arc::clone(zones),
+    );
+    let mut clients = Process::start(main)?;
+    let exit = loop {
+        if let Some(operator) = operator.get() {
+            cluster.inject(&clients, operator)?;
+        }
+        if let Some(why) = cluster.step()? {
+            break Err(why);
+        }
+        clock::enter(Context::default());
+        if let Some(exit) = clients.step() {
+            break exit;
+        }
+        network::step()?;
+        clock::advance(TICK_MS);
+    };
+    // The process ends next, and closing the engines would only take time.
+    std::mem::forget((cluster, clients));
+    Ok(exit)
+}
+
+/// The program of the clients and the operator.
+async fn use_cluster(
+    scenario: Arc<Scenario>,
+    shared: Arc<OnceLock<Operator>>,
+    history: History,
+    zones: Zones,
+) -> Exit {
+    let operator = Operator::new().map_err(|error| error.to_string())?;
+    let operator = shared.get_or_init(|| operator);
+    let client = |id| Client::new(id, scenario.stores(), Arc::clone(&history));
+    tokio::spawn(operator.clone().set_split_keys(scenario.split_keys));
+    tokio::spawn(client(0).add_keys());
+    for id in 1..=CLIENT_COUNT {
+        tokio::spawn(client(id).share_keys());
+    }
+    tokio::time::sleep(Duration::from_millis(FAULTS.end)).await;
+    trace::note("fault", "the faults end".into());
+    let found = recovery::check(&scenario, operator, client(CLIENT_COUNT + 1)).await?;
+    zones.get_or_init(|| found);
+    Ok(())
+}

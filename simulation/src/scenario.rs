@@ -1,0 +1,264 @@
+//! What a seed draws: a cluster, and the faults and operator commands that it meets.
+//!
+//! Each seed first picks the kinds of fault that it uses, so that some runs have a single kind
+//! (swarm testing). Everything is drawn before the run, so a run can leave some faults out.
+
+use std::fmt;
+use std::ops::Range;
+
+use fastrand::Rng;
+
+/// The host of the clients and the operator. The meta servers follow, then the stores.
+pub const CLIENTS: usize = 0;
+
+/// The hosts of the meta servers.
+pub const METAS: Range<usize> = 1..4;
+
+/// When the faults begin and end, in milliseconds.
+pub const FAULTS: Range<u64> = 6_000..66_000;
+
+/// A cluster and what happens to it.
+#[derive(Debug)]
+pub struct Scenario {
+    /// The zone of each store.
+    pub zones: Vec<char>,
+    pub replicas: usize,
+    pub regions: u32,
+    /// Keys above which a Region splits.
+    pub split_keys: u64,
+    /// Entries above which a Raft log is purged.
+    pub log_entries: u64,
+    pub is_proxy: bool,
+    pub delay_ms: u64,
+    pub disk_ms: u64,
+    /// Ordered by their start.
+    pub faults: Vec<Fault>,
+}
+
+/// Something that happens to some hosts for a while.
+#[derive(Clone, Debug)]
+pub struct Fault {
+    pub during: Range<u64>,
+    pub kind: Kind,
+    /// None: the meta server that leads at the start.
+    pub hosts: Vec<usize>,
+}
+
+/// What happens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Kill,
+    PowerLoss,
+    Shutdown,
+    Pause,
+    Partition,
+    /// What the hosts send to other servers does not arrive.
+    Mute,
+    /// What other servers send to the hosts does not arrive.
+    Deafen,
+    /// The hosts do not reach the meta servers.
+    PartitionFromMeta,
+    ResetConnections,
+    SlowNetwork(u64),
+    SlowDisk(u64),
+    ClockOffset(i64),
+    CopyDirectory,
+    /// The last copy takes the place of the directory.
+    RestoreDirectory,
+    Drain,
+    EvictLeaders,
+    /// The number picks a Region, at that moment.
+    Split(usize),
+    Merge(usize),
+    MoveReplica(usize),
+    TransferLeader(usize),
+}
+
+impl Scenario {
+    pub fn draw(seed: u64, stores: Option<usize>) -> Scenario {
+        let rng = &mut Rng::with_seed(seed);
+        let count = stores.unwrap_or(pick(rng, [3, 3, 3, 4, 4, 4, 5, 5, 6, 9]));
+        let replicas = pick(rng, [1, 2, 3, 3, 3, 3, 3, 3, 4, 5]).min(count);
+        let zone = |store: usize| ['a', 'b', 'c'].get(store).copied();
+        let zones = (0..count).map(|it| zone(it).unwrap_or(pick(rng, ['a', 'b', 'c']))).collect();
+        let mut scenario = Scenario {
+            zones,
+            replicas,
+            regions: pick(rng, [1, 1, 2, 3, 8]),
+            split_keys: pick(rng, [32, 64, 1000]),
+            log_entries: pick(rng, [100, 100, 100_000]),
+            is_proxy: rng.u8(..4) == 0,
+            delay_ms: pick(rng, [0, 0, 4, 20]),
+            disk_ms: pick(rng, [0, 2, 10]),
+            faults: Vec::new(),
+        };
+        // One replica at most is lost for good, and only where a quorum remains.
+        let (is_rollback, is_loss) = match rng.u8(..8) {
+            0 if replicas >= 3 => (true, false),
+            1 | 2 if replicas >= 3 => (false, true),
+            _ => (false, false),
+        };
+        if is_rollback {
+            scenario.draw_rollback(rng);
+        } else {
+            scenario.draw_faults(rng, FAULTS);
+        }
+        if is_loss {
+            let (during, hosts) = (rng.u64(FAULTS)..u64::MAX, vec![rng.usize(scenario.stores())]);
+            scenario.faults.push(Fault { during, kind: Kind::PowerLoss, hosts });
+        }
+        scenario.draw_commands(rng);
+        scenario.faults.sort_by_key(|fault| fault.during.start);
+        scenario
+    }
+
+    /// The hosts of the stores.
+    pub fn stores(&self) -> Range<usize> {
+        METAS.end..METAS.end + self.zones.len()
+    }
+
+    pub fn zone(&self, host: usize) -> Option<char> {
+        self.zones.get(host.checked_sub(METAS.end)?).copied()
+    }
+
+    fn draw_faults(&mut self, rng: &mut Rng, within: Range<u64>) {
+        let kinds: [fn(&mut Rng) -> Kind; 12] = [
+            |_| Kind::Kill,
+            |_| Kind::PowerLoss,
+            |_| Kind::Shutdown,
+            |_| Kind::Pause,
+            |_| Kind::Partition,
+            |_| Kind::Mute,
+            |_| Kind::Deafen,
+            |_| Kind::PartitionFromMeta,
+            |_| Kind::ResetConnections,
+            |rng| Kind::SlowNetwork(pick(rng, [50, 200, 1000])),
+            |rng| Kind::SlowDisk(pick(rng, [50, 500, 20_000])),
+            |rng| Kind::ClockOffset(pick(rng, [-60_000, -3000, 3000, 60_000])),
+        ];
+        let count = rng.usize(1..=6);
+        let kinds = rng.choose_multiple(kinds, count);
+        for _ in 0..pick(rng, [3, 8, 16, 24]) {
+            let Some(kind) = rng.choice(&kinds).map(|kind| kind(rng)) else { continue };
+            let (start, longest) = (rng.u64(within.clone()), pick(rng, [500, 4000, 8000, 25_000]));
+            let during = start..within.end.min(start + rng.u64(100..longest));
+            let hosts = self.draw_hosts(rng);
+            self.faults.push(Fault { during, kind, hosts });
+        }
+    }
+
+    fn draw_hosts(&self, rng: &mut Rng) -> Vec<usize> {
+        let zone = self.zone(rng.usize(self.stores()));
+        match rng.u8(..12) {
+            0..=3 => vec![rng.usize(self.stores())],
+            4..=6 => Vec::new(),
+            7 => self.stores().filter(|host| self.zone(*host) == zone).collect(),
+            8 => METAS.collect(),
+            9 => (METAS.start..self.stores().end).collect(),
+            _ => (METAS.start..self.stores().end).filter(|_| rng.u8(..3) == 0).collect(),
+        }
+    }
+
+    /// A store returns with an old copy of its directory, while the stores that know better are
+    /// down. It meets no other fault, because some combinations cannot be detected.
+    fn draw_rollback(&mut self, rng: &mut Rng) {
+        let mut stores: Vec<usize> = self.stores().collect();
+        rng.shuffle(&mut stores);
+        let [restored, absent, witnesses @ ..] = stores.as_slice() else { return };
+        let start = FAULTS.start + rng.u64(..10_000);
+        let copy = start + rng.u64(2500..6000);
+        let restore = copy + rng.u64(3000..14_000);
+        let metas = METAS.take(if rng.u8(..4) == 0 { 0 } else { METAS.len() });
+        let fault = |during, kind, hosts| Fault { during, kind, hosts };
+        self.faults.extend([
+            fault(start..restore + 100, Kind::Kill, metas.chain([*absent]).collect()),
+            fault(copy..copy + 1, Kind::CopyDirectory, vec![*restored]),
+            fault(restore..restore + 15_000, Kind::Kill, witnesses.to_vec()),
+            fault(restore..restore + 100, Kind::RestoreDirectory, vec![*restored]),
+        ]);
+    }
+
+    fn draw_commands(&mut self, rng: &mut Rng) {
+        let kinds: [fn(usize) -> Kind; 6] = [
+            |_| Kind::Drain,
+            |_| Kind::EvictLeaders,
+            Kind::Split,
+            Kind::Merge,
+            Kind::MoveReplica,
+            Kind::TransferLeader,
+        ];
+        let count = rng.usize(..=kinds.len());
+        let kinds = rng.choose_multiple(kinds, count);
+        for _ in 0..pick(rng, [4, 10, 20]) {
+            let Some(kind) = rng.choice(&kinds).map(|kind| kind(rng.usize(..100))) else {
+                continue;
+            };
+            let start = rng.u64(FAULTS);
+            let length = if matches!(kind, Kind::Drain | Kind::EvictLeaders) { 15_000 } else { 1 };
+            let (during, hosts) =
+                (start..FAULTS.end.min(start + length), vec![rng.usize(self.stores())]);
+            self.faults.push(Fault { during, kind, hosts });
+        }
+    }
+}
+
+fn pick<T: Copy + Default, const N: usize>(rng: &mut Rng, choices: [T; N]) -> T {
+    rng.choice(choices).unwrap_or_default()
+}
+
+/// The name of a host. A store's id may differ from it: the meta servers give that.
+pub fn host_name(host: usize) -> String {
+    match host {
+        CLIENTS => "clients".into(),
+        _ if METAS.contains(&host) => format!("meta-{host}"),
+        _ => format!("node-{}", host + 1 - METAS.end),
+    }
+}
+
+impl fmt::Display for Scenario {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Scenario { replicas, regions, split_keys, log_entries, delay_ms, disk_ms, .. } = self;
+        write!(
+            f,
+            "stores in zones {}{}; replicas: {replicas}; initial Regions: {regions}; split above \
+             {split_keys} keys; purge above {log_entries} entries; network up to {delay_ms} ms, \
+             disks up to {disk_ms} ms",
+            String::from_iter(&self.zones),
+            if self.is_proxy { ", as proxies" } else { "" }
+        )
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<String> = self.hosts.iter().copied().map(host_name).collect();
+        let hosts = if names.is_empty() { "the meta leader".into() } else { names.join(", ") };
+        match self.kind {
+            Kind::Kill => write!(f, "kill {hosts}"),
+            Kind::PowerLoss => write!(f, "cut the power of {hosts}"),
+            Kind::Shutdown => write!(f, "shut down {hosts}"),
+            Kind::Pause => write!(f, "pause {hosts}"),
+            Kind::Partition => write!(f, "partition {hosts} from the other servers"),
+            Kind::Mute => write!(f, "hold traffic from {hosts} to the other servers"),
+            Kind::Deafen => write!(f, "hold traffic from the other servers to {hosts}"),
+            Kind::PartitionFromMeta => write!(f, "partition {hosts} from the meta servers"),
+            Kind::ResetConnections => write!(f, "reset the connections of {hosts}"),
+            Kind::SlowNetwork(ms) => write!(f, "delay the traffic of {hosts} by up to {ms} ms"),
+            Kind::SlowDisk(ms) => write!(f, "delay the log writes of {hosts} by up to {ms} ms"),
+            Kind::ClockOffset(ms) => write!(f, "shift the clock of {hosts} by {ms} ms"),
+            Kind::CopyDirectory => write!(f, "copy the directory of {hosts}"),
+            Kind::RestoreDirectory => write!(f, "restore the copy on {hosts}"),
+            Kind::Drain => write!(f, "drain {hosts}"),
+            Kind::EvictLeaders => write!(f, "evict the leaders of {hosts}"),
+            Kind::Split(_) => write!(f, "split a Region"),
+            Kind::Merge(_) => write!(f, "merge two Regions"),
+            Kind::MoveReplica(_) => write!(f, "move a replica to {hosts}"),
+            Kind::TransferLeader(_) => write!(f, "transfer a leader to {hosts}"),
+        }?;
+        match self.during.end {
+            u64::MAX => write!(f, " for good"),
+            end if end > self.during.start + 1 => write!(f, " for {} ms", end - self.during.start),
+            _ => Ok(()),
+        }
+    }
+}

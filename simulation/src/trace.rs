@@ -1,0 +1,135 @@
+//! The story of a run: what the simulator does, and what the servers log.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tracing::field::Field;
+use tracing::{Level, Metadata, Subscriber};
+use tracing_subscriber::filter::filter_fn;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+
+use crate::clock;
+use crate::scenario::host_name;
+
+/// The message of a replica's event, whose field `kind` says which.
+pub const REPLICA_EVENT: &str = "replica event";
+
+/// The message of a replica that applies new voters or learners.
+pub const CONFIGURATION: &str = "applied a configuration";
+
+/// One line of the story.
+#[derive(Clone, Debug, Hash, Serialize, Deserialize)]
+pub struct Event {
+    pub at_ms: u64,
+    pub host: String,
+    /// `fault`, `operator`, `panic`, or the level of a server's log line.
+    pub level: String,
+    pub message: String,
+    pub fields: BTreeMap<String, String>,
+}
+
+static EVENTS: Mutex<Vec<Event>> = Mutex::new(Vec::new());
+
+/// Collects the servers' log and panics from now on. `root` is left out of paths.
+pub fn start(root: &Path) {
+    let is_wanted = |line: &Metadata<'_>| {
+        let is_event = ["kind", "conf_ver"].iter().any(|name| line.fields().field(name).is_some());
+        line.target().starts_with("neokv") && (*line.level() <= Level::INFO || is_event)
+    };
+    let filter = filter_fn(is_wanted).with_max_level_hint(Level::DEBUG);
+    tracing_subscriber::registry().with(Recorder(root.into()).with_filter(filter)).init();
+    std::panic::set_hook(Box::new(|panic| {
+        eprintln!("{panic}");
+        note("panic", panic.to_string());
+    }));
+}
+
+/// Adds a line for the current host.
+pub fn note(level: &str, message: String) {
+    push(level, message, BTreeMap::new());
+}
+
+fn push(level: &str, message: String, fields: BTreeMap<String, String>) {
+    let (at_ms, host) = (clock::now_ms(), host_name(clock::context().host));
+    EVENTS.lock().push(Event { at_ms, host, level: level.into(), message, fields });
+}
+
+/// Reads the lines so far.
+pub fn with<T>(read: impl FnOnce(&[Event]) -> T) -> T {
+    read(&EVENTS.lock())
+}
+
+/// Runs `work`, and forgets what it logs.
+pub fn silently(work: impl FnOnce()) {
+    let length = EVENTS.lock().len();
+    work();
+    EVENTS.lock().truncate(length);
+}
+
+struct Recorder(PathBuf);
+
+impl<S: Subscriber> Layer<S> for Recorder {
+    fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
+        if !clock::is_simulated() {
+            return;
+        }
+        let mut fields = BTreeMap::new();
+        event.record(&mut |field: &Field, value: &dyn fmt::Debug| {
+            let text = format!("{value:?}").replace(&*self.0.to_string_lossy(), "");
+            fields.insert(field.name().to_owned(), text.trim_matches('"').to_owned());
+        });
+        // They depend on the machine.
+        fields.remove("resources");
+        let message = fields.remove("message").unwrap_or_default();
+        push(&event.metadata().level().as_str().to_lowercase(), message, fields);
+    }
+}
+
+impl Event {
+    pub fn field(&self, name: &str) -> &str {
+        self.fields.get(name).map_or("", String::as_str)
+    }
+
+    /// Whether it is a replica's event of this kind.
+    pub fn is(&self, kind: &str) -> bool {
+        self.message == REPLICA_EVENT && self.field("kind") == kind
+    }
+
+    /// Whether a person wants to read it: every follower repeats most events of a Region.
+    pub fn is_notable(&self) -> bool {
+        const KINDS: [&str; 5] = ["LEADS", "SNAPSHOT_INSTALLED", "TRUNCATED", "MERGED", "THAWED"];
+        const ROUTINE: [&str; 7] = [
+            "connected",
+            "failed to connect",
+            "Region started",
+            "limited",
+            "resource",
+            "opened",
+            "format",
+        ];
+        let is_routine =
+            self.level == "debug" || ROUTINE.iter().any(|it| self.message.starts_with(it));
+        !is_routine || KINDS.iter().any(|kind| self.is(kind))
+    }
+}
+
+impl fmt::Display for Event {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Event { at_ms, host, level, message, .. } = self;
+        write!(f, "{:3}.{:03} {host:7} {level:8} ", at_ms / 1000, at_ms % 1000)?;
+        if self.is("LEADS") {
+            return write!(
+                f,
+                "leads Region {} in term {}",
+                self.field("region"),
+                self.field("position")
+            );
+        }
+        f.write_str(message)?;
+        self.fields.iter().try_for_each(|(name, value)| write!(f, ", {name}: {value}"))
+    }
+}

@@ -1,0 +1,38 @@
+//! The simulator as a program: a seed repeats, and the cluster survives the first seeds.
+
+#![cfg(test)]
+
+use std::process::{Command, Output};
+
+use serde_json::Value;
+
+fn simulate(arguments: &str) -> Output {
+    Command::new(env!("CARGO_BIN_EXE_simulate")).args(arguments.split(' ')).output().unwrap()
+}
+
+#[test]
+fn a_seed_gives_the_same_trace_in_two_processes() {
+    let run = || serde_json::from_slice::<Value>(&simulate("--seed 3 --json").stdout).unwrap();
+    let (first, second) = (run(), run());
+    let events = |outcome: &Value| outcome["events"].as_array().unwrap().clone();
+    for (first, second) in events(&first).iter().zip(events(&second)) {
+        assert_eq!(*first, second);
+    }
+    assert_eq!(first["digest"], second["digest"]);
+    assert!(first["commands"].as_u64() > Some(100), "{}", first["violation"]);
+    assert!(events(&first).iter().filter(|event| event["level"] == "fault").count() > 1);
+}
+
+#[test]
+fn the_first_seeds_pass() {
+    let output = simulate("0..6");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.starts_with("6 seeds, 0 failed"), "{printed}");
+}
+
+#[test]
+fn an_empty_range_is_a_usage_error() {
+    let output = simulate("7..7");
+    assert_eq!(output.status.code(), Some(2));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("a range such as 0..1000"));
+}
