@@ -97,7 +97,8 @@ impl Reports {
     /// A store has reported its condition, or its release does not.
     pub fn set_health(&mut self, id: u64, health: Option<api::Health>) {
         let Some(mut health) = health else { return drop(self.health.remove(&id)) };
-        let witnessed = std::mem::take(&mut health.witnessed).into_iter();
+        // The entries that stay name the witnesses that the store waits for.
+        let witnessed = health.witnessed.extract_if(.., |seen| seen.mark.is_some());
         let others = witnessed.filter_map(|seen| Some((seen.store, seen.mark?)));
         for (store, mark) in others.chain(health.mark.take().map(|mark| (id, mark))) {
             self.marks.report(store, id, mark);

@@ -17,6 +17,12 @@
 //! until every other voter of the Region has: one of those has seen each of its promises. Until
 //! then its frames carry no sequence number, so a copy that one witness admits leaves no mark
 //! there.
+//!
+//! The meta servers know only the marks that have reached them. So while they do not answer, a
+//! store records which stores it works with. If it starts from such a directory, it *awaits* those
+//! witnesses: the meta servers cannot vouch in their place. After a power failure of the whole
+//! cluster nothing is awaited, and a copy from a time when the meta servers answered looks the
+//! same.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -70,6 +76,10 @@ pub struct Fence {
     witnessed: Mutex<BTreeMap<u64, Arc<Witnessed>>>,
     /// The stores that have accepted this one's lineage.
     vouchers: Mutex<BTreeSet<u64>>,
+    /// The stores that may hold marks of an earlier run which the meta servers lack.
+    awaited: Mutex<BTreeSet<u64>>,
+    /// The stores that this run works with while the meta servers do not answer.
+    unreported: Mutex<BTreeSet<u64>>,
     is_trusted: AtomicBool,
     /// Whether this run has taken part in a Region.
     has_voted: AtomicBool,
@@ -142,6 +152,7 @@ impl Fence {
         saved.own = Some(own.clone());
         file.write(&saved)?;
         let marks = saved.witnessed.iter();
+        let awaited = marks.clone().filter(|one| one.mark.is_none()).map(|one| one.store);
         let witnessed = marks.filter_map(|one| Some((one.store, Witnessed::new(one.mark?, None))));
         Ok(Arc::new(Fence {
             own,
@@ -150,6 +161,8 @@ impl Fence {
             stale: watch::Sender::new(None),
             witnessed: Mutex::new(witnessed.collect()),
             vouchers: Mutex::default(),
+            awaited: Mutex::new(awaited.collect()),
+            unreported: Mutex::default(),
             is_trusted: AtomicBool::new(accept_stale),
             has_voted: AtomicBool::new(false),
             file,
@@ -180,6 +193,29 @@ impl Fence {
         marks.filter(|one| one.mark.is_some()).collect()
     }
 
+    /// The witnesses without which this store does not vote in their Regions, as entries without a
+    /// mark.
+    #[doc(hidden)]
+    pub fn awaited(&self) -> Vec<StoreMark> {
+        self.awaited.lock().iter().map(|store| StoreMark { store: *store, mark: None }).collect()
+    }
+
+    /// Stops waiting for witnesses that have left the cluster.
+    #[doc(hidden)]
+    pub fn retain_awaited(&self, is_member: impl Fn(u64) -> bool) {
+        self.awaited.lock().retain(|store| is_member(*store));
+    }
+
+    /// Sets the stores that this one works with while the meta servers do not answer. Returns
+    /// whether that has changed; then [`save`](Self::save) soon.
+    #[doc(hidden)]
+    pub fn set_unreported(&self, mut stores: BTreeSet<u64>) -> bool {
+        if !self.has_voted.load(Ordering::Acquire) {
+            stores.clear();
+        }
+        std::mem::replace(&mut *self.unreported.lock(), stores.clone()) != stores
+    }
+
     /// Lets this store vote without waiting for the other voters: the meta servers have accepted
     /// its lineage, or nobody could ever stand in for a voter that is down.
     pub fn trust(&self) {
@@ -189,12 +225,17 @@ impl Fence {
     /// Another store has accepted this one's lineage.
     pub(crate) fn vouched_by(&self, store: u64) {
         self.vouchers.lock().insert(store);
+        self.awaited.lock().remove(&store);
     }
 
     /// Whether this store may vote in a Region whose other voters are on these stores.
     pub(crate) fn may_vote(&self, mut others: impl Iterator<Item = u64>) -> bool {
-        let is_confirmed = self.is_trusted.load(Ordering::Acquire)
-            || others.all(|store| self.vouchers.lock().contains(&store));
+        let is_confirmed = if self.is_trusted.load(Ordering::Acquire) {
+            let awaited = self.awaited.lock();
+            awaited.is_empty() || others.all(|store| !awaited.contains(&store))
+        } else {
+            others.all(|store| self.vouchers.lock().contains(&store))
+        };
         let may_vote = is_confirmed && self.stale.borrow().is_none();
         if may_vote && !self.has_voted.load(Ordering::Acquire) {
             self.has_voted.store(true, Ordering::Release);
@@ -228,7 +269,10 @@ impl Fence {
         let mut saved = self.saved.lock();
         let stale = self.stale().unwrap_or_default();
         let own = Some(Lineage { stale, ..self.own.clone() });
-        let new = LineageFile { own, witnessed: self.witnessed() };
+        let (mut witnessed, unreported) = (self.witnessed(), self.unreported.lock().clone());
+        let awaited = &unreported | &*self.awaited.lock();
+        witnessed.extend(awaited.into_iter().map(|store| StoreMark { store, mark: None }));
+        let new = LineageFile { own, witnessed };
         if *saved != new {
             self.file.write(&new)?;
             *saved = new;
@@ -265,6 +309,8 @@ impl Fence {
         match witnessed.get(&store) {
             Some(known) if known.run.is_same_run(&run) => return Ok(Some(Arc::clone(known))),
             _ if let Some(missing) = previous.filter(|mark| !lineage.contains(mark)) => {
+                // What it had witnessed is gone with its directory.
+                self.awaited.lock().remove(&store);
                 return Err(Rejection::Stale(stale_reason(store, &missing)));
             }
             Some(known) if Arc::strong_count(known) > 1 => {
@@ -380,6 +426,36 @@ mod tests {
         assert!(fence.may_vote([2].into_iter()) && !fence.may_vote([1, 2].into_iter()));
         fence.trust();
         assert!(fence.may_vote([1, 2].into_iter()));
+    }
+
+    #[test]
+    fn meta_does_not_vouch_in_place_of_a_witness_that_it_had_not_heard() {
+        let dir = tempfile::tempdir().unwrap();
+        let restart = |accept_stale| {
+            let fence = start(dir.path(), accept_stale).1.unwrap();
+            fence.trust();
+            fence
+        };
+        let outlive_meta = |fence: Arc<Fence>| {
+            assert!(fence.may_vote([2].into_iter()) && fence.set_unreported([1].into()));
+            fence.save().unwrap();
+        };
+        outlive_meta(restart(false));
+        // A second restart does not forget it.
+        for _ in 0..2 {
+            let fence = restart(false);
+            assert!(fence.may_vote([2].into_iter()) && !fence.may_vote([1, 2].into_iter()));
+            fence.save().unwrap();
+        }
+        let releases: [fn(&Fence); 2] = [|it| it.vouched_by(1), |it| it.retain_awaited(|_| false)];
+        for release in releases {
+            let fence = restart(false);
+            assert!(!fence.may_vote([1, 2].into_iter()));
+            release(&fence);
+            assert!(fence.may_vote([1, 2].into_iter()));
+            outlive_meta(fence);
+        }
+        assert!(restart(true).may_vote([1, 2].into_iter()));
     }
 
     #[test]

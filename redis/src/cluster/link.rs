@@ -10,6 +10,7 @@
 //!
 //! When no meta server answers, everything goes on as it is.
 
+use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -36,6 +37,10 @@ use crate::node::Node;
 
 /// Time between two heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(1);
+
+/// A heartbeat without an answer after this long counts as unheard. Machines that lose power
+/// together do so within less.
+const UNHEARD: Duration = Duration::from_secs(1);
 
 /// How often it is looked whether other Regions are led here than the meta servers know.
 const LOOK: Duration = Duration::from_millis(50);
@@ -165,10 +170,20 @@ impl Talk {
         let mut last = None;
         loop {
             let led = self.led();
-            let said = match has_joined {
-                false => self.meta.join(self.announcement.clone()).await.map(drop),
-                true => self.heartbeat().await,
+            let mut saying = pin!(async move {
+                match has_joined {
+                    false => self.meta.join(self.announcement.clone()).await.map(drop),
+                    true => self.heartbeat().await,
+                }
+            });
+            let said = match tokio::time::timeout(UNHEARD, &mut saying).await {
+                Ok(said) => said,
+                Err(_) => {
+                    self.note_heard(false);
+                    saying.await
+                }
             };
+            self.note_heard(said.is_ok());
             match said {
                 Ok(()) if !has_joined => {
                     has_joined = true;
@@ -186,6 +201,18 @@ impl Talk {
                 }
             }
             self.wait(&led).await;
+        }
+    }
+
+    /// Records which stores get promises that the meta servers do not hear of: see [`Fence`].
+    ///
+    /// [`Fence`]: neokv_raftstore::fence::Fence
+    fn note_heard(&self, is_heard: bool) {
+        let (routes, fence) = (self.routes.load(), Arc::clone(&self.meta.fence));
+        let is_witness = |store: &u64| !is_heard && self.meta.monitor.status(*store).is_some();
+        if fence.set_unreported(routes.stores.keys().copied().filter(is_witness).collect()) {
+            // The periodic save reports a failure, and tries again.
+            drop(neokv_raftstore::spawn_blocking(move || fence.save()));
         }
     }
 
@@ -242,9 +269,13 @@ impl Talk {
         }
         // Each time, because what did not succeed is tried again.
         self.adopt_routes();
+        let routes = self.routes.load();
+        if routes.stores.contains_key(&self.announcement.store) {
+            self.meta.fence.retain_awaited(|store| routes.stores.contains_key(&store));
+        }
         // It writes to the disk, and heartbeats must go on while that is stalled.
         if let Ok(mut followed) = Arc::clone(&self.following).try_lock_owned() {
-            let (store, routes) = (Arc::clone(&self.store), self.routes.load());
+            let store = Arc::clone(&self.store);
             tokio::spawn(async move {
                 if is_due(&followed, &routes) {
                     replicas::follow(&store, &routes).await;

@@ -85,7 +85,7 @@ fn health(store: &Store<RedisMachine>) -> Option<api::Health> {
         max_level: level::MAX,
         level: identity::format_level(store.engine()),
         mark: Some(fence.mark()),
-        witnessed: fence.witnessed(),
+        witnessed: [fence.witnessed(), fence.awaited()].concat(),
         active_peers: active.map(|region| region.peer()).collect(),
         ineligible: monitor.ineligible().map(|why| why.why().to_owned()).unwrap_or_default(),
         clock_offset_ms: if monitor.differs_from_meta() {

@@ -55,6 +55,7 @@ pub(super) fn of_cluster(known: &DescribeReply) -> Vec<Finding> {
     findings.extend(of_restore(known));
     findings.extend(of_slots(&regions));
     findings.extend(known.stores.iter().flat_map(|it| [of_store(it), of_health(it)]).flatten());
+    findings.extend(known.stores.iter().filter_map(of_witnesses));
     findings.extend(of_level(&Levels::new(known)));
     // One dead store troubles many Regions alike: that is one finding.
     let mut alike: Vec<(Finding, Vec<String>)> = Vec::new();
@@ -145,6 +146,21 @@ fn of_health(store: &DescribedStore) -> Option<Finding> {
             "synchronise the clocks of all machines, including the meta servers",
         ),
     })
+}
+
+/// A store that last ran without the meta servers, so that only other stores can check it.
+fn of_witnesses(store: &DescribedStore) -> Option<Finding> {
+    let (id, health) = (store.id, store.health.as_ref().filter(|_| is_heard(store))?);
+    let awaited = health.witnessed.iter().filter(|it| it.mark.is_none());
+    let awaited =
+        awaited.map(|it| format!("store {}", it.store)).reduce(|a, b| a + " and " + &b)?;
+    Some(Severity::Error.finding(
+        format!("the directory of store {id} may be stale, and must be checked by {awaited}"),
+        format!(
+            "start {awaited}; if that is impossible and the directory is not a copy, restart store \
+             {id} once with --trust-directory"
+        ),
+    ))
 }
 
 /// An upgrade that is not finished.
@@ -320,6 +336,11 @@ mod tests {
                 ..Default::default()
             }),
             ["warning: store 3 is not eligible to lead: its disk has stalled"]
+        );
+        let witnessed = vec![neokv_encoding::meta::proto::StoreMark { store: 1, mark: None }];
+        assert_eq!(
+            health(Health { witnessed, ..Default::default() }),
+            ["error: the directory of store 3 may be stale, and must be checked by store 1"]
         );
         assert_eq!(
             found(|known| known.stores[2].stale = "it is stale".into()),
