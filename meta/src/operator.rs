@@ -3,10 +3,13 @@
 //! ```text
 //! made for epoch 4-9   peers 71 on 1, 72 on 2, 73 on 3 · led by 73
 //!   AddLearner on 5     done when a learner is on store 5
-//!   Promote on 5        sent when that learner has caught up; done when it votes
 //!   TransferLeader to 1 done when store 1 leads
+//!   Promote on 5        sent when that learner has caught up; done when it votes
 //!   Remove 73 on 3      done when peer 73 is gone
 //! ```
+//!
+//! A promotion and the removal right after it are one change of the voters. Apart, they would leave
+//! four voters in between, of which one zone may hold two.
 //!
 //! Nothing is remembered between two reports of a Region. [`Operator::advance`] compares the peers
 //! that it was made for, with the first steps applied, to the peers that the descriptor shows. They
@@ -214,7 +217,26 @@ impl Operator {
         if now >= self.deadline {
             return Progress::TimedOut;
         }
-        may_send(step, region)
+        match may_send(step, region) {
+            // The leader must not be the one that the promotion removes.
+            Progress::Continue(_) if let Some(removal) = self.removal_with(step) => {
+                match may_send(removal, region) {
+                    Progress::Continue(_) => Progress::Continue(step),
+                    other => other,
+                }
+            }
+            progress => progress,
+        }
+    }
+
+    /// The removal that is carried out together with a promotion.
+    pub(crate) fn removal_with(&self, step: Step) -> Option<Step> {
+        self.steps.array_windows().find_map(|pair| match *pair {
+            [first @ Step::Promote { .. }, next @ Step::Remove { .. }] if first == step => {
+                Some(next)
+            }
+            _ => None,
+        })
     }
 
     /// The Region that this one is to be merged into, if that is its last step.

@@ -115,12 +115,12 @@ pub(super) fn snapshot(class: &mut Class<'_>, playground: &mut Playground) -> Re
     class.reveal(way, if by_snapshot { choices[1] } else { choices[0] }, why)?;
 
     let entries =
-        class.predict("How many Raft log entries were needed to move the replica?", &[1, 2, 5])?;
+        class.predict("How many Raft log entries were needed to move the replica?", &[1, 2, 3])?;
     class.neoctl(&format!("raft log --kind membership --store {leader}"))?;
     let why = "The first entry adds the new replica as a learner, which cannot vote while it \
-               catches up. Promoting the learner to a voter takes two entries: one to enter joint \
-               consensus and one to leave it. Removing the old replica takes another two. During \
-               joint consensus, every decision needs a majority of both the old and the new \
-               voters, so there are never two independent quorums.";
+               catches up. Swapping it for the old replica takes two entries: one to enter joint \
+               consensus and one to leave it. During joint consensus, every decision needs a \
+               majority of both the old and the new voters, so there are never two independent \
+               quorums.";
     class.reveal(entries, region.descriptor.epoch.conf_ver.saturating_sub(1), why)
 }

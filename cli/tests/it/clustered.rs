@@ -147,7 +147,7 @@ fn a_leader_and_a_replica_move_and_the_timeline_tells_why() {
     real.until("region remove-peer 4 3 -w --yes", "Started an operator");
     real.until("raft timeline", "store 3 installs a snapshot");
     real.has_sent("2 3 snapshot accepted");
-    real.until("region list", " 1-6 ");
+    real.until("region list", " 1-4 ");
     real.until("region check", "No problems found");
     real.says("get a --store 3", 0, "\"1\"");
 
@@ -198,7 +198,7 @@ fn a_region_goes_on_from_its_last_replica_although_that_missed_a_change_of_peers
     real.0.add_store(4).unwrap();
     let fourth = column(&real.json("store list")["stores"], "/id").pop().unwrap();
     real.until(&format!("region add-peer 4 {fourth} --replace 3 -w"), "Started an operator");
-    real.until("region list", " 1-6 ");
+    real.until("region list", " 1-4 ");
     real.kill(2);
     real.kill(4);
     let (copy, dir) = (tempfile::tempdir().unwrap(), real.0.process("store-1").unwrap().data());

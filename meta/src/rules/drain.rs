@@ -1,7 +1,7 @@
 //! Drain: a store that people want to switch off gets empty.
 //!
 //! ```text
-//!   1 2 3*    store 3 is drained     add 4, promote 4, lead 1, remove 3
+//!   1 2 3*    store 3 is drained     add 4, lead 1, promote 4, remove 3
 //!   1 2 3*    nowhere to go          lead 1: at least its clients need not move later
 //! ```
 //!

@@ -101,9 +101,14 @@ pub(super) fn steps(
         if let Some(why) = placement::why_not(cluster, right, store, now) {
             return Err(why);
         }
-        steps.extend([Step::AddLearner { store }, Step::Promote { store }]);
-        if right.leader == Some(old.id) {
-            steps.push(Step::TransferLeader { store: left.leader_store().unwrap_or(store) });
+        let (add, promote) = (Step::AddLearner { store }, Step::Promote { store });
+        // The other stores of `left` vote by now. The one that leads it is the first choice.
+        let voting = left.stores().filter(|other| *other != store);
+        let next = voting.min_by_key(|other| left.leader_store() != Some(*other));
+        match next {
+            _ if right.leader != Some(old.id) => steps.extend([add, promote]),
+            Some(store) => steps.extend([add, Step::TransferLeader { store }, promote]),
+            None => steps.extend([add, promote, Step::TransferLeader { store }]),
         }
         steps.push(Step::Remove { peer: old.id, store: old.store });
     }

@@ -178,7 +178,7 @@ fn remove(
     }
 }
 
-/// The steps that make a replica on `store` vote and then remove `peer`.
+/// The steps that put a voter on `store` in place of `peer`.
 fn replace(
     cluster: &Counted<'_>,
     region: &Region,
@@ -190,11 +190,17 @@ fn replace(
     if region.on(store).is_none() {
         steps.push(Step::AddLearner { store });
     }
-    steps.push(Step::Promote { store });
-    if region.leader == Some(peer.id) {
-        // The new replica can lead as well, and must where the Region has no other.
-        let next = successor(cluster, region, peer.store, now).unwrap_or(store);
-        steps.push(Step::TransferLeader { store: next });
+    let promote = Step::Promote { store };
+    // A voter that is behind or draining will do as well: the transfer waits until it can lead.
+    let others = region.voters().map(|voter| voter.store).filter(|other| *other != peer.store);
+    let present =
+        others.filter(|it| matches!(cluster.state(*it, now), State::Up | State::Draining));
+    let next = || successor(cluster, region, peer.store, now).or(present.min());
+    match (region.leader == Some(peer.id)).then(next) {
+        None => steps.push(promote),
+        Some(Some(store)) => steps.extend([Step::TransferLeader { store }, promote]),
+        // Only the new replica can take over, so it votes first.
+        Some(None) => steps.extend([promote, Step::TransferLeader { store }]),
     }
     steps.push(Step::Remove { peer: peer.id, store: peer.store });
     steps

@@ -336,6 +336,7 @@ impl MetaService {
             };
             match step {
                 Step::AddLearner { .. } => errand.new_peer = ids.start,
+                Step::Promote { .. } => errand.new_ids.extend(replaced_peer(records, region, step)),
                 _ => errand.new_ids = ids.collect(),
             }
             errands.entry(leader).or_default().push(errand);
@@ -343,6 +344,15 @@ impl MetaService {
         let mut lead = self.lead.lock();
         (lead.errands, lead.new_ids, lead.waiting) = (errands, new_ids, agenda.waiting);
         Ok(())
+    }
+}
+
+/// The peer that loses its vote in the same change as a promotion, if any.
+fn replaced_peer(records: &Records, region: u64, step: Step) -> Option<u64> {
+    let operator = operators::running(records).into_iter().find(|it| it.region == region)?;
+    match operator.removal_with(step)? {
+        Step::Remove { peer, .. } => Some(peer),
+        _ => None,
     }
 }
 

@@ -138,6 +138,7 @@ async fn carry_out(
         Step::Promote { store } => {
             let mut voters = voters();
             voters.insert(on(store)?.id);
+            voters.retain(|peer| !errand.new_ids.contains(peer));
             region.change_voters(seen.epoch, voters).await
         }
         Step::TransferLeader { store } => {
