@@ -6,7 +6,9 @@
 //!   after a failover the new leader begins at 2000: what was left of the batch is never used
 //! ```
 //!
-//! A peer id that is used twice would let a removed replica vote again, so ids are not spared.
+//! A peer id that is used twice would let a removed replica vote again, so ids are not spared. They
+//! also grow, because a store refuses a peer whose id is below that of its tombstone. So a batch is
+//! dropped once a later one has been taken.
 //! Stores get their ids from [`allocate_id`](crate::decide::stores::allocate_id).
 
 use std::ops::Range;
@@ -41,7 +43,8 @@ impl Ids {
     /// [`MetaError`]. After any of them a retry is safe: ids that may have been taken are lost.
     pub async fn take(&self, count: u64) -> Result<Range<u64>, MetaError> {
         let mut left = self.left.lock().await;
-        if left.end - left.start < count {
+        let is_newest = left.end >= self.registry.unconfirmed().next_id();
+        if left.end - left.start < count || (count > 0 && !is_newest) {
             let batch = BATCH.max(count);
             let (taken, _) = self
                 .registry
