@@ -122,16 +122,25 @@ pub const ALL: &[(&str, Rule, &str)] = &[
     ("balance", balance::propose, "balances replicas by count, size and write load"),
 ];
 
-/// The stores that are up.
+/// A store that has missed heartbeats for this long may be dead, although it still counts as up.
+const SUSPECT_AFTER: Duration = Duration::from_secs(3);
+
+/// Whether a store is up, and has not missed its last heartbeats.
+fn is_responsive(cluster: &Counted<'_>, store: u64, now: Duration) -> bool {
+    let heard = cluster.stores.get(&store).map_or(Duration::ZERO, |store| store.heartbeat);
+    cluster.state(store, now) == State::Up && now.saturating_sub(heard) < SUSPECT_AFTER
+}
+
+/// The stores that balancing may use.
 fn up(cluster: &Counted<'_>, now: Duration) -> Vec<u64> {
     let ids = cluster.stores.keys().copied();
-    ids.filter(|id| cluster.state(*id, now) == State::Up).collect()
+    ids.filter(|id| is_responsive(cluster, *id, now)).collect()
 }
 
 /// Whether the replica on a store could lead its Region, whatever people wish of the store.
 fn can_lead(cluster: &Counted<'_>, region: &Region, store: u64, now: Duration) -> bool {
     let ready = region.voters().any(|peer| peer.store == store && region.has_caught_up(peer));
-    ready && cluster.state(store, now) == State::Up
+    ready && is_responsive(cluster, store, now)
 }
 
 /// Whether a store may lead a Region that it has a replica of.

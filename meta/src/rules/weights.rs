@@ -30,6 +30,9 @@ const SHARE: u128 = 3;
 /// fade below these.
 const FLOOR: [u128; 2] = [16 << 20, 5000];
 
+/// While the average store has less than this, differences are noise, and only the count matters.
+const NEGLIGIBLE: [u128; 2] = [1 << 20, 200];
+
 /// Sizes are estimates and loads waver. This part of their weight on a store is tolerated.
 const NOISE_PERCENT: i64 = 5;
 
@@ -89,7 +92,9 @@ impl<'a> Weights<'a> {
             let share = UNIT as u128 * SHARE * count * cost / all.max(floor * many);
             i64::try_from(share).unwrap_or(i64::MAX)
         };
+        let matters = [sums[0] / many >= NEGLIGIBLE[0], sums[1] / many >= NEGLIGIBLE[1]];
         let weigh = |[size, load]: [u128; 2]| {
+            let (size, load) = (size * u128::from(matters[0]), load * u128::from(matters[1]));
             [UNIT, share(size, sums[0], FLOOR[0]), share(load, sums[1], FLOOR[1])]
         };
         let is_measured = cluster.settings.reshaping.is_supported && !cluster.usage.is_empty();
