@@ -11,6 +11,8 @@
 
 use std::time::Duration;
 
+use neokv_encoding::raft::Peer;
+
 use super::{Found, Proposal, is_sound};
 use crate::cluster::{Cluster, Counted, Region, State, Usage};
 use crate::operator::{Cut, Step};
@@ -43,18 +45,33 @@ pub fn propose(cluster: &Cluster, now: Duration) -> Found {
         let Some((cut, why)) = reason(cluster, region, now) else { continue };
         let answer = match obstacle(cluster, region, cut, &why) {
             Some(why) => Err(why),
-            None if is_sound(counted, region, now) && cluster.why_not_reshape(region).is_none() => {
-                Ok(Proposal::new(
-                    region,
-                    vec![Step::Split { cut }],
-                    &format!("{why}; split the Region"),
-                ))
-            }
+            None if may_split(counted, region, cut, now) => Ok(Proposal::new(
+                region,
+                vec![Step::Split { cut }],
+                &format!("{why}; split the Region"),
+            )),
+            None if cut == Cut::BySize => Err(format!(
+                "{why}; the split is waiting for a healthy quorum and for other changes"
+            )),
             None => Err(format!("{why}; the split is waiting for all replicas to be healthy")),
         };
         found.add(region.id(), answer);
     }
     found
+}
+
+/// A Region that is too large needs only a quorum: it grows for as long as a store is down, and
+/// takes ever longer to repair. The absent replica splits when it returns.
+fn may_split(cluster: &Counted<'_>, region: &Region, cut: Cut, now: Duration) -> bool {
+    let is_healthy = |peer: &&Peer| {
+        region.has_caught_up(peer)
+            && matches!(cluster.state(peer.store, now), State::Up | State::Draining)
+    };
+    let has_quorum = cluster.why_not(region, now).is_none()
+        && region.learners().next().is_none()
+        && region.voters().filter(is_healthy).count() * 2 > region.voters().count();
+    cluster.why_not_reshape(region).is_none()
+        && if cut == Cut::BySize { has_quorum } else { is_sound(cluster, region, now) }
 }
 
 /// Why a Region would have to split and cannot, whatever the settings allow: one slot is too big or
