@@ -231,6 +231,11 @@ impl Monitor {
         self.state.lock().peers.get(&store).is_some_and(|peer| peer.absent_since.is_some())
     }
 
+    /// Whether any probe of a store has failed since then.
+    pub(crate) fn has_failed_since(&self, store: u64, since: Instant) -> bool {
+        self.state.lock().peers.get(&store).is_some_and(|peer| peer.failed_at >= Some(since))
+    }
+
     /// Whether a store has been unreachable for less than `limit`, or has only just returned.
     pub(crate) fn is_briefly_absent(&self, store: u64, limit: Duration) -> bool {
         self.state.lock().peers.get(&store).is_some_and(|peer| match peer.absent_since {

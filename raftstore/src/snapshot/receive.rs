@@ -5,7 +5,8 @@
 //! pause. Nothing of a transfer touches the Region until its last byte is summed and synced.
 //!
 //! A store receives a few snapshots at a time. A transfer holds its place until it is installed, or
-//! until it has not moved for a while: a sender that died must not hold it for ever.
+//! until it has not moved for a while: a sender that died must not hold it for ever. That is soon
+//! if the sender's store fails a probe, because other Regions may need the place for their quorum.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -24,9 +25,13 @@ use tokio::time::Instant;
 use super::dir::{Dir, Package, file_path, sync_dir};
 use crate::blocking::blocking;
 use crate::config::Config;
+use crate::monitor::Monitor;
 use crate::transport::TransportError;
 use crate::transport::wire::{Reader, Writer};
 use crate::types::{Origin, Vote};
+
+/// A transfer that has not moved for so long is stuck if its sender has failed a probe meanwhile.
+const ORPHANED_AFTER: Duration = Duration::from_secs(2);
 
 /// The receiving end of a store.
 pub(crate) struct Receiver {
@@ -34,6 +39,7 @@ pub(crate) struct Receiver {
     dir: PathBuf,
     places: usize,
     stuck_after: Duration,
+    monitor: Option<Arc<Monitor>>,
     next: AtomicU64,
     /// Messages of all Regions need this lock, on threads that must not wait for the disk. So a
     /// place that holds files is only moved while it is locked; it is dropped, and its files are
@@ -48,15 +54,10 @@ type Places = BTreeMap<u64, Place>;
 pub(super) struct Place {
     session: u64,
     last_progress: Instant,
+    /// The store that sends.
+    sender: Option<u64>,
     /// `None`: all has arrived, and is being installed.
     transfer: Option<Arc<Mutex<Transfer>>>,
-}
-
-impl Place {
-    /// Whether it may be given to another transfer.
-    fn is_stuck(&self, limit: Duration) -> bool {
-        self.transfer.is_some() && self.last_progress.elapsed() >= limit
-    }
 }
 
 /// The place of a snapshot that is being installed. Given up when dropped.
@@ -104,16 +105,18 @@ impl Receiver {
             dir: config.snapshot_dir.clone(),
             places: config.snapshots_received.max(1),
             stuck_after: config.snapshot_idle_timeout,
+            monitor: config.monitor.clone(),
             next: AtomicU64::new(1),
             places_taken: Mutex::default(),
         }
     }
 
-    /// Another store offers a snapshot of a Region. `fits` says whether the Region may have that
-    /// shape here. Blocks on disk.
+    /// The peer `sender` offers a snapshot of a Region. `fits` says whether the Region may have
+    /// that shape here. Blocks on disk.
     pub(crate) fn offer(
         &self,
         region: u64,
+        sender: u64,
         body: Bytes,
         fits: impl FnOnce(&Descriptor) -> Result<(), String>,
     ) -> Result<Bytes, TransportError> {
@@ -130,7 +133,8 @@ impl Receiver {
         fits(&offered).map_err(|why| self.refused(&why))?;
         // A directory costs a little, so whoever would be refused is told before there is one.
         self.refuse_without_room(&self.places_taken.lock(), region)?;
-        let place = self.new_place(region)?;
+        let sender = offered.peers.iter().find(|peer| peer.id == sender).map(|peer| peer.store);
+        let place = Place { sender, ..self.new_place(region)? };
         let session = place.session;
         // Removes the files of the transfers that it ends.
         drop(self.take_place(region, place)?);
@@ -142,7 +146,7 @@ impl Receiver {
         let dir = Dir::create(&self.dir, "in", region).map_err(|error| self.refused(&error))?;
         let session = self.next.fetch_add(1, Ordering::Relaxed);
         let transfer = Arc::new(Mutex::new(Transfer { dir, files: Vec::new(), open: None }));
-        Ok(Place { session, last_progress: Instant::now(), transfer: Some(transfer) })
+        Ok(Place { session, last_progress: Instant::now(), sender: None, transfer: Some(transfer) })
     }
 
     /// Whether a transfer for this Region may have a place.
@@ -150,9 +154,7 @@ impl Receiver {
         if places.get(&region).is_some_and(|place| place.transfer.is_none()) {
             return Err(self.refused(&"an earlier snapshot is still being installed"));
         }
-        let stay = |(other, place): &(&u64, &Place)| {
-            **other != region && !place.is_stuck(self.stuck_after)
-        };
+        let stay = |(other, place): &(&u64, &Place)| **other != region && !self.is_stuck(place);
         if places.iter().filter(stay).count() >= self.places {
             return Err(self.refused(&"too many snapshots are being received at once"));
         }
@@ -170,7 +172,7 @@ impl Receiver {
         let mut places = self.places_taken.lock();
         self.refuse_without_room(&places, region)?;
         let mut ended: Vec<Place> = places.insert(region, place).into_iter().collect();
-        ended.extend(take_stuck(&mut places, self.stuck_after));
+        ended.extend(self.extract_stuck(&mut places));
         Ok(ended)
     }
 
@@ -246,7 +248,7 @@ impl Receiver {
     /// Takes out the transfers that do not move. Called once in a while; dropping them blocks on
     /// disk.
     pub(super) fn take_stuck(&self) -> Vec<Place> {
-        take_stuck(&mut self.places_taken.lock(), self.stuck_after)
+        self.extract_stuck(&mut self.places_taken.lock())
     }
 
     /// Gives up transfers that do not move. Called once in a while. Blocks on disk.
@@ -287,21 +289,28 @@ impl Receiver {
         place.and_then(look).ok_or_else(none)
     }
 
+    /// Whether a place may be given to another transfer.
+    fn is_stuck(&self, place: &Place) -> bool {
+        let (idle, since) = (place.last_progress.elapsed(), place.last_progress.into_std());
+        let sender = self.monitor.as_ref().zip(place.sender);
+        let is_orphaned = || sender.is_some_and(|(it, store)| it.has_failed_since(store, since));
+        place.transfer.is_some()
+            && (idle >= self.stuck_after || (idle >= ORPHANED_AFTER && is_orphaned()))
+    }
+
+    /// Takes out the places of transfers that are stuck.
+    fn extract_stuck(&self, places: &mut Places) -> Vec<Place> {
+        let stuck = places.extract_if(.., |_, place| self.is_stuck(place));
+        let warn = |(region, place): (u64, Place)| {
+            tracing::warn!(region, "aborting a stalled snapshot transfer");
+            place
+        };
+        stuck.map(warn).collect()
+    }
+
     fn refused(&self, why: &dyn ToString) -> TransportError {
         TransportError::Refused { store: self.store, why: why.to_string() }
     }
-}
-
-/// Takes out the places of transfers that have not moved for so long.
-fn take_stuck(places: &mut Places, limit: Duration) -> Vec<Place> {
-    let stuck = places.extract_if(.., |region, place| {
-        let stuck = place.is_stuck(limit);
-        if stuck {
-            tracing::warn!(region, "aborting a stalled snapshot transfer");
-        }
-        stuck
-    });
-    stuck.map(|(_, place)| place).collect()
 }
 
 impl Transfer {

@@ -240,7 +240,7 @@ impl<M: StateMachine> Handler<M> {
                 let snapshots = Arc::clone(&region.snapshots);
                 // Reads records, creates a directory.
                 let offered = blocking(move || {
-                    receiver.offer(id, message.body, |offered| {
+                    receiver.offer(id, message.from, message.body, |offered| {
                         snapshots.fits(offered).map_err(|error| error.to_string())
                     })
                 });

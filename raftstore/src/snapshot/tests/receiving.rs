@@ -12,7 +12,7 @@ fn receiver(dir: &Path, idle_timeout: Duration) -> Arc<Receiver> {
 fn offer(receiver: &Receiver, region: u64) -> Result<u64, TransportError> {
     let descriptor: Descriptor = testing::descriptor(region, SlotRange::ALL);
     let body = Writer::new().bytes(&descriptor.encode()).finish();
-    let answer = receiver.offer(region, body, |_| Ok(()))?;
+    let answer = receiver.offer(region, descriptor.peers[0].id, body, |_| Ok(()))?;
     Reader::new(answer)?.u64()
 }
 
@@ -37,6 +37,23 @@ async fn a_transfer_that_stops_gives_up_its_place() {
 }
 
 #[tokio::test]
+async fn a_transfer_from_an_unreachable_store_gives_up_its_place_soon() {
+    let dir = tempfile::tempdir().unwrap();
+    let monitor = crate::monitor::Monitor::new(crate::Clock::default(), Duration::ZERO);
+    let config = Config { monitor: Some(Arc::clone(&monitor)), ..Config::new(2, dir.path()) };
+    let receiver = Receiver::new(&config);
+    let sender = testing::descriptor(1, SlotRange::ALL).peers[0].store;
+    monitor.failed(sender);
+    offer(&receiver, 1).unwrap();
+    offer(&receiver, 2).unwrap();
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(3)).await;
+    assert!(offer(&receiver, 3).is_err(), "a sender that answers may be slow");
+    monitor.failed(sender);
+    offer(&receiver, 3).unwrap();
+}
+
+#[tokio::test]
 async fn a_snapshot_whose_numbers_none_can_follow_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let engine = store(&dir.path().join("source"), 50, SlotRange::ALL);
@@ -46,7 +63,7 @@ async fn a_snapshot_whose_numbers_none_can_follow_is_refused() {
     let mut descriptor = sent.descriptor.clone();
     descriptor.epoch.version = u64::MAX;
     let body = Writer::new().bytes(&descriptor.encode()).finish();
-    assert!(receiver.offer(1, body, |_| Ok(())).is_err_and(garbled));
+    assert!(receiver.offer(1, 1, body, |_| Ok(())).is_err_and(garbled));
     let session = offer(&receiver, 1).unwrap();
     let mut manifest = sent.clone();
     manifest.applied.log_id = Some(LogId { term: 1, index: u64::MAX });
