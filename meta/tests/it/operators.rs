@@ -150,3 +150,18 @@ fn steps_that_do_not_fit_change_nothing() {
     assert_eq!(after(Step::TransferLeader { store: 2 }), Some(peers()));
     assert_eq!(after(Step::Promote { store: 3 }).unwrap()[2].role, PeerRole::Voter);
 }
+
+#[test]
+fn a_promotion_that_removes_a_peer_is_not_sent_to_that_peer() {
+    let mut operator = operator();
+    operator.steps.swap(1, 2);
+    let next =
+        |operator: &Operator, text, changes| describe(operator.advance(&seen(text, changes), NOW));
+    assert_eq!(next(&operator, "1 2 3* 5l", 1), "lead 1");
+    assert_eq!(next(&operator, "1* 2 3 5l", 1), "promote 5");
+    assert_eq!(next(&operator, "1* 2 5", 3), "done");
+    // A store of an earlier release only promotes.
+    assert_eq!(next(&operator, "1* 2 3 5", 3), "remove 3");
+    operator.steps.remove(1);
+    assert!(next(&operator, "1 2 3* 5l", 1).starts_with("stale: store 3 now leads"));
+}

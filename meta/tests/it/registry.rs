@@ -239,3 +239,18 @@ async fn edits_do_not_lose_each_other() {
     servers.settle().await;
     servers.stop().await;
 }
+
+/// As when leadership goes from one server to another, and back.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn ids_grow_also_where_an_old_batch_is_left() {
+    let servers = Servers::begin().await;
+    let registry = servers.leader().await.registry();
+    let (first, second) = (Ids::new(registry.clone()), Ids::new(registry.clone()));
+    let mut given = Vec::new();
+    for ids in [&first, &first, &second, &first] {
+        given.push(ids.take(1).await.unwrap().start);
+    }
+    assert!(given.is_sorted() && given[1] == given[0] + 1, "{given:?}");
+    drop((first, second, registry));
+    servers.stop().await;
+}

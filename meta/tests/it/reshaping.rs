@@ -108,7 +108,7 @@ fn small_cold_neighbours_merge_on_the_stores_of_the_left_one() {
     assert_eq!(
         planned(&small()),
         "region 2: this Region and Region 1 have low load and a combined size of 16 MiB; merge \
-         them\n> add 1, promote 1, lead 1, remove 4, merge into Region 1\n"
+         them\n> add 1, lead 2, promote 1, remove 4, merge into Region 1\n"
     );
     let merges = |change: fn(&mut Cluster)| changed(small(), change).contains("merge");
     assert!(!merges(|it| usage(it, 1).size += 1), "over a quarter of the split size");
@@ -232,4 +232,37 @@ fn a_region_that_waits_for_an_eviction_or_a_drain_is_not_split() {
         });
         assert!(planned.contains("store 1 is") && !planned.contains("split"), "{planned}");
     }
+}
+
+#[test]
+fn a_large_region_splits_while_a_minority_is_down() {
+    let without = |stores: &[u64]| {
+        changed(cluster(&[("1* 2 3", 65, 0)]), |it| {
+            it.stores.remove(&4);
+            stores.iter().for_each(|id| it.stores.get_mut(id).unwrap().heartbeat = Duration::ZERO);
+        })
+    };
+    assert!(without(&[3]).ends_with("> split by size\n"), "{}", without(&[3]));
+    assert_eq!(without(&[2, 3]), "");
+}
+
+#[test]
+fn a_trickle_of_commands_moves_no_leader() {
+    let loaded = |times: u64| {
+        let regions = [("1* 2 3", 2), ("1* 2 3", 3), ("1* 2 3", 2), ("1 2* 3", 1), ("1 2* 3", 3)];
+        let mut cluster = cluster(&regions.map(|(peers, reads)| (peers, 0, reads * times)));
+        cluster.stores.retain(|id, _| *id <= 2);
+        neokv_meta::rules::leaders::propose(&cluster, NOW).proposals.len()
+    };
+    assert_eq!([loaded(1), loaded(1000)], [0, 1]);
+}
+
+#[test]
+fn a_store_that_has_just_fallen_silent_gets_no_leader() {
+    let silent = |seconds| {
+        let mut cluster = cluster(&[("1* 2 3", 0, 0), ("1* 2 3", 0, 0), ("1 2* 3", 0, 0)]);
+        cluster.stores.get_mut(&3).unwrap().heartbeat = NOW - Duration::from_secs(seconds);
+        neokv_meta::rules::leaders::propose(&cluster, NOW).proposals.len()
+    };
+    assert_eq!([silent(1), silent(3)], [1, 0]);
 }

@@ -273,7 +273,7 @@ fn a_drained_store_is_emptied() {
         "region 3: the learner on store 3 is not needed
          > remove 3
          region 1: store 3 is draining; move its replica to store 4, the only eligible store
-         > add 4, promote 4, lead 1, remove 3
+         > add 4, lead 1, promote 4, remove 3
          region 2: store 3 is draining; move its replica to store 4, the only eligible store
          > add 4, promote 4, remove 3",
     );
@@ -486,7 +486,7 @@ fn what_people_ask_for_is_done_unless_it_costs_the_majority() {
         ("1* 2 3", [0, 4, 0], "store 4 has no replica of this Region"),
         ("1* 2! 3", [0, 2, 0], "store 2 is not up, or its replica is a learner or is lagging"),
         ("1* 2 3", [4, 0, 0], "add 4, promote 4"),
-        ("1* 2 3", [4, 0, 1], "add 4, promote 4, lead 2, remove 1"),
+        ("1* 2 3", [4, 0, 1], "add 4, lead 2, promote 4, remove 1"),
         ("1* 2 3", [2, 0, 0], "store 2 already has a replica of this Region"),
         ("1* 2 3", [5, 0, 0], "store 5 has been down for 31 s"),
         ("1* 2 3", [0, 0, 1], "lead 2, remove 1"),
