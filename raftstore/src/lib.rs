@@ -79,6 +79,7 @@
 //! | `region` | one replica, as its users see it |
 //! | `store` | all replicas and what they share |
 //! | `operation` | what changes a Region itself |
+//! | `reconcile` | replicas that the routes give to a store, or take from it |
 //! | `open` | how a store opens |
 //! | `replay` | what a start applies, for tools |
 //! | `deprecated` | names of earlier releases |
@@ -120,6 +121,7 @@ pub(crate) mod published;
 mod random;
 mod ranges;
 pub(crate) mod read;
+mod reconcile;
 mod records;
 mod region;
 mod region_clock;
@@ -150,6 +152,8 @@ pub use operation::split::SplitPlan;
 pub use propose::{Caller, Done, Progress};
 pub use random::SplitMix64;
 pub use read::ReadPoint;
+#[doc(hidden)]
+pub use reconcile::reconcile;
 pub use region::{Region, Role, Status};
 pub use replay::{Replayed, replay};
 pub use store::{SlotTable, Store};

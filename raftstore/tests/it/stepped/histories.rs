@@ -559,9 +559,7 @@ impl History {
             self.cluster.stabilize().await;
             self.cluster.pass(PROMISE).await;
             self.check();
-            self.cluster.remove_merged().await;
-            self.cluster.remove_unlisted().await;
-            self.cluster.create_missing().await;
+            self.cluster.follow_routes().await;
             let mut led = BTreeMap::new();
             for node in self.cluster.nodes.values() {
                 for region in node.store.regions() {

@@ -117,8 +117,7 @@ impl Cluster {
         for round in 0..9 {
             self.stabilize().await;
             self.pass(PROMISE).await;
-            self.remove_merged().await;
-            self.create_missing().await;
+            self.follow_routes().await;
             for region in self.node(round % 3 + 1).store.regions() {
                 match self.leader(region.id()) {
                     Some(leader) => leader.heartbeat().await.unwrap(),

@@ -16,6 +16,7 @@ mod reads;
 mod removals;
 mod script;
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::ops::RangeInclusive;
@@ -28,7 +29,7 @@ use neokv_engine::Options;
 use neokv_raftstore::clock::TimeSource;
 use neokv_raftstore::transport::TransportError;
 use neokv_raftstore::transport::stepped::{SteppedTransport, WaitingMessage};
-use neokv_raftstore::{Clock, Config, Execution, Region, Status, SyncMode};
+use neokv_raftstore::{Clock, Config, Execution, Region, Status, SyncMode, reconcile};
 
 use crate::crash::{image, image_after_power_loss};
 use crate::node::{Node, engine_options, region_on};
@@ -229,45 +230,24 @@ impl Cluster {
         all.any(|other| other.descriptor().supersedes(region))
     }
 
-    /// Removes the replicas of merged Regions, as stores do by their routes.
+    /// Removes the replicas of merged Regions, and no others.
     pub async fn remove_merged(&self) {
         for node in self.nodes.values() {
             node.store.destroy_merged(|region| self.is_merged(region)).await.unwrap();
         }
     }
 
-    /// Removes the replicas that missed their own removal, as stores do by their routes (`change`
-    /// in `redis/src/cluster/replicas.rs`): the leader does not list them, at a greater conf_ver.
-    /// Until then they keep their slots, and the store refuses other Regions' snapshots of those.
-    pub async fn remove_unlisted(&self) {
+    /// Lets every store create and remove replicas. The routes are the newest descriptor of each
+    /// Region.
+    pub async fn follow_routes(&self) {
         let all = self.nodes.values().flat_map(|node| node.store.regions());
-        let led = all.filter(|region| region.is_serving()).map(|region| region.descriptor());
-        for route in led.filter(|route| !self.is_merged(route)).collect::<Vec<_>>() {
-            for (store, node) in &self.nodes {
-                let Some(here) = node.store.region(route.id) else { continue };
-                let is_listed = route.peers.iter().any(|peer| peer.id == here.peer());
-                if !is_listed && route.epoch.conf_ver > here.descriptor().epoch.conf_ver {
-                    let Status { replica, role, descriptor, .. } = here.status();
-                    println!("store {store} removes {role:?} {replica:?} of {descriptor:?}");
-                    node.store.destroy(route.id).await.unwrap();
-                }
-            }
-        }
-    }
-
-    /// A replica of a parent that was brought past a split by a snapshot has not created the child:
-    /// stores do that by their routes.
-    pub async fn create_missing(&self) {
-        let all = self.nodes.values().flat_map(|node| node.store.regions());
-        let live = all.map(|region| region.descriptor()).filter(|region| !self.is_merged(region));
-        for region in live.collect::<Vec<_>>() {
-            for peer in &region.peers {
-                let there = &self.node(peer.store).store;
-                if there.region(region.id).is_none() {
-                    // Refused where the peer was removed and this replica has not heard of it yet.
-                    let _ = there.create_empty(region.id, peer.id).await;
-                }
-            }
+        let mut known: Vec<_> = all.map(|region| region.descriptor()).collect();
+        known.retain(|region| !region.slots.is_empty());
+        known.sort_by_key(|it| (it.id, Reverse((it.epoch.version, it.epoch.conf_ver))));
+        known.dedup_by_key(|region| region.id);
+        let routes: Vec<Descriptor> = known.iter().map(|it| Descriptor::clone(it)).collect();
+        for node in self.nodes.values() {
+            reconcile(&node.store, &routes, |region| self.is_merged(region)).await;
         }
     }
 
