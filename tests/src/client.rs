@@ -67,6 +67,12 @@ impl Connection {
         self.flush()
     }
 
+    /// Sends commands written as words, a line each, without waiting.
+    pub fn send_lines(&mut self, lines: &[&str]) -> io::Result<()> {
+        lines.iter().for_each(|line| self.queue(&line.split_whitespace().collect::<Vec<_>>()));
+        self.flush()
+    }
+
     /// Sends bytes as they are, for tests of broken input.
     pub fn send_raw(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.socket.write_all(bytes)

@@ -12,7 +12,7 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | [`client`] | a connection |
+//! | [`client`], [`async_client`] | a connection, for threads and for tasks |
 //! | `caretaker` | ends a server where this program is interrupted |
 //! | [`process`] | a server |
 //! | [`oracle`], [`ledger`] | what is done with one |
@@ -23,6 +23,7 @@
 //! The tests proper are in `tests/it`; each of these modules also has a program for long runs
 //! (`make oracle`, `make crash`, `make chaos`, `make bench`).
 
+pub mod async_client;
 pub mod bench;
 mod caretaker;
 pub mod chaos;

@@ -37,8 +37,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// How long it may take until it serves; long, because it may have much to recover.
 const START_PATIENCE: Duration = Duration::from_secs(600);
 
-/// A server prints a line with this once it serves, and the port behind it.
-const READY: &str = "_READY port=";
+/// A server prints a line with this once it serves, and its ports behind it.
+const READY: &str = "_READY ";
 
 /// Where programs are looked for first.
 static PROGRAMS: OnceLock<PathBuf> = OnceLock::new();
@@ -70,6 +70,7 @@ pub struct Server {
     child: Option<Child>,
     /// Held open so that the server can go on writing to its standard output.
     stdout: Option<BufReader<ChildStdout>>,
+    output: String,
 }
 
 impl Server {
@@ -166,6 +167,7 @@ impl Server {
             port: 0,
             child: None,
             stdout: None,
+            output: String::new(),
         })
     }
 
@@ -230,23 +232,23 @@ impl Server {
         let mut stdout = self.spawn_ours(command)?;
         let (tell, told) = mpsc::channel();
         std::thread::spawn(move || {
-            let mut line = String::new();
-            while !line.contains(READY) {
-                line.clear();
+            let mut output = String::new();
+            while !output.contains(READY) {
                 // An end of file means that the server has given up.
-                if !stdout.read_line(&mut line).is_ok_and(|read| read > 0) {
+                if !stdout.read_line(&mut output).is_ok_and(|read| read > 0) {
                     return;
                 }
             }
-            let _ = tell.send((line, stdout));
+            let _ = tell.send((output, stdout));
         });
-        let (line, stdout) = told.recv_timeout(START_PATIENCE).map_err(|_| {
+        let (output, stdout) = told.recv_timeout(START_PATIENCE).map_err(|_| {
             io::Error::other(format!("the server did not become ready:\n{}", self.log()))
         })?;
-        let port = line.trim().rsplit_once("port=").and_then(|(_, port)| port.parse().ok());
-        self.port =
-            port.ok_or_else(|| io::Error::other(format!("no port in `{}`", line.trim())))?;
-        self.stdout = Some(stdout);
+        (self.output, self.stdout) = (output, Some(stdout));
+        self.port = self
+            .announced("port=")
+            .or(self.tls_port().map(|_| 0))
+            .ok_or_else(|| io::Error::other(format!("no port in `{}`", self.output.trim())))?;
         Ok(())
     }
 
@@ -332,9 +334,24 @@ impl Server {
         Ok(())
     }
 
-    /// The port that clients connect to.
+    /// The port that clients connect to; 0 if there is only one for TLS.
     pub fn port(&self) -> u16 {
         self.port
+    }
+
+    /// The port for clients that speak TLS, if it has one.
+    pub fn tls_port(&self) -> Option<u16> {
+        self.announced("tls-port=")
+    }
+
+    fn announced(&self, name: &str) -> Option<u16> {
+        let (_, ports) = self.output.split_once(READY)?;
+        ports.split_whitespace().find_map(|word| word.strip_prefix(name)?.parse().ok())
+    }
+
+    /// Its standard output: until it served, and all of it once it was waited for.
+    pub fn output(&self) -> &str {
+        &self.output
     }
 
     /// The process id while the server runs.
@@ -392,10 +409,8 @@ impl Server {
             if let Some(status) = self.exited()? {
                 self.child = None;
                 self.caretaker.has_ended()?;
-                // What the process still had to say is read, so that nothing is lost to a test that
-                // asks.
                 if let Some(mut stdout) = self.stdout.take() {
-                    stdout.read_to_end(&mut Vec::new())?;
+                    stdout.read_to_string(&mut self.output)?;
                 }
                 return Ok(status);
             }

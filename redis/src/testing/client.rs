@@ -1,62 +1,46 @@
 //! A client over a socket.
 
+#[path = "../../../tests/src/async_client.rs"]
+mod connection;
+
 use std::collections::BTreeSet;
 
-use bytes::BytesMut;
-use neokv_resp::client::{Decoder, Value, encode_command};
+use neokv_resp::client::Value;
 use neokv_resp::inline::split_args;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use self::connection::Connection;
+
 /// One connection to a node of this machine.
-pub(crate) struct Client {
-    stream: TcpStream,
-    input: BytesMut,
-}
+pub(crate) struct Client(Connection<TcpStream>);
 
 impl Client {
     pub async fn connect(port: u16) -> Client {
-        let stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-        Client { stream, input: BytesMut::new() }
+        Client(Connection::over(TcpStream::connect(("127.0.0.1", port)).await.unwrap()))
     }
 
     /// Sends commands in one go, a line each, and returns their replies.
     pub async fn pipeline(&mut self, lines: &[impl AsRef<str>]) -> Vec<Value> {
-        let mut out = BytesMut::new();
         for line in lines {
-            encode_command(&line.as_ref().split(' ').collect::<Vec<_>>(), &mut out);
+            self.0.queue(&line.as_ref().split(' ').collect::<Vec<_>>());
         }
-        self.stream.write_all(&out).await.unwrap();
-        let (mut decoder, mut replies) = (Decoder::default(), Vec::new());
-        while replies.len() < lines.len() {
-            match decoder.next(&mut self.input).unwrap() {
-                Some(reply) => replies.push(reply),
-                None => {
-                    let read = self.stream.read_buf(&mut self.input).await.unwrap();
-                    assert_ne!(read, 0, "the server has closed the connection");
-                }
-            }
+        self.0.flush().await.unwrap();
+        let mut replies = Vec::new();
+        for _ in lines {
+            replies.push(self.0.receive().await.unwrap());
         }
         replies
     }
 
     /// Sends a line, quoted as at the prompt of `redis-cli`, without waiting for its reply.
     pub async fn send(&mut self, line: &str) {
-        let mut out = BytesMut::new();
-        encode_command(&split_args(line.as_bytes()).unwrap(), &mut out);
-        self.stream.write_all(&out).await.unwrap();
+        self.0.queue(&split_args(line.as_bytes()).unwrap());
+        self.0.flush().await.unwrap();
     }
 
     /// The next reply or message, on one line: `OK`, `[a 1 nil]`, and `>[…]` for a push.
     pub async fn receive(&mut self) -> String {
-        let mut decoder = Decoder::default();
-        loop {
-            if let Some(reply) = decoder.next(&mut self.input).unwrap() {
-                return outline(&reply);
-            }
-            let read = self.stream.read_buf(&mut self.input).await.unwrap();
-            assert_ne!(read, 0, "the server has closed the connection");
-        }
+        outline(&self.0.receive().await.unwrap())
     }
 
     /// [`Client::send`], then [`Client::receive`].

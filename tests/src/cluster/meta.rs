@@ -26,9 +26,18 @@ impl Meta {
     /// Asks the servers at these addresses, each as host:port, and shows a certificate if there is
     /// one.
     pub fn new(addresses: &[String], tls: Option<&TlsFiles>) -> io::Result<Meta> {
+        Meta::with_patience(addresses, tls, PATIENCE)
+    }
+
+    /// As [`Meta::new`], but a call may take this long, and half of it at one server.
+    pub fn with_patience(
+        addresses: &[String],
+        tls: Option<&TlsFiles>,
+        patience: Duration,
+    ) -> io::Result<Meta> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let within = runtime.enter();
-        let client = Client::new(addresses, tls, PATIENCE).map_err(io::Error::other)?;
+        let client = Client::new(addresses, tls, patience).map_err(io::Error::other)?;
         drop(within);
         Ok(Meta { runtime, client })
     }
@@ -36,6 +45,17 @@ impl Meta {
     /// Everything that is known.
     pub fn describe(&self) -> io::Result<DescribeReply> {
         self.runtime.block_on(self.client.describe()).map_err(io::Error::other)
+    }
+
+    /// A timestamp, which is greater than all before it.
+    pub fn timestamp(&self) -> io::Result<u64> {
+        self.runtime.block_on(self.client.timestamps(1)).map_err(io::Error::other)
+    }
+
+    /// Whether one of the servers that this was made with says that it leads.
+    pub fn has_leader(&self) -> bool {
+        let statuses = self.runtime.block_on(self.client.statuses());
+        statuses.into_iter().any(|(_, status)| status.is_ok_and(|it| it.role == "leader"))
     }
 
     /// What the replicas of a Region hold, all as of one log entry.

@@ -1,35 +1,13 @@
 //! A cluster whose processes have certificates serves, and has nothing to do with those without.
 
-use std::path::Path;
-
 use neokv_encoding::region::Descriptor;
 use neokv_resp::client::Value;
 use neokv_tests::cluster::client::Outcome;
-use neokv_tests::cluster::meta::{Meta, TlsFiles};
+use neokv_tests::cluster::meta::Meta;
 use neokv_tests::cluster::{Cluster, Options};
 use neokv_tests::process::{Server, built_binary};
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
-/// An authority, and a certificate for loopback that it has signed.
-fn certificates(folder: &Path) -> TlsFiles {
-    let mut authority = CertificateParams::new(Vec::new()).unwrap();
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
-    let key = KeyPair::generate().unwrap();
-    let certificate = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
-    let certificate = certificate.signed_by(&key, &authority).unwrap();
-    let write = |name: &str, text: String| {
-        let path = folder.join(name);
-        std::fs::write(&path, text).unwrap();
-        path
-    };
-    TlsFiles {
-        authority: write("ca.pem", authority.pem()),
-        certificate: write("cert.pem", certificate.pem()),
-        key: write("key.pem", key.serialize_pem()),
-        name: None,
-    }
-}
+use crate::support::certificates;
 
 /// What a store says that does not get into a cluster.
 fn refusal(cluster: &Cluster, extra: &[String]) -> String {
@@ -44,7 +22,7 @@ fn refusal(cluster: &Cluster, extra: &[String]) -> String {
 #[test]
 fn a_cluster_with_certificates_keeps_others_out() {
     let folder = tempfile::tempdir().unwrap();
-    let files = certificates(folder.path());
+    let files = certificates(folder.path(), None);
     let flags = [("ca", &files.authority), ("cert", &files.certificate), ("key", &files.key)];
     let flags = flags.map(|(name, path)| format!("--tls-{name}={}", path.display()));
     let cluster = Cluster::start(Options {
@@ -81,7 +59,7 @@ fn a_cluster_with_certificates_keeps_others_out() {
 #[test]
 fn trace_and_bench_are_clients_of_ports_with_tls() {
     let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let [files, foreign] = folders.each_ref().map(|folder| certificates(folder.path()));
+    let [files, foreign] = folders.each_ref().map(|folder| certificates(folder.path(), None));
     let [ca, cert, key] = [&files.authority, &files.certificate, &files.key].map(|it| it.display());
     let tls = format!(
         "--redis-tls-port=0 --redis-tls-ca={ca} --redis-tls-cert={cert} --redis-tls-key={key}"

@@ -12,20 +12,14 @@ use neokv_tests::client::Connection;
 use neokv_tests::process::Server;
 
 use crate::length::short_or_long;
-use crate::support::{array, ask, check, info, neokv, noise, peak, resident, until};
+use crate::support::{array, ask, check, info, neokv, noise, peak, resident, socket, until};
 
 const MB: u64 = 1 << 20;
-
-fn socket(server: &Server) -> TcpStream {
-    let stream = TcpStream::connect(("127.0.0.1", server.port())).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    stream
-}
 
 /// What a server answers to these bytes until it closes, or until the answer to a last PING if it
 /// does not.
 fn answer(server: &Server, bytes: &[u8]) -> String {
-    let mut stream = socket(server);
+    let mut stream = socket(server.port());
     // The server may close before it has read everything.
     let _closed_early = stream.write_all(bytes).and_then(|()| stream.shutdown(Shutdown::Write));
     let mut reply = Vec::new();
@@ -137,7 +131,7 @@ fn what_is_only_announced_costs_nothing() {
     let mut sent = info(&mut c, "stats", "total_net_input_bytes");
     let mut waiting = Vec::new();
     for n in 0..200 {
-        let mut stream = socket(&server);
+        let mut stream = socket(server.port());
         let bytes: &[u8] = match n % 4 {
             0 => b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$536870912\r\nbegin",
             1 => b"*1000000\r\n$4\r\nMSET\r\n$1\r\na\r\n",
@@ -178,7 +172,7 @@ fn clients_that_do_not_read_cost_bounded_memory_and_others_are_served() {
     // 30 clients that ask for 150 MB each.
     let silent: Vec<TcpStream> = (0..30)
         .map(|_| {
-            let mut stream = socket(&server);
+            let mut stream = socket(server.port());
             stream.write_all(&requests).unwrap();
             stream
         })
@@ -211,7 +205,7 @@ fn clients_that_do_not_read_cost_bounded_memory_and_others_are_served() {
 fn a_client_beyond_its_output_limit_is_closed_and_others_are_not() {
     let server = neokv(&["--client-output-buffer-limit", "1mb"]);
     let mut c = server.connect().unwrap();
-    let mut stream = socket(&server);
+    let mut stream = socket(server.port());
     stream.set_write_timeout(Some(Duration::from_secs(60))).unwrap();
     let mut request = BytesMut::new();
     encode_command(&["ECHO", &"v".repeat(64 << 10)], &mut request);
@@ -257,7 +251,7 @@ fn small_commands_with_large_effects_cost_bounded_memory() {
     check(&mut c, &[("DEL n", "1")]);
     let reads: String = (0..STRINGS).map(|n| format!("GETEX k{n} PERSIST\r\nINCR n\r\n")).collect();
     let answered = peak(&server, || {
-        let mut stream = socket(&server);
+        let mut stream = socket(server.port());
         stream.write_all(reads.as_bytes()).unwrap();
         for n in 1..=STRINGS {
             let mut reply = vec![0; format!("${0}\r\n\r\n:{n}\r\n", 8 * MB).len() + 8 * (1 << 20)];
@@ -358,7 +352,7 @@ fn what_arrives_while_the_last_reply_waits_is_run_too() {
     let mut c = server.connect().unwrap();
     check(&mut c, &[("SETRANGE big 16777215 x", "16777216")]);
     for large in ["GETEX big PERSIST", "GET big"] {
-        let mut stream = socket(&server);
+        let mut stream = socket(server.port());
         stream.write_all(format!("{large}\r\n").as_bytes()).unwrap();
         until("a reply that waits", || {
             ask(&mut c, "CLIENT LIST")
@@ -392,7 +386,7 @@ fn what_follows_a_large_reply_to_a_write_is_run_as_it_was_sent() {
     ];
     let wrong = [("GET", "-ERR wrong number of arguments for \\'get\\' command")];
     for (line, expected) in lines.iter().chain(&more).chain(&wrong) {
-        let mut stream = socket(&server);
+        let mut stream = socket(server.port());
         stream.write_all(format!("GETEX big PERSIST\r\n{line}\r\n").as_bytes()).unwrap();
         stream.shutdown(Shutdown::Write).unwrap();
         let mut reply = Vec::new();
@@ -411,7 +405,7 @@ fn half_open_connections_and_resets_leave_nothing_behind() {
     let server = neokv(&[]);
     let mut c = server.connect().unwrap();
     for n in 0..100 {
-        let mut stream = socket(&server);
+        let mut stream = socket(server.port());
         match n % 4 {
             // Sends nothing.
             0 => {}
@@ -445,7 +439,7 @@ fn a_pipeline_cut_anywhere_is_applied_up_to_a_whole_command() {
         encode_command(&["RPUSH", "{p}list", &n], &mut pipeline);
     }
     for cut in (1..pipeline.len()).step_by(211) {
-        let mut stream = socket(&server);
+        let mut stream = socket(server.port());
         // Once it has been answered it is counted among the clients, until its end.
         stream.write_all(b"PING\r\n").unwrap();
         stream.read_exact(&mut [0; 7]).unwrap();
@@ -478,7 +472,7 @@ fn one_client_too_many_is_told_so_and_a_place_becomes_free() {
     others.iter_mut().for_each(|other| check(other, &[("PING", "PONG")]));
     for _ in 0..5 {
         let mut reply = String::new();
-        socket(&server).read_to_string(&mut reply).unwrap();
+        socket(server.port()).read_to_string(&mut reply).unwrap();
         assert_eq!(reply, "-ERR max number of clients reached\r\n");
     }
     assert_eq!(info(&mut c, "stats", "rejected_connections"), 5);
@@ -490,8 +484,8 @@ fn one_client_too_many_is_told_so_and_a_place_becomes_free() {
 #[test]
 fn idle_clients_are_closed_and_busy_ones_are_not() {
     let server = neokv(&["--timeout", "1"]);
-    let mut idle = socket(&server);
-    let mut midway = socket(&server);
+    let mut idle = socket(server.port());
+    let mut midway = socket(server.port());
     midway.write_all(b"*2\r\n$3\r\nGET\r\n$100\r\nabc").unwrap();
     let mut busy = server.connect().unwrap();
     until("the end of those that are idle", || {

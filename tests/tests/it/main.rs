@@ -41,6 +41,8 @@ mod length;
 #[cfg(test)]
 mod meta_outages;
 #[cfg(test)]
+mod meta_servers;
+#[cfg(test)]
 mod migration;
 #[cfg(test)]
 mod modules;
@@ -75,6 +77,8 @@ mod slow_disks;
 mod small_disk;
 #[cfg(test)]
 mod stale;
+#[cfg(test)]
+mod standalone;
 #[cfg(test)]
 mod support;
 #[cfg(test)]

@@ -12,7 +12,7 @@ use neokv_resp::client::{Value, encode_command};
 use neokv_tests::process::{Server, free_port, neokv_binary};
 use rustix::process::Signal;
 
-use crate::support::{Both, ask, check, info, neokv, send, text, until};
+use crate::support::{Both, ask, check, http, info, neokv, send, text, until};
 
 #[test]
 fn without_the_password_nothing_is_served() {
@@ -178,15 +178,6 @@ fn info_follows_rows_from_memory_to_rocksdb() {
     assert!(persistence("write_behind_usec") >= persistence("write_behind_last_usec"));
     assert!(info(&mut c, "memory", "row_table_rows") > 0);
     assert!(info(&mut c, "memory", "row_table") <= info(&mut c, "memory", "row_table_limit"));
-}
-
-/// The page that answers a request.
-fn http(port: u16, path: &str) -> String {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
-    let mut page = String::new();
-    stream.read_to_string(&mut page).unwrap();
-    page
 }
 
 #[test]

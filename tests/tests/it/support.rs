@@ -1,19 +1,23 @@
 //! What the tests share: replies as short text, the same questions to NeoKV and to Redis, numbers
 //! from INFO and `/proc`.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use neokv_resp::client::Value;
 use neokv_resp::inline::split_args;
 use neokv_tests::client::Connection;
+use neokv_tests::cluster::meta::TlsFiles;
 use neokv_tests::process::Server;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
 /// The reply to a command on a key of another type.
 pub const WRONGTYPE: &str = "-WRONGTYPE Operation against a key holding the wrong kind of value";
 
 /// How long something that must happen may take, on a machine that is busy with other work.
-const DEADLINE: Duration = Duration::from_secs(60);
+pub const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A server for tests that do not care about fsync.
 pub fn neokv(extra: &[&str]) -> Server {
@@ -126,6 +130,45 @@ pub fn until(what: &str, mut happened: impl FnMut() -> bool) {
     }
 }
 
+/// A bare socket to a port on loopback.
+pub fn socket(port: u16) -> TcpStream {
+    let stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    stream.set_read_timeout(Some(DEADLINE)).unwrap();
+    stream
+}
+
+/// The page that answers a request.
+pub fn http(port: u16, path: &str) -> String {
+    let mut stream = socket(port);
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+    let mut page = String::new();
+    stream.read_to_string(&mut page).unwrap();
+    page
+}
+
+/// An authority, and a certificate that it has signed for a name, or else for loopback.
+pub fn certificates(folder: &Path, name: Option<&str>) -> TlsFiles {
+    let mut authority = CertificateParams::new(Vec::new()).unwrap();
+    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    // OpenSSL takes a certificate whose name is its authority's for one that signed itself.
+    authority.distinguished_name.push(DnType::CommonName, "authority");
+    let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate().unwrap()).unwrap();
+    let key = KeyPair::generate().unwrap();
+    let certificate = CertificateParams::new(vec![name.unwrap_or("127.0.0.1").to_owned()]).unwrap();
+    let certificate = certificate.signed_by(&key, &authority).unwrap();
+    let write = |name: &str, text: String| {
+        let path = folder.join(name);
+        std::fs::write(&path, text).unwrap();
+        path
+    };
+    TlsFiles {
+        authority: write("ca.pem", authority.pem()),
+        certificate: write("cert.pem", certificate.pem()),
+        key: write("key.pem", key.serialize_pem()),
+        name: name.map(Into::into),
+    }
+}
+
 /// Resident memory of a server, in bytes.
 pub fn resident(server: &Server) -> u64 {
     memory(server, "VmRSS:")
@@ -139,7 +182,8 @@ pub fn peak(server: &Server, during: impl FnOnce()) -> u64 {
     memory(server, "VmHWM:")
 }
 
-fn memory(server: &Server, name: &str) -> u64 {
+/// A field of the status of a server in `/proc`, in bytes.
+pub fn memory(server: &Server, name: &str) -> u64 {
     let status =
         std::fs::read_to_string(format!("/proc/{}/status", server.pid().unwrap())).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();

@@ -9,11 +9,12 @@ use std::io;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use neokv_encoding::slot::slot_of;
-use neokv_resp::client::{Value, decode, encode_command};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use neokv_resp::client::Value;
 use tokio::net::TcpStream;
+
+type Connection = crate::async_client::Connection<TcpStream>;
 
 /// How long a slot may be without a leader.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -41,7 +42,9 @@ impl Client {
     pub async fn connect(ports: &[u16]) -> io::Result<Client> {
         let mut connections = BTreeMap::new();
         for port in ports {
-            connections.insert(*port, Connection::open(*port).await?);
+            let socket = TcpStream::connect(("127.0.0.1", *port)).await?;
+            socket.set_nodelay(true)?;
+            connections.insert(*port, Connection::over(socket));
         }
         let mut client = Client { leaders: BTreeMap::new(), connections };
         client.learn_leaders().await?;
@@ -60,16 +63,16 @@ impl Client {
     pub async fn set_all(&mut self, keys: &[String], value: &str) -> io::Result<()> {
         for key in keys {
             if let Some(leader) = self.leader(key) {
-                encode_command(&["SET", key, value], &mut leader.output);
+                leader.queue(&["SET", key, value]);
             }
         }
         for connection in self.connections.values_mut() {
-            connection.send().await?;
+            connection.flush().await?;
         }
         let mut refused = Vec::new();
         for key in keys {
             let is_done = match self.leader(key) {
-                Some(leader) => matches!(leader.reply().await?, Value::Simple(_)),
+                Some(leader) => matches!(leader.receive().await?, Value::Simple(_)),
                 None => false,
             };
             refused.extend((!is_done).then_some(key));
@@ -114,7 +117,7 @@ impl Client {
         let began = Instant::now();
         loop {
             let reply = match self.leader(key) {
-                Some(connection) => connection.call(commands).await?,
+                Some(connection) => pipeline(connection, commands).await?,
                 None => Value::Error(format!("CLUSTERDOWN nobody leads {key}")),
             };
             match &reply {
@@ -140,7 +143,7 @@ impl Client {
         let Some(connection) = self.connections.values_mut().next() else {
             return Err(io::Error::other("there is no store"));
         };
-        let reply = connection.call(&[&["CLUSTER", "SLOTS"]]).await?;
+        let reply = pipeline(connection, &[&["CLUSTER", "SLOTS"]]).await?;
         self.leaders = leaders(&reply).ok_or_else(|| wrong(&reply))?;
         Ok(())
     }
@@ -172,50 +175,18 @@ fn leaders(slots: &Value) -> Option<BTreeMap<u16, u16>> {
     ranges.iter().map(leader).collect()
 }
 
-/// A connection to a store.
-struct Connection {
-    socket: TcpStream,
-    input: BytesMut,
-    output: BytesMut,
-}
-
-impl Connection {
-    async fn open(port: u16) -> io::Result<Connection> {
-        let socket = TcpStream::connect(("127.0.0.1", port)).await?;
-        socket.set_nodelay(true)?;
-        Ok(Connection { socket, input: BytesMut::new(), output: BytesMut::new() })
-    }
-
-    /// Sends a pipeline, and returns the first error or the last reply.
-    async fn call(&mut self, commands: &[&[&str]]) -> io::Result<Value> {
-        commands.iter().for_each(|command| encode_command(command, &mut self.output));
-        self.send().await?;
-        let mut result = Value::Nil;
-        for _ in commands {
-            let reply = self.reply().await?;
-            if !result.is_error() {
-                result = reply;
-            }
-        }
-        Ok(result)
-    }
-
-    async fn send(&mut self) -> io::Result<()> {
-        self.socket.write_all_buf(&mut self.output).await
-    }
-
-    async fn reply(&mut self) -> io::Result<Value> {
-        loop {
-            let reply = decode(&mut self.input)
-                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-            if let Some(reply) = reply {
-                return Ok(reply);
-            }
-            if self.socket.read_buf(&mut self.input).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
+/// Sends a pipeline, and returns the first error or the last reply.
+async fn pipeline(connection: &mut Connection, commands: &[&[&str]]) -> io::Result<Value> {
+    commands.iter().for_each(|command| connection.queue(command));
+    connection.flush().await?;
+    let mut result = Value::Nil;
+    for _ in commands {
+        let reply = connection.receive().await?;
+        if !result.is_error() {
+            result = reply;
         }
     }
+    Ok(result)
 }
 
 #[cfg(test)]

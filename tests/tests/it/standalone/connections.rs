@@ -4,35 +4,18 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
 use bytes::BytesMut;
-use neokv_resp::client::{Decoder, Value, encode_command};
+use neokv_resp::client::{Value, encode_command};
+use neokv_tests::client::Connection;
+use neokv_tests::process::Server;
 
-use crate::harness::{Client, DEADLINE, Server, text};
-
-fn start(args: &[&str]) -> (tempfile::TempDir, Server) {
-    let dir = tempfile::tempdir().expect("a directory");
-    let server = Server::start(dir.path(), args);
-    (dir, server)
-}
-
-/// A bare socket: what is sent and read is bytes.
-fn socket(server: &Server) -> TcpStream {
-    let stream = TcpStream::connect(("127.0.0.1", server.port)).expect("connect");
-    stream.set_read_timeout(Some(DEADLINE)).expect("a timeout");
-    stream
-}
+use super::expect;
+use crate::support::{socket, text};
 
 /// Everything until the server closes the connection.
 fn read_to_end(stream: &mut TcpStream) -> String {
     let mut bytes = Vec::new();
-    stream.read_to_end(&mut bytes).expect("until the end");
-    String::from_utf8(bytes).expect("UTF-8")
-}
-
-/// Reads exactly what is expected, and shows both if it differs.
-fn expect(stream: &mut TcpStream, expected: &str) {
-    let mut bytes = vec![0; expected.len()];
-    stream.read_exact(&mut bytes).expect("a reply");
-    assert_eq!(bytes.escape_ascii().to_string(), expected.as_bytes().escape_ascii().to_string());
+    stream.read_to_end(&mut bytes).unwrap();
+    String::from_utf8(bytes).unwrap()
 }
 
 /// Commands as arrays, one after the other; words are separated by blanks.
@@ -71,14 +54,14 @@ fn mixed() -> (BytesMut, String) {
 
 #[test]
 fn a_mixed_pipeline_answers_in_order() {
-    let (_dir, server) = start(&[]);
+    let server = Server::neokv(&[]).unwrap();
     let (bytes, replies) = mixed();
-    let mut stream = socket(&server);
-    stream.write_all(&bytes).expect("send");
+    let mut stream = socket(server.port());
+    stream.write_all(&bytes).unwrap();
     expect(&mut stream, &replies);
     // The same bytes one by one.
     for byte in &bytes[..] {
-        stream.write_all(&[*byte]).expect("send");
+        stream.write_all(&[*byte]).unwrap();
     }
     expect(&mut stream, &replies);
 }
@@ -87,8 +70,8 @@ fn a_mixed_pipeline_answers_in_order() {
 /// keep the order of the commands, and each read sees the writes before it.
 #[test]
 fn short_and_long_ranges_answer_in_order() {
-    let (_dir, server) = start(&[]);
-    let mut stream = socket(&server);
+    let server = Server::neokv(&[]).unwrap();
+    let mut stream = socket(server.port());
     let elements: Vec<String> = (0..5000).map(|n| format!("element-{n}")).collect();
     let array = |elements: &[String]| {
         let strings: String = elements.iter().map(|e| format!("${}\r\n{e}\r\n", e.len())).collect();
@@ -114,44 +97,48 @@ fn short_and_long_ranges_answer_in_order() {
         replies += "*1\r\n$1\r\nm\r\n:1\r\n";
     }
     let bytes = commands(&lines);
-    let mut sender = stream.try_clone().expect("a second handle");
-    let sending = std::thread::spawn(move || sender.write_all(&bytes).expect("send"));
+    let mut sender = stream.try_clone().unwrap();
+    let sending = std::thread::spawn(move || sender.write_all(&bytes).unwrap());
     expect(&mut stream, &replies);
-    sending.join().expect("sent");
+    sending.join().unwrap();
 }
 
 #[test]
 fn commands_before_the_end_of_a_stream_are_answered() {
-    let (_dir, server) = start(&[]);
+    let server = Server::neokv(&[]).unwrap();
     let (bytes, replies) = mixed();
-    let mut stream = socket(&server);
-    stream.write_all(&bytes).expect("send");
-    stream.shutdown(Shutdown::Write).expect("shutdown");
+    let mut stream = socket(server.port());
+    stream.write_all(&bytes).unwrap();
+    stream.shutdown(Shutdown::Write).unwrap();
     assert_eq!(read_to_end(&mut stream), replies);
 }
 
 #[test]
 fn quit_and_protocol_errors_close_after_the_replies_so_far() {
-    let (_dir, server) = start(&[]);
+    let server = Server::neokv(&[]).unwrap();
     for (sent, expected) in [
         ("SET a 1\r\nQUIT\r\nSET a 2\r\n", "+OK\r\n+OK\r\n"),
         ("SET a 1\r\n*1\r\nx\r\n", "+OK\r\n-ERR Protocol error: expected '$', got 'x'\r\n"),
         ("GET a\r\n*x\r\n", "$1\r\n1\r\n-ERR Protocol error: invalid multibulk length\r\n"),
         ("set a \"b\r\n", "-ERR Protocol error: unbalanced quotes in request\r\n"),
     ] {
-        let mut stream = socket(&server);
-        stream.write_all(sent.as_bytes()).expect("send");
+        let mut stream = socket(server.port());
+        stream.write_all(sent.as_bytes()).unwrap();
         assert_eq!(read_to_end(&mut stream), expected, "{sent:?}");
     }
-    let mut client = server.connect();
-    assert_eq!(client.call("GET a"), Value::Bulk("1".into()), "nothing after QUIT is run");
+    let mut client = server.connect().unwrap();
+    assert_eq!(
+        client.words("GET a").unwrap(),
+        Value::Bulk("1".into()),
+        "nothing after QUIT is run"
+    );
 }
 
 #[test]
 fn resp3_is_spoken_after_hello() {
-    let (_dir, server) = start(&[]);
-    let mut client = server.connect();
-    let Value::Map(fields) = client.call("HELLO 3 SETNAME worker") else {
+    let server = Server::neokv(&[]).unwrap();
+    let mut client = server.connect().unwrap();
+    let Value::Map(fields) = client.words("HELLO 3 SETNAME worker").unwrap() else {
         panic!("expected a map")
     };
     let field = |name: &str| {
@@ -159,15 +146,15 @@ fn resp3_is_spoken_after_hello() {
     };
     assert_eq!(field("proto"), Some(&Value::Integer(3)));
     assert_eq!(field("server"), Some(&Value::Bulk("redis".into())));
-    assert_eq!(client.call("GET nothing"), Value::Null);
-    assert_eq!(client.call("SADD s 1"), Value::Integer(1));
-    assert_eq!(client.call("SMEMBERS s"), Value::Set(vec![Value::Bulk("1".into())]));
-    assert_eq!(client.call("ZADD z 1.5 m"), Value::Integer(1));
-    assert_eq!(client.call("ZSCORE z m"), Value::Double("1.5".into()));
-    assert_eq!(client.call("CLIENT GETNAME"), Value::Bulk("worker".into()));
-    assert_eq!(client.call("RESET"), Value::Simple("RESET".into()));
-    assert_eq!(client.call("GET nothing"), Value::Nil);
-    assert_eq!(client.call("CLIENT GETNAME"), Value::Nil);
+    assert_eq!(client.words("GET nothing").unwrap(), Value::Null);
+    assert_eq!(client.words("SADD s 1").unwrap(), Value::Integer(1));
+    assert_eq!(client.words("SMEMBERS s").unwrap(), Value::Set(vec![Value::Bulk("1".into())]));
+    assert_eq!(client.words("ZADD z 1.5 m").unwrap(), Value::Integer(1));
+    assert_eq!(client.words("ZSCORE z m").unwrap(), Value::Double("1.5".into()));
+    assert_eq!(client.words("CLIENT GETNAME").unwrap(), Value::Bulk("worker".into()));
+    assert_eq!(client.words("RESET").unwrap(), Value::Simple("RESET".into()));
+    assert_eq!(client.words("GET nothing").unwrap(), Value::Nil);
+    assert_eq!(client.words("CLIENT GETNAME").unwrap(), Value::Nil);
 }
 
 /// Replies of `redis-server` 7.0.15 to commands about the connection, byte for byte. `{}` is the
@@ -256,10 +243,10 @@ const CONNECTION: &[(&str, &str)] = &[
 
 #[test]
 fn connection_commands_answer_as_redis_does() {
-    let (_dir, server) = start(&[]);
-    let mut stream = socket(&server);
+    let server = Server::neokv(&[]).unwrap();
+    let mut stream = socket(server.port());
     for (command, reply) in CONNECTION {
-        stream.write_all(&commands(&[command])).expect("send");
+        stream.write_all(&commands(&[command])).unwrap();
         // In the table, a blank stands for a line end inside a reply of several lines.
         let one_line = matches!(reply.as_bytes().first(), Some(b'+' | b'-' | b':'));
         let lines = if one_line { (*reply).to_owned() } else { reply.replace(' ', "\r\n") };
@@ -270,97 +257,97 @@ fn connection_commands_answer_as_redis_does() {
 
 #[test]
 fn nothing_is_done_without_the_password() {
-    let (_dir, server) = start(&["--requirepass", "secret"]);
-    let mut client = server.connect();
+    let server = Server::neokv(&["--requirepass", "secret"]).unwrap();
+    let mut client = server.connect().unwrap();
     let refused = Value::Error("NOAUTH Authentication required.".into());
-    assert_eq!(client.call("SET a 1"), refused);
-    assert_eq!(client.call("PING"), refused);
-    assert!(text(&client.call("HELLO 3")).starts_with("NOAUTH HELLO must be called"));
+    assert_eq!(client.words("SET a 1").unwrap(), refused);
+    assert_eq!(client.words("PING").unwrap(), refused);
+    assert!(text(&client.words("HELLO 3").unwrap()).starts_with("NOAUTH HELLO must be called"));
     let wrong =
         Value::Error("WRONGPASS invalid username-password pair or user is disabled.".into());
-    assert_eq!(client.call("AUTH wrong"), wrong);
-    assert_eq!(client.call("AUTH other secret"), wrong);
+    assert_eq!(client.words("AUTH wrong").unwrap(), wrong);
+    assert_eq!(client.words("AUTH other secret").unwrap(), wrong);
     // In one pipeline, the commands behind AUTH are allowed.
-    client.send(&["GET a", "AUTH secret", "SET a 1", "GET a"]);
-    let replies: Vec<_> = (0..4).filter_map(|_| client.reply()).collect();
+    client.send_lines(&["GET a", "AUTH secret", "SET a 1", "GET a"]).unwrap();
+    let replies: Vec<_> = (0..4).filter_map(|_| client.receive().ok()).collect();
     let ok = Value::Simple("OK".into());
     assert_eq!(replies, [refused.clone(), ok.clone(), ok, Value::Bulk("1".into())]);
-    client.call("RESET");
-    assert_eq!(client.call("GET a"), refused, "RESET logs out");
-    assert!(matches!(client.call("HELLO 3 AUTH default secret"), Value::Map(_)));
-    assert_eq!(client.call("GET a"), Value::Bulk("1".into()));
+    client.words("RESET").unwrap();
+    assert_eq!(client.words("GET a").unwrap(), refused, "RESET logs out");
+    assert!(matches!(client.words("HELLO 3 AUTH default secret").unwrap(), Value::Map(_)));
+    assert_eq!(client.words("GET a").unwrap(), Value::Bulk("1".into()));
 }
 
 #[test]
 fn an_unauthenticated_client_cannot_make_the_server_buffer_much() {
-    let (_dir, server) = start(&["--requirepass", "secret"]);
+    let server = Server::neokv(&["--requirepass", "secret"]).unwrap();
     for (sent, error) in [
         ("*11\r\n", "unauthenticated multibulk length"),
         ("*2\r\n$4\r\nECHO\r\n$16385\r\n", "unauthenticated bulk length"),
     ] {
-        let mut stream = socket(&server);
-        stream.write_all(sent.as_bytes()).expect("send");
+        let mut stream = socket(server.port());
+        stream.write_all(sent.as_bytes()).unwrap();
         assert_eq!(read_to_end(&mut stream), format!("-ERR Protocol error: {error}\r\n"));
     }
 }
 
 #[test]
 fn one_connection_too_many_is_told_so() {
-    let (_dir, server) = start(&["--maxclients", "2"]);
-    let mut first = server.connect();
-    let mut second = server.connect();
-    assert_eq!(first.call("PING"), Value::Simple("PONG".into()));
-    assert_eq!(second.call("PING"), Value::Simple("PONG".into()));
-    assert_eq!(read_to_end(&mut socket(&server)), "-ERR max number of clients reached\r\n");
-    assert_eq!(second.call("QUIT"), Value::Simple("OK".into()));
-    assert_eq!(second.reply(), None);
+    let server = Server::neokv(&["--maxclients", "2"]).unwrap();
+    let mut first = server.connect().unwrap();
+    let mut second = server.connect().unwrap();
+    assert_eq!(first.words("PING").unwrap(), Value::Simple("PONG".into()));
+    assert_eq!(second.words("PING").unwrap(), Value::Simple("PONG".into()));
+    assert_eq!(read_to_end(&mut socket(server.port())), "-ERR max number of clients reached\r\n");
+    assert_eq!(second.words("QUIT").unwrap(), Value::Simple("OK".into()));
+    assert_eq!(second.receive().ok(), None);
     // The place is free when the server has noticed the end; then its list is shorter.
-    while text(&first.call("CLIENT LIST")).lines().count() > 1 {}
-    assert_eq!(server.connect().call("PING"), Value::Simple("PONG".into()));
+    while text(&first.words("CLIENT LIST").unwrap()).lines().count() > 1 {}
+    assert_eq!(server.connect().unwrap().words("PING").unwrap(), Value::Simple("PONG".into()));
 }
 
 #[test]
 fn idle_connections_are_closed_where_that_is_wanted() {
-    let (_dir, server) = start(&["--timeout", "1"]);
-    let mut idle = server.connect();
-    assert_eq!(idle.call("PING"), Value::Simple("PONG".into()));
-    assert_eq!(idle.reply(), None);
+    let server = Server::neokv(&["--timeout", "1"]).unwrap();
+    let mut idle = server.connect().unwrap();
+    assert_eq!(idle.words("PING").unwrap(), Value::Simple("PONG".into()));
+    assert_eq!(idle.receive().ok(), None);
 }
 
 #[test]
 fn a_killed_connection_ends_and_others_go_on() {
-    let (_dir, server) = start(&[]);
-    let mut one = server.connect();
-    let mut other = server.connect();
-    let Value::Integer(id) = one.call("CLIENT ID") else { panic!("expected an id") };
-    assert_eq!(other.call("CLIENT KILL ID 999"), Value::Integer(0));
-    assert_eq!(other.call(&format!("CLIENT KILL ID {id}")), Value::Integer(1));
-    assert_eq!(one.reply(), None);
-    assert_eq!(other.call("PING"), Value::Simple("PONG".into()));
-    let list = other.call("CLIENT LIST");
+    let server = Server::neokv(&[]).unwrap();
+    let mut one = server.connect().unwrap();
+    let mut other = server.connect().unwrap();
+    let Value::Integer(id) = one.words("CLIENT ID").unwrap() else { panic!("expected an id") };
+    assert_eq!(other.words("CLIENT KILL ID 999").unwrap(), Value::Integer(0));
+    assert_eq!(other.words(&format!("CLIENT KILL ID {id}")).unwrap(), Value::Integer(1));
+    assert_eq!(one.receive().ok(), None);
+    assert_eq!(other.words("PING").unwrap(), Value::Simple("PONG".into()));
+    let list = other.words("CLIENT LIST").unwrap();
     assert!(text(&list).contains(" cmd=client|list "), "{list:?}");
-    other.send(&["CLIENT KILL TYPE normal SKIPME no", "PING"]);
-    assert_eq!((other.reply(), other.reply()), (Some(Value::Integer(1)), None));
+    other.send_lines(&["CLIENT KILL TYPE normal SKIPME no", "PING"]).unwrap();
+    assert_eq!((other.receive().ok(), other.receive().ok()), (Some(Value::Integer(1)), None));
 }
 
 #[test]
 fn a_killed_connection_runs_no_further_command() {
-    let (_dir, server) = start(&[]);
-    let (mut one, mut other) = (server.connect(), server.connect());
-    let Value::Integer(id) = one.call("CLIENT ID") else { panic!("expected an id") };
-    let counted = |client: &mut Client| match client.call("INCRBY n 0") {
+    let server = Server::neokv(&[]).unwrap();
+    let (mut one, mut other) = (server.connect().unwrap(), server.connect().unwrap());
+    let Value::Integer(id) = one.words("CLIENT ID").unwrap() else { panic!("expected an id") };
+    let counted = |client: &mut Connection| match client.words("INCRBY n 0").unwrap() {
         Value::Integer(n) => n,
         unexpected => panic!("{unexpected:?}"),
     };
     // The read makes each write an entry of its own, so the pipeline takes a while.
-    one.send(&["INCR n", "GET n"].repeat(20_000));
+    one.send_lines(&["INCR n", "GET n"].repeat(20_000)).unwrap();
     while counted(&mut other) == 0 {}
     let kill = format!("CLIENT KILL ID {id}");
-    assert_eq!(other.call(&kill), Value::Integer(1));
+    assert_eq!(other.words(&kill).unwrap(), Value::Integer(1));
     let at_kill = counted(&mut other);
-    assert_eq!(other.call(&kill), Value::Integer(0), "once is enough");
-    assert!(!text(&other.call("CLIENT LIST")).contains(&format!("id={id} ")));
-    while one.reply().is_some() {}
+    assert_eq!(other.words(&kill).unwrap(), Value::Integer(0), "once is enough");
+    assert!(!text(&other.words("CLIENT LIST").unwrap()).contains(&format!("id={id} ")));
+    while one.receive().is_ok() {}
     let in_the_end = counted(&mut other);
     assert!(
         in_the_end <= at_kill + 1,
@@ -371,8 +358,8 @@ fn a_killed_connection_runs_no_further_command() {
 
 #[test]
 fn an_unauthenticated_client_that_reads_nothing_is_closed() {
-    let (_dir, server) = start(&["--requirepass", "secret"]);
-    let mut stream = socket(&server);
+    let server = Server::neokv(&["--requirepass", "secret"]).unwrap();
+    let mut stream = socket(server.port());
     let pings = b"PING\r\n".repeat(100_000);
     // 34 bytes of refusal for every 6: the sockets are full before all is sent.
     let ended = (0..200).any(|_| stream.write_all(&pings).is_err());
@@ -381,59 +368,79 @@ fn an_unauthenticated_client_that_reads_nothing_is_closed() {
 
 #[test]
 fn replies_can_be_switched_off() {
-    let (_dir, server) = start(&[]);
-    let mut client = server.connect();
-    client.send(&["CLIENT REPLY OFF", "SET a 1", "INCR a", "GET a", "NOSUCH", "CLIENT REPLY ON"]);
-    assert_eq!(client.reply(), Some(Value::Simple("OK".into())));
-    client.send(&["CLIENT REPLY SKIP", "INCR a", "INCR a", "CLIENT REPLY SKIP", "GET a", "PING"]);
-    assert_eq!(client.reply(), Some(Value::Integer(4)));
-    assert_eq!(client.reply(), Some(Value::Simple("PONG".into())));
-    client.send(&["CLIENT REPLY SKIP", "RESET", "PING"]);
+    let server = Server::neokv(&[]).unwrap();
+    let mut client = server.connect().unwrap();
+    client
+        .send_lines(&[
+            "CLIENT REPLY OFF",
+            "SET a 1",
+            "INCR a",
+            "GET a",
+            "NOSUCH",
+            "CLIENT REPLY ON",
+        ])
+        .unwrap();
+    assert_eq!(client.receive().unwrap(), Value::Simple("OK".into()));
+    client
+        .send_lines(&[
+            "CLIENT REPLY SKIP",
+            "INCR a",
+            "INCR a",
+            "CLIENT REPLY SKIP",
+            "GET a",
+            "PING",
+        ])
+        .unwrap();
+    assert_eq!(client.receive().unwrap(), Value::Integer(4));
+    assert_eq!(client.receive().unwrap(), Value::Simple("PONG".into()));
+    client.send_lines(&["CLIENT REPLY SKIP", "RESET", "PING"]).unwrap();
     assert_eq!(
-        client.reply(),
+        client.receive().ok(),
         Some(Value::Simple("PONG".into())),
         "RESET does not undo the SKIP before it"
     );
     for silence in ["OFF", "SKIP"] {
-        let mut stream = socket(&server);
+        let mut stream = socket(server.port());
         stream
             .write_all(format!("PING\r\nCLIENT REPLY {silence}\r\n*1\r\nx\r\n").as_bytes())
-            .expect("send");
+            .unwrap();
         assert_eq!(read_to_end(&mut stream), "+PONG\r\n", "{silence}");
     }
 }
 
 #[test]
 fn cluster_mode_wants_keys_of_one_slot() {
-    let (_dir, server) = start(&["--cluster-mode"]);
-    let mut client = server.connect();
+    let server = Server::neokv(&["--cluster-mode"]).unwrap();
+    let mut client = server.connect().unwrap();
     let crossslot = Value::Error("CROSSSLOT Keys in request don't hash to the same slot".into());
-    client.send(&[
-        "SET {a}1 x",
-        "MSET {a}1 y b z",
-        "MGET {a}1 {a}2",
-        "MGET {a}1 b",
-        "DEL {a}1 {a}2 {a}3",
-    ]);
-    assert_eq!(client.reply(), Some(Value::Simple("OK".into())));
-    assert_eq!(client.reply(), Some(crossslot.clone()));
-    assert_eq!(client.reply(), Some(Value::Array(vec![Value::Bulk("x".into()), Value::Nil])));
-    assert_eq!(client.reply(), Some(crossslot));
-    assert_eq!(client.reply(), Some(Value::Integer(1)));
+    client
+        .send_lines(&[
+            "SET {a}1 x",
+            "MSET {a}1 y b z",
+            "MGET {a}1 {a}2",
+            "MGET {a}1 b",
+            "DEL {a}1 {a}2 {a}3",
+        ])
+        .unwrap();
+    assert_eq!(client.receive().unwrap(), Value::Simple("OK".into()));
+    assert_eq!(client.receive().unwrap(), crossslot.clone());
+    assert_eq!(client.receive().unwrap(), Value::Array(vec![Value::Bulk("x".into()), Value::Nil]));
+    assert_eq!(client.receive().unwrap(), crossslot);
+    assert_eq!(client.receive().unwrap(), Value::Integer(1));
 }
 
 #[test]
 fn big_arguments_arrive_whole() {
-    let (_dir, server) = start(&[]);
+    let server = Server::neokv(&[]).unwrap();
     let value: String = (0..3_000_000u32)
         .map(|number| char::from(b'a' + u8::try_from(number % 23).unwrap()))
         .collect();
-    let mut stream = socket(&server);
+    let mut stream = socket(server.port());
     let mut bytes = BytesMut::new();
     encode_command(&["SET", "big", &value], &mut bytes);
     encode_command(&["GET", "big"], &mut bytes);
     for piece in bytes.chunks(7_919) {
-        stream.write_all(piece).expect("send");
+        stream.write_all(piece).unwrap();
     }
     expect(&mut stream, &format!("+OK\r\n$3000000\r\n{value}\r\n"));
 }
@@ -442,50 +449,36 @@ fn big_arguments_arrive_whole() {
 /// the kernel's buffers hold must not stop the server from reading on.
 #[test]
 fn a_client_may_send_everything_before_it_reads() {
-    let (_dir, server) = start(&[]);
+    let server = Server::neokv(&[]).unwrap();
     let value = "v".repeat(64 << 10);
-    server.connect().call(&format!("SET k {value}"));
-    let mut stream = socket(&server);
-    let padding = "p".repeat(16 << 10);
+    server.connect().unwrap().words(&format!("SET k {value}")).unwrap();
+    let (mut client, padding) = (server.connect().unwrap(), "p".repeat(16 << 10));
     const ROUNDS: usize = 800;
-    let mut batch = BytesMut::new();
-    encode_command(&["GET", "k"], &mut batch);
-    encode_command(&["ECHO", &padding], &mut batch);
     for _ in 0..ROUNDS {
-        stream.write_all(&batch).expect("send");
+        client.send_lines(&["GET k", &format!("ECHO {padding}")]).unwrap();
     }
-    let (mut decoder, mut input) = (Decoder::default(), BytesMut::new());
-    let mut replies = 0;
-    let mut chunk = vec![0; 256 << 10];
-    while replies < 2 * ROUNDS {
-        let read = stream.read(&mut chunk).expect("read");
-        assert_ne!(read, 0, "closed after {replies} replies");
-        input.extend_from_slice(&chunk[..read]);
-        while let Some(reply) = decoder.next(&mut input).expect("valid RESP") {
-            let expected = if replies % 2 == 0 { &value } else { &padding };
-            assert!(reply.as_text() == Some(expected), "reply {replies}");
-            replies += 1;
-        }
+    for (number, expected) in [&value, &padding].repeat(ROUNDS).into_iter().enumerate() {
+        assert!(client.receive().unwrap().as_text() == Some(expected), "reply {number}");
     }
 }
 
 /// The buffered bytes of every connection but the caller's.
-fn buffered(watcher: &mut crate::harness::Client) -> Vec<usize> {
-    let list = watcher.call("CLIENT LIST");
+fn buffered(watcher: &mut Connection) -> Vec<usize> {
+    let list = watcher.words("CLIENT LIST").unwrap();
     let others = text(&list).lines().filter(|line| !line.contains(" cmd=client|list "));
     let total =
         |line: &str| line.split(' ').find_map(|field| field.strip_prefix("tot-mem=")?.parse().ok());
-    others.map(|line| total(line).expect("a number")).collect()
+    others.map(|line| total(line).unwrap()).collect()
 }
 
 #[test]
 fn a_client_that_never_reads_costs_little() {
-    let (_dir, server) = start(&[]);
-    let mut watcher = server.connect();
-    watcher.call(&format!("SET k {}", "v".repeat(1 << 20)));
-    let mut stream = socket(&server);
+    let server = Server::neokv(&[]).unwrap();
+    let mut watcher = server.connect().unwrap();
+    watcher.words(&format!("SET k {}", "v".repeat(1 << 20))).unwrap();
+    let mut stream = socket(server.port());
     // 200 MB of replies: no kernel buffers that much for one socket.
-    stream.write_all(&commands(&["GET k"; 200])).expect("send");
+    stream.write_all(&commands(&["GET k"; 200])).unwrap();
     let held = loop {
         match buffered(&mut watcher)[..] {
             [bytes] if bytes > 100_000 => break bytes,
@@ -493,14 +486,14 @@ fn a_client_that_never_reads_costs_little() {
         }
     };
     assert!(held < 2 << 20, "{held} bytes");
-    assert_eq!(watcher.call("PING"), Value::Simple("PONG".into()));
+    assert_eq!(watcher.words("PING").unwrap(), Value::Simple("PONG".into()));
 }
 
 #[test]
 fn a_client_that_sends_without_reading_is_closed_at_the_limit() {
-    let (_dir, server) = start(&["--client-output-buffer-limit", "1mb"]);
-    let mut watcher = server.connect();
-    let mut stream = socket(&server);
+    let server = Server::neokv(&["--client-output-buffer-limit", "1mb"]).unwrap();
+    let mut watcher = server.connect().unwrap();
+    let mut stream = socket(server.port());
     let request = commands(&[&format!("ECHO {}", "v".repeat(64 << 10))]);
     // Far more than the kernel's buffers hold. The server closes before all is sent; the sender may
     // or may not notice.
@@ -510,18 +503,18 @@ fn a_client_that_sends_without_reading_is_closed_at_the_limit() {
         }
     }
     while !buffered(&mut watcher).is_empty() {}
-    assert!(text(&watcher.call("INFO clients")).contains("connected_clients:1\r\n"));
+    assert!(text(&watcher.words("INFO clients").unwrap()).contains("connected_clients:1\r\n"));
 }
 
 /// A slow reader gets all replies, although together they are far larger than the limit.
 #[test]
 fn a_slow_reader_is_waited_for() {
-    let (_dir, server) = start(&["--client-output-buffer-limit", "4mb"]);
+    let server = Server::neokv(&["--client-output-buffer-limit", "4mb"]).unwrap();
     let value = "v".repeat(1 << 20);
-    server.connect().call(&format!("SET k {value}"));
-    let mut stream = socket(&server);
+    server.connect().unwrap().words(&format!("SET k {value}")).unwrap();
+    let mut stream = socket(server.port());
     const ROUNDS: usize = 40;
-    stream.write_all(&commands(&["GET k"; ROUNDS])).expect("send");
+    stream.write_all(&commands(&["GET k"; ROUNDS])).unwrap();
     let reply = format!("$1048576\r\n{value}\r\n");
     for _ in 0..ROUNDS {
         expect(&mut stream, &reply);
@@ -530,13 +523,13 @@ fn a_slow_reader_is_waited_for() {
 
 #[test]
 fn calls_are_counted() {
-    let (_dir, server) = start(&[]);
-    let mut client = server.connect();
-    client.send(&["SET a x", "GET a", "GET a", "INCR a", "GET", "SET b 1"]);
+    let server = Server::neokv(&[]).unwrap();
+    let mut client = server.connect().unwrap();
+    client.send_lines(&["SET a x", "GET a", "GET a", "INCR a", "GET", "SET b 1"]).unwrap();
     for _ in 0..6 {
-        client.reply();
+        client.receive().unwrap();
     }
-    let stats = client.call("INFO commandstats");
+    let stats = client.words("INFO commandstats").unwrap();
     let line = |name: &str| {
         let found = text(&stats)
             .lines()
