@@ -9,12 +9,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use neokv_resp::client::Value;
 
+use super::meta_faults::{
+    isolate_meta, kill_any_meta, kill_meta, part_meta, pause_meta, replace_meta,
+};
 use super::stage::Stage;
 use super::upgrade::upgrade;
+use super::zones::{isolate_zone, kill_zone, replace};
 use crate::client::Connection;
 use crate::cluster::client::{Client, Outcome, key_in};
 use crate::cluster::meta::Wish;
-use crate::cluster::{Cluster, Direction, Exit, Release};
+use crate::cluster::{Cluster, Direction, Exit, Node, Release};
 
 /// The fault that needs a cluster of the previous release, and so comes first and once.
 pub const MIXED_RELEASES: &str = "mixed-releases";
@@ -69,6 +73,8 @@ pub const FAULTS: &[Fault] = &[
     fault("stale-copy", "a store is started on an old copy of its directory", stale_copy),
     fault("clone", "a copy of a running store is started elsewhere", clone),
     fault("replace-meta", "a meta server is lost, and its replacement leads", replace_meta),
+    fault("pause-meta", "the meta server that leads stands still for a while", pause_meta),
+    fault("kill-zone", "a zone is killed while replicas move between its stores", kill_zone),
     fault(MIXED_RELEASES, "a rolling upgrade with a roll-back; once, at the start", upgrade),
     in_sandbox("isolate", "the store that leads most Regions is cut off from the others", isolate),
     in_sandbox("mute", "what the store that leads most Regions sends is lost", mute),
@@ -86,6 +92,9 @@ pub const FAULTS: &[Fault] = &[
         ..in_sandbox("wrong-clock", "the clock of a store is off by days", wrong_clock)
     },
     in_sandbox("part", "two stores do not reach each other, but all others", part),
+    in_sandbox("isolate-meta", "the meta server that leads loses the other two", isolate_meta),
+    in_sandbox("part-meta", "some or all stores are cut off from the meta servers", part_meta),
+    in_sandbox("isolate-zone", "the zone of the meta server that leads is cut off", isolate_zone),
 ];
 
 const fn fault(
@@ -132,28 +141,6 @@ fn power_loss(stage: &mut Stage<'_>) -> io::Result<()> {
     })?;
     stage.watchdog.set_healthy(true);
     Ok(())
-}
-
-fn kill_meta(stage: &mut Stage<'_>) -> io::Result<()> {
-    let number = stage.cluster.kill_leading_meta()?;
-    stage.wait(&[])?;
-    stage.cluster.restart_meta(number)
-}
-
-fn kill_any_meta(stage: &mut Stage<'_>) -> io::Result<()> {
-    let number = stage.any_meta()?;
-    stage.cluster.kill_meta(number)?;
-    stage.wait(&[])?;
-    stage.cluster.restart_meta(number)
-}
-
-fn replace_meta(stage: &mut Stage<'_>) -> io::Result<()> {
-    let lost = stage.any_meta()?;
-    stage.cluster.kill_meta(lost)?;
-    stage.wait(&[])?;
-    let new = stage.cluster.replace_meta(lost)?;
-    stage.cluster.elect_meta(new)?;
-    stage.cluster.running().into_iter().try_for_each(|it| stage.cluster.wait_for_heartbeat(it))
 }
 
 /// It is never silent for as long as an election timeout.
@@ -206,25 +193,6 @@ fn transfer(stage: &mut Stage<'_>) -> io::Result<()> {
     stage.cluster.meta().wish(id, Wish::EvictLeaders)?;
     stage.cluster.wait_until_deposed(leader)?;
     stage.cluster.meta().wish(id, Wish::Serve)
-}
-
-fn replace(stage: &mut Stage<'_>) -> io::Result<()> {
-    let old = stage.any()?;
-    let (id, address) = (stage.cluster.id(old)?, stage.cluster.address(old)?.to_string());
-    stage.cluster.add_store(&[])?;
-    stage.watch_running()?;
-    stage.cluster.meta().wish(id, Wish::Drain)?;
-    // While replicas move.
-    stage.sleep();
-    kill_any(stage)?;
-    // Each split would give it another replica, as fast as they are moved away.
-    let is_empty = || Ok(stage.cluster.meta().store(&address)?.replicas == 0);
-    stage.reshaper.holding(|| stage.cluster.wait_until("the store is empty", is_empty))?;
-    stage.cluster.meta().leave(id)?;
-    stage.cluster.kill(old)?;
-    stage.watch_running()?;
-    // Its disk is a part of the machine's memory.
-    std::fs::remove_dir_all(stage.cluster.server(old)?.data())
 }
 
 fn fall_behind(stage: &mut Stage<'_>) -> io::Result<()> {
@@ -297,7 +265,7 @@ fn clone(stage: &mut Stage<'_>) -> io::Result<()> {
 
 fn cut_off(stage: &mut Stage<'_>, direction: Direction) -> io::Result<()> {
     let leader = stage.cluster.busiest()?;
-    stage.cluster.isolate(leader, direction)?;
+    stage.cluster.isolate(&[Node::Store(leader)], direction)?;
     stage.cluster.wait_until_deposed(leader)?;
     stage.wait(&[leader])?;
     stage.cluster.heal()

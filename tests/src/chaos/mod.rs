@@ -4,7 +4,8 @@
 //! ```text
 //!   clients   ask, and write down what they were answered       record, workload
 //!   programs  a bank, a counter, a queue and a consumer group   applications
-//!   faults    kill, pause, part, fill, replace; each undone     faults, stage, upgrade
+//!   faults    kill, pause, part, fill, replace; each undone     faults, stage, upgrade,
+//!                                                               meta_faults, zones
 //!   reshaper  Regions split and merge all the time              reshaper
 //!   watchdog  every Region with a healthy majority takes writes watchdog
 //!                │ at the end everything is healed and read once more
@@ -22,6 +23,7 @@
 
 mod applications;
 mod faults;
+mod meta_faults;
 pub mod record;
 pub mod recovery;
 mod reshaper;
@@ -29,6 +31,7 @@ mod stage;
 mod upgrade;
 pub mod watchdog;
 mod workload;
+mod zones;
 
 use std::fmt;
 use std::io;
@@ -170,8 +173,9 @@ pub fn run(plan: &Plan, tell: &mut dyn FnMut(&str)) -> io::Result<Summary> {
         tell("the previous release is not built: this one stands in for it, at its format level");
     }
     let meta_arguments = vec![format!("--initial-regions={}", plan.regions)];
-    let rtt = plan.rtt;
-    let options = Options { meta_arguments, store_arguments, release, rtt, ..Options::default() };
+    let (rtt, has_zones) = (plan.rtt, true);
+    let options =
+        Options { meta_arguments, store_arguments, release, rtt, has_zones, ..Options::default() };
     let mut cluster = Cluster::start(options)?;
     let mut history = Vec::new();
     let result = load_and_check(plan, &mut cluster, &mut history, tell);
@@ -203,7 +207,8 @@ fn load_and_check(
     let watchdog = &Watchdog::new(&cluster.regions()?, plan.stall_limit)?;
     let Plan { longest_wait, overlaps, .. } = *plan;
     let regions = if plan.reshapes { plan.regions as usize } else { 0 };
-    let (reshaper, reshapes) = (&Reshaper::new(cluster.connect_meta()?, regions), random.fork());
+    let meta = cluster.connect_meta_within(reshaper::PATIENCE)?;
+    let (reshaper, reshapes) = (&Reshaper::new(meta, regions), random.fork());
     let stage = &mut Stage {
         cluster,
         load,

@@ -18,6 +18,9 @@ use crate::cluster::shape::descriptors;
 /// Pause between two requests.
 const INTERVAL: Duration = Duration::from_millis(50);
 
+/// How long a request may take: short, so that Regions also split while a meta server is paused.
+pub(super) const PATIENCE: Duration = Duration::from_secs(2);
+
 /// Keeps a cluster between half and twice its initial Regions.
 pub(super) struct Reshaper {
     meta: Meta,

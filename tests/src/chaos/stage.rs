@@ -12,7 +12,7 @@ use fastrand::Rng;
 use super::record::Load;
 use super::reshaper::Reshaper;
 use super::watchdog::Watchdog;
-use crate::cluster::{Cluster, sandbox};
+use crate::cluster::{Cluster, Node, sandbox};
 
 /// How long each sync of a slow disk takes.
 const SLOW_SYNC: Duration = Duration::from_millis(200);
@@ -21,6 +21,7 @@ const SLOW_SYNC: Duration = Duration::from_millis(200);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Overlap {
     KillMeta,
+    PauseMeta,
     Kill,
     Pause,
     Part,
@@ -47,27 +48,44 @@ impl Stage<'_> {
     /// Lets clients go on for a while, perhaps under a second fault. `impaired` are the stores that
     /// the first one concerns.
     pub(super) fn wait(&mut self, impaired: &[usize]) -> io::Result<()> {
+        self.wait_without(&impaired.iter().copied().map(Node::Store).collect::<Vec<_>>())
+    }
+
+    /// As [`wait`](Self::wait), for a fault that concerns these members.
+    pub(super) fn wait_without(&mut self, impaired: &[Node]) -> io::Result<()> {
         if !self.overlaps || self.random.bool() {
             self.sleep();
             return Ok(());
         }
         let mut others = self.cluster.running();
-        others.retain(|store| !impaired.contains(store));
+        others.retain(|store| !impaired.contains(&Node::Store(*store)));
         self.random.shuffle(&mut others);
-        let mut possible = vec![Overlap::KillMeta, Overlap::Kill, Overlap::Pause];
+        let mut metas = self.cluster.running_metas();
+        metas.retain(|meta| !impaired.contains(&Node::Meta(*meta)));
+        let meta = self.random.choice(metas);
+        let meta = meta.ok_or_else(|| io::Error::other("every meta server is impaired"))?;
+        let mut possible =
+            vec![Overlap::KillMeta, Overlap::PauseMeta, Overlap::Kill, Overlap::Pause];
         if sandbox::is_inside() {
             possible.extend([Overlap::Part, Overlap::SlowDisk, Overlap::PowerLoss]);
         }
         let overlap = self.random.choice(possible).unwrap_or(Overlap::KillMeta);
-        self.watchdog.set_healthy(impaired.is_empty() || overlap == Overlap::KillMeta);
-        let name = self.overlap(overlap, &others)?;
+        let spares_stores = matches!(overlap, Overlap::KillMeta | Overlap::PauseMeta);
+        self.watchdog.set_healthy(spares_stores || impaired.iter().all(|it| it.store().is_none()));
+        let name = self.overlap(overlap, &others, meta)?;
         self.watchdog.set_healthy(true);
         self.overlapped.push(name);
         Ok(())
     }
 
-    /// Does a second fault to the first of these stores, undoes it, and returns its name.
-    fn overlap(&mut self, overlap: Overlap, stores: &[usize]) -> io::Result<&'static str> {
+    /// Does a second fault to the first of these stores or to this meta server, undoes it, and
+    /// returns its name.
+    fn overlap(
+        &mut self,
+        overlap: Overlap,
+        stores: &[usize],
+        meta: usize,
+    ) -> io::Result<&'static str> {
         match (overlap, stores) {
             (Overlap::Kill, &[store, ..]) => {
                 self.cluster.kill(store)?;
@@ -95,11 +113,15 @@ impl Stage<'_> {
                 self.sleep();
                 self.cluster.restart(store).map(|()| "a store without power")
             }
-            _ => {
-                let number = self.any_meta()?;
-                self.cluster.kill_meta(number)?;
+            (Overlap::PauseMeta, _) => {
+                self.cluster.pause_meta(meta)?;
                 self.sleep();
-                self.cluster.restart_meta(number).map(|()| "a meta server killed")
+                self.cluster.resume_meta(meta).map(|()| "a meta server paused")
+            }
+            _ => {
+                self.cluster.kill_meta(meta)?;
+                self.sleep();
+                self.cluster.restart_meta(meta).map(|()| "a meta server killed")
             }
         }
     }

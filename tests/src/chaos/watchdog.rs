@@ -2,7 +2,7 @@
 //!
 //! Each Region is probed at each store by a thread and a connection of its own, so that a store
 //! that does not answer delays no other probe. Time without a write counts unless the faults in
-//! progress impair more than one store: every Region has three voters on different stores.
+//! progress impair stores of more than one zone: every Region has a voter in each of three.
 
 use std::io;
 use std::net::SocketAddr;
@@ -112,6 +112,12 @@ impl Watchdog {
     ///
     /// That time is above the limit.
     pub fn check(&self) -> io::Result<Duration> {
+        self.wait_for_writes()?;
+        Ok(std::mem::take(&mut self.state().longest).0)
+    }
+
+    /// As [`check`](Self::check), for a fault that is still in effect: the longest time is kept.
+    pub fn wait_for_writes(&self) -> io::Result<()> {
         let began = Instant::now();
         self.set_healthy(true);
         loop {
@@ -126,8 +132,7 @@ impl Watchdog {
                 )));
             }
             if state.written_at.iter().all(|at| *at > began) {
-                state.longest = (Duration::ZERO, 0);
-                return Ok(gap);
+                return Ok(());
             }
             drop(state);
             std::thread::sleep(INTERVAL / 5);

@@ -23,6 +23,16 @@ pub enum Node {
     Store(usize),
 }
 
+impl Node {
+    /// Its number, if it is a store.
+    pub fn store(self) -> Option<usize> {
+        match self {
+            Node::Store(number) => Some(number),
+            Node::Meta(_) => None,
+        }
+    }
+}
+
 impl fmt::Display for Node {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -72,6 +82,7 @@ impl Release {
 /// A process of the cluster.
 pub(super) struct Member {
     pub(super) node: Node,
+    pub(super) zone: usize,
     /// The release of its next start.
     pub(super) release: Release,
     /// The arguments of its next start.
@@ -92,6 +103,7 @@ impl Member {
     /// Starts a member on an empty directory, and waits until it listens.
     pub(super) fn start(
         node: Node,
+        zone: usize,
         release: Release,
         place: Place,
         address: SocketAddr,
@@ -106,7 +118,18 @@ impl Member {
         let (command, words) = release.invocation(node, &place, &arguments)?;
         let server = Server::member(command, &variables, &words, dir.as_deref())?;
         let (runs, is_replaced) = (true, false);
-        Ok(Member { node, release, arguments, place, machine, address, server, runs, is_replaced })
+        Ok(Member {
+            node,
+            zone,
+            release,
+            arguments,
+            place,
+            machine,
+            address,
+            server,
+            runs,
+            is_replaced,
+        })
     }
 
     /// Starts it again, and waits until it listens.

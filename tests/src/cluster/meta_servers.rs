@@ -2,6 +2,9 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::time::Duration;
+
+use rustix::process::Signal;
 
 use super::member::{Member, Node, Release};
 use super::meta::Meta;
@@ -24,14 +27,14 @@ pub(super) fn start(network: &mut Network, options: &Options) -> io::Result<Vec<
     if options.release == Release::Previous {
         arguments.push(format!("--format-level={}", Release::PREVIOUS_LEVEL));
     }
-    let start = |(number, at)| start_one(network, number, at, arguments.clone(), options);
+    let start = |(number, at)| start_one(network, (number, number), at, arguments.clone(), options);
     members.map(start).collect()
 }
 
-/// Starts a meta server at a place, where the others reach it at a port.
+/// Starts a meta server at a place in a zone, where the others reach it at a port.
 fn start_one(
     network: &mut Network,
-    number: usize,
+    (number, zone): (usize, usize),
     (place, port): (Place, u16),
     mut arguments: Vec<String>,
     options: &Options,
@@ -43,8 +46,9 @@ fn start_one(
         let listen = network.bind_address(&place, port)?;
         arguments.extend([format!("--advertise={address}"), format!("--listen={listen}")]);
     }
+    arguments.extend(options.has_zones.then(|| "--labels=zone".to_owned()));
     arguments.extend(options.meta_arguments.iter().cloned());
-    Member::start(Node::Meta(number), options.release, place, address, arguments)
+    Member::start(Node::Meta(number), zone, options.release, place, address, arguments)
 }
 
 fn member_option(number: usize, place: &Place, port: u16) -> String {
@@ -95,11 +99,35 @@ impl Cluster {
         self.member_mut(Node::Meta(number))?.restart()
     }
 
+    /// Stops a meta server (SIGSTOP), until [`resume_meta`](Self::resume_meta).
+    pub fn pause_meta(&self, number: usize) -> io::Result<()> {
+        self.member(Node::Meta(number))?.server.signal(Signal::STOP)
+    }
+
+    /// Lets a meta server go on that was paused (SIGCONT).
+    pub fn resume_meta(&self, number: usize) -> io::Result<()> {
+        self.member(Node::Meta(number))?.server.signal(Signal::CONT)
+    }
+
+    /// Waits until another meta server leads. This one is not asked, because it may not answer.
+    pub fn wait_until_meta_deposed(&self, number: usize) -> io::Result<()> {
+        let (own, mut others) = (self.meta_address(number)?.to_string(), addresses(&self.metas));
+        others.retain(|address| *address != own);
+        let others = Meta::new(&others, self.options.tls.as_ref())?;
+        self.wait_until("another meta server leads", || Ok(others.has_leader()))
+    }
+
+    /// A connection that gives up soon, and so turns away soon from a server that hangs.
+    pub fn connect_meta_within(&self, patience: Duration) -> io::Result<Meta> {
+        Meta::with_patience(&addresses(&self.metas), self.options.tls.as_ref(), patience)
+    }
+
     /// Starts a meta server at a new address in the place of one that was killed, and returns its
     /// number once it votes. Stores are given its address at their next start only.
     pub fn replace_meta(&mut self, lost: usize) -> io::Result<usize> {
         let member = self.member_mut(Node::Meta(lost))?;
         member.is_replaced = true;
+        let zone = member.zone;
         std::fs::remove_dir_all(member.server.data())?;
         let (number, place) = (self.metas.len(), self.network.place()?);
         let port = place.port(8011)?;
@@ -111,7 +139,7 @@ impl Cluster {
         let once = [format!("--replace={}", lost + 1), format!("--meta={}", self.meta_addresses())];
         arguments.extend(once.clone());
         let mut new =
-            start_one(&mut self.network, number, (place, port), arguments, &self.options)?;
+            start_one(&mut self.network, (number, zone), (place, port), arguments, &self.options)?;
         new.arguments.retain(|argument| !once.contains(argument));
         self.metas.push(new);
         self.meta = connect(&self.metas, &self.options)?;

@@ -57,7 +57,7 @@ pub use self::partitions::Direction;
 use crate::client::Connection;
 use crate::process::Server;
 
-/// How many meta servers there are.
+/// How many meta servers there are, and how many zones: each has one.
 pub const METAS: usize = 3;
 
 /// How long a healthy cluster may take to do something, on a machine that is busy with other work.
@@ -89,13 +89,22 @@ pub struct Options {
     pub release: Release,
     /// The round-trip time between its members. Clients of the stores are not delayed.
     pub rtt: Duration,
+    /// Whether stores carry their zone as a label, and the meta servers place replicas by it.
+    pub has_zones: bool,
 }
 
 impl Default for Options {
     fn default() -> Options {
-        let (meta_arguments, store_arguments, store_launcher, tls) = Default::default();
-        let (release, rtt) = (Release::Current, Duration::ZERO);
-        Options { stores: 3, meta_arguments, store_arguments, store_launcher, tls, release, rtt }
+        Options {
+            stores: 3,
+            meta_arguments: Vec::new(),
+            store_arguments: Vec::new(),
+            store_launcher: Vec::new(),
+            tls: None,
+            release: Release::Current,
+            rtt: Duration::ZERO,
+            has_zones: false,
+        }
     }
 }
 
@@ -127,15 +136,21 @@ impl Cluster {
 
     /// Starts one more store, with arguments that the others do not have, and returns its number.
     pub fn add_store(&mut self, extra: &[&str]) -> io::Result<usize> {
+        self.add_store_in(self.stores.len() % METAS, extra)
+    }
+
+    /// As [`add_store`](Self::add_store), which takes the zones in turn, but in this zone.
+    pub fn add_store_in(&mut self, zone: usize, extra: &[&str]) -> io::Result<usize> {
         let mut place = self.network.place()?;
         place.launcher.clone_from(&self.options.store_launcher);
         let address = SocketAddr::from((place.ip, place.port(6379)?));
         let (host, store_port) = (place.ip.to_string(), place.port(8110)?);
         let mut arguments = self.store_arguments(&place, &host, address.port(), store_port)?;
         arguments.extend(extra.iter().map(ToString::to_string));
+        arguments.extend(self.options.has_zones.then(|| format!("--labels=zone={zone}")));
         let number = self.stores.len();
         let (node, release) = (Node::Store(number), self.options.release);
-        self.stores.push(Member::start(node, release, place, address, arguments)?);
+        self.stores.push(Member::start(node, zone, release, place, address, arguments)?);
         Ok(number)
     }
 
@@ -226,6 +241,16 @@ impl Cluster {
     pub fn nodes(&self) -> Vec<Node> {
         let members = self.metas.iter().chain(&self.stores);
         members.filter(|member| member.runs).map(|member| member.node).collect()
+    }
+
+    /// The zone of a member, from 0.
+    pub fn zone(&self, node: Node) -> io::Result<usize> {
+        Ok(self.member(node)?.zone)
+    }
+
+    /// The members of a zone that run, the meta servers first.
+    pub fn nodes_in(&self, zone: usize) -> Vec<Node> {
+        self.nodes().into_iter().filter(|node| self.zone(*node).ok() == Some(zone)).collect()
     }
 
     /// What each process has logged so far, by its name.
@@ -331,9 +356,19 @@ impl Cluster {
         meanwhile: impl FnOnce(&Cluster, &[Node]) -> io::Result<()>,
     ) -> io::Result<()> {
         let nodes = self.nodes();
-        nodes.iter().try_for_each(|node| self.member(*node)?.server.signal(Signal::STOP))?;
-        nodes.iter().try_for_each(|node| self.member_mut(*node)?.kill())?;
+        self.kill_together(&nodes)?;
         meanwhile(self, &nodes)?;
+        self.restart_each(&nodes)
+    }
+
+    /// Kills these members at one instant.
+    pub fn kill_together(&mut self, nodes: &[Node]) -> io::Result<()> {
+        nodes.iter().try_for_each(|node| self.member(*node)?.server.signal(Signal::STOP))?;
+        nodes.iter().try_for_each(|node| self.member_mut(*node)?.kill())
+    }
+
+    /// Starts these members again, in this order.
+    pub fn restart_each(&mut self, nodes: &[Node]) -> io::Result<()> {
         nodes.iter().try_for_each(|node| self.member_mut(*node)?.restart())
     }
 

@@ -2,9 +2,9 @@
 
 use std::io;
 
-use super::Cluster;
+use super::{Cluster, Node};
 
-/// What a store that is cut off does not do.
+/// What a member that is cut off does not do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// Neither reaches others nor is reached.
@@ -16,27 +16,32 @@ pub enum Direction {
 }
 
 impl Cluster {
-    /// Cuts a store off from all other members, but not from clients. Only [`Direction::Both`] is a
-    /// plain partition.
-    pub fn isolate(&mut self, store: usize, direction: Direction) -> io::Result<()> {
-        let alone = self.store(store)?.place.clone();
-        let others = self.metas.iter().chain(&self.stores).map(|member| &member.place);
-        for other in others.filter(|other| **other != alone) {
-            if direction != Direction::Incoming {
-                self.network.cut(&alone, other)?;
-            }
-            if direction != Direction::Outgoing {
-                self.network.cut(other, &alone)?;
+    /// Cuts members off from others, but not from clients or each other. A member that is in both
+    /// lists counts among the first. Only [`Direction::Both`] is a plain partition.
+    pub fn cut_off(&mut self, nodes: &[Node], from: &[Node], way: Direction) -> io::Result<()> {
+        for other in from.iter().filter(|other| !nodes.contains(other)) {
+            let other = self.member(*other)?.place.clone();
+            for node in nodes {
+                let own = self.member(*node)?.place.clone();
+                if way != Direction::Incoming {
+                    self.network.cut(&own, &other)?;
+                }
+                if way != Direction::Outgoing {
+                    self.network.cut(&other, &own)?;
+                }
             }
         }
         Ok(())
     }
 
+    /// Cuts members off from all others that run.
+    pub fn isolate(&mut self, nodes: &[Node], direction: Direction) -> io::Result<()> {
+        self.cut_off(nodes, &self.nodes(), direction)
+    }
+
     /// Cuts two stores off from each other. Both still reach all others.
     pub fn part(&mut self, one: usize, other: usize) -> io::Result<()> {
-        let (one, other) = (self.store(one)?.place.clone(), self.store(other)?.place.clone());
-        self.network.cut(&one, &other)?;
-        self.network.cut(&other, &one)
+        self.cut_off(&[Node::Store(one)], &[Node::Store(other)], Direction::Both)
     }
 
     /// Undoes one [`part`](Self::part).
