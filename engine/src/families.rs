@@ -299,6 +299,9 @@ fn raft_log(cf: &mut rocksdb::Options, table: &mut BlockBasedOptions) {
     // merged away first.
     cf.set_bottommost_compression_type(DBCompressionType::Lz4);
     cf.set_compaction_pri(DBCompactionPri::OldestSmallestSeqFirst);
+    // RocksDB would rewrite a file of the last level merely to drop its deleted entries, as soon
+    // as it opens. The next purge deletes such a file unread, damage included.
+    cf.set_bottommost_file_compaction_delay(24 * 60 * 60);
     table.set_block_size(32 * KIB);
 }
 
