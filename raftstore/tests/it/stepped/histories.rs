@@ -569,8 +569,10 @@ impl History {
             for region in led.iter().filter(|(_, led)| !**led).map(|(region, _)| *region) {
                 self.cluster.elect_any(region).await;
             }
-            self.cluster.resolve_merges().await;
+            // Timers are off, and a leader whose lease has expired takes no abort.
             self.heartbeat().await;
+            self.cluster.stabilize().await;
+            self.cluster.resolve_merges().await;
         }
         self.cluster.stabilize().await;
         self.check();

@@ -245,8 +245,15 @@ impl Cluster {
         known.retain(|region| !region.slots.is_empty());
         known.sort_by_key(|it| (it.id, Reverse((it.epoch.version, it.epoch.conf_ver))));
         known.dedup_by_key(|region| region.id);
-        let routes: Vec<Descriptor> = known.iter().map(|it| Descriptor::clone(it)).collect();
         for node in self.nodes.values() {
+            // Tests create a learner before its leader lists it, which a store never does.
+            let is_early = |route: &Descriptor| {
+                let here = node.store.region(route.id);
+                let has_leader = self.leader(route.id).is_some();
+                !has_leader && here.is_some_and(|it| it.descriptor().slots.is_empty())
+            };
+            let routes = known.iter().map(|it| Descriptor::clone(it));
+            let routes: Vec<Descriptor> = routes.filter(|it| !is_early(it)).collect();
             reconcile(&node.store, &routes, |region| self.is_merged(region)).await;
         }
     }
