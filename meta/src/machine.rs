@@ -118,6 +118,9 @@ impl StateMachine for MetaMachine {
         // Readers that hold the state of before keep it.
         let records = Arc::make_mut(&mut records);
         for (name, record) in changes {
+            // A write that is based on the old record would pass its check.
+            let is_reused = record.as_ref().is_some_and(|it| it.revision == records.revision(name));
+            assert!(!is_reused, "record {name} changes and keeps its revision");
             records.set(name, record);
         }
     }

@@ -208,6 +208,27 @@ impl<'s> Draft<'s> {
         self.changes.is_empty()
     }
 
+    /// Asserts that ids, timestamps and epochs do not go back, so that none is used twice. The
+    /// leader does that before it proposes: at apply, a breach would stop every meta server.
+    pub(crate) fn assert_monotonic(&self) {
+        for (name, new) in &self.changes {
+            let is_monotonic = match (self.records.kind(*name), new) {
+                (Some(Kind::Ids(old)), Some(Kind::Ids(new))) => new.next >= old.next,
+                (Some(Kind::Time(old)), Some(Kind::Time(new))) => new.until_ms >= old.until_ms,
+                (Some(Kind::Ids(_) | Kind::Time(_) | Kind::Cluster(_)), None) => false,
+                (Some(Kind::Region(old)), Some(Kind::Region(new))) => {
+                    let epoch =
+                        |it: &proto::Region| Some(Descriptor::decode(&it.descriptor).ok()?.epoch);
+                    epoch(old).zip(epoch(new)).is_none_or(|(old, new)| {
+                        new.version >= old.version && new.conf_ver >= old.conf_ver
+                    })
+                }
+                _ => true,
+            };
+            assert!(is_monotonic, "record {name} would go back to {new:?}");
+        }
+    }
+
     /// The write that carries it out.
     pub fn into_write(self) -> Write {
         let expects = self.expected.into_iter();

@@ -183,6 +183,7 @@ impl Registry {
             if draft.is_empty() {
                 return Ok((decided, None));
             }
+            draft.assert_monotonic();
             match self.write(draft.into_write()).await? {
                 Written::Done { revision } => return Ok((decided, Some(revision))),
                 Written::Conflict { name } => last = name,

@@ -26,7 +26,8 @@
 //! | [`lifecycle`] | a replica is created, removed, remembered | none: this store's own records |
 //! | [`restart`] | a replica whose group has panicked starts again | none |
 //!
-//! A new operation is a new file, its line in [`Dispatch`], and its row in [`rule`].
+//! A new operation is a new file, its line in [`Dispatch`], and its row in [`rule`]. None may
+//! break the [`invariants`].
 //!
 //! # Which part of the epoch must fit
 //!
@@ -47,6 +48,7 @@ pub(crate) mod consistency;
 pub(crate) mod cut;
 mod flush;
 pub(crate) mod hibernate;
+mod invariants;
 pub(crate) mod lifecycle;
 pub(crate) mod membership;
 mod merge;
@@ -123,27 +125,10 @@ impl<M: StateMachine> Operations for Dispatch<M> {
         cx: &mut OperationContext<'_, '_>,
         change: &Change,
     ) -> Result<AdminOutcome, ApplyError> {
-        let (epoch, command) = match change {
-            Change::Membership(membership) => {
-                membership::apply(cx, membership);
-                return Ok(Ok(()));
-            }
-            Change::Admin { epoch, command } => (*epoch, command),
-        };
-        let rule = rule(command).ok_or_else(unknown)?;
-        if !rule.fits(epoch, cx.descriptor.epoch) {
-            return Ok(Err(AdminRefusal::StaleEpoch(Arc::clone(cx.descriptor))));
-        }
-        match &command.kind {
-            Some(Kind::Split(split)) => split::apply(cx, split),
-            Some(Kind::PrepareMerge(prepare)) => Ok(merge::apply::prepare(cx, prepare)),
-            Some(Kind::CommitMerge(commit)) => merge::apply::commit(cx, commit),
-            Some(Kind::AbortMerge(abort)) => Ok(merge::apply::abort(cx, abort)),
-            Some(Kind::RollbackMerge(_)) => Ok(merge::apply::rollback(cx)),
-            Some(Kind::CheckConsistency(_)) => Ok(Ok(())),
-            Some(Kind::RewindClock(rewind)) => Ok(rewind::apply(cx, rewind)),
-            _ => Err(unknown()),
-        }
+        let old = Arc::clone(cx.descriptor);
+        let outcome = apply(cx, change)?;
+        invariants::assert_successor(&old, cx.descriptor, change, &outcome);
+        Ok(outcome)
     }
 
     fn applied(&self, new: &Arc<Descriptor>, change: &Change) {
@@ -211,6 +196,30 @@ impl<M: StateMachine> Operations for Dispatch<M> {
         if let Some(store) = self.store.upgrade() {
             membership::unlisted(&store, region, peer, conf_ver);
         }
+    }
+}
+
+fn apply(cx: &mut OperationContext<'_, '_>, change: &Change) -> Result<AdminOutcome, ApplyError> {
+    let (epoch, command) = match change {
+        Change::Membership(membership) => {
+            membership::apply(cx, membership);
+            return Ok(Ok(()));
+        }
+        Change::Admin { epoch, command } => (*epoch, command),
+    };
+    let rule = rule(command).ok_or_else(unknown)?;
+    if !rule.fits(epoch, cx.descriptor.epoch) {
+        return Ok(Err(AdminRefusal::StaleEpoch(Arc::clone(cx.descriptor))));
+    }
+    match &command.kind {
+        Some(Kind::Split(split)) => split::apply(cx, split),
+        Some(Kind::PrepareMerge(prepare)) => Ok(merge::apply::prepare(cx, prepare)),
+        Some(Kind::CommitMerge(commit)) => merge::apply::commit(cx, commit),
+        Some(Kind::AbortMerge(abort)) => Ok(merge::apply::abort(cx, abort)),
+        Some(Kind::RollbackMerge(_)) => Ok(merge::apply::rollback(cx)),
+        Some(Kind::CheckConsistency(_)) => Ok(Ok(())),
+        Some(Kind::RewindClock(rewind)) => Ok(rewind::apply(cx, rewind)),
+        _ => Err(unknown()),
     }
 }
 

@@ -119,11 +119,16 @@ pub(super) fn apply(
     cx: &mut OperationContext<'_, '_>,
     split: &proto::Split,
 ) -> Result<AdminOutcome, ApplyError> {
-    let parent = &**cx.descriptor;
-    let (parent, child) = match halves(parent, split) {
+    let old = &**cx.descriptor;
+    let (parent, child) = match halves(old, split) {
         Ok(halves) => halves,
         Err(why) => return Ok(Err(AdminRefusal::Unfit(why.to_owned()))),
     };
+    assert!(
+        (parent.slots.end, child.slots.end) == (child.slots.start, old.slots.end)
+            && child.epoch.version > old.epoch.version,
+        "a split loses slots, or its child does not supersede {old:?}: {parent:?}, {child:?}"
+    );
     write_child(cx, child)?;
     *cx.descriptor = Arc::new(parent);
     Ok(Ok(()))

@@ -132,6 +132,12 @@ impl<M: StateMachine> Snapshots<M> {
             let why = "the snapshot does not match the one the leader announced".into();
             return Err(StoreError::Snapshot { region, why });
         }
+        let index = |id: Option<LogId>| id.map(|id| id.index);
+        let applied = applier.applied().log_id.map(log_id_in);
+        assert!(
+            index(expected) >= index(applied),
+            "Region {region}: a snapshot at {expected:?} would undo entries up to {applied:?}"
+        );
         let parts = applier.parts();
         let descriptor = Arc::new(manifest.descriptor.clone());
         let stopped = || {
@@ -185,6 +191,11 @@ impl<M: StateMachine> Snapshots<M> {
         descriptor: &Arc<Descriptor>,
         shape: &Shape,
     ) -> Result<(Reshaped, Vec<FamilyRange>), StoreError> {
+        let others = records::owned_beside(&self.engine.snapshot(), &*self.machine, descriptor)?;
+        assert!(
+            !ranges::overlap(&self.machine.ranges(descriptor), &others),
+            "a snapshot would overwrite another Region in spite of its claim: {descriptor:?}"
+        );
         begin(dir, manifest)?;
         shape.replacing();
         let mut finish = self.engine.log_batch();

@@ -9,6 +9,7 @@ use neokv_encoding::proto::{AbortMerge, CommitMerge, PrepareMerge};
 use neokv_encoding::region::{Descriptor, Epoch, RegionState, Replica, ReplicaState};
 use neokv_encoding::slot::SlotRange;
 
+use super::stores;
 use crate::apply::{AdminOutcome, AdminRefusal, OperationContext};
 use crate::machine::ApplyError;
 use crate::operation::damaged;
@@ -64,6 +65,14 @@ pub(crate) fn commit(
             == (RegionState::Merging, commit.merge, slots)
     };
     let frozen = records::descriptor(&*cx.batch, source).map_err(damaged)?.filter(is_frozen);
+    if let Some(frozen) = &frozen {
+        assert_eq!(
+            stores(frozen),
+            stores(cx.descriptor),
+            "a replica of Region {} would take over slots without the rows of Region {source}",
+            cx.descriptor.id
+        );
+    }
     let replica = frozen.and(records::replica(&*cx.batch, source).map_err(damaged)?);
     let replica = replica.filter(|replica| replica.state == ReplicaState::Member);
     let replica = replica.ok_or(ApplyError::MissingSource { merged: source })?;

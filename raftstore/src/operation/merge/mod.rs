@@ -122,9 +122,6 @@ impl<M: StateMachine> Inner<M> {
         } else if !source.is_serving() {
             return Err(source.not_serving().into());
         }
-        let stores = |region: &Descriptor| -> BTreeSet<u64> {
-            region.peers.iter().map(|peer| peer.store).collect()
-        };
         let why = if self.config.level.get() < level::SPLIT_AND_MERGE {
             &format!("merging requires format level {}", level::SPLIT_AND_MERGE)
         } else if into.slots.is_empty() || into.slots.end != old.slots.start {
@@ -268,6 +265,10 @@ impl<M: StateMachine> Region<M> {
         self.descriptor().peers.iter().for_each(|peer| self.pace.hurry(peer.id));
         self.propose_admin_holding(epoch, command, merging).await.map(drop)
     }
+}
+
+fn stores(region: &Descriptor) -> BTreeSet<u64> {
+    region.peers.iter().map(|peer| peer.store).collect()
 }
 
 fn admin(kind: Kind) -> AdminCommand {
