@@ -206,14 +206,23 @@ impl Fence {
         self.awaited.lock().retain(|store| is_member(*store));
     }
 
-    /// Sets the stores that this one works with while the meta servers do not answer. Returns
-    /// whether that has changed; then [`save`](Self::save) soon.
+    /// Adds stores that this one works with while the meta servers do not answer. They stay when
+    /// they fall silent, because they may return after a copy is taken. Returns whether any is new;
+    /// then [`save`](Self::save) soon.
     #[doc(hidden)]
-    pub fn set_unreported(&self, mut stores: BTreeSet<u64>) -> bool {
-        if !self.has_voted.load(Ordering::Acquire) {
-            stores.clear();
+    pub fn add_unreported(&self, stores: impl IntoIterator<Item = u64>) -> bool {
+        let mut unreported = self.unreported.lock();
+        let before = unreported.len();
+        if self.has_voted.load(Ordering::Acquire) {
+            unreported.extend(stores);
         }
-        std::mem::replace(&mut *self.unreported.lock(), stores.clone()) != stores
+        unreported.len() > before
+    }
+
+    /// The meta servers have answered. Returns whether they had not; then save soon.
+    #[doc(hidden)]
+    pub fn clear_unreported(&self) -> bool {
+        !std::mem::take(&mut *self.unreported.lock()).is_empty()
     }
 
     /// Lets this store vote without waiting for the other voters: the meta servers have accepted
@@ -437,7 +446,8 @@ mod tests {
             fence
         };
         let outlive_meta = |fence: Arc<Fence>| {
-            assert!(fence.may_vote([2].into_iter()) && fence.set_unreported([1].into()));
+            assert!(fence.may_vote([2].into_iter()) && fence.add_unreported([1]));
+            assert!(!fence.add_unreported([]), "a witness that falls silent stays");
             fence.save().unwrap();
         };
         outlive_meta(restart(false));

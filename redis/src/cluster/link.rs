@@ -10,6 +10,7 @@
 //!
 //! When no meta server answers, everything goes on as it is.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -208,12 +209,26 @@ impl Talk {
     ///
     /// [`Fence`]: neokv_raftstore::fence::Fence
     fn note_heard(&self, is_heard: bool) {
-        let (routes, fence) = (self.routes.load(), Arc::clone(&self.meta.fence));
-        let is_witness = |store: &u64| !is_heard && self.meta.monitor.status(*store).is_some();
-        if fence.set_unreported(routes.stores.keys().copied().filter(is_witness).collect()) {
+        let fence = Arc::clone(&self.meta.fence);
+        let has_changed = if is_heard {
+            fence.clear_unreported()
+        } else {
+            fence.add_unreported(self.witnesses())
+        };
+        if has_changed {
             // The periodic save reports a failure, and tries again.
             drop(neokv_raftstore::spawn_blocking(move || fence.save()));
         }
+    }
+
+    /// The stores that answer, and share a Region with this one.
+    fn witnesses(&self) -> BTreeSet<u64> {
+        let mut stores = BTreeSet::new();
+        for region in self.store.regions() {
+            stores.extend(region.descriptor().peers.iter().map(|peer| peer.store));
+        }
+        stores.retain(|it| *it != self.store.id() && self.meta.monitor.status(*it).is_some());
+        stores
     }
 
     /// Waits for the next heartbeat: for a second, or until what is led here has changed or the
