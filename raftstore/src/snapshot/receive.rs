@@ -154,7 +154,8 @@ impl Receiver {
         if places.get(&region).is_some_and(|place| place.transfer.is_none()) {
             return Err(self.refused(&"an earlier snapshot is still being installed"));
         }
-        let stay = |(other, place): &(&u64, &Place)| **other != region && !self.is_stuck(place);
+        let yields = |place| self.is_stuck(place) || self.is_orphaned(place);
+        let stay = |(other, place): &(&u64, _)| **other != region && !yields(*place);
         if places.iter().filter(stay).count() >= self.places {
             return Err(self.refused(&"too many snapshots are being received at once"));
         }
@@ -172,7 +173,10 @@ impl Receiver {
         let mut places = self.places_taken.lock();
         self.refuse_without_room(&places, region)?;
         let mut ended: Vec<Place> = places.insert(region, place).into_iter().collect();
-        ended.extend(self.extract_stuck(&mut places));
+        ended.extend(extract(&mut places, |place| self.is_stuck(place)));
+        if places.len() > self.places {
+            ended.extend(extract(&mut places, |place| self.is_orphaned(place)));
+        }
         Ok(ended)
     }
 
@@ -248,7 +252,7 @@ impl Receiver {
     /// Takes out the transfers that do not move. Called once in a while; dropping them blocks on
     /// disk.
     pub(super) fn take_stuck(&self) -> Vec<Place> {
-        self.extract_stuck(&mut self.places_taken.lock())
+        extract(&mut self.places_taken.lock(), |place| self.is_stuck(place))
     }
 
     /// Gives up transfers that do not move. Called once in a while. Blocks on disk.
@@ -289,28 +293,32 @@ impl Receiver {
         place.and_then(look).ok_or_else(none)
     }
 
-    /// Whether a place may be given to another transfer.
     fn is_stuck(&self, place: &Place) -> bool {
-        let (idle, since) = (place.last_progress.elapsed(), place.last_progress.into_std());
-        let sender = self.monitor.as_ref().zip(place.sender);
-        let is_orphaned = || sender.is_some_and(|(it, store)| it.has_failed_since(store, since));
-        place.transfer.is_some()
-            && (idle >= self.stuck_after || (idle >= ORPHANED_AFTER && is_orphaned()))
+        place.transfer.is_some() && place.last_progress.elapsed() >= self.stuck_after
     }
 
-    /// Takes out the places of transfers that are stuck.
-    fn extract_stuck(&self, places: &mut Places) -> Vec<Place> {
-        let stuck = places.extract_if(.., |_, place| self.is_stuck(place));
-        let warn = |(region, place): (u64, Place)| {
-            tracing::warn!(region, "aborting a stalled snapshot transfer");
-            place
-        };
-        stuck.map(warn).collect()
+    /// Whether the sender has probably given up. It may only be exporting a large file, so the
+    /// transfer ends only if another one needs its place.
+    fn is_orphaned(&self, place: &Place) -> bool {
+        let (idle, since) = (place.last_progress.elapsed(), place.last_progress.into_std());
+        let sender = self.monitor.as_ref().zip(place.sender);
+        place.transfer.is_some()
+            && idle >= ORPHANED_AFTER
+            && sender.is_some_and(|(monitor, store)| monitor.has_failed_since(store, since))
     }
 
     fn refused(&self, why: &dyn ToString) -> TransportError {
         TransportError::Refused { store: self.store, why: why.to_string() }
     }
+}
+
+/// Takes out the places of transfers that have stalled.
+fn extract(places: &mut Places, has_stalled: impl Fn(&Place) -> bool) -> Vec<Place> {
+    let warn = |(region, place): (u64, Place)| {
+        tracing::warn!(region, "aborting a stalled snapshot transfer");
+        place
+    };
+    places.extract_if(.., |_, place| has_stalled(place)).map(warn).collect()
 }
 
 impl Transfer {

@@ -50,6 +50,7 @@ async fn a_transfer_from_an_unreachable_store_gives_up_its_place_soon() {
     tokio::time::advance(Duration::from_secs(3)).await;
     assert!(offer(&receiver, 3).is_err(), "a sender that answers may be slow");
     monitor.failed(sender);
+    assert!(receiver.take_stuck().is_empty(), "nobody needs the places yet");
     offer(&receiver, 3).unwrap();
 }
 
