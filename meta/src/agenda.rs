@@ -187,6 +187,8 @@ fn in_vain(
     operator.steps.iter().filter_map(Step::gives_work_to).find_map(|store| {
         if matches!(cluster.state(store, now), State::Disconnected | State::Down) {
             return Some(cluster.describe(store, now));
+        } else if cluster.silence(store, now) >= cluster.settings.disconnected_after {
+            return Some(format!("store {store} is draining and sends no heartbeats"));
         }
         let has_failed = cluster.failed.contains(&region.on(store)?.id);
         has_failed.then(|| format!("the replica on store {store} has failed"))

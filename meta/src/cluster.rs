@@ -305,6 +305,9 @@ impl Default for Settings {
     }
 }
 
+/// The silence after which a store gets no new work.
+const SUSPECT_AFTER: Duration = Duration::from_secs(3);
+
 impl Cluster {
     /// What may be expected of a store at the instant `now`.
     pub fn state(&self, id: u64, now: Duration) -> State {
@@ -322,6 +325,16 @@ impl Cluster {
         } else {
             State::Up
         }
+    }
+
+    /// For how long a store has sent no heartbeat.
+    pub(crate) fn silence(&self, id: u64, now: Duration) -> Duration {
+        self.stores.get(&id).map_or(Duration::MAX, |store| now.saturating_sub(store.heartbeat))
+    }
+
+    /// Whether a store has missed its last heartbeats. It may be dead, whatever its state says.
+    pub(crate) fn is_suspect(&self, id: u64, now: Duration) -> bool {
+        self.silence(id, now) >= SUSPECT_AFTER
     }
 
     /// The state of a store in words: `store 3 has been down for 31 s`.

@@ -217,15 +217,18 @@ impl Operator {
         if now >= self.deadline {
             return Progress::TimedOut;
         }
-        match may_send(step, region) {
-            // The leader must not be the one that the promotion removes.
-            Progress::Continue(_) if let Some(removal) = self.removal_with(step) => {
-                match may_send(removal, region) {
-                    Progress::Continue(_) => Progress::Continue(step),
-                    other => other,
-                }
+        match (may_send(step, region), self.removal_with(step)) {
+            // The peer that the promotion removes was elected while the learner caught up.
+            (Progress::Continue(_), Some(removal @ Step::Remove { peer, .. }))
+                if region.leader == Some(peer) =>
+            {
+                let next = region.voters().find(|it| it.id != peer && region.has_caught_up(it));
+                may_send(
+                    next.map_or(removal, |it| Step::TransferLeader { store: it.store }),
+                    region,
+                )
             }
-            progress => progress,
+            (progress, _) => progress,
         }
     }
 

@@ -1,7 +1,7 @@
 //! Where a new replica goes.
 //!
-//! A store is refused if it has a replica of the Region already, is not up, is low on space, or
-//! could not be reached by the Region's leader lately.
+//! A store is refused if it has a replica of the Region already, is not up, has just fallen
+//! silent, is low on space, or a new replica there has lately failed to answer the Region's leader.
 //! Among the others the best one is chosen, and the first of these that makes a difference decides:
 //!
 //! 1. it shares the fewest labels with the other replicas;
@@ -113,8 +113,11 @@ pub fn why_not(cluster: &Cluster, region: &Region, id: u64, now: Duration) -> Op
     if cluster.state(id, now) != State::Up {
         return Some(cluster.describe(id, now));
     }
+    if cluster.is_suspect(id, now) {
+        return Some(format!("store {id} has missed its last heartbeats"));
+    }
     if cluster.avoided.contains(&(region.id(), id)) {
-        return Some(format!("store {id} was unreachable from the leader"));
+        return Some(format!("the last new replica on store {id} never answered the leader"));
     }
     let store = cluster.stores.get(&id)?;
     let full = cluster.settings.full_percent;

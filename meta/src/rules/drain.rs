@@ -28,7 +28,11 @@ pub fn propose(cluster: &Cluster, now: Duration) -> Found {
     let wanted = cluster.settings.replicas;
     for region in cluster.regions.values().filter(|region| region.voters().count() <= wanted) {
         let is_leaving = |peer: &&Peer| cluster.state(peer.store, now) == State::Draining;
-        let Some(peer) = region.voters().find(is_leaving) else { continue };
+        // A dead one goes first: the quorum needs the others until it is replaced.
+        let leaving = region.voters().filter(is_leaving);
+        let Some(peer) = leaving.min_by_key(|it| !cluster.is_suspect(it.store, now)) else {
+            continue;
+        };
         match cluster.why_not(region, now) {
             Some(why) => found.add(region.id(), Err(why)),
             None => leave(cluster, region, peer, now, &mut found),

@@ -92,12 +92,8 @@ pub(super) fn steps(
             ));
         }
     }
-    let coming = left.stores().filter(|store| right.on(*store).is_none());
-    let mut leaving: Vec<&Peer> = right.voters().filter(|it| left.on(it.store).is_none()).collect();
-    // The leader goes last, and hands over to a store that stays.
-    leaving.sort_by_key(|peer| right.leader == Some(peer.id));
     let mut steps = Vec::new();
-    for (store, old) in coming.zip(leaving) {
+    for (store, old) in swaps(cluster, left, right)? {
         if let Some(why) = placement::why_not(cluster, right, store, now) {
             return Err(why);
         }
@@ -114,4 +110,36 @@ pub(super) fn steps(
     }
     steps.push(Step::Merge { target: left.id() });
     Ok(steps)
+}
+
+/// The stores that `right` moves to, in order, each with the peer that it replaces. In between, its
+/// replicas stand at least as far apart as those of one of the two Regions.
+fn swaps<'a>(
+    cluster: &Counted<'_>,
+    left: &Region,
+    right: &'a Region,
+) -> Result<Vec<(u64, &'a Peer)>, String> {
+    let overlap = |stores: &[u64]| placement::overlap(cluster, stores);
+    let mut coming: Vec<u64> = left.stores().filter(|store| right.on(*store).is_none()).collect();
+    let mut leaving: Vec<&Peer> = right.voters().filter(|it| left.on(it.store).is_none()).collect();
+    // The leader goes last, and hands over to a store that stays.
+    leaving.sort_by_key(|peer| right.leader == Some(peer.id));
+    let mut stores: Vec<u64> = right.stores().collect();
+    let worst = overlap(&stores).max(overlap(&Vec::from_iter(left.stores())));
+    let mut swaps = Vec::new();
+    for old in leaving {
+        stores.retain(|store| *store != old.store);
+        let apart = |store: &u64| placement::overlap_with(cluster, *store, &stores);
+        let Some(new) = coming.iter().copied().min_by_key(apart) else { break };
+        coming.retain(|store| *store != new);
+        stores.push(new);
+        if overlap(&stores) > worst {
+            let id = right.id();
+            return Err(format!(
+                "moving Region {id} for the merge would weaken its label isolation"
+            ));
+        }
+        swaps.push((new, old));
+    }
+    Ok(swaps)
 }

@@ -122,13 +122,9 @@ pub const ALL: &[(&str, Rule, &str)] = &[
     ("balance", balance::propose, "balances replicas by count, size and write load"),
 ];
 
-/// A store that has missed heartbeats for this long may be dead, although it still counts as up.
-const SUSPECT_AFTER: Duration = Duration::from_secs(3);
-
 /// Whether a store is up, and has not missed its last heartbeats.
 fn is_responsive(cluster: &Counted<'_>, store: u64, now: Duration) -> bool {
-    let heard = cluster.stores.get(&store).map_or(Duration::ZERO, |store| store.heartbeat);
-    cluster.state(store, now) == State::Up && now.saturating_sub(heard) < SUSPECT_AFTER
+    cluster.state(store, now) == State::Up && !cluster.is_suspect(store, now)
 }
 
 /// The stores that balancing may use.
@@ -201,10 +197,10 @@ fn replace(
     }
     let promote = Step::Promote { store };
     // A voter that is behind or draining will do as well: the transfer waits until it can lead.
-    let others = region.voters().map(|voter| voter.store).filter(|other| *other != peer.store);
     let present =
-        others.filter(|it| matches!(cluster.state(*it, now), State::Up | State::Draining));
-    let next = || successor(cluster, region, peer.store, now).or(present.min());
+        region.voters().filter(|it| it.id != peer.id && !cluster.is_suspect(it.store, now));
+    let present = present.min_by_key(|it| (!region.has_caught_up(it), it.store)).map(|it| it.store);
+    let next = || successor(cluster, region, peer.store, now).or(present);
     match (region.leader == Some(peer.id)).then(next) {
         None => steps.push(promote),
         Some(Some(store)) => steps.extend([Step::TransferLeader { store }, promote]),
@@ -216,20 +212,26 @@ fn replace(
 }
 
 /// The store for a replica in place of the one on `leaving`, and why in words: the store of a
-/// learner that is left over, or a new one.
+/// learner that is left over, unless a new one would stand further apart from the voters.
 fn destination(
     cluster: &Counted<'_>,
     region: &Region,
     leaving: Option<u64>,
     now: Duration,
 ) -> Result<(u64, String), NoStore> {
-    let mut learners = region.learners().filter(|peer| cluster.state(peer.store, now) == State::Up);
-    if let Some(learner) = learners.next() {
-        let store = learner.store;
-        return Ok((store, format!("store {store}, which already has a learner")));
+    let staying: Vec<u64> =
+        region.voters().map(|peer| peer.store).filter(|store| Some(*store) != leaving).collect();
+    let overlap = |store| placement::overlap_with(cluster, store, &staying);
+    let choice = placement::place(cluster, region, leaving, now);
+    let learners = region.learners().map(|peer| peer.store);
+    let learner =
+        learners.filter(|it| is_responsive(cluster, *it, now)).min_by_key(|it| overlap(*it));
+    let is_as_good =
+        |store: &u64| !choice.as_ref().is_ok_and(|new| overlap(new.store) < overlap(*store));
+    match learner.filter(is_as_good) {
+        Some(store) => Ok((store, format!("store {store}, which already has a learner"))),
+        None => choice.map(|new| (new.store, format!("store {}, {}", new.store, new.reason))),
     }
-    let choice = placement::place(cluster, region, leaving, now)?;
-    Ok((choice.store, format!("store {}, {}", choice.store, choice.reason)))
 }
 
 /// Regions that are as repair leaves them: other rules touch no others.

@@ -36,6 +36,9 @@ const NEGLIGIBLE: [u128; 2] = [1 << 20, 200];
 /// Sizes are estimates and loads waver. This part of their weight on a store is tolerated.
 const NOISE_PERCENT: i64 = 5;
 
+/// A move must gain more than the Region's own size or load, divided by this.
+const MARGIN: i64 = 8;
+
 /// What is balanced.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Duty {
@@ -141,7 +144,7 @@ impl<'a> Weights<'a> {
         let regions = self.stores.get(&from).into_iter().flat_map(|burden| &burden.regions);
         regions.filter_map(move |(region, weight)| {
             // Half of what the sum of the squares would lose.
-            let parts = weight.iter().zip(subtract(difference, *weight));
+            let parts = weight.iter().zip(subtract(difference, with_margin(*weight)));
             let gain =
                 parts.fold(0i64, |sum, (own, rest)| sum.saturating_add(own.saturating_mul(rest)));
             (gain > 0).then_some((*region, Reverse(gain)))
@@ -166,6 +169,12 @@ impl<'a> Weights<'a> {
         let many = number(many, "Region");
         format!("store {from} {verb} {many}{heavy} and store {to} {verb} {few}{light}")
     }
+}
+
+/// A Region's weight with more size and load than it has. Where stores differ by one Region, a move
+/// only turns the difference around, and noise must not make that look like a gain.
+fn with_margin([count, size, load]: Weight) -> Weight {
+    [count, size.saturating_add(size / MARGIN), load.saturating_add(load / MARGIN)]
 }
 
 fn add<T: Copy + Add<Output = T>, const N: usize>(mut sum: [T; N], more: [T; N]) -> [T; N] {

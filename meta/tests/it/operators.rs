@@ -163,5 +163,6 @@ fn a_promotion_that_removes_a_peer_is_not_sent_to_that_peer() {
     // A store of an earlier release only promotes.
     assert_eq!(next(&operator, "1* 2 3 5", 3), "remove 3");
     operator.steps.remove(1);
-    assert!(next(&operator, "1 2 3* 5l", 1).starts_with("stale: store 3 now leads"));
+    assert_eq!(next(&operator, "1! 2 3* 5l", 1), "lead 2");
+    assert!(next(&operator, "1! 2! 3* 5l", 1).starts_with("stale: store 3 now leads"));
 }

@@ -266,3 +266,29 @@ fn a_store_that_has_just_fallen_silent_gets_no_leader() {
     };
     assert_eq!([silent(1), silent(3)], [1, 0]);
 }
+
+#[test]
+fn noise_does_not_move_the_odd_leader() {
+    let with_reads = |reads: u64| {
+        let (busy, other) = (("1* 2 3", 0, reads), ("1 2* 3", 0, 1000));
+        let mut cluster = cluster(&[busy, busy, busy, other, other]);
+        cluster.stores.retain(|id, _| *id <= 2);
+        neokv_meta::rules::leaders::propose(&cluster, NOW).proposals.len()
+    };
+    assert_eq!([with_reads(1100), with_reads(1500)], [0, 1]);
+}
+
+#[test]
+fn a_merge_keeps_the_replicas_in_three_zones_at_every_step() {
+    let mut cluster = cluster(&[("1* 2 3", 1, 0), ("4* 5 6", 1, 0)]);
+    cluster.settings.labels = vec!["zone".into()];
+    for (id, zone) in (1..).zip(["a", "b", "c", "a", "b", "c"]) {
+        let labels = [("zone".into(), zone.into())].into();
+        let store = neokv_meta::cluster::Store { labels, ..cluster.stores[&1].clone() };
+        cluster.stores.insert(id, store);
+    }
+    let steps = "> add 2, promote 2, remove 5, add 3, promote 3, remove 6, add 1, lead 2, \
+                 promote 1, remove 4, merge into Region 1\n";
+    let proposed = show(&neokv_meta::rules::merge::propose(&cluster, NOW).proposals[0]);
+    assert!(proposed.ends_with(steps), "{proposed}");
+}

@@ -512,3 +512,35 @@ fn what_people_ask_for_is_done_unless_it_costs_the_majority() {
         assert_eq!(found, expected, "{peers}: {asked:?}");
     }
 }
+
+#[test]
+fn a_drain_gives_no_work_to_a_store_that_has_fallen_silent() {
+    found(
+        "drain",
+        "store 1 drain silent=5
+         store 2 drain
+         store 3 drain
+         store 4 silent=5
+         store 5
+         region 1: 3* 1 2",
+        "region 1: store 1 is draining; move its replica to store 5, the only eligible store
+         > add 5, promote 5, remove 1",
+    );
+}
+
+#[test]
+fn a_learner_in_the_zone_of_another_voter_is_not_promoted() {
+    found(
+        "repair",
+        "settings labels=zone
+         store 1 zone=a
+         store 2 zone=b
+         store 3 zone=c silent=31
+         store 4 zone=a
+         store 5 zone=c
+         region 1: 1* 2 3 4l",
+        "region 1: store 3 has been down for 31 s; move its replica to store 5, the only eligible \
+           store
+         > add 5, promote 5, remove 3",
+    );
+}
