@@ -33,7 +33,7 @@ SKIP := $$(scripts/skipped-tests)
 
 .PHONY: help setup rocksdb build run cluster install dist test test-one test-long test-package lint fix \
 	record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
-	simulate book screenshot ci
+	simulate seeded-bugs book screenshot ci
 
 help: ## Show this list
 	@awk -F ':[a-z -]*## ' '/^[a-z-]+:[a-z -]*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -97,7 +97,7 @@ test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 test-long: setup build previous-release ## Run the suite at full length in the release profile, then the long fault runs
 	@scripts/setup long
 	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast -- $(SKIP)
-	$(MAKE) book test-package oracle crash histories simulate chaos fuzz ARGS=
+	$(MAKE) book test-package oracle crash histories simulate seeded-bugs chaos fuzz ARGS=
 
 test-package: ## Check that every crate builds from its .crate file alone
 	@scripts/setup build
@@ -156,6 +156,10 @@ chaos: setup build ## Check linearizability and liveness of a cluster under faul
 simulate: rocksdb ## Simulate whole clusters under faults: make simulate ARGS=0..1000, or ARGS='--seed 7 --trace'
 	$(BUILD) --bin $@
 	@"$(BIN_DIR)/$@" $(ARGS)
+
+seeded-bugs: rocksdb ## Check that the simulator finds bugs that are put into the code: make seeded-bugs ARGS=merge
+	$(BUILD) --bin simulate
+	@scripts/seeded-bugs "$(BIN_DIR)/simulate" $(ARGS)
 
 histories: setup rocksdb ## Simulate Raft groups with crashes and lost messages: make histories ARGS=5000..9000
 	NEOKV_HISTORIES=$(or $(ARGS),0..5000) $(CARGO) test --release --locked -p neokv-raftstore --test it whatever_happens

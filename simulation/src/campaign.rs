@@ -8,6 +8,7 @@ use std::process::{Command, Stdio};
 
 use parking_lot::Mutex;
 
+use crate::bugs::{self, BUGS};
 use crate::run::{Outcome, RARE};
 use crate::scenario::Scenario;
 
@@ -19,6 +20,8 @@ const LONG: usize = 500;
 pub struct Runner {
     /// The number of stores, unless the seed draws it.
     pub stores: Option<usize>,
+    /// The name of the active seeded bug.
+    pub bug: Option<&'static str>,
 }
 
 impl Runner {
@@ -28,6 +31,7 @@ impl Runner {
         let root = tempfile::tempdir_in(memory).or_else(|_| tempfile::tempdir())?;
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("--in").arg(root.path()).args(self.arguments(seed, only));
+        command.envs(self.bug.map(|name| (bugs::VARIABLE, name)));
         let output = command.stdin(Stdio::null()).output()?;
         let last = output.stdout.rsplit(|byte| *byte == b'\n').find(|line| !line.is_empty());
         Ok(last.and_then(|line| serde_json::from_slice(line).ok()).unwrap_or_else(|| {
@@ -48,13 +52,23 @@ impl Runner {
 
     /// Runs seeds on all cores, and prints each failure and a summary. Returns whether all passed.
     pub fn run_all(self, seeds: Range<u64>, keeps_going: bool) -> io::Result<bool> {
+        let report = |seed, violation: &str| println!("seed {seed}: {violation}");
+        Ok(summarize(&self.outcomes(seeds, keeps_going, report)?))
+    }
+
+    fn outcomes(
+        self,
+        seeds: Range<u64>,
+        keeps_going: bool,
+        failed: impl Fn(u64, &str) + Sync,
+    ) -> io::Result<Vec<Outcome>> {
         let (seeds, outcomes) = (Mutex::new(seeds), Mutex::new(Vec::new()));
         let next = || seeds.lock().next();
         let work = || {
             while let Some(seed) = next() {
                 let outcome = Outcome { events: Vec::new(), ..self.run(seed, None)? };
                 if let Some(violation) = &outcome.violation {
-                    println!("seed {seed}: {violation}");
+                    failed(seed, violation);
                     if !keeps_going {
                         *seeds.lock() = 0..0;
                     }
@@ -70,7 +84,7 @@ impl Runner {
                 .into_iter()
                 .try_for_each(|it| it.join().map_err(|_| io::Error::other("a thread panicked"))?)
         })?;
-        Ok(summarize(&outcomes.into_inner()))
+        Ok(outcomes.into_inner())
     }
 
     /// Leaves out faults for as long as the same invariant fails, and prints those that remain.
@@ -101,6 +115,34 @@ impl Runner {
         );
         Ok(())
     }
+}
+
+/// Prints the first seed that finds each bug whose name contains `part`. Returns whether all are
+/// found.
+pub fn find_bugs(part: &str) -> io::Result<bool> {
+    let mut found = Vec::new();
+    for bug in BUGS.iter().filter(|bug| bug.name.contains(part)) {
+        let runner = Runner { stores: None, bug: Some(bug.name) };
+        let outcomes = runner.outcomes(0..bug.within, false, |_, _| ())?;
+        let first = outcomes.into_iter().filter_map(|it| Some((it.seed, it.violation?))).min();
+        let (is_found, verdict) = match first {
+            None => (false, format!("not found in {} seeds", bug.within)),
+            Some((seed, _))
+                if (Runner { bug: None, ..runner }).run(seed, None)?.violation.is_some() =>
+            {
+                (false, format!("seed {seed} fails without the bug too"))
+            }
+            Some((seed, violation)) => {
+                (true, format!("seed {seed}: {:.100}", violation.replace('\n', " ")))
+            }
+        };
+        println!("{:46} {verdict}", bug.name);
+        found.push(is_found);
+    }
+    if found.is_empty() {
+        return Err(io::Error::other(format!("no seeded bug has {part:?} in its name")));
+    }
+    Ok(!found.contains(&false))
 }
 
 /// Prints the totals. Returns whether all passed.

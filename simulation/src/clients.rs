@@ -10,15 +10,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use fastrand::Rng;
 use neokv_check::history::{Answer, Command, Operation};
-use neokv_resp::client::{Decoder, Value, encode_command};
+use neokv_resp::client::Value;
 use parking_lot::Mutex;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
+use crate::async_client::Connection;
 use crate::clock;
 use crate::machine::CLIENT_PORT;
 use crate::network::address;
@@ -28,7 +27,7 @@ use crate::scenario::FAULTS;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The keys that all clients share.
-const SHARED_KEYS: u8 = 8;
+pub const SHARED_KEYS: u8 = 8;
 
 /// Errors after which the command has had no effect.
 const REFUSALS: [&str; 3] = ["MOVED ", "TRYAGAIN ", "CLUSTERDOWN "];
@@ -46,7 +45,7 @@ pub struct Client {
     rng: Rng,
     stores: Range<usize>,
     history: History,
-    connections: BTreeMap<SocketAddrV4, Connection>,
+    connections: BTreeMap<SocketAddrV4, Connection<TcpStream>>,
     /// The store that has served a key last.
     leaders: BTreeMap<String, SocketAddrV4>,
 }
@@ -57,15 +56,15 @@ impl Client {
         Client { id, rng, stores, history, connections, leaders }
     }
 
-    /// Reads and writes the shared keys for ever.
-    pub async fn share_keys(mut self) {
+    /// Reads and writes the shared keys for ever, with pauses of up to `rest_ms` after the faults.
+    pub async fn share_keys(mut self, rest_ms: u64) {
         for number in 0u64.. {
             let key = format!("k{}", self.rng.u8(..SHARED_KEYS));
             let swap = Command::Swap(format!("{}.{number}", self.id));
             let command = if self.rng.bool() { swap } else { Command::Get };
             self.run(&key, command).await;
             // Once the faults are over, the load only shows whether the scheduler rests under it.
-            let longest = if clock::now_ms() < FAULTS.end { 200 } else { 1000 };
+            let longest = if clock::now_ms() < FAULTS.end { 200 } else { rest_ms };
             sleep(Duration::from_millis(self.rng.u64(..longest))).await;
         }
     }
@@ -97,19 +96,19 @@ impl Client {
     }
 
     /// Runs a command, and follows a redirection.
-    async fn run(&mut self, key: &str, command: Command) -> Option<Answer> {
+    pub async fn run(&mut self, key: &str, command: Command) -> Option<Answer> {
         let any = address(self.rng.usize(self.stores.clone()), CLIENT_PORT);
         // Clients also ask stores that have led before: those must not answer from old data.
         let mut store = self.leaders.remove(key).filter(|_| self.rng.u8(..8) > 0).unwrap_or(any);
         for _ in 0..3 {
             let mut connection = match self.connections.remove(&store) {
                 Some(connection) => connection,
-                None => Connection::open(store).await.ok()?,
+                None => connect(store).await.ok()?,
             };
             // Written down before it is sent: the run may end before the reply.
             let at = self.record(key, &command);
             let reply =
-                timeout(TIMEOUT, connection.call(&words(key, &command))).await.ok()?.ok()?;
+                timeout(TIMEOUT, call(&mut connection, &words(key, &command))).await.ok()?.ok()?;
             self.connections.insert(store, connection);
             let mut history = self.history.lock();
             let operation = history.get_mut(at)?;
@@ -152,31 +151,17 @@ fn words<'a>(key: &'a str, command: &'a Command) -> Vec<&'a str> {
 
 /// Asks a store to shut down.
 pub async fn shut_down(host: usize) {
-    if let Ok(mut connection) = Connection::open(address(host, CLIENT_PORT)).await {
-        let _closes = timeout(TIMEOUT, connection.call(&["SHUTDOWN"])).await;
+    if let Ok(mut connection) = connect(address(host, CLIENT_PORT)).await {
+        let _closes = timeout(TIMEOUT, call(&mut connection, &["SHUTDOWN"])).await;
     }
 }
 
-struct Connection {
-    socket: TcpStream,
-    input: BytesMut,
+async fn connect(store: SocketAddrV4) -> io::Result<Connection<TcpStream>> {
+    TcpStream::connect(store).await.map(Connection::over)
 }
 
-impl Connection {
-    async fn open(store: SocketAddrV4) -> io::Result<Connection> {
-        Ok(Connection { socket: TcpStream::connect(store).await?, input: BytesMut::new() })
-    }
-
-    async fn call(&mut self, words: &[&str]) -> io::Result<Value> {
-        let (mut output, mut decoder) = (BytesMut::new(), Decoder::default());
-        encode_command(words, &mut output);
-        self.socket.write_all(&output).await?;
-        loop {
-            if let Some(reply) = decoder.next(&mut self.input).map_err(io::Error::other)? {
-                return Ok(reply);
-            } else if self.socket.read_buf(&mut self.input).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-    }
+async fn call(connection: &mut Connection<TcpStream>, words: &[&str]) -> io::Result<Value> {
+    connection.queue(words);
+    connection.flush().await?;
+    connection.receive().await
 }

@@ -9,8 +9,8 @@ use crate::machine::Machine;
 use crate::network::{self, Links};
 use crate::operator::Operator;
 use crate::process::Process;
-use crate::scenario::{CLIENTS, Fault, Kind, METAS, Scenario, host_name};
-use crate::{clients, trace};
+use crate::scenario::{CLIENTS, FAULTS, Fault, Kind, METAS, Scenario, host_name};
+use crate::{clients, liveness, trace};
 
 /// The servers, and the faults that they are under.
 pub struct Cluster<'a> {
@@ -18,6 +18,8 @@ pub struct Cluster<'a> {
     machines: Vec<Machine>,
     /// The faults to come, with their numbers, the next one last.
     coming: Vec<(usize, Fault)>,
+    /// Those that wait for an event, and how much of the trace they have seen.
+    armed: (Vec<(usize, Fault)>, usize),
     active: Vec<Fault>,
 }
 
@@ -29,7 +31,8 @@ impl<'a> Cluster<'a> {
         let coming =
             faults.filter(|(number, _)| only.is_none_or(|it| it.contains(number))).collect();
         let machines = machines.collect::<io::Result<_>>()?;
-        let mut cluster = Cluster { scenario, machines, coming, active: Vec::new() };
+        let (armed, active) = Default::default();
+        let mut cluster = Cluster { scenario, machines, coming, armed, active };
         cluster.reconcile()?;
         Ok(cluster)
     }
@@ -44,7 +47,7 @@ impl<'a> Cluster<'a> {
                 fault.hosts.iter().for_each(|host| clients.spawn(operator.clone().undo(*host)));
             }
         }
-        while let Some((number, mut fault)) = self.coming.pop_if(|(_, it)| it.during.start <= now) {
+        for (number, mut fault) in self.take_due(now) {
             if fault.hosts.is_empty() {
                 fault.hosts.push(meta_leader());
             }
@@ -58,7 +61,38 @@ impl<'a> Cluster<'a> {
             self.active.push(fault);
             has_changed = true;
         }
+        for host in operator.take_trusted() {
+            for machine in self.machines.iter_mut().filter(|it| it.context.host == host) {
+                machine.trusts_directory = true;
+                machine.crash(false)?;
+            }
+            liveness::restart_bound();
+            has_changed = true;
+        }
         if has_changed { self.reconcile() } else { Ok(()) }
+    }
+
+    /// The faults whose time has come, and whose event if they wait for one.
+    fn take_due(&mut self, now: u64) -> Vec<(usize, Fault)> {
+        let (mut due, (armed, seen)) = (Vec::new(), &mut self.armed);
+        while let Some(next) = self.coming.pop_if(|(_, it)| it.during.start <= now) {
+            if next.1.after.is_some() { armed.push(next) } else { due.push(next) }
+        }
+        trace::with(|events| {
+            let new = events.get(std::mem::replace(seen, events.len())..).unwrap_or_default();
+            for event in new.iter().filter(|_| now < FAULTS.end) {
+                let host = self.scenario.stores().find(|host| host_name(*host) == event.host);
+                let at = armed.iter().position(|(_, it)| it.after.is_some_and(|it| event.is(it)));
+                let (Some(host), Some(at)) = (host, at) else { continue };
+                let (number, mut fault) = armed.remove(at);
+                fault.during = now..FAULTS.end.min(now + fault.during.end - fault.during.start);
+                if fault.hosts.is_empty() {
+                    fault.hosts.push(host);
+                }
+                due.push((number, fault));
+            }
+        });
+        due
     }
 
     /// Lets every server run. Returns why one has exited that must not.
@@ -106,6 +140,8 @@ impl<'a> Cluster<'a> {
                 machine.start(self.scenario)?;
             }
         }
+        let harmful = self.active.iter().filter(|fault| !fault.kind.is_command());
+        liveness::set_faulty(harmful.flat_map(|fault| fault.hosts.clone()).collect());
         network::set_links(links)
     }
 }
@@ -125,12 +161,7 @@ fn begin(
         Kind::ResetConnections => network::reset(host)?,
         Kind::CopyDirectory => machine.copy_directory()?,
         Kind::RestoreDirectory => machine.restore_directory()?,
-        Kind::Drain
-        | Kind::EvictLeaders
-        | Kind::Split(_)
-        | Kind::Merge(_)
-        | Kind::MoveReplica(_)
-        | Kind::TransferLeader(_) => clients.spawn(operator.clone().command(kind, host)),
+        _ if kind.is_command() => clients.spawn(operator.clone().command(kind, host)),
         _ => {}
     }
     Ok(())

@@ -29,6 +29,8 @@ pub struct Machine {
     pub is_paused: bool,
     /// Whether its directory is an old copy.
     pub is_restored: bool,
+    /// Whether its next start has `--trust-directory`.
+    pub trusts_directory: bool,
     process: Option<Process>,
     /// Holds its directories: each crash makes a new one, which the dead process cannot write.
     root: PathBuf,
@@ -39,8 +41,8 @@ impl Machine {
     pub fn new(root: &Path, host: usize) -> io::Result<Machine> {
         let (context, root) = (Context { host, ..Context::default() }, root.join(host_name(host)));
         std::fs::create_dir_all(root.join("0"))?;
-        let (is_paused, is_restored) = (false, false);
-        Ok(Machine { context, is_paused, is_restored, process: None, root, generation: 0 })
+        let (is_paused, is_restored, trusts_directory, process, generation) = Default::default();
+        Ok(Machine { context, is_paused, is_restored, trusts_directory, process, root, generation })
     }
 
     pub fn is_running(&self) -> bool {
@@ -58,7 +60,13 @@ impl Machine {
             flags.split_whitespace().map(OsString::from).chain(["--dir".into(), dir]).collect()
         };
         self.process = Some(match scenario.zone(host) {
-            Some(zone) => Process::start(store(arguments(store_flags(scenario, host, zone))))?,
+            Some(zone) => {
+                let mut flags = store_flags(scenario, host, zone);
+                if std::mem::take(&mut self.trusts_directory) {
+                    flags += " --trust-directory";
+                }
+                Process::start(store(arguments(flags)))?
+            }
             None => {
                 let is_first = self.generation == 0;
                 Process::start(meta(arguments(meta_flags(scenario, host, is_first))))?

@@ -11,17 +11,21 @@
 //! | [`system`] | the functions of the C library that lead there |
 //! | [`scenario`], [`trace`] | what a seed draws, and what is recorded |
 //! | [`process`], [`machine`] | a runtime, and a server with its directory |
-//! | [`clients`], [`operator`] | who uses the cluster |
+//! | [`async_client`], [`clients`], [`operator`] | who uses the cluster |
+//! | [`liveness`], [`invariants`], [`recovery`] | what is checked |
 //! | [`faults`] | how the faults are carried out |
-//! | [`invariants`], [`recovery`] | what is checked |
-//! | [`run`], [`campaign`] | one seed, and many |
+//! | [`run`], [`bugs`], [`campaign`] | one seed, seeded bugs, and many seeds |
 
+#[path = "../../tests/src/async_client.rs"]
+mod async_client;
+mod bugs;
 mod campaign;
 mod clients;
 mod clock;
 mod disk;
 mod faults;
 mod invariants;
+mod liveness;
 mod machine;
 mod network;
 mod operator;
@@ -73,6 +77,12 @@ struct Options {
     /// Be the process of one run, with its directories here
     #[arg(long = "in", requires = "seed", hide = true)]
     root: Option<PathBuf>,
+    /// Put the seeded bugs into a copy of the sources
+    #[arg(long, exclusive = true, hide = true)]
+    plant: Option<PathBuf>,
+    /// Find the seeded bugs whose names contain this, in a program that was built with them
+    #[arg(long, exclusive = true, hide = true)]
+    bugs: Option<String>,
 }
 
 fn seeds(text: &str) -> Result<Range<u64>, String> {
@@ -83,8 +93,10 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    let runner = Runner { stores: options.stores.map(usize::from) };
+    let runner = Runner { stores: options.stores.map(usize::from), bug: None };
     let passed = match (options.seed, &options.root) {
+        _ if let Some(copy) = &options.plant => bugs::plant(copy).map(|()| true),
+        _ if let Some(name) = &options.bugs => campaign::find_bugs(name),
         (Some(seed), Some(root)) => be_one_run(seed, runner, options.faults.as_deref(), root),
         (Some(seed), None) => replay(seed, runner, &options),
         (None, _) => runner.run_all(options.seeds, options.keep_going),

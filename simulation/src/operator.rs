@@ -1,5 +1,6 @@
 //! The person who runs the cluster, through the API that `neoctl` uses.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,9 +10,10 @@ use neokv_meta::api::store_wish::Wish;
 use neokv_meta::api::{self, DescribeReply};
 use neokv_meta::client::Client;
 use neokv_meta::registry::MetaError;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use crate::machine::{CLIENT_PORT, META_PORT};
+use crate::machine::{CLIENT_PORT, DOWN_AFTER, META_PORT};
 use crate::network::address;
 use crate::scenario::{Kind, METAS};
 use crate::trace;
@@ -23,19 +25,23 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// A connection to the meta servers. Clones share it.
 #[derive(Clone)]
-pub struct Operator(pub Arc<Client>);
+pub struct Operator {
+    pub meta: Arc<Client>,
+    trusted: Arc<Mutex<Vec<usize>>>,
+}
 
 impl Operator {
     /// Must be called on the clients' runtime.
     pub fn new() -> Result<Operator, MetaError> {
         let metas: Vec<String> = METAS.map(|host| address(host, META_PORT).to_string()).collect();
-        Client::new(&metas, None, SECOND * 3).map(Arc::new).map(Operator)
+        let meta = Arc::new(Client::new(&metas, None, SECOND * 3)?);
+        Ok(Operator { meta, trusted: Arc::default() })
     }
 
     /// Asks until the meta servers answer.
     pub async fn describe(&self) -> DescribeReply {
         loop {
-            match self.0.describe().await {
+            match self.meta.describe().await {
                 Ok(known) => return known,
                 Err(_) => sleep(SECOND).await,
             }
@@ -44,7 +50,7 @@ impl Operator {
 
     /// Makes a change that may be repeated, until it is made.
     pub async fn insist(&self, change: Change) {
-        while self.0.change(change.clone()).await.is_err() {
+        while self.meta.change(change.clone()).await.is_err() {
             sleep(SECOND).await;
         }
     }
@@ -57,10 +63,10 @@ impl Operator {
 
     /// Gives a command once.
     pub async fn command(self, kind: Kind, host: usize) {
-        let Ok(known) = self.0.describe().await else { return };
+        let Ok(known) = self.meta.describe().await else { return };
         let Some(change) = change(&known, kind, host) else { return };
         let outcome = self
-            .0
+            .meta
             .change(change.clone())
             .await
             .map_or_else(|it| it.to_string(), |()| "done".into());
@@ -74,11 +80,32 @@ impl Operator {
         }
     }
 
-    pub async fn declare_lost(&self, store: u64) {
-        let lost = api::DeclareLost { stores: vec![store], recreate: Vec::new() };
-        if self.0.change(Change::DeclareLost(lost)).await.is_ok() {
-            trace::note("operator", format!("declared store {store} lost"));
+    /// Whether a store waits for others to check its directory. Its Regions need not serve then.
+    pub async fn has_unchecked_store(&self) -> bool {
+        let known = self.describe().await;
+        let mut reported = known.stores.iter().filter_map(|it| it.health.as_ref());
+        reported.any(|health| !health.witnessed.is_empty())
+    }
+
+    /// Restarts the stores that wait for one that is down for good, as `neoctl doctor` advises.
+    pub fn trust_directories(&self, known: &DescribeReply, hosts: Range<usize>) {
+        let is_down =
+            |id: u64| known.stores.iter().any(|it| it.id == id && it.silent_ms > DOWN_AFTER * 1000);
+        let waits_in_vain = |it: &&api::DescribedStore| {
+            let mut awaited = it.health.iter().flat_map(|health| &health.witnessed);
+            it.silent_ms < 500 && awaited.any(|awaited| is_down(awaited.store))
+        };
+        for store in known.stores.iter().filter(waits_in_vain) {
+            trace::note("operator", format!("restarts store {} with --trust-directory", store.id));
+            self.trusted
+                .lock()
+                .extend(hosts.clone().filter(|it| store_on(known, *it) == Some(store.id)));
         }
+    }
+
+    /// The hosts to restart with `--trust-directory`.
+    pub fn take_trusted(&self) -> Vec<usize> {
+        std::mem::take(&mut self.trusted.lock())
     }
 }
 

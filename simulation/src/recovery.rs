@@ -11,7 +11,6 @@ use neokv_meta::api::{DescribeReply, DescribedRegion};
 use tokio::time::sleep;
 
 use crate::clients::Client;
-use crate::machine::DOWN_AFTER;
 use crate::operator::{KEY_BYTES, Operator, regions};
 use crate::scenario::Scenario;
 use crate::{clock, trace};
@@ -38,7 +37,7 @@ pub async fn check(
     };
     reader.read_all().await?;
     for (region, _) in regions(&known) {
-        let compared = operator.0.compare(&known, region.id).await;
+        let compared = operator.meta.compare(&known, region.id).await;
         if let Ok(compared) = &compared
             && compared.is_violated()
         {
@@ -59,9 +58,7 @@ async fn wait_for_rest(
     let mut troubled_ms = clock::now_ms();
     loop {
         let known = operator.describe().await;
-        if let Some(store) = awaited_in_vain(&known) {
-            operator.declare_lost(store).await;
-        }
+        operator.trust_directories(&known, scenario.stores());
         if let Some(trouble) = trouble(scenario, &known) {
             (*last, troubled_ms) = (trouble, clock::now_ms());
         } else if let Some((at_ms, what)) = last_activity().filter(|(at, _)| *at > troubled_ms) {
@@ -71,16 +68,6 @@ async fn wait_for_rest(
         }
         sleep(Duration::from_secs(1)).await;
     }
-}
-
-/// A store that is down for good while another needs it as a witness. `neoctl doctor` tells the
-/// operator to declare it lost.
-fn awaited_in_vain(known: &DescribeReply) -> Option<u64> {
-    let reported =
-        known.stores.iter().filter(|it| it.silent_ms < 2000).filter_map(|it| it.health.as_ref());
-    let is_down =
-        |id: &u64| known.stores.iter().any(|it| it.id == *id && it.silent_ms > DOWN_AFTER * 1000);
-    reported.flat_map(|health| &health.witnessed).map(|awaited| awaited.store).find(is_down)
 }
 
 /// The last operator or election.

@@ -20,7 +20,7 @@ use crate::operator::Operator;
 use crate::process::{Exit, Process};
 use crate::scenario::{FAULTS, Scenario};
 use crate::trace::{self, Event};
-use crate::{invariants, network, recovery, system};
+use crate::{invariants, liveness, network, recovery, system};
 
 /// The step of the clock, and so the shortest delay of a message.
 const TICK_MS: u64 = 2;
@@ -148,11 +148,19 @@ async fn use_cluster(
     tokio::spawn(operator.clone().set_split_keys(scenario.split_keys));
     tokio::spawn(client(0).add_keys());
     for id in 1..=CLIENT_COUNT {
-        tokio::spawn(client(id).share_keys());
+        tokio::spawn(client(id).share_keys(scenario.rest_ms));
     }
-    tokio::time::sleep(Duration::from_millis(FAULTS.end)).await;
-    trace::note("fault", "the faults end".into());
-    let found = recovery::check(&scenario, operator, client(CLIENT_COUNT + 1)).await?;
+    let recovering = async {
+        tokio::time::sleep(Duration::from_millis(FAULTS.end)).await;
+        trace::note("fault", "the faults end".into());
+        recovery::check(&scenario, operator, client(CLIENT_COUNT + 1)).await
+    };
+    let watching = liveness::watch(&scenario, operator, client(CLIENT_COUNT + 2));
+    let found = tokio::select! {
+        biased;
+        found = recovering => found?,
+        violation = watching => return Err(violation),
+    };
     zones.get_or_init(|| found);
     Ok(())
 }

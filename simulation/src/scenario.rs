@@ -31,6 +31,8 @@ pub struct Scenario {
     pub is_proxy: bool,
     pub delay_ms: u64,
     pub disk_ms: u64,
+    /// The longest pause of a client after the faults.
+    pub rest_ms: u64,
     /// Ordered by their start.
     pub faults: Vec<Fault>,
 }
@@ -40,13 +42,22 @@ pub struct Scenario {
 pub struct Fault {
     pub during: Range<u64>,
     pub kind: Kind,
-    /// None: the meta server that leads at the start.
+    /// None: the meta server that leads at the start, or the store that has the event.
     pub hosts: Vec<usize>,
+    /// The kind of replica event that it waits for, because chance rarely hits such a moment.
+    pub after: Option<&'static str>,
+}
+
+impl Fault {
+    fn new(during: Range<u64>, kind: Kind, hosts: Vec<usize>) -> Fault {
+        Fault { during, kind, hosts, after: None }
+    }
 }
 
 /// What happens.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Kind {
+    #[default]
     Kill,
     PowerLoss,
     Shutdown,
@@ -90,6 +101,7 @@ impl Scenario {
             is_proxy: rng.u8(..4) == 0,
             delay_ms: pick(rng, [0, 0, 4, 20]),
             disk_ms: pick(rng, [0, 2, 10]),
+            rest_ms: pick(rng, [1000, 1000, 1000, 200]),
             faults: Vec::new(),
         };
         // One replica at most is lost for good, and only where a quorum remains.
@@ -105,7 +117,7 @@ impl Scenario {
         }
         if is_loss {
             let (during, hosts) = (rng.u64(FAULTS)..u64::MAX, vec![rng.usize(scenario.stores())]);
-            scenario.faults.push(Fault { during, kind: Kind::PowerLoss, hosts });
+            scenario.faults.push(Fault::new(during, Kind::PowerLoss, hosts));
         }
         scenario.draw_commands(rng);
         scenario.faults.sort_by_key(|fault| fault.during.start);
@@ -143,7 +155,23 @@ impl Scenario {
             let (start, longest) = (rng.u64(within.clone()), pick(rng, [500, 4000, 8000, 25_000]));
             let during = start..within.end.min(start + rng.u64(100..longest));
             let hosts = self.draw_hosts(rng);
-            self.faults.push(Fault { during, kind, hosts });
+            self.faults.push(Fault::new(during, kind, hosts));
+        }
+        for _ in 0..pick(rng, [0, 2, 6]) {
+            let kind =
+                pick(rng, [Kind::Kill, Kind::PowerLoss, Kind::Pause, Kind::Mute, Kind::Deafen]);
+            let after = Some(pick(
+                rng,
+                ["FROZEN", "FROZEN", "MERGED", "SPLIT", "MEMBERSHIP", "SNAPSHOT_SENT"],
+            ));
+            let start = rng.u64(within.start..within.end / 2);
+            let hosts = if rng.bool() { Vec::new() } else { vec![rng.usize(self.stores())] };
+            self.faults.push(Fault {
+                during: start..start + rng.u64(100..8000),
+                kind,
+                hosts,
+                after,
+            });
         }
     }
 
@@ -169,7 +197,7 @@ impl Scenario {
         let copy = start + rng.u64(2500..6000);
         let restore = copy + rng.u64(3000..14_000);
         let metas = METAS.take(if rng.u8(..4) == 0 { 0 } else { METAS.len() });
-        let fault = |during, kind, hosts| Fault { during, kind, hosts };
+        let fault = Fault::new;
         self.faults.extend([
             fault(start..restore + 100, Kind::Kill, metas.chain([*absent]).collect()),
             fault(copy..copy + 1, Kind::CopyDirectory, vec![*restored]),
@@ -197,8 +225,19 @@ impl Scenario {
             let length = if matches!(kind, Kind::Drain | Kind::EvictLeaders) { 15_000 } else { 1 };
             let (during, hosts) =
                 (start..FAULTS.end.min(start + length), vec![rng.usize(self.stores())]);
-            self.faults.push(Fault { during, kind, hosts });
+            self.faults.push(Fault::new(during, kind, hosts));
         }
+    }
+}
+
+impl Kind {
+    /// Whether the operator does it. It harms no host.
+    pub fn is_command(self) -> bool {
+        use Kind::{Drain, EvictLeaders, Merge, MoveReplica, Split, TransferLeader};
+        matches!(
+            self,
+            Drain | EvictLeaders | Split(_) | Merge(_) | MoveReplica(_) | TransferLeader(_)
+        )
     }
 }
 
@@ -232,7 +271,11 @@ impl fmt::Display for Scenario {
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<String> = self.hosts.iter().copied().map(host_name).collect();
-        let hosts = if names.is_empty() { "the meta leader".into() } else { names.join(", ") };
+        let chosen = if self.after.is_some() { "its store" } else { "the meta leader" };
+        let hosts = if names.is_empty() { chosen.into() } else { names.join(", ") };
+        if let Some(event) = self.after {
+            write!(f, "on the next {event}, ")?;
+        }
         match self.kind {
             Kind::Kill => write!(f, "kill {hosts}"),
             Kind::PowerLoss => write!(f, "cut the power of {hosts}"),

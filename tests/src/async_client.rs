@@ -1,5 +1,5 @@
-//! A client for tasks, over any stream. The unit tests of `neokv-redis` include this file by its
-//! path, so it names nothing else of this crate.
+//! A client for tasks, over any stream. The simulator and the unit tests of `neokv-redis` include
+//! this file by its path, so it names nothing else of this crate.
 
 use std::io;
 
