@@ -1,7 +1,7 @@
 # `make` alone lists the targets. docs/develop.md explains profiles and caches.
 SHELL := /bin/bash
 export PATH := $(HOME)/.cargo/bin:$(PATH)
-export CARGO_TARGET_DIR := $(shell CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" scripts/target-dir path)
+export CARGO_TARGET_DIR := $(shell CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" dev/scripts/target-dir path)
 
 CARGO ?= cargo
 ARGS ?=
@@ -25,7 +25,7 @@ RUN_TESTS := $(CARGO) nextest run $(WORKSPACE)
 endif
 
 # The tests that cannot run on this machine.
-SKIP := $$(scripts/skipped-tests)
+SKIP := $$(dev/scripts/skipped-tests)
 
 # The rules rely on their order, also under `make -j`: what a build needs is installed, or refused,
 # before RocksDB compiles.
@@ -39,21 +39,21 @@ help: ## Show this list
 	@awk -F ':[a-z -]*## ' '/^[a-z-]+:[a-z -]*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 setup: ## Install what tests and benchmarks need (with apt-get as root; otherwise list what is missing)
-	@scripts/setup
+	@dev/scripts/setup
 
 # RocksDB is the longest step, and Cargo would start it late.
 rocksdb:
-	@scripts/setup build
-	@scripts/target-dir prepare release
+	@dev/scripts/setup build
+	@dev/scripts/target-dir prepare release
 	$(CARGO) build --release --locked --package rust-librocksdb-sys
 
 build: rocksdb ## Set up, and build the five programs into target/release
 	$(BUILD) $(PROGRAMS:%=--bin %)
-	@scripts/target-dir save release
+	@dev/scripts/target-dir save release
 
 run: rocksdb ## Set up, build and start a server: make run ARGS='--port 7000 --dir /tmp/data'
 	$(BUILD) --bin neokv
-	@scripts/target-dir save release
+	@dev/scripts/target-dir save release
 	@exec "$(BIN_DIR)/neokv" $(ARGS)
 
 cluster: build ## Run three meta servers and three stores until Ctrl-C: make cluster ARGS='--port 7001'
@@ -61,76 +61,76 @@ cluster: build ## Run three meta servers and three stores until Ctrl-C: make clu
 
 install: build ## Install programs, man pages, completions and systemd units: make install PREFIX=~/.local
 	$(BUILD) --bin neokv-manuals
-	@DESTDIR="$(DESTDIR)" scripts/install "$(BIN_DIR)" "$(PREFIX)"
+	@DESTDIR="$(DESTDIR)" dev/scripts/install "$(BIN_DIR)" "$(PREFIX)"
 
 dist: ## Build a tarball and a .deb into dist/, with link-time optimisation
-	@scripts/setup build
-	@scripts/target-dir prepare dist
+	@dev/scripts/setup build
+	@dev/scripts/target-dir prepare dist
 	$(CARGO) build --profile dist $(WORKSPACE) $(PROGRAMS:%=--bin %) --bin neokv-manuals
-	@scripts/dist "$(CARGO_TARGET_DIR)/dist" dist
+	@dev/scripts/dist "$(CARGO_TARGET_DIR)/dist" dist
 
 book: ## Build the book into target/book; make book ARGS=--open also shows it in a browser
-	@scripts/setup book
+	@dev/scripts/setup book
 	$(CARGO) run --quiet --locked --package neokv-book -- update
 	"$(HOME)/.cache/neokv/mdbook/bin/mdbook" build docs/book --dest-dir "$(CARGO_TARGET_DIR)/book" $(ARGS)
 
 screenshot: build ## Export docs/neotui.svg from a local cluster under load
-	@scripts/screenshot "$(BIN_DIR)" $(ARGS)
+	@dev/scripts/screenshot "$(BIN_DIR)" $(ARGS)
 
 test: setup lint ## Set up, lint, and run the test suite
 	$(CARGO) test $(WORKSPACE) --no-run
-	@scripts/target-dir save debug
+	@dev/scripts/target-dir save debug
 	$(RUN_TESTS) --no-fail-fast -- $(SKIP)
 	$(CARGO) test $(WORKSPACE) --doc
 	$(CARGO) test $(WORKSPACE) --test rust_api
 	$(CARGO) package $(WORKSPACE) $(UNPUBLISHED:%=--exclude %) --no-verify --allow-dirty --quiet
-	@scripts/target-dir prepare fuzz
-	CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/fuzz" fuzz/run all 5
-	@scripts/target-dir save fuzz
+	@dev/scripts/target-dir prepare fuzz
+	CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/fuzz" dev/fuzz/run all 5
+	@dev/scripts/target-dir save fuzz
 
 test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 	$(if $(T),,$(error name the tests to run: make test-one T=hash::tests))
-	@scripts/setup build >/dev/null
-	@scripts/target-dir prepare debug
+	@dev/scripts/setup build >/dev/null
+	@dev/scripts/target-dir prepare debug
 	@set -o pipefail; $(RUN_TESTS) -- $(T) $(ARGS) $(ONE_MUST_RUN)
 
 test-long: setup build previous-release ## Run the suite at full length in the release profile, then the long fault runs
-	@scripts/setup long
+	@dev/scripts/setup long
 	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast -- $(SKIP)
 	$(MAKE) book test-package oracle crash histories simulate seeded-bugs chaos fuzz ARGS=
 
 test-package: ## Check that every crate builds from its .crate file alone
-	@scripts/setup build
-	@scripts/target-dir prepare debug
+	@dev/scripts/setup build
+	@dev/scripts/target-dir prepare debug
 	$(CARGO) package $(WORKSPACE) $(UNPUBLISHED:%=--exclude %) --allow-dirty
 
 lint: ## Check formatting, lints, documentation and shell scripts
-	@scripts/setup lint
-	@scripts/target-dir prepare debug
-	shellcheck scripts/* fuzz/run .ci/run packaging/deb/p*
+	@dev/scripts/setup lint
+	@dev/scripts/target-dir prepare debug
+	shellcheck dev/scripts/* dev/fuzz/run .ci/run dev/packaging/deb/p*
 	$(CARGO) fmt --all --check
 	$(CARGO) build --locked --package rust-librocksdb-sys
 	$(CARGO) clippy $(WORKSPACE) --all-targets --test rust_api -- -D warnings
-	RUSTDOC="$(CURDIR)/scripts/rustdoc" RUSTDOCFLAGS='-D warnings --document-hidden-items' \
+	RUSTDOC="$(CURDIR)/dev/scripts/rustdoc" RUSTDOCFLAGS='-D warnings --document-hidden-items' \
 		$(CARGO) doc $(WORKSPACE) --no-deps --document-private-items --quiet
 
 fix: ## Format the sources
 	$(CARGO) fmt --all
 
-record-release: setup ## At a release: add today's interfaces to release/promised
+record-release: setup ## At a release: add today's interfaces to dev/release/promised
 	NEOKV_RECORD_RELEASE=1 $(CARGO) test $(WORKSPACE) --test it --test rust_api -- released_
 
 previous-release: ## Build the previous release from git history, for the tests of upgrades
-	@scripts/setup build
-	@scripts/target-dir prepare debug
-	@scripts/previous-release
+	@dev/scripts/setup build
+	@dev/scripts/target-dir prepare debug
+	@dev/scripts/previous-release
 
 bench: setup build ## Compare NeoKV with Redis, or also with Valkey and Kvrocks: make bench ARGS=--peers
 	$(BUILD) --bin $@
 	@"$(BIN_DIR)/$@" $(ARGS)
 
 bench-cluster: build ## Compare a cluster with etcd in one run: make bench-cluster ARGS='--rtt 2ms'
-	@scripts/setup etcd
+	@dev/scripts/setup etcd
 	$(BUILD) --bin $@ --bin relay
 	@"$(BIN_DIR)/$@" $(ARGS)
 
@@ -139,7 +139,7 @@ bench-cost: setup build ## Count instructions, allocations and system calls per 
 	@TMPDIR=/dev/shm "$(BIN_DIR)/$@" $(ARGS)
 
 bench-tui: setup build ## Measure what neotui costs a busy server and a busy cluster
-	@scripts/bench-tui "$(BIN_DIR)" $(ARGS)
+	@dev/scripts/bench-tui "$(BIN_DIR)" $(ARGS)
 
 oracle: setup build ## Compare the replies to millions of random commands with Redis: make oracle ARGS='--commands 5000000'
 	$(BUILD) --bin $@
@@ -159,14 +159,14 @@ simulate: rocksdb ## Simulate whole clusters under faults: make simulate ARGS=0.
 
 seeded-bugs: rocksdb ## Check that the simulator finds bugs that are put into the code: make seeded-bugs ARGS=merge
 	$(BUILD) --bin simulate
-	@scripts/seeded-bugs "$(BIN_DIR)/simulate" $(ARGS)
+	@dev/scripts/seeded-bugs "$(BIN_DIR)/simulate" $(ARGS)
 
 histories: setup rocksdb ## Simulate Raft groups with crashes and lost messages: make histories ARGS=5000..9000
 	NEOKV_HISTORIES=$(or $(ARGS),0..5000) $(CARGO) test --release --locked -p neokv-raftstore --test it whatever_happens
 
 fuzz: setup ## Fuzz the RESP and RDB parsers and every decoder for 30 s each: make fuzz ARGS='explain 600'
-	@scripts/target-dir prepare fuzz
-	@CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/fuzz" fuzz/run $(ARGS)
+	@dev/scripts/target-dir prepare fuzz
+	@CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/fuzz" dev/fuzz/run $(ARGS)
 
 ci: ## Run what continuous integration runs
 	@.ci/run

@@ -22,7 +22,7 @@ mod online;
 mod playground;
 mod process;
 #[cfg(test)]
-#[path = "../../../release/tests/it/promised.rs"]
+#[path = "../../../dev/release/tests/it/promised.rs"]
 mod promised;
 #[cfg(test)]
 mod real;

@@ -23,7 +23,7 @@ fn options() -> Options {
 }
 
 fn sample() -> TempDir {
-    let archive = "/../release/samples/format-1-43297aa-standalone.tar.gz";
+    let archive = "/../dev/release/samples/format-1-43297aa-standalone.tar.gz";
     let dir = tempfile::tempdir().unwrap();
     let mut tar = Command::new("tar");
     tar.arg("-xzf").arg(format!("{}{archive}", env!("CARGO_MANIFEST_DIR")));

@@ -1,0 +1,202 @@
+//! Directories that released programs wrote open whole, and take writes.
+//!
+//! Each archive in `dev/release/samples` has `expected.json` with every key's type, value and expiry.
+//! Its servers were killed right after the last write, so some keys are only in the Raft log.
+
+use std::collections::VecDeque;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::Path;
+use std::process::Command;
+
+use neokv_resp::client::Value as Reply;
+use neokv_tests::cluster::client::{Client, Outcome};
+use neokv_tests::cluster::sandbox;
+use neokv_tests::process::{Server, built_binary};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// Unpacks a sample, and reads its `expected.json`.
+pub(crate) fn unpack(sample: &str) -> (TempDir, Value) {
+    let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("samples/{sample}.tar.gz"));
+    let dir = tempfile::tempdir().unwrap();
+    let mut tar = Command::new("tar");
+    tar.arg("-xzf").arg(archive).arg("--no-same-owner").current_dir(&dir);
+    assert!(tar.status().unwrap().success());
+    let expected = std::fs::read(dir.path().join("expected.json")).unwrap();
+    (dir, serde_json::from_slice(&expected).unwrap())
+}
+
+/// A string, with its bytes as Latin-1.
+fn text(reply: &Reply) -> String {
+    match reply {
+        Reply::Bulk(bytes) => bytes.iter().copied().map(char::from).collect(),
+        Reply::Simple(text) => text.clone(),
+        _ => panic!("expected text, got {reply:?}"),
+    }
+}
+
+fn nested(reply: &Reply) -> Value {
+    match reply {
+        Reply::Array(replies) => replies.iter().map(nested).collect(),
+        Reply::Integer(number) => json!(number),
+        _ => json!(text(reply)),
+    }
+}
+
+/// A key in the form of `expected.json`.
+fn read_key(call: &mut impl FnMut(&[&str]) -> Reply, key: &str) -> Value {
+    let kind = text(&call(&["TYPE", key]));
+    let Reply::Integer(expiry) = call(&["PEXPIRETIME", key]) else { panic!("{key}: no expiry") };
+    if kind == "stream" {
+        let entries = nested(&call(&["XRANGE", key, "-", "+"]));
+        let pending = nested(&call(&["XPENDING", key, "g"]));
+        return json!({"type": kind, "value": entries, "pending": pending, "expires_at_ms": expiry});
+    }
+    let mut texts = |words: &[&str]| match call(words) {
+        Reply::Array(replies) => replies.iter().map(text).collect(),
+        reply => vec![text(&reply)],
+    };
+    let value = match kind.as_str() {
+        "string" => json!(texts(&["GET", key])[0]),
+        "list" => json!(texts(&["LRANGE", key, "0", "-1"])),
+        "zset" => json!(texts(&["ZRANGE", key, "0", "-1", "WITHSCORES"])),
+        "set" => {
+            let mut members = texts(&["SMEMBERS", key]);
+            members.sort();
+            json!(members)
+        }
+        "hash" => {
+            let pairs = texts(&["HGETALL", key]);
+            pairs.chunks(2).map(|pair| (pair[0].clone(), json!(pair[1]))).collect()
+        }
+        _ => Value::Null,
+    };
+    json!({"type": kind, "value": value, "expires_at_ms": expiry})
+}
+
+/// Compares every key, and writes one more.
+pub(crate) fn check_keys(mut call: impl FnMut(&[&str]) -> Reply, expected: &Value) {
+    let keys = expected["keys"].as_object().unwrap();
+    assert!(keys.len() >= 300);
+    for (key, stored) in keys {
+        assert_eq!(&read_key(&mut call, key), stored, "{key}");
+    }
+    assert_eq!(call(&["SADD", "upgraded", "yes"]), Reply::Integer(1));
+    assert_eq!(call(&["DEL", "upgraded"]), Reply::Integer(1));
+}
+
+/// Runs `neoctl` on a stopped server's directory with its log applied, and returns the answer.
+pub(crate) fn inspect(dir: &Path, words: &[&str]) -> Value {
+    let mut neoctl = Command::new(built_binary("neoctl").unwrap());
+    neoctl.args(["--replay", "-o", "json", "--dir"]).arg(dir).args(words);
+    let output = neoctl.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    serde_json::from_slice::<Value>(&output.stdout).unwrap()["answer"].take()
+}
+
+/// The directory is consistent, and has no key beside the expected ones.
+pub(crate) fn check_files(dir: &Path, expected: &Value) {
+    inspect(dir, &["verify"]);
+    let count = expected["keys"].as_object().unwrap().len();
+    assert_eq!(inspect(dir, &["store", "show"])["keys"], count);
+}
+
+#[test]
+fn a_standalone_directory_of_format_2_opens_whole() {
+    let (dir, expected) = unpack("format-2-bd4e984-standalone");
+    check_standalone(&dir.path().join("data"), &expected);
+}
+
+#[test]
+fn a_standalone_directory_of_format_4_opens_whole() {
+    let (dir, expected) = unpack("format-4-668cd97-standalone");
+    check_standalone(&dir.path().join("data"), &expected);
+}
+
+#[test]
+fn a_backup_of_format_4_restores_whole() {
+    let (dir, expected) = unpack("format-4-668cd97-backup");
+    let mut neoctl = Command::new(built_binary("neoctl").unwrap());
+    neoctl.args(["--dir", "data", "restore", "backup", "-w"]).current_dir(&dir);
+    let output = neoctl.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    check_standalone(&dir.path().join("data"), &expected);
+}
+
+fn check_standalone(data: &Path, expected: &Value) {
+    check_files(data, expected);
+    let mut server = Server::neokv_in(data, &[]).unwrap();
+    // The second round reads what this release has made of the directory.
+    for _ in 0..2 {
+        let mut connection = server.connect().unwrap();
+        check_keys(|words| connection.call(words).unwrap(), expected);
+        server.restart().unwrap();
+    }
+    assert!(server.terminate().unwrap().success());
+    check_files(data, expected);
+}
+
+#[test]
+fn a_cluster_of_format_2_opens_whole() {
+    if sandbox::test("stored_data::a_cluster_of_format_2_opens_whole") {
+        check_cluster("format-2-bd4e984-cluster");
+    }
+}
+
+#[test]
+fn a_cluster_of_format_4_opens_whole() {
+    if sandbox::test("stored_data::a_cluster_of_format_4_opens_whole") {
+        check_cluster("format-4-668cd97-cluster");
+    }
+}
+
+/// The directories name the ports that the cluster had, so it needs a network of its own.
+fn check_cluster(sample: &str) {
+    let (dir, expected) = unpack(sample);
+    let mut servers = Vec::new();
+    for (name, line) in expected["commands"].as_object().unwrap() {
+        let words = line.as_array().unwrap().iter().map(|word| word.as_str().unwrap());
+        let words: Vec<&str> = words.filter(|word| *word != "--dir" && word != name).collect();
+        let program = vec![built_binary(words[0]).unwrap().into()];
+        let data = dir.path().join(name);
+        servers.push(Server::member(program, &[], &words[1..], Some(&data)).unwrap());
+    }
+    let stores = &mut servers[1..];
+    let addresses = stores.iter().map(|it| SocketAddr::from((Ipv4Addr::LOCALHOST, it.port())));
+    let mut client = Client::new(addresses.collect::<VecDeque<_>>());
+    let call = |words: &[&str]| match client.call(words[1], words) {
+        Outcome::Answered(reply) => reply,
+        failed => panic!("{words:?}: {failed:?}"),
+    };
+    check_keys(call, &expected);
+    // A deleted key that came back would be one too many.
+    let count = i64::try_from(expected["keys"].as_object().unwrap().len()).unwrap();
+    // Each store counts the slots that it leads, and a leader may move between two of the calls.
+    let sum = || {
+        let sizes = stores.iter().map(|store| match store.connect().unwrap().words("DBSIZE") {
+            Ok(Reply::Integer(keys)) => Some(keys),
+            _ => None,
+        });
+        sizes.sum::<Option<i64>>()
+    };
+    let is_right = (0..50).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(100));
+        sum() == Some(count)
+    });
+    assert!(is_right, "the stores have {:?} keys, not {count}", sum());
+    for store in stores {
+        assert!(store.terminate().unwrap().success(), "{}", store.log());
+        inspect(store.data(), &["verify"]);
+    }
+}
+
+/// Unlike the tests above, this one needs no namespaces.
+#[test]
+fn every_directory_of_a_released_cluster_is_consistent() {
+    for sample in ["format-2-bd4e984-cluster", "format-4-668cd97-cluster"] {
+        let (dir, _) = unpack(sample);
+        for server in ["meta-1", "store-1", "store-2", "store-3"] {
+            inspect(&dir.path().join(server), &["verify"]);
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! Whole-system tests: real processes, real sockets, real clients.
+
+#[cfg(test)]
+mod applications;
+#[cfg(test)]
+mod backup;
+#[cfg(test)]
+mod benchmark;
+#[cfg(test)]
+mod catch_up;
+#[cfg(test)]
+mod certificates;
+#[cfg(test)]
+mod chaos;
+#[cfg(test)]
+mod clients;
+#[cfg(test)]
+mod clocks;
+#[cfg(test)]
+mod cluster;
+#[cfg(test)]
+mod cluster_clients;
+#[cfg(test)]
+mod crash;
+#[cfg(test)]
+mod disk;
+#[cfg(test)]
+mod elastic;
+#[cfg(test)]
+mod events;
+#[cfg(test)]
+mod first_build;
+#[cfg(test)]
+mod hostile;
+#[cfg(test)]
+mod introspection;
+#[cfg(test)]
+mod layering;
+#[cfg(test)]
+mod length;
+#[cfg(test)]
+mod meta_outages;
+#[cfg(test)]
+mod meta_servers;
+#[cfg(test)]
+mod migration;
+#[cfg(test)]
+mod modules;
+#[cfg(test)]
+mod offline;
+#[cfg(test)]
+mod oracle;
+#[cfg(test)]
+mod permissions;
+#[cfg(test)]
+mod planted;
+#[cfg(test)]
+mod prefetch;
+#[cfg(test)]
+mod promises;
+#[cfg(test)]
+mod ranks;
+#[cfg(test)]
+mod readme;
+#[cfg(test)]
+mod refusals;
+#[cfg(test)]
+mod replicas;
+#[cfg(test)]
+mod scenario;
+#[cfg(test)]
+mod service;
+#[cfg(test)]
+mod slow_disks;
+#[cfg(test)]
+#[path = "../../../../engine/tests/it/small_disk.rs"]
+mod small_disk;
+#[cfg(test)]
+mod stale;
+#[cfg(test)]
+mod standalone;
+#[cfg(test)]
+mod support;
+#[cfg(test)]
+mod tidy;

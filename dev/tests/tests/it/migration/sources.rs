@@ -1,0 +1,154 @@
+//! Sources that lack data, files of newer servers, and compressed files.
+
+use std::fs::{self, File};
+use std::process::Command;
+
+use neokv_tests::process::Server;
+
+use super::{SMALL, exported, fail, neoctl, redis_with, run_all, saved, state, stderr, succeed};
+use crate::support::{ask, check, neokv, until};
+
+const SAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../rdb/tests/samples");
+
+#[test]
+fn a_replica_is_copied_only_while_it_follows_its_master() {
+    let (mut master, replica) = (redis_with(&[], &[&["SET a 1"]]), redis_with(&[], &[]));
+    let (server, from) = (neokv(&[]), format!("redis://127.0.0.1:{}", replica.port()));
+    let (mut source, mut target) = (replica.connect().unwrap(), server.connect().unwrap());
+    run_all(&mut source, &[&format!("REPLICAOF 127.0.0.1 {}", master.port())]);
+    until("the link", || ask(&mut source, "INFO replication").contains("link_status:up"));
+    let import = ["import", "--from", &from, "-w"];
+    succeed(&server, &import);
+    check(&mut target, &[("DEL a", "1")]);
+
+    master.kill().unwrap();
+    until("its loss", || ask(&mut source, "INFO replication").contains("link_status:down"));
+    for method in [&[][..], &["--scan"]] {
+        let said = fail(&server, &[&import, method].concat(), 3);
+        assert!(said.contains("link to its master is down"), "{said}");
+    }
+    check(&mut target, &[("DBSIZE", "0")]);
+    let (_, notes) = succeed(&server, &[&import[..], &["--allow-stale"]].concat());
+    assert!(notes.contains("link to its master is down"), "{notes}");
+    check(&mut target, &[("DEL a", "1")]);
+}
+
+#[test]
+fn a_server_that_is_loading_is_refused() {
+    let fill = "EVAL \"for i = 1, 2000 do redis.call('set', i, ('x'):rep(2000)) end\" 0";
+    let first = redis_with(&["--rdbcompression", "no"], &[&["SELECT 3", fill]]);
+    let slow = "--key-load-delay 100000 --loading-process-events-interval-bytes 1024";
+    let mut arguments = vec!["--dir", first.data().to_str().unwrap(), "--requirepass", "sesame"];
+    arguments.extend(slow.split(' '));
+    let (loading, server) = (Server::redis(&arguments).unwrap(), neokv(&[]));
+    let from = format!("redis://sesame@127.0.0.1:{}", loading.port());
+    let said = fail(&server, &["import", "--from", &from, "-w", "--allow-stale"], 3);
+    assert!(said.contains("still loading") && said.contains("loading:0"), "{said}");
+}
+
+#[test]
+fn no_part_of_an_append_only_file_passes_for_the_whole() {
+    let redis = redis_with(&["--appendonly", "yes"], &[&["SET early 1", "BGREWRITEAOF"]]);
+    let (server, mut source) = (neokv(&[]), redis.connect().unwrap());
+    until("the rewrite", || ask(&mut source, "INFO").contains("aof_rewrite_in_progress:0"));
+    run_all(&mut source, &["SET late 1"]);
+    let path = |name: &str| redis.data().join(name).display().to_string();
+    let [base, log, manifest] = ["2.base.rdb", "2.incr.aof", "manifest"]
+        .map(|part| path(&format!("appendonlydir/appendonly.aof.{part}")));
+    let [renamed, preamble, reused] = ["copy.rdb", "appendonly.aof", "a.aof.7.base.rdb"].map(path);
+    fs::copy(&base, &renamed).unwrap();
+    fs::write(&preamble, [&base, &log].map(|part| fs::read(part).unwrap()).concat()).unwrap();
+    fs::copy(saved(&redis), &reused).unwrap();
+    for (file, cause) in [
+        (&base, "base of an append-only file"),
+        (&renamed, "base of an append-only file"),
+        (&preamble, "base of an append-only file"),
+        (&reused, "base of an append-only file"),
+        (&log, "append-only file, which holds commands"),
+        (&manifest, "manifest of an append-only file"),
+        (&path("appendonlydir"), "directory of an append-only file"),
+    ] {
+        let said = fail(&server, &["import", file, "-w"], 5);
+        assert!(said.contains(cause) && said.contains("SAVE"), "{said}");
+    }
+    assert!(fail(&server, &["import", &path(""), "-w"], 2).contains("is a directory"));
+    let piped = neoctl(&server, &["import", "-", "-w"]).stdin(File::open(&base).unwrap()).output();
+    assert_eq!(piped.unwrap().status.code(), Some(5));
+    let mut target = server.connect().unwrap();
+    check(&mut target, &[("DBSIZE", "0")]);
+
+    for file in [&base, &preamble] {
+        let (_, notes) = succeed(&server, &["import", file, "-w", "--allow-stale"]);
+        assert_eq!(notes.matches("lacks the writes").count(), 1, "{notes}");
+        check(&mut target, &[("KEYS *", r#"["early"]"#), ("DEL early", "1")]);
+    }
+}
+
+#[test]
+fn files_of_redis_8_are_imported_at_format_level_4() {
+    for (release, keys, unsupported) in [("8.6.2", 10, 3), ("8.8.0", 10, 5)] {
+        let (server, file) =
+            (neokv(&["--format-level", "4"]), format!("{SAMPLES}/redis-{release}.rdb"));
+        let mut target = server.connect().unwrap();
+        assert!(fail(&server, &["import", &file, "-w"], 5).contains("--skip-unsupported"));
+        check(&mut target, &[("DBSIZE", "0")]);
+        let (answer, notes) = succeed(&server, &["import", &file, "-w", "--skip-unsupported"]);
+        assert_eq!((&answer["keys"], &answer["unsupported"]), (&keys.into(), &unsupported.into()));
+        for left_out in [r#"(IDMP) of a stream, from key "idmp""#, r#"Ta_1, from key "tagged""#] {
+            assert_eq!(notes.matches(left_out).count(), 1, "{notes}");
+        }
+        assert_eq!(notes.contains("released by XNACK"), release == "8.8.0", "{notes}");
+        let claim = "XAUTOCLAIM stream g d 3600000 0 JUSTID";
+        check(&mut target, &[("MGET string tagged", r#"["hi" "hi"]"#), ("XLEN idmp", "2")]);
+        check(&mut target, &[(claim, r#"["0-0" ["1-1" "2-0"] []]"#)]);
+        succeed(&server, &["verify"]);
+    }
+}
+
+#[test]
+fn a_stream_with_a_wrong_length_is_recounted() {
+    let redis =
+        redis_with(&["--rdbchecksum", "no", "--rdbcompression", "no"], &[&["XADD x 7-7 f v"]]);
+    let mut bytes = fs::read(saved(&redis)).unwrap();
+    // The end of the node, the length and the last id.
+    let at = bytes.windows(4).rposition(|window| window == [0xff, 1, 7, 7]).unwrap();
+    bytes[at + 1] = 3;
+    fs::write(saved(&redis), bytes).unwrap();
+    check(&mut redis.connect().unwrap(), &[("DEBUG RELOAD NOSAVE", "OK"), ("XLEN x", "3")]);
+    let (file, from) = (saved(&redis), format!("--from=redis://127.0.0.1:{}", redis.port()));
+    let server = neokv(&["--format-level", "4"]);
+    for source in [&[file.as_str()][..], &[&from], &[&from, "--scan"]] {
+        let (_, notes) = succeed(&server, &[&["import", "-w"], source].concat());
+        let warning = r#"key "x" of database 0: the stored stream length is 3; corrected to 1"#;
+        assert_eq!(notes.matches(warning).count(), 1, "{notes}");
+        check(&mut server.connect().unwrap(), &[("XLEN x", "1"), ("DEL x", "1")]);
+    }
+}
+
+#[test]
+fn gzip_is_recognised_by_its_content() {
+    let (redis, server) = (redis_with(&[], &[SMALL]), neokv(&[]));
+    let good = Command::new("gzip").args(["-c", &saved(&redis)]).output().unwrap().stdout;
+    let (path, mut changed) = (saved(&redis) + ".copy", good.clone());
+    // In the CRC-32 of gzip.
+    changed[good.len() - 6] ^= 1;
+    for (bytes, cause) in [
+        (&good[..4], "gzip data is truncated"),
+        (&good[..good.len() / 2], "gzip data is truncated"),
+        (&good[..good.len() - 1], "gzip data is truncated"),
+        (&changed, "gzip data is corrupt"),
+    ] {
+        fs::write(&path, bytes).unwrap();
+        let said = fail(&server, &["import", &path, "-w"], 5);
+        assert!(said.contains(cause), "{said}");
+    }
+    check(&mut server.connect().unwrap(), &[("DBSIZE", "0")]);
+    fs::write(&path, &good).unwrap();
+    succeed(&server, &["import", &path, "-w"]);
+    assert_eq!(exported(&server), state(&redis));
+
+    check(&mut server.connect().unwrap(), &[("FLUSHALL", "OK")]);
+    let piped = neoctl(&server, &["import", "-", "-w"]).stdin(File::open(&path).unwrap()).output();
+    assert_eq!(stderr(&piped.unwrap()), "");
+    assert_eq!(exported(&server), state(&redis));
+}

@@ -1,0 +1,178 @@
+//! The README's section on clusters and the recipe for high availability, command by command, as
+//! somebody new would type them; and the README's figures.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use neokv_tests::process::{Server, built_binary, free_port, reserve_port};
+
+use crate::permissions::{exposed, unmasked};
+use crate::scenario::Scenario;
+use crate::support::{check, until};
+
+/// Where the README's cluster has its first port.
+const PORT: u16 = 7001;
+
+/// A command, and what it prints. Nothing means: whatever it prints, it succeeds.
+type Step = (String, String);
+
+/// The text of a page from this heading to the next.
+fn section(page: &str, title: &str) -> String {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page);
+    let page = std::fs::read_to_string(page).unwrap();
+    let (_, section) = page.split_once(&format!("## {title}\n")).unwrap();
+    section.split("\n##").next().unwrap().to_owned()
+}
+
+/// The commands of a section.
+fn steps(section: &str) -> Vec<Step> {
+    let section = section.replace(" |\n ", " |");
+    let blocks = section.split("```console\n").skip(1);
+    let blocks = blocks.map(|block| block.split("```").next().unwrap());
+    let mut steps: Vec<Step> = Vec::new();
+    for line in blocks.flat_map(str::lines) {
+        match line.strip_prefix("$ ") {
+            Some(command) => steps.push((command.to_owned(), String::new())),
+            None => steps.last_mut().unwrap().1 += &format!("{line}\n"),
+        }
+    }
+    steps
+}
+
+/// The cluster of `make cluster`. Its `neoctl` stops the processes, so it must be asked to.
+struct Running(Server);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // One that has ended has nothing left to stop.
+        let _ended = self.0.terminate();
+    }
+}
+
+/// A cluster at ports that are free.
+fn start() -> (Running, u16) {
+    let command = [unmasked("neoctl"), vec!["playground".into()]].concat();
+    loop {
+        let port = free_port().unwrap();
+        let offsets = [0, 100, 200, 300].into_iter().flat_map(|first| first..first + 3);
+        if !offsets.skip(1).all(|offset| reserve_port(port + offset).unwrap()) {
+            continue;
+        }
+        let arguments = ["--port", &port.to_string()];
+        match Server::member(command.clone(), &[], &arguments, None) {
+            Ok(server) => return (Running(server), port),
+            // Somebody else has taken one of its ports.
+            Err(error) if error.to_string().contains("is in use") => {}
+            Err(error) => panic!("{error}"),
+        }
+    }
+}
+
+#[test]
+fn a_cluster_does_what_the_readme_says() {
+    let steps = steps(&section("README.md", "A cluster"));
+    assert!(steps.len() > 5, "{steps:?}");
+    let (mut cluster, port) = start();
+    let programs = built_binary("neoctl").unwrap();
+    // What a person sees, who has a terminal.
+    let mut before = "redis-cli() { command redis-cli --no-raw \"$@\"; }\n".to_owned();
+    for (command, expected) in steps {
+        let mut command = command
+            .replace("$PWD/target/release", programs.parent().unwrap().to_str().unwrap())
+            .replace("neokv-cluster", cluster.0.data().to_str().unwrap());
+        for place in [0, 1, 2, 200, 201, 202] {
+            command = command.replace(&(PORT + place).to_string(), &(port + place).to_string());
+        }
+        if command.starts_with("export ") || command.starts_with("PATH=") {
+            before += &format!("{command}\n");
+            continue;
+        }
+        // Somebody who types takes longer than a new leader.
+        until(&command, || {
+            let output = Command::new("bash").arg("-c").arg(format!("{before}{command}")).output();
+            let output = output.unwrap();
+            let said = String::from_utf8(output.stdout).unwrap();
+            output.status.success() && (expected.is_empty() || said == expected)
+        });
+    }
+    let redis_cli = |line: &str| {
+        let mut command = Command::new("redis-cli");
+        let output = command.args(["-c", "-p", &port.to_string()]).args(line.split(' ')).output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    // 20 MB in Regions of at most 4 MiB.
+    until("the Region has split", || {
+        let list = format!("{before}neoctl region list -o raw");
+        let list = Command::new("bash").args(["-c", &list]).output().unwrap();
+        String::from_utf8(list.stdout).unwrap().lines().count() >= 4
+    });
+    // It stops in order, and goes on with the same data.
+    assert!(cluster.0.terminate().unwrap().success(), "{}", cluster.0.log());
+    assert_eq!(cluster.0.data().metadata().unwrap().mode() & 0o777, 0o700);
+    for server in ["meta-1", "store-2"] {
+        assert_eq!(exposed(&cluster.0.data().join(server).join("data")), [] as [PathBuf; 0]);
+    }
+    cluster.0.restart().unwrap();
+    for (line, reply) in
+        [("GET greeting", "still here\n"), ("STRLEN key:200", "100000\n"), ("TTL key:1", "-1\n")]
+    {
+        until(line, || redis_cli(line) == reply);
+    }
+}
+
+#[test]
+fn the_recipe_for_high_availability_replaces_one_redis_server() {
+    let recipe = section("docs/applications.md", "Replacing one Redis server");
+    let between = |start, end| recipe.split_once(start).unwrap().1.split(end).next().unwrap();
+    let flags: Vec<&str> = between("start every store with `", "`").split(' ').collect();
+    let mut cluster = Scenario::start(1, &flags);
+    let mut shell = Command::new("/bin/sh");
+    shell.args(["-ec", between("```sh\n", "```")]).env("NEOKV_META", cluster.meta_addresses());
+    let output = shell.env("PATH", built_binary("neoctl").unwrap().with_file_name("")).output();
+    assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+
+    // Keys of different slots, and a second database, through every store.
+    for store in cluster.running() {
+        until("the store serves", || cluster.reply(store, "MSET a 1 b 2") == "OK");
+        check(&mut cluster.server(store).unwrap().connect().unwrap(), &[("SELECT 1", "OK")]);
+    }
+    let leader = cluster.busiest().unwrap();
+    cluster.kill(leader).unwrap();
+    for store in cluster.running() {
+        until("a survivor has both keys", || cluster.reply(store, "EXISTS a b") == "2");
+    }
+}
+
+/// The lowest and the highest ratio in a column of a section's first table, among the rows whose
+/// first cell `counts`.
+fn range(title: &str, column: &str, counts: impl Fn(&str) -> bool) -> String {
+    let section = section("docs/benchmarks.md", title);
+    let lines = section.lines().skip_while(|line| !line.starts_with('|'));
+    let rows = lines.map_while(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
+    let rows: Vec<Vec<&str>> = rows.map(|row| row.split(" | ").collect()).collect();
+    let column = rows[0].iter().position(|title| title.starts_with(column)).unwrap();
+    let cells = rows[2..].iter().filter(|row| counts(row[0])).map(|row| row[column]);
+    // A ratio stands alone, or in parentheses after a rate.
+    let ratios = cells.map(|cell| cell.rsplit('(').next().unwrap().trim_end_matches(')'));
+    let mut ratios: Vec<f64> = ratios.map(|ratio| ratio.parse().unwrap()).collect();
+    ratios.sort_by(f64::total_cmp);
+    format!("{:.2} to {:.2}", ratios[0], ratios[ratios.len() - 1])
+}
+
+#[test]
+fn the_readme_gives_the_whole_range_of_the_benchmarks() {
+    let readme = section("README.md", "Performance");
+    let server = "One server against Redis, Valkey and Kvrocks";
+    let peers = ["Redis", "Valkey", "Kvrocks"].map(|peer| (peer, server, peer));
+    for (peer, title, column) in
+        peers.into_iter().chain([("etcd", "A cluster against etcd", "Ratio")])
+    {
+        let [writes, reads] = [false, true]
+            .map(|reads| range(title, column, |row| ["`GET`", "read"].contains(&row) == reads));
+        let row = format!("| {peer} | {writes} | {reads} |");
+        assert!(readme.contains(&row), "{row}");
+    }
+    let applications = range("Transactions, scripts, queues and messages", "Ratio", |_| true);
+    assert!(readme.contains(&applications), "{applications}");
+}
