@@ -8,7 +8,7 @@ use std::task::Waker;
 use crate::clients::{Client, Clients};
 use crate::identity::NodeIdentity;
 use crate::server::Server;
-use crate::server::output::Output;
+use crate::server::connection::output::Output;
 
 impl Client {
     /// Former name of [`Self::close`].

@@ -13,7 +13,7 @@
 //! lose; it only spares the next start some work.
 //!
 //! Threads are kept apart by what they may wait for. The `front` threads serve sockets
-//! ([`crate::server::threads`]); the Raft store has its own runtime and its own threads for log and
+//! ([`crate::server::connection::threads`]); the Raft store has its own runtime and its own threads for log and
 //! apply; the disk guard has one thread. A slow client, a big reply or a stalled disk therefore
 //! never delays a heartbeat. A node that stands alone sends none, and lets Raft's thread do short
 //! work that may wait for the disk.
@@ -52,7 +52,8 @@ use crate::disk::{DiskGuard, Watcher};
 use crate::identity::NodeIdentity;
 use crate::machine::{Bounds, RedisMachine};
 use crate::process::memory_limit::memory_limit;
-use crate::server::{Context, ContextSource, Ports, Server, Threads, indexer, report, tls};
+use crate::server::execution::indexer;
+use crate::server::{Context, ContextSource, Ports, Server, Threads, report, tls};
 use crate::{cleaner, metrics, process};
 
 /// How often the node checks whether a Region has failed.

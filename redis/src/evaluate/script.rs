@@ -11,17 +11,16 @@ use neokv_script::{Abort, Host, Invocation};
 
 use super::run::{Run, failure};
 use crate::command::declare::keys::keys;
-use crate::command::declare::{Blocks, Flag};
+use crate::command::declare::{Blocks, Flag, Role};
+use crate::command::nested::{self, NOT_IN_SCRIPT};
 use crate::command::script::keys_and_args;
-use crate::command::{Args, Command, CommandResult, Handler, args, pubsub, table};
+use crate::command::{Args, Command, CommandResult, Handler, args, pubsub};
 use crate::error::CommandError;
 use crate::machine::{Mark, Statement};
 
 /// Begins the reply to a script without keys that has to run in the Region of a slot.
 const ELSEWHERE: &str = "TRYAGAIN the script was not executed; it needs the Region of slot ";
 
-const NOT_ALLOWED: &str = "ERR This Redis command is not allowed from script";
-const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
 const OTHER_SLOT: &str = "ERR Script attempted to access keys that do not hash to the same slot";
 const OTHER_REGION: &str = "ERR Script attempted to access a non local key in a cluster node";
 
@@ -140,17 +139,7 @@ impl Host for Calls<'_, '_> {
 
 impl Calls<'_, '_> {
     fn dispatch(&mut self, args: Vec<Bytes>) -> CommandResult {
-        let unknown = |_| CommandError::custom("ERR Unknown Redis command called from script");
-        let (_, command) = table::find(&args).map_err(unknown)?;
-        command.check_arity(&args).map_err(|_| {
-            CommandError::custom("ERR Wrong number of args calling Redis command from script")
-        })?;
-        if command.has(Flag::NoScript) {
-            return Err(CommandError::custom(NOT_ALLOWED));
-        }
-        if self.is_read_only && (command.is_write() || command.name.ends_with("publish")) {
-            return Err(CommandError::custom(READ_ONLY));
-        }
+        let command = nested::in_script(&args, self.is_read_only)?;
         if !matches!(command.handler, Handler::Read(..) | Handler::Write(_)) {
             return self.session_command(command, &args);
         }
@@ -225,7 +214,7 @@ impl Calls<'_, '_> {
                 self.run.publish(message);
                 Ok(Reply::count(reached))
             }
-            _ => Err(CommandError::custom(NOT_ALLOWED)),
+            _ => Err(CommandError::custom(NOT_IN_SCRIPT)),
         }
     }
 }

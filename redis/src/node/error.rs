@@ -14,7 +14,7 @@ use neokv_raftstore::transport::grpc::GrpcError;
 use crate::config::Program;
 use crate::metrics::MetricsError;
 use crate::server::ListenError;
-use crate::server::tls::TlsError;
+use crate::server::connection::tls::TlsError;
 
 /// The advice for a full disk. Recovery writes what it reads from the log to files, and an empty
 /// store writes its first records. Neither can wait, so a start on a full disk fails.

@@ -167,7 +167,7 @@ impl Context {
     }
 
     /// The active format level.
-    pub(super) fn level(&self) -> u32 {
+    pub(crate) fn level(&self) -> u32 {
         self.store.config().level.get()
     }
 
@@ -176,7 +176,7 @@ impl Context {
     /// # Errors
     /// It may need more space on a disk that is nearly full, a script has the Region busy, or a
     /// restore has begun since the write was accepted.
-    pub(super) fn admit(&self, region: u64, write: &LogCommand) -> Result<(), CommandError> {
+    pub(crate) fn admit(&self, region: u64, write: &LogCommand) -> Result<(), CommandError> {
         if self.schema.is_loading() {
             return Err(CommandError::custom(crate::schema::LOADING));
         }
@@ -187,12 +187,12 @@ impl Context {
     }
 
     /// Bytes that one command or transaction may write.
-    pub(super) fn command_bytes(&self) -> u64 {
+    pub(crate) fn command_bytes(&self) -> u64 {
         self.store.machine().bounds().command_bytes
     }
 
     /// Does what another store asks for, and returns the answer.
-    pub(super) fn take_notices(&self, body: Bytes) -> Result<Bytes, MalformedNotice> {
+    pub(crate) fn take_notices(&self, body: Bytes) -> Result<Bytes, MalformedNotice> {
         let Services { peers, pubsub, scripts, .. } = &*self.services;
         let (notices, has_gap) = peers.receive(Batch::decode(body)?);
         if has_gap {

@@ -1,60 +1,52 @@
 //! One client as a running command sees it: who it is, where its commands go, and how it is
 //! answered.
 //!
-//! Each kind of command adds its own way of running to [`Exchange`]: [`reads`](super::reads),
-//! [`writes`](super::writes), [`blocking`](super::blocking). None of them knows of the commands
-//! before or behind it; that is the job of the [`pipeline`](super::pipeline).
+//! The slow log and MONITOR show only the default namespace, whose clients read them. The keys and
+//! values of other namespaces are not theirs to see.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use neokv_raftstore::Caller;
 use neokv_resp::Reply;
 
-use super::dispatch::{Call, Refusal};
-use super::immediate::Immediate;
-use super::link::{CloseReason, Link};
-use super::refusals::NoRoute;
+use super::Context;
+use super::admission::dispatch::Call;
+use super::admission::{self, ReplyMeter};
+use super::connection::buffers;
+use super::connection::link::{CloseReason, Link};
+use super::execution;
 use super::remote::Origin;
+use super::routing::refusals::NoRoute;
 use super::routing::{Access, RouteWait, Router};
-use super::scope::SlotSet;
-use super::{Context, buffers};
-use crate::admin::words::Excerpt;
-use crate::command::CommandResult;
-use crate::command::declare::Scope;
+use crate::admin::words::{Excerpt, monitor_line};
+use crate::command::declare::{Flag, Scope};
+use crate::command::{Command, CommandResult, table};
 use crate::error::CommandError;
 use crate::identity;
+use crate::schema::OPEN_NAMESPACE;
 use crate::session::Session;
 use crate::stats::Use;
 
-/// See the module.
-pub(super) struct Exchange {
-    pub(super) context: Arc<Context>,
-    pub(super) link: Link,
-    pub(super) session: Session,
+/// The state that each stage keeps for one connection, and the ways to answer a command.
+pub(crate) struct Exchange {
+    pub(crate) context: Arc<Context>,
+    pub(crate) link: Link,
+    pub(crate) session: Session,
     /// The words of the command that is being run.
-    pub(super) args: Vec<Bytes>,
+    pub(crate) args: Vec<Bytes>,
     /// The number of that command, counted since the connection began.
-    pub(super) commands: u64,
-    pub(super) router: Router,
-    pub(super) immediate: Immediate,
+    pub(crate) commands: u64,
+    pub(crate) meter: ReplyMeter,
+    pub(crate) router: Router,
     /// How long the commands of this batch have waited for their Regions.
-    pub(super) wait: RouteWait,
-    /// While a SCAN runs that does not cover the whole keyspace: its slots.
-    pub(super) scan_slots: Option<SlotSet>,
-    /// The slots of the Regions that this connection has sent writes to, for WAIT.
-    pub(super) written: SlotSet,
-    /// Rows read since the connection last yielded its thread.
-    pub(super) rows_read: u32,
-    /// For the slow log: the first of the writes on their way, whose words go to the Region.
-    pub(super) first_write: Excerpt,
-    /// How many bytes of replies were taken out of the namespace's quota.
-    charged: u64,
+    pub(crate) wait: RouteWait,
+    pub(crate) execution: execution::State,
 }
 
 /// Why an attempt to run a command came to nothing. The client has not been told.
-pub(super) enum Failed {
+pub(crate) enum Failed {
     /// The command does not run now.
     NoRoute(NoRoute),
     /// The connection ends.
@@ -74,7 +66,7 @@ impl From<CloseReason> for Failed {
 }
 
 impl Exchange {
-    pub(super) fn new(mut link: Link) -> Exchange {
+    pub(crate) fn new(mut link: Link) -> Exchange {
         let grant = link.context.schema.open();
         link.set_authenticated(grant.is_some());
         Exchange {
@@ -84,46 +76,36 @@ impl Exchange {
             args: Vec::new(),
             commands: 0,
             router: Router::default(),
-            immediate: Immediate::default(),
             wait: RouteWait::default(),
-            scan_slots: None,
-            written: SlotSet::default(),
-            rows_read: 0,
-            first_write: Excerpt::default(),
-            charged: 0,
+            meter: ReplyMeter::default(),
+            execution: execution::State::default(),
         }
     }
 
     /// The stored namespace of the client's keys: that of its selected database.
     #[inline]
-    pub(super) fn keyspace(&self) -> u32 {
+    pub(crate) fn keyspace(&self) -> u32 {
         self.context.services.databases.stored(self.session.namespace(), self.session.database())
     }
 
     /// Whether the batch has waited so long for its Regions that a client which has left may have
     /// sent its writes again elsewhere.
-    pub(super) fn is_abandoned(&self) -> bool {
+    pub(crate) fn is_abandoned(&self) -> bool {
         self.wait.waited() >= Caller::GRACE && self.link.has_closed()
-    }
-
-    /// Whether the client has lost its grant since its last command.
-    pub(super) fn is_revoked(&self) -> bool {
-        let (schema, grant) = (&self.context.schema, self.session.grant.as_ref());
-        !grant.is_some_and(|grant| schema.is_current(grant) || schema.renew(grant).is_some())
     }
 
     /// Whether published messages wait for the client.
     #[inline]
-    pub(super) fn has_messages(&self) -> bool {
+    pub(crate) fn has_messages(&self) -> bool {
         self.session.inbox().is_some_and(|inbox| !inbox.is_empty())
     }
 
     /// Sends the published messages that wait now; the last ones may remain in the output. They are
     /// copied one buffer at a time, as the client takes them: in the inbox they are shared and
     /// counted. Requests that arrive meanwhile are added to the input.
-    pub(super) async fn deliver_messages(&mut self) -> Result<(), CloseReason> {
+    pub(crate) async fn deliver_messages(&mut self) -> Result<(), CloseReason> {
         let Some(inbox) = self.session.inbox() else { return Ok(()) };
-        if self.is_revoked() {
+        if admission::is_revoked(self) {
             // Its token was revoked. A subscriber sends no command that could be refused.
             self.session.closing = true;
             return Ok(());
@@ -139,30 +121,13 @@ impl Exchange {
         Ok(())
     }
 
-    /// Takes the replies since the last time out of the quota of the client's namespace, if it has
-    /// one.
-    #[inline]
-    pub(super) fn charge_replies(&mut self) {
-        let written = self.link.output.written();
-        let bytes = written.saturating_sub(std::mem::replace(&mut self.charged, written));
-        if let Some(quota) = self.session.quota() {
-            quota.answered(Instant::now(), bytes);
-        }
-    }
-
-    /// Leaves the last reply out of the quota: it is a refusal, or not about keys. Who is over the
-    /// quota and asks again would otherwise stay over it.
-    pub(super) fn spare_reply(&mut self) {
-        self.charged = self.link.output.written();
-    }
-
     /// Where this connection's next command may run.
-    pub(super) fn access(&self) -> Access {
+    pub(crate) fn access(&self) -> Access {
         Access { readonly: self.session.reads_followers(), asking: self.session.asking }
     }
 
     /// Whose commands these are, for the leaders of Regions.
-    pub(super) fn origin(&self) -> Origin {
+    pub(crate) fn origin(&self) -> Origin {
         Origin {
             namespace: self.keyspace(),
             protocol: self.session.protocol,
@@ -171,19 +136,8 @@ impl Exchange {
         }
     }
 
-    /// Answers a command that may not run.
-    pub(super) fn refuse(&mut self, refusal: &Refusal) {
-        self.context.stats.count_error(refusal.text());
-        if let Refusal::Error { position: Some(position), .. } = refusal {
-            self.context.stats.count_rejected(*position);
-        }
-        if self.session.end_command() {
-            refusal.write(&self.args, self.link.output.buffer());
-        }
-    }
-
     /// Answers a command that is not served here.
-    pub(super) fn redirect(&mut self, call: Call, reply: &Reply) {
+    pub(crate) fn redirect(&mut self, call: Call, reply: &Reply) {
         self.context.stats.count_rejected(call.position);
         if let Reply::Error(text) = reply {
             self.context.stats.count_error(text);
@@ -194,7 +148,7 @@ impl Exchange {
     }
 
     /// Answers a command that has run.
-    pub(super) fn answer(&mut self, call: Call, outcome: CommandResult) {
+    pub(crate) fn answer(&mut self, call: Call, outcome: CommandResult) {
         let reply = outcome.unwrap_or_else(|error| error_reply(&error));
         self.count(call.position, 1);
         if let Reply::Error(text) = &reply {
@@ -206,14 +160,14 @@ impl Exchange {
     }
 
     /// Counts a command for the slot that it was routed by, if that is the slot of a key.
-    pub(super) fn count_slot(&mut self, call: Call, slot: u16, kind: Use) {
+    pub(crate) fn count_slot(&mut self, call: Call, slot: u16, kind: Use) {
         if matches!(call.command.scope(), Scope::Keys) {
             self.link.stats.count_slot(&self.context.stats, slot, kind);
         }
     }
 
     /// Counts calls that have just ended. Their time is the time since the calls before them ended.
-    pub(super) fn count(&mut self, position: usize, calls: u64) {
+    pub(crate) fn count(&mut self, position: usize, calls: u64) {
         let now = Instant::now();
         let time = now.saturating_duration_since(self.link.clock);
         self.link.stats.count(&self.context.stats, position, calls, time);
@@ -222,10 +176,44 @@ impl Exchange {
             self.record_slow(time);
         }
     }
+
+    /// Waits for a SWAPDB that is under way, and keeps the next one from starting.
+    #[inline]
+    pub(crate) async fn begin_work(&mut self) {
+        self.context.services.admin.gate.enter(&self.link.client).await;
+    }
+
+    /// Adds the command in `args` to the slow log.
+    #[cold]
+    pub(crate) fn record_slow(&self, time: Duration) {
+        if table::find(&self.args).is_ok_and(|(_, command)| !command.has(Flag::SkipSlowlog)) {
+            let mut excerpt = Excerpt::default();
+            excerpt.keep(&self.args);
+            self.record_excerpt(&excerpt, time);
+        }
+    }
+
+    /// Adds an entry to the slow log.
+    #[cold]
+    pub(crate) fn record_excerpt(&self, excerpt: &Excerpt, time: Duration) {
+        if self.session.namespace() == OPEN_NAMESPACE {
+            self.context.services.admin.slow_log.record(&self.link.client, time, excerpt.words());
+        }
+    }
+
+    /// Shows the command in `args` to the clients that have sent MONITOR.
+    #[cold]
+    pub(crate) fn show_to_monitors(&self, command: &Command) {
+        if !command.has(Flag::Admin) && self.session.namespace() == OPEN_NAMESPACE {
+            let client = &self.link.client;
+            let line = monitor_line(self.session.database(), client.peer, &self.args);
+            self.context.services.pubsub.show_to_monitors(client.id, line);
+        }
+    }
 }
 
 /// The reply for a failed command. A fault of the store is also told to the operator.
-pub(super) fn error_reply(error: &CommandError) -> Reply {
+pub(crate) fn error_reply(error: &CommandError) -> Reply {
     if error.is_fault() {
         tracing::error!(%error, "read command failed with a storage error");
     }

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 use neokv_engine::histogram::Histogram;
 use neokv_raftstore::inspection::{self, SlotCounts, Traffic};
 
-use super::{Context, report};
+use super::Context;
+use super::report;
 use crate::clients::Clients;
 use crate::config::{ParameterStore, Settings};
 use crate::facts::{Activity, Facts};
@@ -96,7 +97,7 @@ impl Traffic for Context {
     }
 
     fn restore(&self, rows: inspection::Restore) -> Result<(), String> {
-        super::restore::handle(self, rows).map_err(|error| error.to_string())
+        super::execution::restore::handle(self, rows).map_err(|error| error.to_string())
     }
 
     fn latency(&self) -> Option<&Histogram> {

@@ -38,77 +38,39 @@
 //!
 //! # Map
 //!
+//! A command passes four stages. Each is a folder.
+//!
 //! | module | what it does |
 //! | --- | --- |
-//! | [`context`] | what all connections share |
-//! | [`listener`] | accepting, the limit, stopping |
-//! | [`stream`], [`tls`] | bytes of a client, in the clear or encrypted |
-//! | [`threads`] | which thread runs a connection |
-//! | [`connection`] | the loop of one connection |
-//! | [`pipeline`] | running a batch of commands, in order |
-//! | [`exchange`], [`link`] | the client as one command sees it; its socket and buffers |
-//! | [`local`], [`transaction`], [`statement`] | session commands; MULTI and WATCH; scripts |
-//! | [`blocking`], [`park`] | waiting for data: on the connection, and on the leader |
-//! | [`dispatch`] | whether a command may run |
-//! | [`routing`], [`destination`], [`refusals`] | which Regions serve it: MOVED, CROSSSLOT |
-//! | [`reads`], [`immediate`], [`waiting`], [`region_read`] | running a read there |
-//! | [`writes`], [`gathered`] | running a write there |
-//! | [`scope`], [`scan`], [`flush`], [`info`] | commands without keys: which slots they cover |
-//! | [`replicated`] | WAIT |
-//! | [`sync`] | SYNC, for `redis-cli --rdb` |
-//! | [`admin`] | the slow log, MONITOR, CLIENT PAUSE and SWAPDB |
-//! | [`remote`] | running it on the node that leads the Region |
-//! | [`restore`] | clearing a Region, and writing rows of a backup to it |
-//! | [`indexer`] | building the rank indexes that queries need |
-//! | [`buffers`], [`output`], [`pressure`] | bytes and their bounds |
-//! | [`host`], [`report`] | what commands hear about the process |
+//! | [`connection`] | sockets, buffers and their limits; turns bytes into commands |
+//! | [`admission`] | whether a command may run: authentication, quota, pause |
+//! | [`routing`] | which Regions serve it: MOVED, CROSSSLOT |
+//! | [`execution`] | running it: reads, writes, transactions, waiting for data |
+//! | [`pipeline`], [`exchange`] | takes a connection's commands through these stages, in order |
+//! | [`remote`] | running a command on the store that leads the Region |
+//! | [`context`], [`host`], [`report`] | what all connections share, and what commands see of it |
 
-mod admin;
-mod blocking;
-pub mod buffers;
+pub(crate) mod admission;
 pub mod connection;
 pub mod context;
 mod deprecated;
-pub mod destination;
-pub mod dispatch;
 mod exchange;
-mod flush;
-mod gathered;
+pub(crate) mod execution;
 mod host;
-mod immediate;
-pub(crate) mod indexer;
-mod info;
-mod link;
-pub mod listener;
-mod local;
-pub mod output;
-mod park;
 pub mod pipeline;
-pub mod pressure;
-pub mod reads;
-mod refusals;
-mod region_read;
 pub mod remote;
-mod replicated;
 pub mod report;
-#[doc(hidden)]
-pub mod restore;
-mod round;
 pub mod routing;
-mod scan;
-mod scope;
-mod statement;
-pub mod stream;
-mod sync;
 #[cfg(test)]
 mod tests;
-pub mod threads;
-pub mod tls;
-mod transaction;
-mod waiting;
-pub mod writes;
 
+pub use self::admission::dispatch;
+pub use self::connection::listener::{ListenError, Ports, Server};
+pub use self::connection::threads::Threads;
+pub use self::connection::{buffers, listener, output, pressure, stream, threads, tls};
 pub use self::context::{Context, ContextSource, ServerLimits};
 pub use self::deprecated::*;
-pub use self::listener::{ListenError, Ports, Server};
-pub use self::threads::Threads;
+#[doc(hidden)]
+pub use self::execution::restore;
+pub use self::execution::{reads, writes};
+pub use self::routing::destination;

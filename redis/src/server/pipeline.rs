@@ -8,12 +8,13 @@
 //!
 //! Writes are gathered until something that is not a write comes, the batch ends, or enough of them
 //! have come together; then they are *settled*: proposed together, and their replies appended
-//! ([`writes`](super::writes)). Everything else settles first, so that it sees the writes before it
-//! and its reply comes after theirs. Reads are in [`reads`](super::reads); those that have to wait
-//! do so together ([`waiting`](super::waiting)).
+//! ([`writes`](super::execution::writes)). Everything else settles first, so that it sees the
+//! writes before it and its reply comes after theirs. Reads are in
+//! [`reads`](super::execution::reads); those that have to wait do so together
+//! ([`waiting`](super::execution::waiting)).
 //!
-//! Scripts are gathered like writes. A transaction ([`transaction`](super::transaction)) and a
-//! blocking command ([`blocking`](super::blocking)) run alone.
+//! Scripts are gathered like writes. A transaction ([`transaction`](super::execution::transaction))
+//! and a blocking command ([`blocking`](super::execution::blocking)) run alone.
 //!
 //! While writes are in the log, the connection reads nothing from its socket: the client's own send
 //! buffer is the backpressure.
@@ -24,39 +25,52 @@ use std::time::Instant;
 
 use neokv_resp::{ProtocolError, Reply};
 
-use super::dispatch::{self, Call, Refusal, ServerState};
+use super::Context;
+use super::admission::dispatch::{self, Call, Refusal};
+use super::admission::{self, pause};
+use super::connection::link::{CloseReason, Link};
+use super::connection::stream::Stream;
 use super::exchange::Exchange;
-use super::gathered::GatheredWrites;
-use super::immediate::{Attempt, Immediate};
-use super::link::{CloseReason, Link};
-use super::reads::Routed;
+use super::execution::blocking;
+use super::execution::flush;
+use super::execution::gathered::GatheredWrites;
+use super::execution::immediate;
+use super::execution::immediate::Attempt;
+use super::execution::local;
+use super::execution::reads;
+use super::execution::reads::Routed;
+use super::execution::scan;
+use super::execution::statement;
+use super::execution::sync;
+use super::execution::transaction;
+use super::execution::waiting;
+use super::execution::waiting::WaitingReads;
+use super::execution::writes;
 use super::routing::RouteWait;
-use super::stream::Stream;
-use super::waiting::WaitingReads;
-use super::{Context, scope};
+use super::routing::scope;
 use crate::clients::Client;
 use crate::command::Handler;
 use crate::command::declare::keys::keys;
-use crate::command::declare::{Flag, ReadHandler, ReadMode, Scope};
+use crate::command::declare::{ReadHandler, ReadMode, Scope};
 use crate::session::ReplyMode;
 use crate::stats::Use;
 
 /// The commands of one connection that have begun and are not answered yet.
-pub(super) struct Pipeline {
-    pub(super) exchange: Exchange,
+pub(crate) struct Pipeline {
+    pub(crate) exchange: Exchange,
     /// Reads that have begun; writes came after them.
     waiting: WaitingReads,
     writes: GatheredWrites,
 }
 
 impl Pipeline {
-    pub(super) fn new(context: Arc<Context>, stream: Stream, client: Arc<Client>) -> Pipeline {
+    pub(crate) fn new(context: Arc<Context>, stream: Stream, client: Arc<Client>) -> Pipeline {
         let exchange = Exchange::new(Link::new(context, stream, client));
         Pipeline { exchange, waiting: WaitingReads::default(), writes: GatheredWrites::default() }
     }
 
     /// Runs every complete command in the input buffer.
-    pub(super) async fn run_batch(&mut self) -> Result<(), CloseReason> {
+    pub(crate) async fn run_batch(&mut self) -> Result<(), CloseReason> {
         self.exchange.begin_work().await;
         self.exchange.link.clock = Instant::now();
         while !self.exchange.session.closing {
@@ -75,10 +89,10 @@ impl Pipeline {
         }
         self.settle().await?;
         let exchange = &mut self.exchange;
-        exchange.charge_replies();
+        admission::charge_replies(exchange);
         exchange.args.clear();
         exchange.router.forget();
-        exchange.immediate = Immediate::default();
+        exchange.execution.end_batch();
         exchange.wait = RouteWait::default();
         exchange.link.client.end_work();
         Ok(())
@@ -95,7 +109,7 @@ impl Pipeline {
         self.answer_waiting().await?;
         if !self.writes.is_empty() {
             let mut writes = self.writes.take();
-            self.exchange.write_all(&mut writes).await?;
+            writes::write_all(&mut self.exchange, &mut writes).await?;
             self.writes.reuse(writes);
         }
         Ok(())
@@ -106,7 +120,7 @@ impl Pipeline {
             return Ok(());
         }
         // In a box, like every future here that most connections never need.
-        Box::pin(self.exchange.answer_in_turn(mem::take(&mut self.waiting))).await
+        Box::pin(waiting::answer_in_turn(&mut self.exchange, mem::take(&mut self.waiting))).await
     }
 
     /// Answers bytes that are no command. The start of the next command is unknown, so the
@@ -126,15 +140,14 @@ impl Pipeline {
 
     /// Runs the command in `args`, or gathers it.
     async fn run_command(&mut self) -> Result<(), CloseReason> {
-        let Exchange { context, session, commands, .. } = &mut self.exchange;
-        *commands += 1;
-        session.begin_command();
-        if session.grant.as_ref().is_some_and(|grant| !context.schema.is_current(grant)) {
-            Box::pin(self.renew_grant()).await?;
+        self.exchange.commands += 1;
+        self.exchange.session.begin_command();
+        if admission::is_outdated(&self.exchange) {
+            // What waits was sent by the old grant. Without one it would run in the open namespace.
+            Box::pin(self.settle()).await?;
+            admission::renew_grant(&mut self.exchange);
         }
-        let Exchange { context, session, args, .. } = &mut self.exchange;
-        let (level, is_loading) = (context.store.config().level.get(), context.schema.is_loading());
-        let resolved = dispatch::resolve_in(ServerState { level, is_loading }, session, args);
+        let resolved = admission::admit(&mut self.exchange);
         let is_asking = resolved.as_ref().is_ok_and(|call| call.command.name == "asking");
         match resolved {
             Ok(call) => self.run(call).await?,
@@ -143,13 +156,11 @@ impl Pipeline {
                 if refusal == Refusal::Unknown && dispatch::is_http(&self.exchange.args) {
                     return Err(CloseReason::Http);
                 }
-                self.exchange.charge_replies();
-                self.exchange.refuse(&refusal);
-                self.exchange.spare_reply();
+                admission::refuse(&mut self.exchange, &refusal);
             }
         }
         let exchange = &mut self.exchange;
-        exchange.charge_replies();
+        admission::charge_replies(exchange);
         // ASKING holds for one command, also for one that was refused.
         exchange.session.asking &= is_asking;
         // Arguments share the input's memory, which can grow in place only without them.
@@ -176,14 +187,11 @@ impl Pipeline {
 
     /// Holds a command back for as long as CLIENT PAUSE says.
     async fn obey_pause(&mut self, call: Call) -> Result<(), CloseReason> {
-        let is_write = self.exchange.counts_as_write(call.command);
-        // An operator must be able to connect and end the pause.
-        let is_exempt = call.command.name == "client|unpause" || call.command.has(Flag::NoAuth);
-        if is_exempt || self.exchange.context.services.admin.pause.holds(is_write).is_none() {
+        if !pause::holds(&self.exchange, call.command) {
             return Ok(());
         }
         self.settle().await?;
-        self.exchange.sit_out_pause(is_write).await
+        pause::wait(&mut self.exchange, call.command).await
     }
 
     /// Runs a command in the way that its declaration asks for.
@@ -202,33 +210,33 @@ impl Pipeline {
         }
         if self.exchange.session.queues(command) {
             // MULTI has settled what came before.
-            self.exchange.enqueue(call);
+            transaction::enqueue(&mut self.exchange, call);
             return Ok(());
         }
         if let Some(blocks) = command.blocks
             && let Some(timeout) = (blocks.timeout)(&self.exchange.args)
         {
             self.settle().await?;
-            return Box::pin(self.exchange.block(call, timeout)).await;
+            return Box::pin(blocking::block(&mut self.exchange, call, timeout)).await;
         }
         match command.handler {
             Handler::Read(handler, mode) => self.read(call, (handler, mode)).await,
             Handler::Write(_) | Handler::WriteAlone(_) => self.gather(call).await,
             Handler::Evaluated if command.name == "watch" => {
                 self.settle().await?;
-                Box::pin(self.exchange.watch(call)).await
+                Box::pin(transaction::watch(&mut self.exchange, call)).await
             }
             Handler::Evaluated if keys(command.keys, &self.exchange.args).next().is_none() => {
                 self.settle().await?;
-                Box::pin(self.exchange.run_keyless_script(call)).await
+                Box::pin(statement::run_keyless_script(&mut self.exchange, call)).await
             }
             Handler::Evaluated => self.gather(call).await,
             Handler::Session(_) | Handler::Container => {
                 self.settle().await?;
                 match command.name {
-                    "exec" => Box::pin(self.exchange.exec(call)).await,
-                    "sync" => Box::pin(self.exchange.send_rdb(call)).await,
-                    _ => self.exchange.run_session(call).await,
+                    "exec" => Box::pin(transaction::exec(&mut self.exchange, call)).await,
+                    "sync" => Box::pin(sync::send_rdb(&mut self.exchange, call)).await,
+                    _ => local::run_session(&mut self.exchange, call).await,
                 }
             }
         }
@@ -249,20 +257,20 @@ impl Pipeline {
             && !scope::is_whole(&self.exchange.context)
         {
             self.answer_waiting().await?;
-            return Box::pin(self.exchange.scan_led(call, how)).await;
+            return Box::pin(scan::scan_led(&mut self.exchange, call, how)).await;
         }
         let route = if how.1 == ReadMode::Blocking || !self.waiting.is_empty() {
-            self.exchange.route(call)
+            reads::route(&mut self.exchange, call)
         } else {
-            match self.exchange.read_immediately(call, how) {
+            match immediate::read_immediately(&mut self.exchange, call, how) {
                 Attempt::Answered => {
-                    self.exchange.take_turns().await;
+                    reads::take_turns(&mut self.exchange).await;
                     return Ok(());
                 }
                 Attempt::Routed(route) => route,
                 Attempt::TooLarge => {
                     how.1 = ReadMode::Blocking;
-                    self.exchange.route(call)
+                    reads::route(&mut self.exchange, call)
                 }
             }
         };
@@ -271,7 +279,7 @@ impl Pipeline {
             self.exchange.count_slot(call, part.slot, Use::Read);
         }
         match route {
-            Ok(Routed::One(part)) if self.exchange.may_wait(how.1, &part) => {
+            Ok(Routed::One(part)) if waiting::may_wait(&self.exchange, how.1, &part) => {
                 self.waiting.push(call, how, mem::take(&mut self.exchange.args), part);
                 if self.waiting.is_full(&self.exchange.context.limits) {
                     self.answer_waiting().await?;
@@ -280,7 +288,7 @@ impl Pipeline {
             }
             route => {
                 self.answer_waiting().await?;
-                self.exchange.read_alone(call, how, route).await
+                reads::read_alone(&mut self.exchange, call, how, route).await
             }
         }
     }
@@ -289,16 +297,16 @@ impl Pipeline {
     async fn gather(&mut self, call: Call) -> Result<(), CloseReason> {
         if let Scope::EveryRegion(merge) = call.command.scope() {
             self.settle().await?;
-            return Box::pin(self.exchange.write_every(call, merge)).await;
+            return Box::pin(flush::write_every(&mut self.exchange, call, merge)).await;
         }
         let exchange = &mut self.exchange;
         let args = mem::take(&mut exchange.args);
         if self.writes.is_empty() {
-            exchange.first_write.keep(&args);
+            exchange.execution.first_write.keep(&args);
         } else {
-            exchange.first_write.more_commands += 1;
+            exchange.execution.first_write.more_commands += 1;
         }
-        let is_gathered = match exchange.statement(call, exchange.keyspace(), args) {
+        let is_gathered = match statement::statement(exchange, call, exchange.keyspace(), args) {
             Ok(statement) => {
                 self.writes.push(call, exchange.access(), statement);
                 Ok(())
@@ -315,19 +323,6 @@ impl Pipeline {
         if let Err(error) = is_gathered {
             self.exchange.answer(call, Err(error));
         }
-        Ok(())
-    }
-
-    /// Follows the schema: a client whose namespace is gone, or has another token, must
-    /// authenticate anew.
-    #[cold]
-    async fn renew_grant(&mut self) -> Result<(), CloseReason> {
-        // What waits was sent by the old grant. Without one it would run in the open namespace.
-        self.settle().await?;
-        self.exchange.charge_replies();
-        let Exchange { context, link, session, .. } = &mut self.exchange;
-        session.grant = session.grant.as_ref().and_then(|grant| context.schema.renew(grant));
-        link.set_authenticated(session.is_authenticated());
         Ok(())
     }
 }

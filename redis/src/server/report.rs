@@ -10,7 +10,7 @@ use neokv_engine::{Direction, Engine, EngineError, EngineStats, KeyRange, Read};
 use neokv_raftstore::Status;
 
 use super::Context;
-use super::scope::{self, SlotSet};
+use super::routing::scope::{self, SlotSet};
 use crate::clock;
 use crate::facts::{Activity, ExpiryFacts, Facts, RaftFacts, ServerFacts};
 use crate::process::usage::{Cpu, Memory};
@@ -47,7 +47,7 @@ pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
 }
 
 /// The rest of what INFO tells a client of this namespace.
-pub(super) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Activity {
+pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Activity {
     let (clients, services) = (context.clients.all(), &context.services);
     let counted = with_keys.then(|| other_databases(context, namespace));
     Activity {
@@ -153,7 +153,7 @@ struct Keys {
 }
 
 /// The keys of all replicas in this store, in all namespaces.
-pub(super) fn all_keys(engine: &Engine) -> Option<u64> {
+pub(crate) fn all_keys(engine: &Engine) -> Option<u64> {
     keys(engine, &Counted { slots: SlotSet::all(), namespace: None }).ok().map(|keys| keys.all)
 }
 

@@ -29,8 +29,8 @@ use crate::machine::{LogCommand, RedisMachine, Statement};
 use crate::notice::Batch;
 use crate::server::Context;
 use crate::server::exchange::error_reply;
-use crate::server::park::{self, WaitTerms};
-use crate::server::region_read::RegionRead;
+use crate::server::execution::park::{self, WaitTerms};
+use crate::server::execution::region_read::RegionRead;
 use crate::stats::Use;
 
 /// The reply to a read that has found a defect of the program.

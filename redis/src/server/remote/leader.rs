@@ -22,8 +22,8 @@ use super::{Origin, words};
 use crate::command::Args;
 use crate::machine::{LogCommand, Statement};
 use crate::server::Context;
-use crate::server::park::{Attempt, WaitTerms};
-use crate::server::refusals::write_refused;
+use crate::server::execution::park::{Attempt, WaitTerms};
+use crate::server::routing::refusals::write_refused;
 use crate::topology::Topology;
 
 /// How often a read that waits for its answer looks whether another store leads by now.

@@ -17,7 +17,8 @@ use neokv_resp::Reply;
 
 use crate::command::{Args, Handler, table};
 use crate::machine::{LogCommand, Statement, Transaction};
-use crate::server::park::{Attempt, WaitTerms};
+use crate::server::admission::nested;
+use crate::server::execution::park::{Attempt, WaitTerms};
 
 const EXEC: &str = "exec";
 const BLOCK: &str = "block";
@@ -111,8 +112,7 @@ pub(super) fn to_attempt<I>(reply: Reply, statement: &mut Statement) -> Option<A
 }
 
 fn statement(namespace: u32, args: Vec<Bytes>) -> Option<Statement> {
-    let command = table::find_logged(&args)?;
-    command.check_arity(&args).ok()?;
+    let command = nested::from_proxy(&args)?;
     // A forwarded EVALSHA brings its own copy of the source, so it weighs what an EVAL does.
     let command = match command.name {
         "evalsha" => table::lookup(b"eval")?,

@@ -1,0 +1,45 @@
+//! Commands that arrive inside something else: a transaction, a script or a proxy's request.
+
+use crate::command::declare::{CommandGroup, Flag};
+use crate::command::{Args, Command, table};
+use crate::error::CommandError;
+
+/// The reply to a command that scripts may not call.
+pub(crate) const NOT_IN_SCRIPT: &str = "ERR This Redis command is not allowed from script";
+
+const NOT_IN_TRANSACTION: &str = "ERR Command not allowed inside a transaction";
+const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scripts.";
+
+/// Checks that a command may be queued after MULTI.
+pub(crate) fn in_transaction(command: &Command) -> Result<(), CommandError> {
+    // A batch cannot see its own range deletes, and the others change what the commands behind
+    // them mean.
+    let is_subscription = command.group == CommandGroup::PubSub && command.has(Flag::NoScript);
+    let changes_client =
+        matches!(command.name, "auth" | "hello" | "client|reply" | "monitor" | "swapdb");
+    if command.has(Flag::NoMulti) || command.is_alone() || is_subscription || changes_client {
+        return Err(CommandError::custom(NOT_IN_TRANSACTION));
+    }
+    Ok(())
+}
+
+/// Finds the command that a script calls, and checks that it may.
+pub(crate) fn in_script(args: &Args, is_read_only: bool) -> Result<&'static Command, CommandError> {
+    let unknown = |_| CommandError::custom("ERR Unknown Redis command called from script");
+    let (_, command) = table::find(args).map_err(unknown)?;
+    command.check_arity(args).map_err(|_| {
+        CommandError::custom("ERR Wrong number of args calling Redis command from script")
+    })?;
+    if command.has(Flag::NoScript) {
+        return Err(CommandError::custom(NOT_IN_SCRIPT));
+    }
+    if is_read_only && (command.is_write() || command.name.ends_with("publish")) {
+        return Err(CommandError::custom(READ_ONLY));
+    }
+    Ok(command)
+}
+
+/// Finds a command that another store has forwarded. `None` if this release cannot run it.
+pub(crate) fn from_proxy(args: &Args) -> Option<&'static Command> {
+    table::find_logged(args).filter(|command| command.check_arity(args).is_ok())
+}

@@ -1,0 +1,326 @@
+//! Whether a command may run: the checks between its bytes and its handler, in Redis's order.
+//!
+//! ```text
+//! known? ─ arity? ─ authenticated? ─ no refused transaction, a database? ─ quota? ─► Call
+//!   │        │            │                       │                          │
+//!   └────────┴────────────┴───────────────────────┴──────────────────────────┴──► Refusal
+//! ```
+//!
+//! A command that may run is then routed to the Region of its keys:
+//! [`routing`](crate::server::routing). Whether the disk has space is asked after that
+//! ([`writes`](crate::server::execution::writes)): a client whose key is elsewhere must hear so,
+//! also from a store that is full.
+
+use std::time::Instant;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use neokv_encoding::level;
+use neokv_encoding::slot::slot_of;
+use neokv_resp::Protocol;
+
+use crate::command::declare::{Flag, NotFound};
+use crate::command::{Args, Command, Handler, admin, args, table};
+use crate::error::{CommandError, shown};
+use crate::schema::{LOADING, OPEN_NAMESPACE};
+use crate::session::Session;
+use crate::session::queue::{Queue, Watched};
+use crate::session::transaction::{RefusedTransaction, TransactionCommand};
+
+/// The reply to a client that has not authenticated.
+const NOAUTH: &str = "NOAUTH Authentication required.";
+
+/// The reply to a client that may see the keys of its namespace, but not the server and its other
+/// clients.
+const NOPERM: &str = "NOPERM only clients of the default namespace may run this command";
+
+/// How much of an unknown command is repeated to its sender, in bytes.
+const PREVIEW: usize = 128;
+
+/// A command that may run.
+#[derive(Clone, Copy)]
+pub struct Call {
+    /// Its declaration.
+    pub command: &'static Command,
+    /// Its position in the table, under which it is counted.
+    pub position: usize,
+}
+
+/// Why a command may not run. [`Refusal::write`] is the reply.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Refusal {
+    /// There is no such command.
+    Unknown,
+    /// Any other reason, with its code.
+    Error {
+        /// Where the refused command is counted, if it is in the table.
+        position: Option<usize>,
+        /// The text of the reply.
+        text: String,
+    },
+}
+
+/// The reply to a command about keys while no database is selected.
+pub(crate) const NO_DATABASE: &str =
+    "ERR command not executed because the last SELECT failed; send SELECT 0 to continue";
+
+/// Commands of Redis that are refused with advice.
+const UNSUPPORTED: &[(&str, &str)] = &[
+    ("functions are not supported; use EVAL", "function fcall fcall_ro"),
+    (
+        "hash field expiry is not supported; expire the whole key",
+        "hexpire hpexpire hexpireat hpexpireat hexpiretime hpexpiretime httl hpttl hpersist \
+         hgetex hsetex",
+    ),
+    (
+        "every write is logged, so there is nothing to save; for a copy of the data, use neoctl \
+         backup create or redis-cli --rdb",
+        "save bgsave lastsave bgrewriteaof",
+    ),
+    (
+        "Redis replication is not supported; copy data with neoctl import or neoctl export",
+        "psync replicaof slaveof",
+    ),
+];
+
+/// Finds the command that `args` calls and checks whether it may run.
+///
+/// # Errors
+/// The reply that refuses it.
+pub fn resolve(session: &mut Session, args: &Args) -> Result<Call, Refusal> {
+    resolve_in(ServerState { level: level::MAX, is_loading: false }, session, args)
+}
+
+/// What the checks depend on besides the session.
+#[derive(Clone, Copy)]
+pub(crate) struct ServerState {
+    /// The active format level.
+    pub(crate) level: u32,
+    /// Whether a backup is being restored.
+    pub(crate) is_loading: bool,
+}
+
+/// As [`resolve`], on a server in this state.
+pub(crate) fn resolve_in(
+    state: ServerState,
+    session: &mut Session,
+    args: &Args,
+) -> Result<Call, Refusal> {
+    if (state.level < level::APPLICATIONS || session.transaction != RefusedTransaction::default())
+        && let Some(refusal) = refuse_transaction(session, args)
+    {
+        return Err(refusal);
+    }
+    check(state, session, args).map_err(|refusal| abort_transaction(session, args, refusal))
+}
+
+/// A refused command dooms the open transaction; a refused EXEC also ends it.
+#[cold]
+fn abort_transaction(session: &mut Session, args: &Args, refusal: Refusal) -> Refusal {
+    match refusal {
+        Refusal::Error { position, text }
+            if args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"exec")) =>
+        {
+            session.queue = None;
+            session.unwatch();
+            let why = text.strip_prefix("ERR ").unwrap_or(&text);
+            let text = format!("EXECABORT Transaction discarded because of: {why}");
+            Refusal::Error { position, text }
+        }
+        other => {
+            session.queue.iter_mut().for_each(Queue::abort);
+            other
+        }
+    }
+}
+
+fn check(state: ServerState, session: &mut Session, args: &Args) -> Result<Call, Refusal> {
+    let (position, command) = match table::find(args) {
+        Ok(found) => found,
+        Err(NotFound::Command) => return Err(unlisted(args)),
+        Err(NotFound::Subcommand { position, container: "acl" }) => {
+            return Err(Refusal::Error { position: Some(position), text: admin::NO_USERS.into() });
+        }
+        Err(NotFound::Subcommand { position, container }) => {
+            let word = args.get(1).map(|word| &word[..]).unwrap_or_default();
+            let text = CommandError::unknown_subcommand(container, word).to_string();
+            return Err(Refusal::Error { position: Some(position), text });
+        }
+    };
+    let refuse = |text: String| Refusal::Error { position: Some(position), text };
+    // A wrong number of arguments is refused before a missing password, as in Redis.
+    command.check_arity(args).map_err(|error| refuse(error.to_string()))?;
+    if !session.is_authenticated() && !command.has(Flag::NoAuth) {
+        return Err(refuse(NOAUTH.to_owned()));
+    }
+    if command.has(Flag::Admin) && session.namespace() != OPEN_NAMESPACE {
+        return Err(refuse(NOPERM.to_owned()));
+    }
+    // After a refused MULTI, everything up to EXEC or DISCARD is refused too.
+    if let Some(text) = session.transaction.refuses(command.name) {
+        return Err(refuse(text.to_owned()));
+    }
+    if session.is_subscribed()
+        && session.protocol == Protocol::Resp2
+        && !is_for_subscribers(command)
+    {
+        return Err(refuse(format!(
+            "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET \
+             are allowed in this context",
+            command.name
+        )));
+    }
+    command.check_level(state.level).map_err(|error| refuse(error.to_string()))?;
+    if state.is_loading && touches_keys(command) {
+        return Err(refuse(LOADING.to_owned()));
+    }
+    if session.no_database
+        && session.queue.is_none()
+        && !matches!(command.handler, Handler::Session(_))
+    {
+        return Err(refuse(NO_DATABASE.to_owned()));
+    }
+    // Last, because what is refused here is not taken out of the quota. What is not about keys is
+    // free: a client must always be able to find its way.
+    if let Some(quota) = session.quota()
+        && !matches!(command.handler, Handler::Session(_))
+    {
+        let bytes = args.iter().map(Bytes::len).sum::<usize>();
+        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+        let begun = quota.begin(Instant::now(), bytes).map_err(|error| refuse(error.to_string()));
+        if begun.is_err() && command.name == "watch" {
+            note_refused_watch(session, args);
+        }
+        begun?;
+    }
+    Ok(Call { command, position })
+}
+
+/// EXEC counts, because its commands may have been queued before a restore began.
+pub(crate) fn touches_keys(command: &Command) -> bool {
+    !matches!(command.handler, Handler::Session(_)) || command.name == "exec"
+}
+
+/// Makes the next EXEC answer nil: the client may have sent it already, and it must not run
+/// unguarded.
+pub(crate) fn note_refused_watch(session: &mut Session, args: &Args) {
+    let is_noted = session.watches.last().is_some_and(|last| last.token == Watched::INVALID);
+    if session.queue.is_none() && !is_noted {
+        let slot = args.get(1).map_or(0, |key| slot_of(key));
+        session.watches.push(Watched { token: Watched::INVALID, slots: [slot; 2] });
+    }
+}
+
+/// Refuses a command of a transaction below the format level that has transactions.
+fn refuse_transaction(session: &mut Session, args: &Args) -> Option<Refusal> {
+    let command = TransactionCommand::of(args.first()?)?;
+    let text = if session.is_authenticated() {
+        session.transaction.advance(command, args)
+    } else {
+        NOAUTH.into()
+    };
+    Some(Refusal::Error { position: None, text: text.into_owned() })
+}
+
+/// The refusal of a command that is not in the table.
+fn unlisted(args: &Args) -> Refusal {
+    let is_called = |name: &&str| args.first().is_some_and(|word| args::is(word, name));
+    let family = UNSUPPORTED.iter().find(|(_, names)| names.split(' ').any(|it| is_called(&it)));
+    family.map_or(Refusal::Unknown, |(advice, _)| {
+        let name = shown(args.first().map(|word| &word[..]).unwrap_or_default());
+        // Clients that probe for a command look for these first words.
+        Refusal::Error { position: None, text: format!("ERR unknown command '{name}': {advice}") }
+    })
+}
+
+/// Whether a client of RESP2 may send this command while it has subscriptions.
+fn is_for_subscribers(command: &Command) -> bool {
+    command.name.ends_with("subscribe") || matches!(command.name, "ping" | "quit" | "reset")
+}
+
+/// Whether these are words of an HTTP request. A web page can make a browser send one to any port
+/// that the browser reaches, with commands in its body. So the connection ends before the body is
+/// run.
+#[must_use]
+pub fn is_http(args: &Args) -> bool {
+    args.first().is_some_and(|name| {
+        [&b"post"[..], b"host:"].iter().any(|word| name.eq_ignore_ascii_case(word))
+    })
+}
+
+impl Refusal {
+    /// Appends the error reply. `args` may hold any bytes, so this does not go through text.
+    pub fn write(&self, args: &Args, out: &mut BytesMut) {
+        match self {
+            Refusal::Error { text, .. } => {
+                neokv_resp::Reply::error(text.clone()).write(Default::default(), out)
+            }
+            Refusal::Unknown => write_unknown(args, out),
+        }
+    }
+
+    /// The text by which the error is counted; its first word is the code.
+    #[must_use]
+    pub fn text(&self) -> &str {
+        match self {
+            Refusal::Error { text, .. } => text,
+            Refusal::Unknown => "ERR unknown command",
+        }
+    }
+}
+
+/// `unknown command 'x', with args beginning with: 'a' 'b' `, as much as fits the preview. As in
+/// Redis, an argument ends at its first zero byte here, and line ends become blanks.
+fn write_unknown(args: &Args, out: &mut BytesMut) {
+    let until_zero = |text: &Bytes| text.iter().position(|byte| *byte == 0).unwrap_or(text.len());
+    let shown = |text: &Bytes, most: usize| text.slice(..until_zero(text).min(most));
+    let mut line = BytesMut::new();
+    line.put_slice(b"-ERR unknown command '");
+    line.put_slice(&args.first().map(|name| shown(name, PREVIEW)).unwrap_or_default());
+    line.put_slice(b"', with args beginning with: ");
+    let mut used = 0usize;
+    for arg in args.iter().skip(1) {
+        let Some(room) = PREVIEW.checked_sub(used).filter(|room| *room > 0) else { break };
+        let part = shown(arg, room);
+        line.put_u8(b'\'');
+        line.put_slice(&part);
+        line.put_slice(b"' ");
+        used += part.len() + 3;
+    }
+    out.extend(line.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte }));
+    out.put_slice(b"\r\n");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unknown(args: &[&[u8]]) -> String {
+        let args: Vec<Bytes> = args.iter().map(|arg| Bytes::copy_from_slice(arg)).collect();
+        let mut out = BytesMut::new();
+        Refusal::Unknown.write(&args, &mut out);
+        out.escape_ascii().to_string()
+    }
+
+    /// The texts of `redis-server` 7.0.15.
+    #[test]
+    fn unknown_commands_are_named_with_a_preview() {
+        let prefix = r"-ERR unknown command \'foo\', with args beginning with: ";
+        assert_eq!(unknown(&[b"foo"]), format!(r"{prefix}\r\n"));
+        assert_eq!(
+            unknown(&[b"foo", b"a", b"b", b"c\0d", b"x\r\ny"]),
+            format!(r"{prefix}\'a\' \'b\' \'c\' \'x  y\' \r\n")
+        );
+        let long = "o".repeat(150);
+        assert_eq!(
+            unknown(&[long.as_bytes(), long.as_bytes(), b"b"]),
+            format!(
+                r"-ERR unknown command \'{0}\', with args beginning with: \'{0}\' \r\n",
+                "o".repeat(128)
+            )
+        );
+        assert_eq!(
+            unknown(&[b"foo", "a".repeat(120).as_bytes(), b"bcdefghij", b"k"]),
+            format!(r"{prefix}\'{}\' \'bcdef\' \r\n", "a".repeat(120))
+        );
+    }
+}

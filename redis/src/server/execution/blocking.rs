@@ -1,0 +1,237 @@
+//! Blocking commands on the connection: BLPOP, BLMOVE, XREAD BLOCK and their relatives.
+//!
+//! The command waits on the leader of its Region ([`park`]), and keeps its place in
+//! the queue and its timeout when the Region changes. The connection watches its socket meanwhile.
+//! If the client has gone by the time that an element is handed over, the element is put back.
+//!
+//! **Through a proxy** the command waits to be told that there is data, and takes it with a second
+//! request. The loss of a leader then leaves nothing in doubt for the clients that only waited, at
+//! the price of one more round trip, in which another client may be faster.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use neokv_encoding::level;
+use neokv_encoding::slot::slot_of;
+use neokv_raftstore::{Done, ProposeError};
+use neokv_resp::Reply;
+use tokio::time::Instant;
+
+use super::park::{self, Attempt, WaitTerms};
+use crate::budget;
+use crate::clients::Unblock;
+use crate::clock;
+use crate::command::declare::keys::keys;
+use crate::command::table;
+use crate::machine::{LogCommand, Statement};
+use crate::server::admission;
+use crate::server::admission::dispatch::Call;
+use crate::server::connection::link::{CloseReason, Interrupt};
+use crate::server::exchange::Exchange;
+use crate::server::routing::destination::{Destination, Replica};
+use crate::server::routing::refusals::{NoRoute, changing};
+use crate::server::routing::{RouteWait, every_region};
+
+const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+
+/// How long a command waits on another store before it asks again.
+const SLICE: Duration = Duration::from_secs(1);
+
+/// Pause before a Region that is changing is looked up again.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// A blocking command under way.
+struct Blocked {
+    statement: Statement,
+    arrived: u64,
+    deadline: Option<Instant>,
+    /// Whether another store has said that there is nothing to take.
+    is_waiting: bool,
+    has_waited: bool,
+    /// Whether a leader has accepted its keys and parked it.
+    has_parked: bool,
+}
+
+impl Blocked {
+    fn left(&self) -> Option<Duration> {
+        self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+
+    fn is_over(&self) -> bool {
+        self.left() == Some(Duration::ZERO)
+    }
+}
+
+/// Runs the blocking command in `args`. A timeout of zero is forever.
+pub(crate) async fn block(
+    exchange: &mut Exchange,
+    call: Call,
+    timeout: Duration,
+) -> Result<(), CloseReason> {
+    let mut memory = exchange.context.clients.budget.reservation();
+    if let Err(error) = memory.try_resize(budget::bytes_of(&exchange.args, size_of::<Bytes>())) {
+        exchange.redirect(call, &error.reply());
+        return Ok(());
+    }
+    let (namespace, args) = (exchange.keyspace(), budget::detach(&exchange.args));
+    exchange.args = Vec::new();
+    let mut blocked = Blocked {
+        statement: Statement { namespace, command: call.command, args },
+        arrived: u64::try_from(clock::since_epoch().as_micros()).unwrap_or(u64::MAX),
+        deadline: Instant::now().checked_add(timeout).filter(|_| !timeout.is_zero()),
+        is_waiting: false,
+        has_waited: false,
+        has_parked: false,
+    };
+    let answer = wait_for_data(exchange, &mut blocked).await;
+    exchange.link.client.resume();
+    exchange.begin_work().await;
+    // The time spent waiting is neither the command's nor the batch's.
+    exchange.link.clock = std::time::Instant::now();
+    exchange.wait = RouteWait::default();
+    match answer? {
+        Err(refusal) => exchange.redirect(call, &refusal),
+        Ok(reply) => {
+            let is_gone = || exchange.link.has_closed() || exchange.link.client.is_killed();
+            if blocked.has_waited && (is_gone() || admission::is_revoked(exchange)) {
+                return Err(put_back(exchange, &blocked.statement, &reply).await);
+            }
+            // For the slow log.
+            exchange.args = blocked.statement.args;
+            exchange.answer(call, Ok(reply));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the reply, or the refusal if the command is not served here.
+async fn wait_for_data(
+    exchange: &mut Exchange,
+    blocked: &mut Blocked,
+) -> Result<Result<Reply, Reply>, CloseReason> {
+    // A short timeout must not turn a split into an error.
+    let mut patience = RouteWait::default();
+    loop {
+        // SWAPDB may have run while the command was parked.
+        exchange.begin_work().await;
+        if exchange.context.schema.is_loading() {
+            return Ok(Ok(Reply::error(crate::schema::LOADING)));
+        }
+        blocked.statement.namespace = exchange.keyspace();
+        let Statement { command, args, .. } = &blocked.statement;
+        let slots = keys(command.keys, args).map(|key| slot_of(key));
+        let (attempt, refusal) =
+            match exchange.router.route_slots(&exchange.context, command, slots) {
+                Ok(place) => {
+                    let destination = place.destination.clone();
+                    (attempt(exchange, &destination, blocked).await, changing())
+                }
+                Err(NoRoute::Refused(reply)) => return Ok(Err(reply)),
+                Err(NoRoute::NotYet(reply)) => (Attempt::Retry, reply),
+            };
+        exchange.router.forget();
+        let interrupt = match attempt {
+            Attempt::Served { reply, waited } => {
+                blocked.has_waited |= waited;
+                return Ok(Ok(reply));
+            }
+            Attempt::TimedOut if blocked.is_over() => return Ok(Ok(Reply::NilArray)),
+            Attempt::TimedOut => {
+                (blocked.is_waiting, blocked.has_waited, blocked.has_parked) = (true, true, true);
+                continue;
+            }
+            Attempt::Ready => {
+                blocked.is_waiting = false;
+                continue;
+            }
+            Attempt::Interrupted(interrupt) => interrupt,
+            Attempt::Retry if blocked.is_over() => match patience.pause().await {
+                true => continue,
+                false => return Ok(Err(refusal)),
+            },
+            Attempt::Retry => {
+                blocked.has_waited = true;
+                match tokio::time::timeout(PAUSE, exchange.link.interrupted()).await {
+                    Ok(interrupt) => interrupt,
+                    Err(_elapsed) => continue,
+                }
+            }
+        };
+        return match interrupt {
+            Interrupt::Unblocked(_) if exchange.context.schema.is_loading() => continue,
+            Interrupt::Unblocked(Unblock::Timeout) => Ok(Ok(Reply::NilArray)),
+            Interrupt::Unblocked(Unblock::Error) => Ok(Ok(Reply::error(UNBLOCKED))),
+            Interrupt::Close(reason) => Err(reason),
+        };
+    }
+}
+
+/// Asks the leader once.
+async fn attempt(
+    exchange: &mut Exchange,
+    to: &Destination,
+    blocked: &mut Blocked,
+) -> Attempt<Interrupt> {
+    let (arrived, is_resumed) = (blocked.arrived, blocked.has_parked);
+    let mut terms = WaitTerms { arrived, takes: true, is_resumed, limit: blocked.left() };
+    let (origin, statement) = (exchange.origin(), &mut blocked.statement);
+    exchange.execution.written.insert(to.descriptor.slots);
+    let leader = match &to.replica {
+        Replica::Here(region) => {
+            let (place, interrupt) = ((region, to.descriptor.epoch), exchange.link.interrupted());
+            let attempt =
+                park::attempt(&exchange.context, place, statement, &mut terms, interrupt).await;
+            blocked.has_parked = terms.is_resumed;
+            return attempt;
+        }
+        Replica::There(leader) => leader,
+    };
+    // The leader may run a release that does not know the word for it.
+    terms.is_resumed &= exchange.context.level() >= level::CORRECTIONS;
+    let limit = exchange.context.settings.config.write_timeout * 2;
+    if !blocked.is_waiting {
+        terms.limit = Some(Duration::ZERO);
+        return leader.attempt(&to.descriptor, origin, statement, terms, limit).await;
+    }
+    (terms.takes, terms.limit) = (false, Some(terms.limit.unwrap_or(SLICE).min(SLICE)));
+    let asking = leader.attempt(&to.descriptor, origin, statement, terms, SLICE * 3);
+    tokio::select! {
+        attempt = asking => attempt,
+        interrupt = exchange.link.interrupted() => Attempt::Interrupted(interrupt),
+    }
+}
+
+/// Puts back what was taken for a client that has gone. Returns why the connection ends.
+async fn put_back(exchange: &mut Exchange, statement: &Statement, reply: &Reply) -> CloseReason {
+    let undo = statement.command.blocks.and_then(|blocks| blocks.undo);
+    let args = undo.and_then(|undo| undo(&statement.args, reply)).unwrap_or_default();
+    let Ok((_, command)) = table::find(&args) else { return CloseReason::Closed };
+    let write = LogCommand::Client { namespace: statement.namespace, command, args };
+    if let Err(error) = write_unattended(exchange, write).await {
+        let command = statement.command.name;
+        tracing::warn!(command, %error, "failed to put back an element after its client left");
+    }
+    CloseReason::Closed
+}
+
+/// Has a write carried out whether or not the client is still there.
+async fn write_unattended(exchange: &mut Exchange, write: LogCommand) -> Result<(), String> {
+    let (origin, mut patience) = (exchange.origin(), RouteWait::default());
+    let Some((command, args)) = write.calls().next() else { return Ok(()) };
+    loop {
+        // Forwarded wherever the leader is: nobody could follow a redirection.
+        let slot = keys(command.keys, args).next().map_or(0, |key| slot_of(key));
+        let regions = every_region(&exchange.context).unwrap_or_default();
+        if let Some(to) = regions.iter().find(|to| to.descriptor.slots.contains(slot)) {
+            match to.propose_some(vec![write.clone()], origin).await.map(|mut it| it.done.pop()) {
+                Ok(Some(Done::Reply(Reply::Error(text)))) => return Err(text.into_owned()),
+                Ok(Some(Done::Reply(_))) => return Ok(()),
+                Err(error @ ProposeError::Unknown { .. }) => return Err(error.to_string()),
+                Ok(_) | Err(_) => {}
+            }
+        }
+        if !patience.pause().await {
+            return Err("its Region has no leader".to_owned());
+        }
+    }
+}

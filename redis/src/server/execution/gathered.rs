@@ -1,0 +1,232 @@
+//! The writes that a connection gathers and then proposes together, and their replies.
+
+use std::mem;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::Either;
+use neokv_raftstore::{Caller, ProposeError};
+use neokv_resp::Reply;
+use tokio::time::Instant;
+
+use crate::keyspace::reply_limit::reply_bytes;
+use crate::machine::{LogCommand, Statement};
+use crate::server::ServerLimits;
+use crate::server::admission::dispatch::Call;
+use crate::server::remote::Origin;
+use crate::server::routing::Access;
+use crate::server::routing::destination::{Destination, WriteOutcome};
+
+/// Writes get a millisecond more for this many bytes, as in the proposer.
+const BYTES_PER_MILLISECOND: usize = 8 << 10;
+
+/// Writes that wait to be proposed together.
+#[derive(Default)]
+pub struct GatheredWrites {
+    in_order: WritesInOrder,
+    bytes: usize,
+}
+
+/// Writes that are proposed together, in the order in which the client sent them.
+#[derive(Default)]
+pub struct WritesInOrder {
+    /// What is known of each write.
+    writes: Vec<Write>,
+    /// The commands that have neither taken effect nor been refused, each with its place among
+    /// `writes`, in order.
+    open: Vec<(usize, LogCommand)>,
+    /// Place of the first write whose reply has not been taken.
+    next: usize,
+    /// Bytes of the replies that are known and have not been taken.
+    held: u64,
+}
+
+/// One write.
+pub struct Write {
+    /// Its declaration, and its position in the command table.
+    pub call: Call,
+    /// What the connection had said about where it may run.
+    pub access: Access,
+    /// Its slot, once it was routed: for MOVED.
+    pub slot: u16,
+    /// Slots that it is routed by besides those of its keys.
+    pub slots: Vec<u16>,
+    /// Its reply, once there is one.
+    pub answer: Option<WriteAnswer>,
+}
+
+impl Write {
+    /// A write that is not routed yet.
+    pub fn new(call: Call, access: Access) -> Write {
+        Write { call, access, slot: 0, slots: Vec::new(), answer: None }
+    }
+}
+
+/// What became of a write.
+pub enum WriteAnswer {
+    /// It was handed to a Region, and this is what came of it.
+    Called(Reply),
+    /// It was not served here.
+    Rejected(Reply),
+}
+
+impl WriteAnswer {
+    /// About how many bytes of memory it takes.
+    fn bytes(&self) -> u64 {
+        let (WriteAnswer::Called(reply) | WriteAnswer::Rejected(reply)) = self;
+        reply_bytes(reply)
+    }
+}
+
+/// Writes that go to one Region.
+pub struct Group {
+    /// The Region.
+    pub destination: Destination,
+    /// The place of each among the writes.
+    pub places: Vec<usize>,
+    /// The commands.
+    pub commands: Vec<LogCommand>,
+    /// What applies to all groups of the round.
+    pub terms: Terms,
+}
+
+/// For whom writes are proposed, and how long they may take.
+#[derive(Clone)]
+pub struct Terms {
+    /// What the leader must know of the client.
+    pub origin: Origin,
+    /// Whether the client has left.
+    pub caller: Caller,
+    /// `--write-timeout`.
+    pub timeout: Duration,
+    /// How much of it was spent in earlier attempts.
+    pub spent: Duration,
+}
+
+impl Group {
+    /// Hands the commands to the Region: they are on their way when this returns.
+    pub fn propose(&mut self) -> impl Future<Output = WriteOutcome> {
+        let deadline = self.time_limit().map(|limit| Instant::now() + limit);
+        let (commands, Terms { origin, caller, .. }) = (mem::take(&mut self.commands), &self.terms);
+        let proposed = self.destination.propose_for(Some(caller), commands, *origin);
+        let Some(deadline) = deadline else { return Either::Left(proposed) };
+        // In a box, so that the timer takes no memory from writes that have none.
+        Either::Right(Box::pin(async move {
+            let why = "the leader did not answer within the write timeout";
+            let answered = tokio::time::timeout_at(deadline, proposed).await;
+            answered.unwrap_or_else(|_| Err(ProposeError::Unknown { why: why.into() }))
+        }))
+    }
+
+    /// How long to wait for the answer. `None` for a first attempt in this store, where the
+    /// proposer keeps the deadline without a timer for each write.
+    fn time_limit(&self) -> Option<Duration> {
+        let Terms { timeout, spent, .. } = self.terms;
+        if spent.is_zero() && !self.destination.is_elsewhere() {
+            return None;
+        }
+        let words = self.commands.iter().flat_map(LogCommand::calls).flat_map(|(_, args)| args);
+        let millis = words.map(Bytes::len).sum::<usize>() / BYTES_PER_MILLISECOND;
+        let for_size = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
+        // A little longer than the leader waits: it may know that nothing has happened.
+        Some(timeout.saturating_sub(spent) + timeout / 8 + for_size)
+    }
+
+    /// Whether a reply may be as large as what is stored.
+    pub fn answers_stored(&self) -> bool {
+        let mut calls = self.commands.iter().flat_map(LogCommand::calls);
+        calls.any(|(command, args)| !command.is_write() || command.answers_stored(args))
+    }
+}
+
+impl GatheredWrites {
+    /// Whether no write waits.
+    pub fn is_empty(&self) -> bool {
+        self.in_order.writes.is_empty()
+    }
+
+    /// Whether as many writes wait as may wait.
+    pub fn is_full(&self, limits: &ServerLimits) -> bool {
+        self.bytes >= limits.pipeline_bytes
+            || self.in_order.writes.len() >= limits.pipeline_commands
+    }
+
+    /// Adds a write.
+    pub fn push(&mut self, call: Call, access: Access, statement: Statement) {
+        let Statement { namespace, command, args } = statement;
+        self.bytes += args.iter().map(Bytes::len).sum::<usize>();
+        let WritesInOrder { writes, open, .. } = &mut self.in_order;
+        let command = LogCommand::Client { namespace, command, args };
+        open.push((writes.len(), command));
+        writes.push(Write::new(call, access));
+    }
+
+    /// Takes all out.
+    pub fn take(&mut self) -> WritesInOrder {
+        self.bytes = 0;
+        mem::take(&mut self.in_order)
+    }
+
+    /// Takes finished writes back, so that the next ones use their memory.
+    pub fn reuse(&mut self, mut writes: WritesInOrder) {
+        writes.writes.clear();
+        writes.open.clear();
+        writes.next = 0;
+        writes.held = 0;
+        self.in_order = writes;
+    }
+}
+
+impl WritesInOrder {
+    /// A single write.
+    pub fn one(write: Write, command: LogCommand) -> WritesInOrder {
+        WritesInOrder { writes: vec![write], open: vec![(0, command)], next: 0, held: 0 }
+    }
+
+    /// Whether every write has its reply, and all were taken.
+    pub fn is_finished(&self) -> bool {
+        self.next >= self.writes.len()
+    }
+
+    /// Takes the open commands out, in order.
+    pub fn take_open(&mut self) -> Vec<(usize, LogCommand)> {
+        mem::take(&mut self.open)
+    }
+
+    /// Puts back commands that have not taken effect.
+    pub fn reopen(&mut self, commands: impl IntoIterator<Item = (usize, LogCommand)>) {
+        self.open.extend(commands);
+    }
+
+    /// Sorts the open commands, after several Regions have put some back.
+    pub fn sort(&mut self) {
+        self.open.sort_unstable_by_key(|(place, _)| *place);
+    }
+
+    /// The write at a place.
+    pub fn write(&mut self, place: usize) -> Option<&mut Write> {
+        self.writes.get_mut(place)
+    }
+
+    /// Notes what became of the write at a place.
+    pub fn answer(&mut self, place: usize, answer: WriteAnswer) {
+        if let Some(write) = self.writes.get_mut(place) {
+            self.held += answer.bytes();
+            write.answer = Some(answer);
+        }
+    }
+
+    /// Takes the next reply in the client's order; `None` if it is not known yet.
+    pub fn next_answer(&mut self) -> Option<(Call, WriteAnswer)> {
+        let write = self.writes.get_mut(self.next)?;
+        let answer = write.answer.take()?;
+        self.next += 1;
+        self.held -= answer.bytes();
+        Some((write.call, answer))
+    }
+
+    /// Bytes of the replies that are known and have not been taken.
+    pub fn held(&self) -> u64 {
+        self.held
+    }
+}

@@ -1,0 +1,166 @@
+//! A blocking command on the store that leads its Region: submitted, parked, and ended.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use neokv_encoding::region::Epoch;
+use neokv_raftstore::{Done, ProposeError, Region};
+use neokv_resp::Reply;
+use tokio::time::Instant;
+
+use crate::budget;
+use crate::evaluate::{End, Waiter};
+use crate::machine::{LogCommand, RedisMachine, Statement};
+use crate::scripts::TIME_LIMIT;
+use crate::server::Context;
+use crate::server::routing::refusals::write_refused;
+
+/// How often a parked command checks that its Region is still led here, and that it was not passed
+/// over.
+const CHECK: Duration = Duration::from_millis(250);
+
+/// Bytes that the leader needs for a word besides its text, if it is a key with its own queue.
+const WORD_OVERHEAD: usize = 640;
+
+/// How a blocking command waits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WaitTerms {
+    /// When the client sent it, in microseconds since 1970: its place in the queue.
+    pub(crate) arrived: u64,
+    /// Whether it takes the data, or only asks to be told that there is some.
+    pub(crate) takes: bool,
+    /// Whether it has been parked before. It then ignores keys of the wrong type.
+    pub(crate) is_resumed: bool,
+    /// How long it stays parked; `None` is forever.
+    pub(crate) limit: Option<Duration>,
+}
+
+/// How an attempt has ended.
+pub(crate) enum Attempt<I> {
+    /// The command has its reply. `waited` is false if the data was there from the start.
+    Served { reply: Reply, waited: bool },
+    /// There is data that it was asked not to take.
+    Ready,
+    /// There was nothing for the whole time.
+    TimedOut,
+    /// Nothing happened; it must be routed again.
+    Retry,
+    /// Nothing happened, because of this.
+    Interrupted(I),
+}
+
+/// Runs a blocking command in a Region that is led here. If it has to wait, its words become those
+/// with which it does, and its terms those of a resumed command. `interrupt` is first polled when
+/// it is parked.
+pub(crate) async fn attempt<I>(
+    context: &Context,
+    (region, epoch): (&Arc<Region<RedisMachine>>, Epoch),
+    statement: &mut Statement,
+    terms: &mut WaitTerms,
+    interrupt: impl Future<Output = I>,
+) -> Attempt<I> {
+    let mut memory = context.clients.budget.reservation();
+    if let Err(error) = memory.try_resize(budget::bytes_of(&statement.args, WORD_OVERHEAD)) {
+        return Attempt::Served { reply: error.reply(), waited: false };
+    }
+    let until = terms.limit.and_then(|limit| Instant::now().checked_add(limit));
+    let WaitTerms { arrived, takes, is_resumed, .. } = *terms;
+    let registered =
+        context.evaluator.register_attempt(statement.clone(), arrived, takes, is_resumed);
+    let (waiter, term) = (registered.waiter(), region.serving_term());
+    let command =
+        LogCommand::Blocking { waiter: waiter.id, statement: Box::new(statement.clone()) };
+    if terms.takes
+        && let Err(error) = context.admit(region.id(), &command)
+    {
+        return Attempt::Served { reply: error.reply(), waited: false };
+    }
+    let submitted = region.propose_some(epoch, vec![command]).await;
+    let unclaimed = match submitted.map(|mut progress| progress.done.pop()) {
+        Ok(Some(Done::Reply(_))) if waiter.has_parked() => {
+            (statement.args, terms.is_resumed) = (waiter.args(), true);
+            parked(context, (region, epoch, term), waiter, until, interrupt).await
+        }
+        Ok(Some(Done::Reply(reply))) if terms.takes || reply.is_error() => {
+            return Attempt::Served { reply, waited: false };
+        }
+        Ok(Some(Done::Reply(_))) => Attempt::Ready,
+        Ok(_) | Err(ProposeError::NotLeader { .. } | ProposeError::NotReady { .. }) => {
+            Attempt::Retry
+        }
+        // One that only waits is as patient as one that is parked here.
+        Err(_) if !terms.takes => Attempt::Retry,
+        Err(ProposeError::Unknown { .. }) if waiter.has_parked() || !waiter.writes() => {
+            Attempt::Retry
+        }
+        Err(error) => {
+            Attempt::Served { reply: write_refused(&*context.topology, 0, &error), waited: false }
+        }
+    };
+    // An entry may have claimed it meanwhile. Then that entry decides.
+    if !waiter.cancel() {
+        return claimed(context, waiter).await.unwrap_or(match unclaimed {
+            Attempt::TimedOut => Attempt::Retry,
+            other => other,
+        });
+    }
+    // A deposed leader would not have heard of the data.
+    let is_current =
+        async || region.read_index(epoch).await.is_ok() && region.serving_term() == term;
+    match unclaimed {
+        Attempt::TimedOut if !is_current().await => Attempt::Retry,
+        other => other,
+    }
+}
+
+/// Waits while the command is parked. Returns what has happened unless an entry has claimed it.
+async fn parked<I>(
+    context: &Context,
+    (region, epoch, term): (&Region<RedisMachine>, Epoch, Option<u64>),
+    waiter: &Waiter,
+    until: Option<Instant>,
+    interrupt: impl Future<Output = I>,
+) -> Attempt<I> {
+    let outdated = async {
+        if context.store.config().stands_alone {
+            return std::future::pending().await;
+        }
+        while term.is_some()
+            && !waiter.was_passed_over()
+            && region.serving_term() == term
+            && region.descriptor().epoch.version == epoch.version
+        {
+            tokio::time::sleep(CHECK).await;
+        }
+    };
+    let timeout = async {
+        match until {
+            Some(until) => tokio::time::sleep_until(until).await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::select! {
+        biased;
+        () = waiter.ended() => Attempt::Retry,
+        interrupt = pin!(interrupt) => Attempt::Interrupted(interrupt),
+        () = timeout => Attempt::TimedOut,
+        () = outdated => Attempt::Retry,
+    }
+}
+
+/// Waits for the entry that has claimed the command. `None` if it did nothing for it.
+async fn claimed<I>(context: &Context, waiter: &Waiter) -> Option<Attempt<I>> {
+    let limit = context.settings.config.write_timeout + TIME_LIMIT;
+    let _timed_out = tokio::time::timeout(limit, waiter.ended()).await;
+    match waiter.take_end().unwrap_or(End::Unknown) {
+        End::Served(reply) => Some(Attempt::Served { reply, waited: true }),
+        End::Ready => Some(Attempt::Ready),
+        End::Unknown if waiter.writes() => {
+            let why = "the leader was lost while it handed data to this client".into();
+            let reply = write_refused(&*context.topology, 0, &ProposeError::Unknown { why });
+            Some(Attempt::Served { reply, waited: true })
+        }
+        End::Unknown | End::Retry => None,
+    }
+}

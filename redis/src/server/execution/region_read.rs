@@ -1,0 +1,159 @@
+//! A read of one Region, once it is permitted.
+//!
+//! Only the Region reads rows. It compares its shape after the read with its shape before: if it
+//! was split meanwhile, the result is discarded and the read starts again.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use neokv_encoding::region::{Descriptor, Epoch};
+use neokv_engine::{Read, ReadBudget};
+use neokv_raftstore::{ReadError, ReadPoint, Region};
+
+use crate::command::declare::{ReadHandler, ReadMode};
+use crate::command::{Args, CommandResult};
+use crate::host::Host;
+use crate::keyspace::{Latest, View, ViewSource};
+use crate::machine::RedisMachine;
+use crate::server::Context;
+use crate::server::remote::Origin;
+
+/// The most that a budgeted read may read on the connection's thread, which other connections
+/// share.
+const BUDGET: ReadBudget = ReadBudget { rows: 1024, bytes: 256 << 10 };
+
+/// A read of one Region that may happen now.
+#[derive(Clone)]
+pub struct RegionRead {
+    region: Arc<Region<RedisMachine>>,
+    point: ReadPoint,
+    /// The slot of the command, for MOVED.
+    pub slot: u16,
+    namespace: u32,
+    seed: u64,
+}
+
+/// What came of a handler that ran on a connection's thread.
+pub struct Ran {
+    /// Its outcome. `None`: its budget was not enough, so it has to run again.
+    pub outcome: Option<CommandResult>,
+    /// The rows that a budgeted read has read; they took time even if there is no outcome.
+    pub rows: u32,
+    /// Whether a single look-up has missed the row cache.
+    pub has_missed: bool,
+}
+
+impl RegionRead {
+    /// Asks the Region for permission, for any number of reads.
+    pub async fn permitted(
+        region: Arc<Region<RedisMachine>>,
+        epoch: Epoch,
+        origin: Origin,
+    ) -> Result<RegionRead, ReadError> {
+        let point = if origin.is_readonly {
+            region.read_index_from_leader(epoch).await?
+        } else {
+            region.read_index(epoch).await?
+        };
+        Ok(RegionRead { region, point, slot: 0, namespace: origin.namespace, seed: 0 })
+    }
+
+    /// The permission of a Region whose only voter is here. `None` if it has to be waited for, or
+    /// is refused.
+    pub fn permitted_now(region: &Arc<Region<RedisMachine>>, epoch: Epoch) -> Option<RegionRead> {
+        let point = region.read_now(epoch).ok()?;
+        Some(RegionRead { region: Arc::clone(region), point, slot: 0, namespace: 0, seed: 0 })
+    }
+
+    /// Whether it is for this Region, at this epoch.
+    pub fn is_for(&self, descriptor: &Descriptor) -> bool {
+        let own = &self.point.descriptor;
+        own.id == descriptor.id && own.epoch == descriptor.epoch
+    }
+
+    /// Prepares it for another read, in this stored namespace.
+    pub fn reuse(&mut self, namespace: u32, seed: u64) {
+        (self.namespace, self.seed) = (namespace, seed);
+    }
+
+    /// One of them: the slot is for MOVED, and random choices start from the seed.
+    #[must_use]
+    pub fn of(self, slot: u16, seed: u64) -> RegionRead {
+        RegionRead { slot, seed, ..self }
+    }
+
+    /// Brings the instant of the read up to date, after a wait.
+    pub fn renew(&mut self) {
+        self.region.renew(&mut self.point);
+    }
+
+    /// Runs a handler here, on the rows that its mode names.
+    pub fn run(
+        &self,
+        mode: ReadMode,
+        context: &Context,
+        handler: ReadHandler,
+        args: &Args,
+    ) -> Result<Ran, ReadError> {
+        let expired = AtomicU64::new(0);
+        let ran = match mode {
+            // One look-up: the newest state is one state. A string in chunks takes more.
+            ReadMode::Latest => {
+                let outcome = self.region.read_latest(&self.point, |read, now| {
+                    let latest = Latest::new(read);
+                    let outcome = handler(&self.view(context, &latest, now).noting(&expired), args);
+                    let has_missed = latest.has_missed();
+                    (!latest.has_refused()).then_some(Ran {
+                        outcome: Some(outcome),
+                        rows: 0,
+                        has_missed,
+                    })
+                })?;
+                match outcome {
+                    Some(ran) => Ok(ran),
+                    None => self.run(ReadMode::Budgeted, context, handler, args),
+                }
+            }
+            // Only what is in memory, and not more than the budget.
+            ReadMode::Budgeted => self.region.read_budgeted(&self.point, BUDGET, |read, now| {
+                let outcome = handler(&self.view(context, read, now).noting(&expired), args);
+                let outcome = (!read.is_spent()).then_some(outcome);
+                Ran { outcome, rows: read.rows_read(), has_missed: false }
+            }),
+            ReadMode::Snapshot | ReadMode::Blocking => {
+                let outcome = self.run_on_snapshot(context, handler, args)?;
+                Ok(Ran { outcome: Some(outcome), rows: 0, has_missed: false })
+            }
+        }?;
+        self.region.check_expiry(&self.point, expired.into_inner()).map(|()| ran)
+    }
+
+    /// Runs a handler on one state for all that it reads.
+    pub fn run_on_snapshot(
+        &self,
+        context: &Context,
+        handler: ReadHandler,
+        args: &Args,
+    ) -> Result<CommandResult, ReadError> {
+        let expired = AtomicU64::new(0);
+        let outcome = self.region.read_snapshot(&self.point, |read, now| {
+            handler(&self.view(context, read, now).noting(&expired), args)
+        })?;
+        self.region.check_expiry(&self.point, expired.into_inner()).map(|()| outcome)
+    }
+
+    fn view<'a>(&self, context: &'a Context, read: &'a dyn Read, now_ms: u64) -> View<'a> {
+        View::new(ViewSource {
+            read,
+            now_ms,
+            namespace: self.namespace,
+            slots: self.point.descriptor.slots,
+            seed: self.seed,
+            cursors: Some(&context.cursors),
+            max_reply_bytes: context.max_reply_bytes(),
+        })
+        .reporting(context.evaluator.index_queue())
+        // Other stores must understand a read's cursors, but never repeat its samples.
+        .at_level(context.level().max(neokv_encoding::level::SHORT_RUNS))
+    }
+}

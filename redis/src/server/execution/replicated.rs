@@ -1,0 +1,95 @@
+//! WAIT: how many followers have the writes of a connection.
+//!
+//! A write is acknowledged when a majority has it, so WAIT matters only to a client that wants more
+//! than that. The reply is the smallest count among the Regions that the connection has written to,
+//! or, if there are none, among those that this node leads.
+//!
+//! Only a leader knows how far its followers are. A Region that another node leads counts with the
+//! followers of its majority, which are certain, and WAIT does not wait for more.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use neokv_raftstore::{Caller, Region};
+use neokv_resp::Reply;
+
+use crate::command::replication::WaitRequest;
+use crate::machine::RedisMachine;
+use crate::server::connection::link::CloseReason;
+use crate::server::exchange::Exchange;
+use crate::server::routing::scope::SlotSet;
+use crate::topology::RegionInfo;
+
+/// Bounds of the pause between two checks. It grows with the time that has passed.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+const MAX_PAUSE: Duration = Duration::from_millis(100);
+
+/// A Region that WAIT counts the followers of.
+struct Target {
+    /// Followers in a majority.
+    certain: usize,
+    /// The replica here if it leads, and the index that it had applied when WAIT began.
+    leader: Option<(Arc<Region<RedisMachine>>, Option<u64>)>,
+}
+
+impl Target {
+    /// How many followers are known to have the writes, and whether that can still grow.
+    fn count(&self) -> (usize, bool) {
+        let Some((region, index)) = self.leader.as_ref().filter(|(region, _)| region.is_serving())
+        else {
+            return (self.certain, false);
+        };
+        let matched = region.status().matched.into_iter();
+        let followers = matched.filter(|(peer, has)| *peer != region.peer() && has >= index);
+        (followers.count().max(self.certain), true)
+    }
+}
+
+/// Runs WAIT and returns its reply.
+pub(crate) async fn wait_for_followers(
+    exchange: &mut Exchange,
+    request: WaitRequest,
+) -> Result<Reply, CloseReason> {
+    let (began, targets) = (Instant::now(), targets(exchange));
+    loop {
+        let counts: Vec<(usize, bool)> = targets.iter().map(Target::count).collect();
+        let least = counts.iter().map(|(count, _)| *count).min().unwrap_or(0);
+        let can_grow = counts.iter().all(|(count, can_grow)| *can_grow || *count > least);
+        let waited = began.elapsed();
+        let left = request.timeout.unwrap_or(Duration::MAX).saturating_sub(waited);
+        let is_abandoned = exchange.link.client.is_closing()
+            || (exchange.link.caller.has_left() && waited >= Caller::GRACE);
+        if least >= request.followers || !can_grow || left.is_zero() || is_abandoned {
+            return Ok(Reply::count(u64::try_from(least).unwrap_or(0)));
+        }
+        // The client gets the replies before this one meanwhile.
+        exchange.link.flush()?;
+        exchange.link.publish();
+        let pause = (waited / 8).clamp(MIN_PAUSE, MAX_PAUSE).min(left);
+        exchange.link.while_open(tokio::time::sleep(pause)).await?;
+    }
+}
+
+/// The Regions that the next WAIT is about.
+fn targets(exchange: &mut Exchange) -> Vec<Target> {
+    let mut regions = exchange.context.topology.regions();
+    if !exchange.execution.written.is_empty() {
+        regions.retain(|region| exchange.execution.written.overlaps(region.slots));
+    } else if regions.iter().any(|region| region.is_led_here) {
+        regions.retain(|region| region.is_led_here);
+    }
+    // Otherwise a leader that has moved would limit every later WAIT of this connection.
+    let led =
+        regions.iter().filter(|it| it.is_led_here && exchange.execution.written.overlaps(it.slots));
+    exchange.execution.written = led.map(|region| region.slots).collect::<SlotSet>();
+    let target = |info: &RegionInfo| {
+        let voters = info.followers.len() + usize::from(info.leader.is_some());
+        let region = exchange.context.store.region(info.id).filter(|_| info.is_led_here);
+        let leader = region.map(|region| {
+            let applied = region.status().applied.map(|applied| applied.index);
+            (region, applied)
+        });
+        Target { certain: voters / 2, leader }
+    };
+    regions.iter().map(target).collect()
+}

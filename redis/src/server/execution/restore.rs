@@ -1,0 +1,105 @@
+//! What `neoctl restore` asks of a store.
+//!
+//! A request names a column family and carries rows of it. In place of the family it may name one
+//! of the steps that come before the rows: [`CHECK_DATABASES`] or [`CLEAR`].
+
+use std::sync::PoisonError;
+
+use bytes::Bytes;
+use neokv_encoding::backup::rows;
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{self, RegionKind};
+use neokv_encoding::level;
+use neokv_encoding::proto::RestoreRows;
+use neokv_encoding::region::{Applied, Descriptor, Epoch};
+use neokv_engine::{Direction, KeyRange, Read};
+use neokv_raftstore::inspection::Restore;
+use neokv_raftstore::{Done, Region};
+use neokv_resp::Reply;
+
+use crate::command::table;
+use crate::machine::{LogCommand, RedisMachine};
+use crate::schema::OPEN_NAMESPACE;
+use crate::server::Context;
+
+/// Changes nothing, and fails with [`CLUSTER_MODE`] unless clients can select databases 1 to 15.
+pub const CHECK_DATABASES: &str = "check-databases";
+
+/// The failure of [`CHECK_DATABASES`].
+pub const CLUSTER_MODE: &str = "this store runs in cluster mode";
+
+/// Deletes every row of a Region without keys. `rows` is the Region's descriptor, and `clock` its
+/// clock when the caller found no keys in it.
+pub const CLEAR: &str = "clear";
+
+type Failure = Box<dyn std::error::Error>;
+
+/// Blocks until the request is applied. An error says why it may not have been.
+pub(crate) fn handle(context: &Context, request: Restore) -> Result<(), Failure> {
+    let Restore { backup, family, rows, clock } = request;
+    if family == CHECK_DATABASES {
+        return if context.cluster_mode { Err(CLUSTER_MODE.into()) } else { Ok(()) };
+    } else if backup.is_empty() || backup != context.schema.restoring() {
+        return Err(format!("this store is not restoring backup {backup:?}").into());
+    } else if context.store.config().level.get() < level::RESTORE {
+        return Err(format!("this store has not reached format level {}", level::RESTORE).into());
+    }
+    context.disk.check().map_err(|error| error.to_string())?;
+    if family == CLEAR {
+        clear(context, &Descriptor::decode(&rows)?, clock)
+    } else {
+        write(context, RestoreRows { family, rows, clock })
+    }
+}
+
+fn write(context: &Context, restore: RestoreRows) -> Result<(), Failure> {
+    let Some(first) = rows::iter(&restore.rows).next() else { return Ok(()) };
+    let slot = first?.slot;
+    let region = context.store.region_of_slot(slot);
+    let region = region.ok_or_else(|| format!("this store has no replica of slot {slot}"))?;
+    let _no_clear = context.schema.restore_lock.read().unwrap_or_else(PoisonError::into_inner);
+    propose(context, &region, region.descriptor().epoch, LogCommand::Restore(Box::new(restore)))
+}
+
+/// Restored records bring their versions back, which would revive the orphans of those versions.
+/// Each replica compacts on its own, so even a leader without orphans must clear through the log.
+fn clear(context: &Context, seen: &Descriptor, clock: u64) -> Result<(), Failure> {
+    let Descriptor { id, slots, epoch, .. } = *seen;
+    let region = context.store.region_of_slot(slots.start).filter(|region| region.id() == id);
+    let region = region.ok_or_else(|| format!("this store has no replica of Region {id}"))?;
+    // A late request, or one of a second run, must not delete rows that were restored meanwhile.
+    // Those have advanced the clock, and the lock keeps more from coming until this is applied.
+    let _no_rows = context.schema.restore_lock.write().unwrap_or_else(PoisonError::into_inner);
+    context.store.runtime().block_on(region.read_index(epoch))?;
+    let applied = context.engine.get(Family::Region, &key::region(id, RegionKind::Applied))?;
+    if applied.map(|bytes| Applied::decode(&bytes)).transpose()?.map(|it| it.clock) != Some(clock) {
+        return Err(format!("Region {id} has changed since it was found empty").into());
+    }
+    // Where no other namespace has keys, this deletes the Region's range in every data family, at
+    // every format level.
+    let command = table::lookup(b"FLUSHALL").ok_or("FLUSHALL is not in the command table")?;
+    let args = vec![Bytes::from_static(b"FLUSHALL")];
+    let flush = LogCommand::Client { namespace: OPEN_NAMESPACE, command, args };
+    propose(context, &region, epoch, flush)?;
+    let (start, end) = key::slot_bounds(slots);
+    for family in Family::DATA {
+        let range = KeyRange::new(start.clone(), end.clone());
+        if context.engine.cursor(family, range, Direction::Forward)?.next()?.is_some() {
+            return Err(format!("failed to clear column family {family} of Region {id}").into());
+        }
+    }
+    Ok(())
+}
+
+fn propose(
+    context: &Context,
+    region: &Region<RedisMachine>,
+    epoch: Epoch,
+    command: LogCommand,
+) -> Result<(), Failure> {
+    match context.store.runtime().block_on(region.propose(epoch, vec![command]))?.pop() {
+        Some(Done::Reply(Reply::Error(why))) => Err(why.into()),
+        Some(Done::Reply(_)) => Ok(()),
+        _ => Err(format!("the slots of Region {} have changed", region.id()).into()),
+    }
+}

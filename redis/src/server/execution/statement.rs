@@ -1,0 +1,65 @@
+//! Turning a client's words into what a leader can run without knowing the client.
+
+use bytes::Bytes;
+
+use super::gathered::WriteAnswer;
+use super::writes;
+use crate::command::{Handler, script};
+use crate::error::CommandError;
+use crate::evaluate::requested_slot;
+use crate::machine::{LogCommand, Statement};
+use crate::server::admission::dispatch::Call;
+use crate::server::connection::link::CloseReason;
+use crate::server::exchange::Exchange;
+
+/// How often a script without keys is routed by the first key that it touches. Each run may touch
+/// another one.
+const MOST_ROUTES: usize = 4;
+
+/// The statement for a call in this stored namespace: with the script's text in place of its
+/// digest, and with stored numbers of databases.
+#[inline]
+pub(crate) fn statement(
+    exchange: &Exchange,
+    call: Call,
+    namespace: u32,
+    args: Vec<Bytes>,
+) -> Result<Statement, CommandError> {
+    let mut statement = Statement { namespace, command: call.command, args };
+    let services = &exchange.context.services;
+    if matches!(call.command.handler, Handler::Evaluated) {
+        script::resolve(&services.scripts, exchange.session.namespace(), &mut statement)?;
+    } else if call.command.database.is_some() {
+        services.translate_database(&mut statement)?;
+    }
+    Ok(statement)
+}
+
+/// Runs the script in `args`, which declares no keys, in the Region of the first key that it
+/// touches.
+pub(crate) async fn run_keyless_script(
+    exchange: &mut Exchange,
+    call: Call,
+) -> Result<(), CloseReason> {
+    let Statement { namespace, command, args } =
+        match statement(exchange, call, exchange.keyspace(), exchange.args.clone()) {
+            Ok(statement) => statement,
+            Err(error) => {
+                exchange.answer(call, Err(error));
+                return Ok(());
+            }
+        };
+    let (script, mut slots) = (LogCommand::Client { namespace, command, args }, Vec::new());
+    for left in (0..MOST_ROUTES).rev() {
+        let answer = writes::write_one(exchange, call, script.clone(), slots).await?;
+        let (WriteAnswer::Called(reply) | WriteAnswer::Rejected(reply)) = &answer;
+        match requested_slot(reply).filter(|_| left > 0) {
+            Some(slot) => slots = vec![slot],
+            None => {
+                writes::answer_write(exchange, call, answer);
+                break;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,134 @@
+//! SYNC for `redis-cli --rdb`: one snapshot of the client's namespace, as an RDB file.
+//!
+//! ```text
+//! REPLCONF capa eof · REPLCONF rdb-only 1 · SYNC   ──►
+//!                                                  ◄──   $EOF:mark · the file · mark
+//! ```
+//!
+//! A thread of the blocking pool encodes the file, and waits while the client is behind. No writes
+//! follow the file, so a client that has not sent `rdb-only` is refused: it would take itself for
+//! a replica.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::time::Duration;
+
+use neokv_encoding::slot::SlotRange;
+use neokv_engine::FrozenEngine;
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::command::replication::{NO_REPLICAS, NOT_STANDALONE};
+use crate::error::CommandError;
+use crate::identity;
+use crate::keyspace::export::{Export, ExportError, Exported};
+use crate::server::admission::dispatch::Call;
+use crate::server::connection::link::CloseReason;
+use crate::server::exchange::Exchange;
+
+/// Each transfer holds a thread, a snapshot and a batch of records.
+static TRANSFERS: Semaphore = Semaphore::const_new(2);
+const TOO_MANY: &str = "TRYAGAIN two RDB transfers are already in progress";
+
+/// Largest chunk on its way to the connection.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// A snapshot keeps deleted rows on disk, so a client that reads nothing for this long is dropped.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Hands bytes to the connection's task.
+struct Chunks(mpsc::Sender<Vec<u8>>);
+
+impl Write for Chunks {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let chunk = bytes.get(..CHUNK_BYTES).unwrap_or(bytes);
+        match self.0.blocking_send(chunk.to_vec()) {
+            Ok(()) => Ok(chunk.len()),
+            Err(_) => Err(io::ErrorKind::BrokenPipe.into()),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Runs SYNC. The connection ends after the file.
+pub(crate) async fn send_rdb(exchange: &mut Exchange, call: Call) -> Result<(), CloseReason> {
+    let permit = match (exchange.context.store.config().stands_alone, exchange.session.is_rdb_only)
+    {
+        (false, _) => Err(NOT_STANDALONE),
+        (true, false) => Err(NO_REPLICAS),
+        (true, true) => TRANSFERS.try_acquire().map_err(|_| TOO_MANY),
+    };
+    let permit = match permit {
+        Ok(permit) => permit,
+        Err(text) => {
+            exchange.answer(call, Err(CommandError::custom(text)));
+            return Ok(());
+        }
+    };
+    let databases = exchange.context.services.databases.indexes(exchange.session.namespace());
+    let now_ms = exchange.context.store.regions().iter().map(|it| it.now_ms()).min().unwrap_or(0);
+    let frozen = FrozenEngine::new(&exchange.context.engine);
+    exchange.count(call.position, 1);
+    // The snapshot and the order of its databases are fixed, so SWAPDB may run again.
+    exchange.link.client.end_work();
+    let (sender, chunks) = mpsc::channel(2);
+    let encoder = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        encode(&frozen, databases, now_ms, Chunks(sender))
+    });
+    let mark = format!("{:020}{:020}", identity::random(), identity::random());
+    exchange.link.output.buffer().extend_from_slice(format!("$EOF:{mark}\r\n").as_bytes());
+    forward(exchange, chunks).await?;
+    // Without the mark, the client knows that the file is incomplete.
+    let outcome = encoder.await.map_err(|_| CloseReason::Panicked)?;
+    let peer = exchange.link.client.peer;
+    let exported = outcome.map_err(|error| {
+        tracing::error!(%peer, %error, "failed to encode an RDB file");
+        CloseReason::Io(io::Error::other(error.to_string()))
+    })?;
+    tracing::info!(%peer, keys = exported.keys, "sent an RDB file");
+    exchange.link.output.buffer().extend_from_slice(mark.as_bytes());
+    drain_output(exchange).await?;
+    Err(CloseReason::Finished)
+}
+
+async fn forward(
+    exchange: &mut Exchange,
+    mut chunks: mpsc::Receiver<Vec<u8>>,
+) -> Result<(), CloseReason> {
+    while let Some(chunk) = exchange.link.while_open(chunks.recv()).await? {
+        exchange.link.output.buffer().extend_from_slice(&chunk);
+        drain_output(exchange).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the socket has taken all output.
+async fn drain_output(exchange: &mut Exchange) -> Result<(), CloseReason> {
+    let link = &mut exchange.link;
+    loop {
+        link.flush()?;
+        link.publish();
+        if link.output.is_empty() && !link.stream.has_unsent() {
+            return Ok(());
+        }
+        if link.client.is_closing() {
+            return Err(CloseReason::Killed);
+        }
+        let writable = tokio::time::timeout(STALL_TIMEOUT, link.stream.socket().writable());
+        link.while_open(writable).await?.map_err(|_| CloseReason::Idle)??;
+    }
+}
+
+fn encode(
+    frozen: &FrozenEngine,
+    databases: BTreeMap<u32, u8>,
+    now_ms: u64,
+    sink: Chunks,
+) -> Result<Exported, ExportError> {
+    let mut export = Export::new(sink, databases);
+    export.add(frozen.snapshot(), SlotRange::ALL, now_ms)?;
+    export.finish()
+}

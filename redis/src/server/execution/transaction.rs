@@ -1,0 +1,299 @@
+//! MULTI, EXEC and WATCH on the connection.
+//!
+//! ```text
+//! queued      SELECT 1   INCR n   PUBLISH c m   GET n
+//! one entry              INCR n                 GET n        in database 1, on the leader
+//! afterwards  SELECT 1            PUBLISH c m                on the connection
+//! ```
+//!
+//! The data commands and scripts of a transaction go to their Region as one
+//! [`LogCommand::Transaction`]. The other commands run when that has committed, so a message is
+//! never published for writes that did not happen.
+//!
+//! The leader sends the messages of scripts and keyspace notifications. If the transaction may
+//! cause any, its PUBLISH commands go to the Region too, so that all messages leave in order.
+
+use std::mem;
+use std::time::Duration;
+
+use bytes::Bytes;
+use neokv_encoding::level;
+use neokv_encoding::slot::slot_of;
+use neokv_resp::Reply;
+
+use super::gathered::WriteAnswer;
+use super::local;
+use super::statement;
+use super::writes;
+use crate::command::declare::keys::keys;
+use crate::command::script::{PlannedCache, takes_digest};
+use crate::command::{Command, Handler, args, pubsub};
+use crate::host::Host;
+use crate::keyspace::ReplyLimit;
+use crate::keyspace::reply_limit::reply_bytes;
+use crate::machine::{LogCommand, Statement, Transaction};
+use crate::notice::Notice;
+use crate::server::admission::dispatch::{Call, NO_DATABASE, note_refused_watch};
+use crate::server::admission::nested;
+use crate::server::connection::link::CloseReason;
+use crate::server::exchange::{Exchange, error_reply};
+use crate::server::routing::refusals::NoRoute;
+use crate::session::queue::{Queued, Watched};
+
+const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
+const TOO_MANY_WATCHES: &str = "ERR too many WATCH commands; send EXEC or UNWATCH first";
+const TOO_MANY_KEYS: &str = "ERR too many keys to watch; watch fewer keys, or raise --memory";
+
+/// WATCH commands of one connection between two transactions.
+const MOST_WATCHES: usize = 65_536;
+
+/// Where the reply to a queued command comes from.
+enum Source {
+    /// It is the next one of the Region's.
+    Region(Call),
+    /// The same, for an EVAL. Its script is cached here afterwards.
+    Script(Call, Bytes),
+    /// The Region has published its message. It counts the subscribers here.
+    Message(Call, Vec<Bytes>),
+    /// The command runs here.
+    Session(Call, Vec<Bytes>),
+    /// It has failed already.
+    Failed(Call, Reply),
+}
+
+/// Adds the command in `args` to the open transaction.
+pub(crate) fn enqueue(exchange: &mut Exchange, call: Call) {
+    let command = call.command;
+    let limit = usize::try_from(exchange.context.command_bytes()).unwrap_or(usize::MAX);
+    let extra = forwarded_script_bytes(exchange, command);
+    let mut refusal = check_queued(exchange, command).err();
+    let Some(queue) = &mut exchange.session.queue else { return };
+    if refusal.is_none() {
+        let queued =
+            Queued { command, position: call.position, args: mem::take(&mut exchange.args) };
+        refusal = queue.try_push(queued, extra, limit).err().map(|error| error.reply());
+    }
+    match refusal {
+        Some(reply) => {
+            queue.abort();
+            exchange.redirect(call, &reply);
+        }
+        None if exchange.session.end_command() => {
+            exchange.link.output.push(&Reply::simple("QUEUED"), exchange.session.protocol);
+        }
+        None => {}
+    }
+}
+
+/// The size of the script that a proxy copies into its request for the command in `args`.
+fn forwarded_script_bytes(exchange: &Exchange, command: &Command) -> usize {
+    let is_copied = exchange.context.proxy && command.name.starts_with("evalsha");
+    let Some(digest) = exchange.args.get(1).filter(|_| is_copied) else { return 0 };
+    let script = exchange.context.services.scripts.get(exchange.session.namespace(), digest);
+    script.map_or(0, |script| script.len())
+}
+
+/// Refuses what cannot be part of a transaction, and redirects as a cluster client expects.
+fn check_queued(exchange: &mut Exchange, command: &'static Command) -> Result<(), Reply> {
+    nested::in_transaction(command).map_err(|error| error.reply())?;
+    let mut slots = keys(command.keys, &exchange.args).map(|key| slot_of(key)).peekable();
+    if matches!(command.handler, Handler::Session(_)) || slots.peek().is_none() {
+        return Ok(());
+    }
+    match exchange.router.route_slots(&exchange.context, command, slots) {
+        Err(NoRoute::Refused(reply)) => Err(reply),
+        Ok(_) | Err(NoRoute::NotYet(_)) => Ok(()),
+    }
+}
+
+/// Runs EXEC.
+pub(crate) async fn exec(exchange: &mut Exchange, call: Call) -> Result<(), CloseReason> {
+    let Some(mut queue) = exchange.session.queue.take() else {
+        return local::run_session(exchange, call).await;
+    };
+    let _memory = queue.take_memory();
+    let Some(queued) = queue.into_commands() else {
+        exchange.session.unwatch();
+        release_watches(exchange);
+        exchange.answer(call, Ok(Reply::error(ABORTED)));
+        return Ok(());
+    };
+    let (mut transaction, sources) = plan(exchange, queued);
+    transaction.watches = exchange.session.watches.iter().map(|it| it.token).collect();
+    let slots = exchange.session.watches.iter().flat_map(|it| it.slots).collect();
+    let answer = if transaction.statements.is_empty() && transaction.watches.is_empty() {
+        exchange.count(call.position, 1);
+        WriteAnswer::Called(Reply::Array(Vec::new()))
+    } else {
+        writes::write_one(exchange, call, LogCommand::Transaction(Box::new(transaction)), slots)
+            .await?
+    };
+    let answer = match answer {
+        WriteAnswer::Called(Reply::Array(replies)) => {
+            // The leader has used the watches up.
+            exchange.session.watches.clear();
+            WriteAnswer::Called(complete(exchange, sources, replies).await?)
+        }
+        other => other,
+    };
+    exchange.session.unwatch();
+    release_watches(exchange);
+    writes::answer_write(exchange, call, answer);
+    Ok(())
+}
+
+/// Separates what the Region runs from what runs here.
+fn plan(exchange: &Exchange, queued: Vec<Queued>) -> (Transaction, Vec<Source>) {
+    let mut statements = Vec::with_capacity(queued.len());
+    let mut sources = Vec::with_capacity(queued.len());
+    let (services, owner) = (&exchange.context.services, exchange.session.namespace());
+    let mut namespace = Some(exchange.keyspace()).filter(|_| !exchange.session.no_database);
+    let has_digests = queued.iter().any(|it| takes_digest(it.command));
+    let mut scripts = PlannedCache::new(&services.scripts, owner, has_digests);
+    let leader_publishes = leader_publishes(exchange, &queued);
+    for Queued { command, position, args } in queued {
+        let call = Call { command, position };
+        if command.name == "select" {
+            let selected = args::get(&args, 1).and_then(|word| services.select(owner, word));
+            namespace = selected.ok().map(|index| services.databases.stored(owner, index));
+        }
+        sources.push(match (command.handler, namespace) {
+            _ if leader_publishes && command.name.ends_with("publish") => {
+                let namespace = exchange.keyspace();
+                statements.push(Statement { namespace, command, args: args.clone() });
+                Source::Message(call, args)
+            }
+            (Handler::Session(_) | Handler::Container, _) => {
+                scripts.note(command, &args);
+                Source::Session(call, args)
+            }
+            (_, None) => Source::Failed(call, Reply::error(NO_DATABASE)),
+            (Handler::Evaluated, Some(namespace)) => {
+                let mut statement = Statement { namespace, command, args };
+                match scripts.resolve(&mut statement) {
+                    Ok(body) => {
+                        statements.push(statement);
+                        body.map_or(Source::Region(call), |body| Source::Script(call, body))
+                    }
+                    Err(error) => Source::Failed(call, error.reply()),
+                }
+            }
+            (_, Some(namespace)) => match statement::statement(exchange, call, namespace, args) {
+                Ok(statement) => {
+                    statements.push(statement);
+                    Source::Region(call)
+                }
+                Err(error) => Source::Failed(call, error.reply()),
+            },
+        });
+    }
+    (Transaction { statements, watches: Vec::new() }, sources)
+}
+
+/// Whether the leader must publish the messages of these commands, because it may have others
+/// to send between them. Leaders of earlier releases cannot.
+fn leader_publishes(exchange: &Exchange, queued: &[Queued]) -> bool {
+    let (services, mut commands) = (&exchange.context.services, queued.iter().map(|it| it.command));
+    let notifies = services.notifies();
+    services.level.get() >= level::CORRECTIONS
+        && commands.any(|it| matches!(it.handler, Handler::Evaluated) || notifies && it.is_write())
+}
+
+/// Runs the commands that the Region has not, and returns the reply to EXEC.
+async fn complete(
+    exchange: &mut Exchange,
+    sources: Vec<Source>,
+    replies: Vec<Reply>,
+) -> Result<Reply, CloseReason> {
+    let (mut replies, mut all) = (replies.into_iter(), Vec::with_capacity(sources.len()));
+    let mut limit =
+        ReplyLimit::new(exchange.context.max_reply_bytes().min(exchange.context.command_bytes()));
+    let owner = exchange.session.namespace();
+    for source in sources {
+        let (call, reply) = match source {
+            Source::Region(call) => (call, replies.next().unwrap_or(Reply::Nil)),
+            Source::Script(call, body) => {
+                exchange.context.services.scripts.remember(owner, &body);
+                (call, replies.next().unwrap_or(Reply::Nil))
+            }
+            Source::Message(call, args) => {
+                replies.next();
+                let reached = pubsub::message(owner, &args)
+                    .map(|message| exchange.context.services.pubsub.reach(&message));
+                (call, reached.map_or_else(|error| error.reply(), Reply::count))
+            }
+            Source::Failed(call, reply) => (call, reply),
+            Source::Session(call, args) => {
+                exchange.args = args;
+                let outcome = local::session_outcome(exchange, call, false).await?;
+                // A million INFO commands may be queued.
+                let outcome = outcome.and_then(|reply| {
+                    limit.add_bytes(reply_bytes(&reply))?;
+                    Ok(reply)
+                });
+                (call, outcome.unwrap_or_else(|error| error_reply(&error)))
+            }
+        };
+        let stats = &mut exchange.link.stats;
+        stats.count(&exchange.context.stats, call.position, 1, Duration::ZERO);
+        if let Reply::Error(text) = &reply {
+            stats.count_failure(&exchange.context.stats, call.position, text);
+        }
+        all.push(reply);
+    }
+    Ok(Reply::Array(all))
+}
+
+/// Runs the WATCH in `args`: the leader registers the keys and returns a token.
+pub(crate) async fn watch(exchange: &mut Exchange, call: Call) -> Result<(), CloseReason> {
+    let fits = exchange.context.evaluator.interests().may_watch(args::rest(&exchange.args, 1));
+    let refusal = match &exchange.session.queue {
+        Some(_) => Some(Reply::error("ERR WATCH inside MULTI is not allowed")),
+        None if exchange.session.watches.len() >= MOST_WATCHES => {
+            Some(Reply::error(TOO_MANY_WATCHES))
+        }
+        None if !fits => Some(Reply::error(TOO_MANY_KEYS)),
+        None => exchange.session.reserve_watch().err().map(|error| error.reply()),
+    };
+    if let Some(reply) = refusal {
+        note_refused_watch(&mut exchange.session, &exchange.args);
+        exchange.answer(call, Ok(reply));
+        return Ok(());
+    }
+    let args = mem::take(&mut exchange.args);
+    let slots = keys(call.command.keys, &args).map(|key| slot_of(key));
+    let slots = slots.fold([u16::MAX, 0], |[low, high], slot| [low.min(slot), high.max(slot)]);
+    let watch = LogCommand::Client { namespace: exchange.keyspace(), command: call.command, args };
+    let answer = match writes::write_one(exchange, call, watch, Vec::new()).await? {
+        WriteAnswer::Called(Reply::Integer(token)) => {
+            exchange.session.watches.push(Watched { token: token.unsigned_abs(), slots });
+            WriteAnswer::Called(Reply::Ok)
+        }
+        // A client may have sent its transaction already, which must not run unguarded.
+        failure => {
+            exchange.session.watches.push(Watched { token: Watched::INVALID, slots });
+            failure
+        }
+    };
+    writes::answer_write(exchange, call, answer);
+    Ok(())
+}
+
+/// Tells the leaders to forget the watches that the client has given up.
+#[inline]
+pub(crate) fn release_watches(exchange: &mut Exchange) {
+    for Watched { token, slots: [slot, _] } in exchange.session.take_unwatched() {
+        let region = exchange.context.topology.region_of_slot(slot).filter(|it| !it.is_led_here);
+        match region.and_then(|region| region.leader) {
+            Some(store) => exchange.context.services.peers.send(store, &Notice::Unwatch { token }),
+            None => exchange.context.evaluator.interests().unwatch(token),
+        }
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        self.session.unwatch();
+        release_watches(self);
+    }
+}

@@ -1,0 +1,439 @@
+//! Writes: gathered while they follow each other, then proposed together.
+//!
+//! ```text
+//! gathered   SET a   INCR b   SET c   INCR a   DEL d
+//! by Region  1: SET a, INCR a, DEL d        2: INCR b       3: SET c
+//! round 1    1: SET a ✓ INCR a ✓ DEL d ✗    2: INCR b ✓     3: SET c ✓       all at the same time
+//! round 2    4: DEL d ✓                     Region 1 was split meanwhile: d is in Region 4
+//! replies    +OK     :1       +OK     :2       :1                            in the client's order
+//! ```
+//!
+//! All Regions work on their part at the same time, so a pipeline over many waits for the disk a
+//! few times, not once for each. Within a Region, and so for every key, writes take effect in the
+//! client's order; between Regions there is no order. What has not taken effect in one round (the
+//! Region was split, or the entry was full) is routed again in the next, after *all* Regions have
+//! answered: of two writes to one key the second never overtakes the first.
+//!
+//! A write without keys (FLUSHALL) is not gathered: see [`flush`](super::flush).
+//!
+//! A Region may be led by another node: its part travels there ([`remote`](crate::server::remote)),
+//! and all of this holds for it as well.
+//!
+//! Rounds without progress share one `--write-timeout`, so that a client hears of a failure before
+//! its own timeout makes it send the write again. If the client has left, a write that has waited
+//! for a second is refused instead of proposed.
+//!
+//! Replies are handed on in the client's order, after each round as far as they are known without a
+//! gap. Those that are held meanwhile are bounded for the connection, whatever the number of
+//! Regions: a Region for whose replies there is no room goes in the next round
+//! ([`round`]).
+
+use std::time::{Duration, Instant};
+
+use neokv_encoding::slot::slot_of;
+use neokv_raftstore::{Done, Progress, ProposeError};
+use neokv_resp::Reply;
+
+use super::gathered::{Group, Terms, Write, WriteAnswer, WritesInOrder};
+use super::round::{self, ReplyRoom, RoundPart as _};
+use crate::command::declare::keys::keys;
+use crate::keyspace::reply_limit::reply_bytes;
+use crate::machine::{Bounds, LogCommand};
+use crate::server::admission::dispatch::Call;
+use crate::server::connection::link::CloseReason;
+use crate::server::exchange::Exchange;
+use crate::server::routing::Route;
+use crate::server::routing::destination::{Destination, WriteOutcome};
+use crate::server::routing::refusals::{NoRoute, abandoned, changing, write_refused};
+use crate::stats::Use;
+use crate::topology::Topology;
+
+/// What became of the commands of a group.
+type GroupOutcome = (Vec<usize>, WriteOutcome);
+
+/// Sends writes through the log, and appends their replies.
+pub(crate) async fn write_all(
+    exchange: &mut Exchange,
+    writes: &mut WritesInOrder,
+) -> Result<(), CloseReason> {
+    let mut spent = Duration::ZERO;
+    loop {
+        let stalled = round(exchange, writes, spent).await?;
+        answer_writes(exchange, writes)?;
+        // The next round begins when few enough replies wait for the client: for a client that
+        // does not read them, no more are made.
+        exchange.link.relieve().await?;
+        if writes.is_finished() {
+            return Ok(());
+        }
+        spent = pause(exchange, spent, stalled).await?;
+    }
+}
+
+/// Sends one write through the log, and returns what became of it. It is routed by these slots
+/// besides those of its keys.
+pub(crate) async fn write_one(
+    exchange: &mut Exchange,
+    call: Call,
+    command: LogCommand,
+    slots: Vec<u16>,
+) -> Result<WriteAnswer, CloseReason> {
+    if let Some((_, args)) = command.calls().next() {
+        exchange.execution.first_write.keep(args);
+        exchange.execution.first_write.more_commands = command.calls().count() - 1;
+    } else {
+        exchange.execution.first_write.keep(&exchange.args);
+    }
+    let mut writes =
+        WritesInOrder::one(Write { slots, ..Write::new(call, exchange.access()) }, command);
+    let mut spent = Duration::ZERO;
+    loop {
+        let stalled = round(exchange, &mut writes, spent).await?;
+        if let Some((_, answer)) = writes.next_answer() {
+            return Ok(answer);
+        }
+        spent = pause(exchange, spent, stalled).await?;
+    }
+}
+
+/// Proposes the open commands, after `spent` in rounds without progress. Returns the time of
+/// this round if it made none either.
+async fn round(
+    exchange: &mut Exchange,
+    writes: &mut WritesInOrder,
+    spent: Duration,
+) -> Result<Option<Duration>, CloseReason> {
+    let (is_last, began) = (exchange.wait.is_over(), Instant::now());
+    let groups = groups(exchange, writes, is_last, spent);
+    let is_progress = propose(exchange, writes, groups).await?;
+    if is_last && !is_progress {
+        // Their Regions changed in every round, so they are refused.
+        for (place, _) in writes.take_open() {
+            writes.answer(place, WriteAnswer::Rejected(changing()));
+        }
+    }
+    Ok((!is_progress).then(|| began.elapsed()))
+}
+
+/// Gives the Regions a moment to change, after a round without progress. Returns the time since
+/// the last round that made some.
+async fn pause(
+    exchange: &mut Exchange,
+    spent: Duration,
+    stalled: Option<Duration>,
+) -> Result<Duration, CloseReason> {
+    if exchange.link.client.is_killed() {
+        return Err(CloseReason::Killed);
+    }
+    let Some(time) = stalled else { return Ok(Duration::ZERO) };
+    let before = exchange.wait.waited();
+    exchange.wait.came_back(time);
+    exchange.wait.pause().await;
+    Ok(spent + exchange.wait.waited().saturating_sub(before))
+}
+
+/// The terms of a round, after `spent` in earlier ones. The error is the reply if the writes
+/// must not be proposed any more.
+pub(crate) fn terms(exchange: &Exchange, spent: Duration) -> Result<Terms, Reply> {
+    let timeout = exchange.context.settings.config.write_timeout;
+    if exchange.is_abandoned() {
+        Err(abandoned())
+    } else if spent >= timeout {
+        Err(changing())
+    } else {
+        Ok(Terms {
+            origin: exchange.origin(),
+            caller: exchange.link.caller.clone(),
+            timeout,
+            spent,
+        })
+    }
+}
+
+/// Routes the open commands. One whose Region is not ready waits for the next round, and all
+/// behind it with it, because they may be about the same key; in the last round it is refused.
+fn groups(
+    exchange: &mut Exchange,
+    writes: &mut WritesInOrder,
+    is_last: bool,
+    spent: Duration,
+) -> Vec<Group> {
+    let (mut groups, mut open) = (Vec::new(), writes.take_open().into_iter());
+    let terms = match terms(exchange, spent) {
+        Ok(terms) => terms,
+        Err(reply) => {
+            open.for_each(|(place, _)| writes.answer(place, WriteAnswer::Rejected(reply.clone())));
+            return groups;
+        }
+    };
+    while let Some((place, command)) = open.next() {
+        match route_write(exchange, writes, place, &command) {
+            Ok(to) => add(&mut groups, to, (place, command), (&terms, open.len())),
+            // This command and all behind it wait for the next round.
+            Err(NoRoute::NotYet(_)) if !is_last => {
+                writes.reopen([(place, command)]);
+                writes.reopen(open);
+                exchange.router.forget();
+                break;
+            }
+            // It is not served here, or its Region was waited for long enough.
+            Err(NoRoute::Refused(reply) | NoRoute::NotYet(reply)) => {
+                writes.answer(place, WriteAnswer::Rejected(reply));
+            }
+        }
+    }
+    groups
+        .iter()
+        .for_each(|group| exchange.execution.written.insert(group.destination.descriptor.slots));
+    groups
+}
+
+/// Where one write goes.
+fn route_write<'e>(
+    exchange: &'e mut Exchange,
+    writes: &mut WritesInOrder,
+    place: usize,
+    command: &LogCommand,
+) -> Result<&'e Destination, NoRoute> {
+    let write = writes.write(place).ok_or_else(|| NoRoute::Refused(changing()))?;
+    let (context, declared) = (&exchange.context, write.call.command);
+    let to = match command {
+        LogCommand::Client { args, .. } if declared.is_write() => {
+            match exchange.router.route(context, declared, args, write.access)? {
+                Route::One(to) => to,
+                // Cannot be: commands for every Region are not gathered.
+                Route::Every(..) => return Err(NoRoute::Refused(changing())),
+            }
+        }
+        _ => {
+            let keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
+            let slots = keys.map(|key| slot_of(key)).chain(write.slots.iter().copied());
+            exchange.router.route_slots(context, declared, slots)?
+        }
+    };
+    write.slot = to.slot;
+    // Another node knows about its own disk and scripts.
+    if !to.destination.is_elsewhere() {
+        let admitted = context.admit(to.destination.descriptor.id, command);
+        admitted.map_err(|error| NoRoute::Refused(error.reply()))?;
+    }
+    Ok(to.destination)
+}
+
+/// Proposes the groups, at the same time as far as there is room for their replies, and notes
+/// what became of each command. False if no command got its reply.
+async fn propose(
+    exchange: &mut Exchange,
+    writes: &mut WritesInOrder,
+    groups: Vec<Group>,
+) -> Result<bool, CloseReason> {
+    if groups.is_empty() {
+        return Ok(false);
+    }
+    let is_small = groups.iter().all(|group| group.may_answer() == 0);
+    let outcomes = if is_small || groups.len() == 1 {
+        exchange.link.while_open(propose_all(groups)).await?
+    } else {
+        let room = ReplyRoom { limit: exchange.context.limits.held_replies, held: writes.held() };
+        let (outcomes, left) = exchange.link.while_open(round::run(groups, room)).await?;
+        for Group { places, commands, .. } in left {
+            writes.reopen(places.into_iter().zip(commands));
+        }
+        outcomes
+    };
+    let mut called = Vec::with_capacity(outcomes.iter().map(|(places, _)| places.len()).sum());
+    let (mut has_changed, mut has_answers) = (false, false);
+    for (places, outcome) in outcomes {
+        match outcome {
+            Ok(Progress { done, rest }) => {
+                // The proposer promises one outcome for each command. Otherwise no reply could
+                // be assigned to its command.
+                if done.is_empty() || done.len() + rest.len() != places.len() {
+                    return Err(CloseReason::Panicked);
+                }
+                let (carried_out, left) = places.split_at(done.len());
+                for (&place, done) in carried_out.iter().zip(done) {
+                    match done {
+                        Done::Reply(reply) => {
+                            writes.answer(place, WriteAnswer::Called(reply));
+                            called.push(place);
+                            has_answers = true;
+                        }
+                        // The Region was split: it is routed again.
+                        Done::Misrouted { command, .. } => {
+                            writes.reopen([(place, command)]);
+                            has_changed = true;
+                        }
+                    }
+                }
+                // The entry was full: the rest goes in the next round.
+                writes.reopen(left.iter().copied().zip(rest));
+            }
+            // The whole group failed, and every command of it is answered with the error.
+            Err(error) => {
+                has_changed = true;
+                for place in places {
+                    let slot = writes.write(place).map_or(0, |write| write.slot);
+                    let answer = failed(&*exchange.context.topology, slot, &error);
+                    if matches!(answer, WriteAnswer::Called(_)) {
+                        called.push(place);
+                    }
+                    writes.answer(place, answer);
+                    has_answers = true;
+                }
+            }
+        }
+    }
+    writes.sort();
+    if has_changed {
+        exchange.router.forget();
+    }
+    count_writes(exchange, writes, &called);
+    Ok(has_answers)
+}
+
+/// Appends the replies that are known, in the client's order; each is dropped as soon as it is
+/// copied, because together they may be large.
+fn answer_writes(exchange: &mut Exchange, writes: &mut WritesInOrder) -> Result<(), CloseReason> {
+    while let Some((call, answer)) = writes.next_answer() {
+        answer_write(exchange, call, answer);
+        exchange.link.send_excess()?;
+    }
+    Ok(())
+}
+
+/// Appends the reply to a write, which was counted when it was called.
+pub(crate) fn answer_write(exchange: &mut Exchange, call: Call, answer: WriteAnswer) {
+    let reply = match &answer {
+        WriteAnswer::Called(reply) => reply,
+        WriteAnswer::Rejected(reply) => return exchange.redirect(call, reply),
+    };
+    if let Reply::Error(text) = reply {
+        exchange.link.stats.count_failure(&exchange.context.stats, call.position, text);
+    }
+    if exchange.session.end_command() {
+        exchange.link.output.push(reply, exchange.session.protocol);
+    }
+}
+
+/// Counts the calls of a round; each took an equal share of its time.
+fn count_writes(exchange: &mut Exchange, writes: &mut WritesInOrder, places: &[usize]) {
+    if places.is_empty() {
+        return;
+    }
+    let now = Instant::now();
+    let calls = u32::try_from(places.len()).unwrap_or(u32::MAX).max(1);
+    let time = now.saturating_duration_since(exchange.link.clock);
+    if exchange.context.services.admin.slow_log.is_slow(time) {
+        exchange.record_excerpt(&exchange.execution.first_write, time);
+    }
+    let share = time / calls;
+    for place in places {
+        if let Some(write) = writes.write(*place) {
+            exchange.link.stats.count(&exchange.context.stats, write.call.position, 1, share);
+            exchange.count_slot(write.call, write.slot, Use::Write);
+        }
+    }
+    exchange.link.clock = now;
+}
+
+/// Whether nothing happened: then the command was rejected, not called, as Redis counts it.
+pub(crate) fn is_refusal(error: &ProposeError) -> bool {
+    !matches!(error, ProposeError::Unknown { .. })
+}
+
+/// The answer to a command that came back with an error.
+fn failed(topology: &dyn Topology, slot: u16, error: &ProposeError) -> WriteAnswer {
+    let reply = write_refused(topology, slot, error);
+    if is_refusal(error) { WriteAnswer::Rejected(reply) } else { WriteAnswer::Called(reply) }
+}
+
+/// Adds a command, with its place among the writes, to the group of its Region.
+fn add(
+    groups: &mut Vec<Group>,
+    to: &Destination,
+    (place, command): (usize, LogCommand),
+    (terms, following): (&Terms, usize),
+) {
+    let is_same = |group: &Group| group.destination.descriptor.id == to.descriptor.id;
+    // Nearly always the last one.
+    let known = match groups.last() {
+        Some(last) if is_same(last) => groups.last_mut(),
+        _ => groups.iter_mut().find(|group| is_same(group)),
+    };
+    match known {
+        Some(group) => {
+            group.places.push(place);
+            group.commands.push(command);
+        }
+        None => {
+            // Those that follow the first command usually go to its Region.
+            let room = if groups.is_empty() { following + 1 } else { 1 };
+            let (mut places, mut commands) = (Vec::with_capacity(room), Vec::with_capacity(room));
+            places.push(place);
+            commands.push(command);
+            groups.push(Group { destination: to.clone(), places, commands, terms: terms.clone() });
+        }
+    }
+}
+
+/// Proposes the groups, all at the same time, and waits until every Region has answered.
+pub(crate) async fn propose_all(mut groups: Vec<Group>) -> Vec<GroupOutcome> {
+    if let [group] = &mut groups[..] {
+        let outcome = group.propose().await;
+        return vec![(std::mem::take(&mut group.places), outcome)];
+    }
+    let proposals: Vec<_> = groups.iter_mut().map(Group::propose).collect();
+    let mut outcomes = Vec::with_capacity(proposals.len());
+    // Waits for the last one first. Regions answer about in the order in which they were asked, so
+    // most answers are there when the last one wakes this task.
+    for proposal in proposals.into_iter().rev() {
+        outcomes.push(proposal.await);
+    }
+    groups.into_iter().map(|group| group.places).zip(outcomes.into_iter().rev()).collect()
+}
+
+impl round::RoundPart for Group {
+    type Outcome = GroupOutcome;
+
+    /// No entry carries out more commands once they have answered so much.
+    fn may_answer(&self) -> u64 {
+        if self.answers_stored() { Bounds::default().entry_bytes } else { 0 }
+    }
+
+    fn answered((_, outcome): &GroupOutcome) -> u64 {
+        let Ok(Progress { done, .. }) = outcome else { return 0 };
+        let bytes = done.iter().map(|done| match done {
+            Done::Reply(reply) => reply_bytes(reply),
+            Done::Misrouted { .. } => 0,
+        });
+        bytes.sum()
+    }
+
+    async fn run(mut self) -> GroupOutcome {
+        let outcome = self.propose().await;
+        (self.places, outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::FixedTopology;
+
+    /// As `redis-server` 7.0.15 counts them: what it refuses with OOM, MOVED or TRYAGAIN is a
+    /// rejected call and no call.
+    #[test]
+    fn a_write_that_has_not_happened_counts_as_rejected() {
+        let is_rejected = |error: ProposeError| {
+            matches!(failed(&FixedTopology, 1, &error), WriteAnswer::Rejected(_))
+        };
+        assert!(is_rejected(ProposeError::NotLeader { region: 1, leader: Some(7) }));
+        assert!(is_rejected(ProposeError::NotReady { region: 1, why: "it moves" }));
+        assert!(is_rejected(ProposeError::Busy { region: 1, waiting: 1 }));
+        assert!(is_rejected(ProposeError::NoSpace));
+        assert!(is_rejected(ProposeError::TooBig { bytes: 2, limit: 1 }));
+        assert!(is_rejected(ProposeError::Stopped { region: 1, why: "it ended".into() }));
+        assert!(!is_rejected(ProposeError::Unknown { why: "it went away".into() }));
+    }
+}
