@@ -29,7 +29,7 @@ use neokv_encoding::region::{Descriptor, Epoch, RegionState};
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::slot_stats::SlotStats;
 use neokv_engine::{Direction, Durability, Engine, KeyRange, Options, Read, ReadBudget};
-use neokv_raftstore::{ApplyContext, ApplyError, Outcome, Stamp, StateMachine};
+use neokv_raftstore::{ApplyContext, ApplyError, EvaluationContext, Outcome, Stamp, StateMachine};
 use neokv_resp::{Protocol, Reply, Shape, format_double};
 use tempfile::TempDir;
 
@@ -37,7 +37,7 @@ use crate::command::declare::{ReadHandler, ReadMode};
 use crate::command::{Handler, table};
 use crate::error::CommandError;
 use crate::keyspace::{Collection, CursorTable, Latest, View, ViewSource};
-use crate::machine::{LogCommand, RedisMachine};
+use crate::machine::{Bounds, Draft, LogCommand, RedisMachine, Statement};
 use crate::namespace::OPEN_NAMESPACE;
 
 /// The Region of every bench.
@@ -216,6 +216,31 @@ impl Bench {
         };
         self.clock = clock;
         Ok(replies)
+    }
+
+    /// Where the next entry is evaluated.
+    pub fn evaluation(&self) -> EvaluationContext {
+        EvaluationContext {
+            engine: self.engine.clone(),
+            descriptor: Arc::clone(&self.descriptor),
+            term: 1,
+            clock: self.clock,
+            stamp: Stamp { hlc: hlc::from_ms(self.now_ms).max(self.clock), seed: self.seed },
+            level: self.level,
+        }
+    }
+
+    /// Runs a write and returns its keyspace events: `new k, set k`.
+    pub fn events(&mut self, line: &str) -> String {
+        let (cx, args) = (self.evaluation(), words(line));
+        let (namespace, command) = (self.namespace, table::find(&args).unwrap().1);
+        let (_, events) = Draft::new(&cx, Bounds::default(), &self.cursors)
+            .run_with_events(&Statement { namespace, command, args })
+            .unwrap();
+        self.run(line);
+        let shown =
+            events.iter().map(|(_, event, it)| format!("{event} {}", it.key.escape_ascii()));
+        shown.collect::<Vec<_>>().join(", ")
     }
 
     /// Runs each line and compares its reply.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use neokv_commands::command::declare::Role;
 use neokv_encoding::level;
 use neokv_raftstore::ActiveLevel;
 
@@ -16,6 +17,7 @@ use crate::number;
 use crate::peers::Peers;
 use crate::pubsub::{Message, PubSub};
 use crate::scripts::Scripts;
+use crate::tenants::Tenants;
 
 /// See the module.
 #[derive(Default)]
@@ -39,6 +41,12 @@ pub struct Services {
 }
 
 impl Services {
+    /// The quotas and shares of the namespaces.
+    #[inline]
+    pub(crate) fn tenants(&self) -> &Tenants {
+        &self.scripts.tenants
+    }
+
     /// Whether writes send keyspace notifications.
     pub fn notifies(&self) -> bool {
         self.events.get().selects_any() && self.level.get() >= level::APPLICATIONS
@@ -84,12 +92,12 @@ impl Services {
         let at = command.database.and_then(|find| find(args));
         let Some(word) = at.and_then(|at| args.get_mut(at)) else { return Ok(()) };
         let parsed = parse_database(word);
-        if self.cluster_mode && (command.name == "move" || parsed.as_ref().is_ok_and(|it| *it != 0))
-        {
-            return Err(CommandError::custom(match command.name {
-                "move" => "ERR MOVE is not allowed in cluster mode",
-                _ => "ERR Copying to another database is not allowed in cluster mode",
-            }));
+        if self.cluster_mode && command.is(Role::NotInCluster) {
+            let name = command.name.to_uppercase();
+            return Err(CommandError::custom(format!("ERR {name} is not allowed in cluster mode")));
+        } else if self.cluster_mode && parsed.as_ref().is_ok_and(|it| *it != 0) {
+            let text = "ERR Copying to another database is not allowed in cluster mode";
+            return Err(CommandError::custom(text));
         }
         let Ok(index) = parsed else { return Ok(()) };
         let owner = self.databases.owner(*namespace);

@@ -6,12 +6,12 @@ pub mod transaction;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use neokv_commands::command::Command;
+use neokv_commands::command::declare::{Command, Role};
 use neokv_raftstore::SplitMix64;
 use neokv_resp::Protocol;
 
 use self::queue::{Queue, Watched};
-use self::transaction::RefusedTransaction;
+use self::transaction::{RefusedTransaction, TransactionCommand};
 use crate::budget::Reservation;
 use crate::clients::{Client, ClientNames};
 use crate::error::CommandError;
@@ -87,8 +87,8 @@ impl Session {
     #[must_use]
     pub fn new(client: Arc<Client>, grant: Option<Grant>, seed: u64) -> Session {
         Session {
-            watch_memory: client.budget.reservation(),
-            name_memory: client.budget.reservation(),
+            watch_memory: client.reservation(),
+            name_memory: client.reservation(),
             client,
             protocol: Protocol::default(),
             grant,
@@ -134,6 +134,7 @@ impl Session {
         self.set_protocol(Protocol::default());
         self.set_readonly(false);
         self.grant = grant;
+        self.count_for(self.namespace());
         self.asking = false;
         self.transaction = RefusedTransaction::default();
         (self.queue, self.subscriber) = (None, None);
@@ -155,7 +156,15 @@ impl Session {
             self.select(0);
         }
         self.subscriber.take_if(|subscriber| subscriber.namespace() != grant.namespace);
+        self.count_for(grant.namespace);
         self.grant = Some(grant);
+    }
+
+    /// Counts the connection and its memory for this namespace from now on.
+    fn count_for(&mut self, namespace: u32) {
+        self.client.set_tenant(namespace);
+        self.watch_memory.transfer(namespace);
+        self.name_memory.transfer(namespace);
     }
 
     /// The index of the selected database.
@@ -175,7 +184,8 @@ impl Session {
     #[must_use]
     pub fn queues(&self, command: &Command) -> bool {
         self.queue.is_some()
-            && !matches!(command.name, "exec" | "discard" | "multi" | "watch" | "quit" | "reset")
+            && TransactionCommand::of(command.name.as_bytes()).is_none()
+            && !command.is(Role::Resets)
     }
 
     /// Gives up all watches.

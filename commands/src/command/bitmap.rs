@@ -27,28 +27,25 @@ const UNIT: Argument =
         .since("7.0.0");
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Bitmap;
+pub const COMMANDS: &[Command] = commands! { Bitmap, level: APPLICATIONS;
     "setbit", 4, Write(setbit), [Write DenyOom], "2.2.0", "O(1)",
         "Write one bit of a string, growing it if necessary; returns the previous bit.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Access, Update])],
-        arguments: &[KEY, integer("offset"), integer("value")];
+        arguments: &[KEY, integer("offset"), integer("value")],
+        +events: |it| it.each_changed('$', "setbit");
     "getbit", 3, Read(getbit, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
         "Read one bit of a string; 0 if it lies beyond the end.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("offset")];
     "bitcount", -2, Read(search::bitcount, Budgeted), [ReadOnly], "2.6.0",
         "O(N) for N stored bytes in the range",
         "Return how many bits are 1 in a string or in a range of it.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, block("index", &[integer("start"), integer("end"), UNIT]).optional()],
         history: &[("7.0.0", "The range can be given in bits.")];
     "bitpos", -3, Read(search::bitpos, Budgeted), [ReadOnly], "2.8.7",
         "O(N) for N stored bytes in the range",
         "Return the offset of the first 0 or 1 in a string or in a range of it.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access])],
         arguments: &[
             KEY, integer("bit"),
@@ -59,12 +56,11 @@ pub const COMMANDS: &[Command] = commands! { Bitmap;
         history: &[("7.0.0", "The range can be given in bits.")];
     "bitop", -4, Write(combine::bitop), [Write DenyOom], "2.6.0", "O(N) for N bytes in the sources",
         "Store the AND, OR or XOR of several strings, or the NOT of one.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Ow, Update]), from(3, &[Ro, Access])],
-        arguments: &[string("operation"), key("destkey", 0), key("key", 1).multiple()];
+        arguments: &[string("operation"), key("destkey", 0), key("key", 1).multiple()],
+        +events: |it| it.each_stored('$', "set");
     "bitfield", -2, Write(field::bitfield), [Write DenyOom], "3.2.0", "O(1) per operation",
         "Read, write and increment integers of any width at bit offsets of a string.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Access, Update, Variable]).note("Only `SET` and `INCRBY` write.")],
         arguments: &[
             KEY,
@@ -83,11 +79,12 @@ pub const COMMANDS: &[Command] = commands! { Bitmap;
                     ])
                 ])
             ]).optional().multiple()
-        ];
+        ],
+        +events: |it| it.each_changed('$', "setbit"),
+        +key_flags: |args| if only_reads(args) { &[Ro, Access] } else { &[Rw, Access, Update] };
     "bitfield_ro", -2, Read(field::bitfield_ro, Budgeted), [ReadOnly Fast], "6.0.0",
         "O(1) per operation",
         "Read integers of any width at bit offsets of a string.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access])],
         arguments: &[
             KEY,

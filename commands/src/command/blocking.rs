@@ -30,82 +30,82 @@ const FRACTIONS: &[Change] = &[("6.0.0", "The timeout may have a fraction.")];
 const SORTED_POP_COST: &str = "O(log(N)) for a sorted set of N members";
 
 /// The blocking pops.
-pub const COMMANDS: &[Command] = commands! { List;
+pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
     "blpop", -3, Write(blpop), [Write NoScript Blocking], "2.0.0", "O(N) for N keys given",
         "Pop the head of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],
         answers: Stored,
-        level: APPLICATIONS,
         blocks: waits(DataType::List, last_timeout, Some(undo::blpop)),
         arguments: KEYS_AND_TIMEOUT,
-        history: FRACTIONS;
+        history: FRACTIONS,
+        +events: |it| it.each_changed('l', "lpop");
     "brpop", -3, Write(brpop), [Write NoScript Blocking], "2.0.0", "O(N) for N keys given",
         "Pop the tail of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],
         answers: Stored,
-        level: APPLICATIONS,
         blocks: waits(DataType::List, last_timeout, Some(undo::brpop)),
         arguments: KEYS_AND_TIMEOUT,
-        history: FRACTIONS;
+        history: FRACTIONS,
+        +events: |it| it.each_changed('l', "rpop");
     "blmove", 6, Write(blmove), [Write DenyOom NoScript Blocking], "6.2.0", "O(1)",
         "Like LMOVE, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
-        level: APPLICATIONS,
         blocks: waits(DataType::List, |args| Some(parse_blmove(args).ok()?.1), None),
         arguments: &[
             key("source", 0), key("destination", 1),
             one_of("wherefrom", SIDES), one_of("whereto", SIDES), TIMEOUT
-        ];
+        ],
+        +events: ends::move_events;
     "brpoplpush", 4, Write(brpoplpush), [Write DenyOom NoScript Blocking], "2.2.0", "O(1)",
         "Like RPOPLPUSH, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
-        level: APPLICATIONS,
         blocks: waits(DataType::List, last_timeout, None),
         arguments: &[key("source", 0), key("destination", 1), TIMEOUT],
         history: FRACTIONS,
-        deprecated: Some(("6.2.0", "`BLMOVE source destination RIGHT LEFT timeout`"));
+        deprecated: Some(("6.2.0", "`BLMOVE source destination RIGHT LEFT timeout`")),
+        +events: ends::move_events;
     "blmpop", -5, Write(blmpop), [Write Blocking], "7.0.0",
         "O(N+M) for N keys given and M elements popped",
         "Like LMPOP, but wait up to the timeout for one of the lists to have an element.",
         keys: &[counted_at(2, &[Rw, Access, Delete])],
         answers: Stored,
-        level: APPLICATIONS,
         blocks: waits(DataType::List, blmpop_timeout, Some(undo::blmpop)),
         arguments: &[
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", SIDES),
             integer("count").after("COUNT").optional()
-        ];
+        ],
+        +events: |it| ends::pop_first_events(it, 2);
     "bzpopmin", -3, Write(bzpopmin), [Write NoScript Blocking Fast], "5.0.0", SORTED_POP_COST,
         "Pop the lowest member of the first non-empty sorted set, waiting up to the timeout.",
         keys: &[but_last(&[Rw, Access, Delete])],
         answers: Stored,
         group: CommandGroup::SortedSet,
-        level: APPLICATIONS,
         blocks: waits(DataType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
-        history: FRACTIONS;
+        history: FRACTIONS,
+        +events: |it| it.each_changed('z', "zpopmin");
     "bzpopmax", -3, Write(bzpopmax), [Write NoScript Blocking Fast], "5.0.0", SORTED_POP_COST,
         "Pop the highest member of the first non-empty sorted set, waiting up to the timeout.",
         keys: &[but_last(&[Rw, Access, Delete])],
         answers: Stored,
         group: CommandGroup::SortedSet,
-        level: APPLICATIONS,
         blocks: waits(DataType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
-        history: FRACTIONS;
+        history: FRACTIONS,
+        +events: |it| it.each_changed('z', "zpopmax");
     "bzmpop", -5, Write(bzmpop), [Write Blocking], "7.0.0", MULTI_POP_COST,
         "Like ZMPOP, but wait up to the timeout for one of the sorted sets to have a member.",
         keys: &[counted_at(2, &[Rw, Access, Delete])],
         answers: Stored,
         group: CommandGroup::SortedSet,
-        level: APPLICATIONS,
         blocks: waits(DataType::Zset, bzmpop_timeout, Some(undo::bzmpop)),
         arguments: &[
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", ENDS),
             integer("count").after("COUNT").optional()
-        ];
+        ],
+        +events: |it| remove::pop_first_events(it, 2);
 };
 
 const fn waits(

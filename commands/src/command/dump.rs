@@ -11,7 +11,7 @@ use neokv_engine::Direction;
 use neokv_rdb::{DumpBuilder, Element, Kind};
 use neokv_resp::Reply;
 
-use super::declare::commands;
+use super::declare::{Events, commands};
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::elements::{RowDecoder, rdb_kind};
@@ -22,18 +22,16 @@ const BUSY_KEY: &str = "BUSYKEY Target key name already exists.";
 const MISSING_PIECE: &str = "ERR the key is missing or shorter than the offset of APPEND";
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic;
+pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
     "dump", 2, Read(dump, Budgeted), [ReadOnly], "2.6.0",
         "O(N) for a value of N elements or chunks",
         "Serialise a value in the RDB format, for RESTORE here or in Redis.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access])],
         tips: &["nondeterministic_output"],
         arguments: &[KEY];
     "restore", -4, Write(restore), [Write DenyOom], "2.6.0",
         "O(N) for a payload of N elements or chunks",
         "Store a value that DUMP has serialised, here or in Redis.",
-        level: APPLICATIONS,
         keys: &[one(&[Ow, Update])],
         categories: &["@dangerous"],
         arguments: &[
@@ -50,7 +48,8 @@ pub const COMMANDS: &[Command] = commands! { Generic;
             ("3.0.0", "Accepts `REPLACE`."),
             ("5.0.0", "Accepts `ABSTTL`."),
             ("5.0.0", "Accepts `IDLETIME` and `FREQ`."),
-        ];
+        ],
+        +events: restore_events;
 };
 
 fn dump(view: &View<'_>, args: &Args) -> CommandResult {
@@ -156,6 +155,17 @@ fn restore(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         tx.load(key, dump, expire_ms, offset.is_some())?;
     }
     Ok(Reply::Ok)
+}
+
+/// The key is new even if it replaces one.
+fn restore_events(it: &mut Events<'_>) {
+    match it.changed.first().copied() {
+        Some(key) if it.exists(key) => {
+            it.push('n', "new", key);
+            it.push('g', "restore", key);
+        }
+        _ => it.each_stored('g', "del"),
+    }
 }
 
 /// Whether the piece at `offset` was stored before. Fails if an earlier piece was not.

@@ -8,7 +8,7 @@ use neokv_resp::Reply;
 
 use super::args::ExpiryUnit;
 use super::declare::argument::words::{one_of, token};
-use super::declare::{Argument, Change, commands};
+use super::declare::{Argument, Change, Events, commands};
 use super::{Args, Command, CommandResult, args};
 use crate::error::{CommandError, shown};
 use crate::keyspace::{Tx, View};
@@ -29,22 +29,26 @@ pub const COMMANDS: &[Command] = commands! { Generic;
         "Expire a key after the given number of seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("seconds"), CONDITION],
-        history: CONDITION_ADDED;
+        history: CONDITION_ADDED,
+        +events: expire_events;
     "pexpire", -3, Write(pexpire), [Write Fast], "2.6.0", "O(1)",
         "Expire a key after the given number of milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("milliseconds"), CONDITION],
-        history: CONDITION_ADDED;
+        history: CONDITION_ADDED,
+        +events: expire_events;
     "expireat", -3, Write(expireat), [Write Fast], "1.2.0", "O(1)",
         "Expire a key at the given Unix time, in seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-seconds"), CONDITION],
-        history: CONDITION_ADDED;
+        history: CONDITION_ADDED,
+        +events: expire_events;
     "pexpireat", -3, Write(pexpireat), [Write Fast], "2.6.0", "O(1)",
         "Expire a key at the given Unix time, in milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-milliseconds"), CONDITION],
-        history: CONDITION_ADDED;
+        history: CONDITION_ADDED,
+        +events: expire_events;
     "ttl", 2, Read(ttl, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report the seconds until a key expires: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
@@ -68,7 +72,8 @@ pub const COMMANDS: &[Command] = commands! { Generic;
     "persist", 2, Write(persist), [Write Fast], "2.2.0", "O(1)",
         "Clear a key's TTL so that it never expires.",
         keys: &[one(&[Rw, Update])],
-        arguments: &[KEY];
+        arguments: &[KEY],
+        +events: |it| it.if_counted('g', "persist");
 };
 
 fn expire(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
@@ -172,6 +177,12 @@ fn persist(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
             Ok(Reply::Integer(i64::from(tx.set_expiry(key, 0)?)))
         }
         _ => Ok(Reply::Integer(0)),
+    }
+}
+
+fn expire_events(it: &mut Events<'_>) {
+    if *it.reply == Reply::Integer(1) {
+        it.add_stored('g', "expire", &it.key.clone());
     }
 }
 

@@ -72,50 +72,46 @@ const SEARCH_COST: &str =
     "O(N+log(M)) for N members in the grid cells that cover the area, in a sorted set of M";
 
 /// The commands about places.
-pub const COMMANDS: &[Command] = commands! { Geo;
+pub const COMMANDS: &[Command] = commands! { Geo, level: APPLICATIONS;
     "geoadd", -5, Write(members::geoadd), [Write DenyOom], "3.2.0",
         "O(log(N)) per member written to a sorted set of N members",
         "Write members to a sorted set, with scores that encode their coordinates.",
         keys: &[one(&[Rw, Update])],
-        level: APPLICATIONS,
         arguments: &[
             KEY, one_of("condition", &[token("NX"), token("XX")]).optional().since("6.2.0"),
             named_token("change", "CH").optional().since("6.2.0"),
             block("longitude_latitude_member", &[LONGITUDE, LATITUDE, MEMBER]).multiple()
         ],
-        history: &[("6.2.0", "Takes a condition (`NX`, `XX`), and `CH` to count changes.")];
+        history: &[("6.2.0", "Takes a condition (`NX`, `XX`), and `CH` to count changes.")],
+        +events: |it| it.each_changed('z', "zadd");
     "geopos", -2, Read(members::geopos, Budgeted), [ReadOnly], "3.2.0", "O(N) for N members given",
         "Look up the coordinates of members, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
-        level: APPLICATIONS,
         arguments: &[KEY, MEMBER.multiple()];
     "geodist", -4, Read(members::geodist, Budgeted), [ReadOnly], "3.2.0",
         "O(log(N)) for a sorted set of N members",
         "Measure the great-circle distance between two members; nil if either is missing.",
         keys: &[one(&[Ro, Access])],
-        level: APPLICATIONS,
         arguments: &[KEY, string("member1"), string("member2"), UNIT.optional()];
     "geohash", -2, Read(members::geohash, Budgeted), [ReadOnly], "3.2.0",
         "O(log(N)) per member looked up in a sorted set of N members",
         "Spell the places of members as 11-character geohashes, with nil for each missing one.",
         keys: &[one(&[Ro, Access])],
-        level: APPLICATIONS,
         arguments: &[KEY, MEMBER.multiple()];
     "geosearch", -7, Read(search::geosearch, Budgeted), [ReadOnly], "6.2.0", SEARCH_COST,
         "Find the members within a circle or a box around a point or a member.",
         keys: &[one(&[Ro, Access])],
-        level: APPLICATIONS,
         arguments: &[KEY, FROM, BY, ORDER, COUNT, WITHCOORD, WITHDIST, WITHHASH],
         history: &[UNITS_IN_ANY_CASE];
     "geosearchstore", -8, Write(search::geosearchstore), [Write DenyOom], "6.2.0", SEARCH_COST,
         "Store the result of GEOSEARCH in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), at(2, &[Ro, Access])],
-        level: APPLICATIONS,
         arguments: &[
             key("destination", 0), key("source", 1), FROM, BY, ORDER, COUNT,
             token("STOREDIST").optional()
         ],
-        history: &[UNITS_IN_ANY_CASE];
+        history: &[UNITS_IN_ANY_CASE],
+        +events: |it| it.each_stored('z', "geosearchstore");
     "georadius", -6, Write(search::georadius), [Write DenyOom], "3.2.0", SEARCH_COST,
         "Find the members within a radius of a point, and return or store them.",
         keys: &[
@@ -123,13 +119,13 @@ pub const COMMANDS: &[Command] = commands! { Geo;
             option("STOREDIST", 6, &[Ow, Update])
         ],
         answers: Stored,
-        level: APPLICATIONS,
         arguments: &[
             KEY, LONGITUDE, LATITUDE, RADIUS, UNIT, WITHCOORD, WITHDIST, WITHHASH, DATED_COUNT,
             ORDER, STORE, STOREDIST
         ],
         history: &[TAKES_ANY, UNITS_IN_ANY_CASE],
-        deprecated: Some(("6.2.0", "`GEOSEARCH key FROMLONLAT … BYRADIUS …`, or `GEOSEARCHSTORE`"));
+        deprecated: Some(("6.2.0", "`GEOSEARCH key FROMLONLAT … BYRADIUS …`, or `GEOSEARCHSTORE`")),
+        +events: |it| it.each_stored('z', "georadiusstore");
     "georadiusbymember", -5, Write(search::georadiusbymember), [Write DenyOom], "3.2.0",
         SEARCH_COST,
         "Find the members within a radius of a member, and return or store them.",
@@ -138,16 +134,15 @@ pub const COMMANDS: &[Command] = commands! { Geo;
             option("STOREDIST", 5, &[Ow, Update])
         ],
         answers: Stored,
-        level: APPLICATIONS,
         arguments: &[
             KEY, MEMBER, RADIUS, UNIT, WITHCOORD, WITHDIST, WITHHASH, COUNT, ORDER, STORE, STOREDIST
         ],
         history: &[UNITS_IN_ANY_CASE],
-        deprecated: Some(("6.2.0", "`GEOSEARCH key FROMMEMBER … BYRADIUS …`, or `GEOSEARCHSTORE`"));
+        deprecated: Some(("6.2.0", "`GEOSEARCH key FROMMEMBER … BYRADIUS …`, or `GEOSEARCHSTORE`")),
+        +events: |it| it.each_stored('z', "georadiusstore");
     "georadius_ro", -6, Read(search::georadius_ro, Budgeted), [ReadOnly], "3.2.10", SEARCH_COST,
         "Find the members within a radius of a point, without the options that store.",
         keys: &[one(&[Ro, Access])],
-        level: APPLICATIONS,
         arguments: &[
             KEY, LONGITUDE, LATITUDE, RADIUS, UNIT, WITHCOORD, WITHDIST, WITHHASH, DATED_COUNT,
             ORDER
@@ -158,7 +153,6 @@ pub const COMMANDS: &[Command] = commands! { Geo;
         SEARCH_COST,
         "Find the members within a radius of a member, without the options that store.",
         keys: &[one(&[Ro, Access])],
-        level: APPLICATIONS,
         arguments: &[KEY, MEMBER, RADIUS, UNIT, WITHCOORD, WITHDIST, WITHHASH, COUNT, ORDER],
         deprecated: Some(("6.2.0", "`GEOSEARCH key FROMMEMBER … BYRADIUS …`"));
 };

@@ -35,29 +35,35 @@ pub const COMMANDS: &[Command] = commands! { Hash;
         "Write field-value pairs to a hash; returns the number of new fields.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, block("field_value", &[string("field"), string("value")]).multiple()],
-        history: &[("4.0.0", "Accepts multiple field-value pairs.")];
+        history: &[("4.0.0", "Accepts multiple field-value pairs.")],
+        +events: |it| it.always('h', "hset");
     "hmset", -4, Write(hmset), [Write DenyOom Fast], "2.0.0", "O(N) for N fields",
         "Write field-value pairs to a hash and reply with OK.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, block("field_value", &[string("field"), string("value")]).multiple()],
-        deprecated: Some(("4.0.0", "`HSET`"));
+        deprecated: Some(("4.0.0", "`HSET`")),
+        +events: |it| it.always('h', "hset");
     "hsetnx", 4, Write(hsetnx), [Write DenyOom Fast], "2.0.0", "O(1)",
         "Write a hash field unless it already exists.",
         keys: &[one(&[Rw, Insert])],
-        arguments: &[KEY, string("field"), string("value")];
+        arguments: &[KEY, string("field"), string("value")],
+        +events: |it| it.if_counted('h', "hset");
     "hincrby", 4, Write(hincrby), [Write DenyOom Fast], "2.0.0", "O(1)",
         "Add a signed integer to a hash field; a missing field counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
-        arguments: &[KEY, string("field"), integer("increment")];
+        arguments: &[KEY, string("field"), integer("increment")],
+        +events: |it| it.always('h', "hincrby");
     "hincrbyfloat", 4, Write(hincrbyfloat), [Write DenyOom Fast], "2.6.0", "O(1)",
         "Add a decimal number to a hash field; a missing field counts as 0.",
         keys: &[one(&[Rw, Access, Update])],
-        arguments: &[KEY, string("field"), double("increment")];
+        arguments: &[KEY, string("field"), double("increment")],
+        +events: |it| it.always('h', "hincrbyfloat");
     "hdel", -3, Write(hdel), [Write Fast], "2.0.0", "O(N) for N fields given",
         "Delete the given fields from a hash; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("field").multiple()],
-        history: &[("2.4.0", "Accepts multiple fields.")];
+        history: &[("2.4.0", "Accepts multiple fields.")],
+        +events: |it| it.if_counted('h', "hdel");
     "hget", 3, Read(hget, Snapshot), [ReadOnly Fast], "2.0.0", "O(1)",
         "Look up one field in a hash; nil if it is missing.",
         keys: &[one(&[Ro, Access])],

@@ -30,22 +30,21 @@ const REGISTERS: usize = 1 << 14;
 type Registers = [u8; REGISTERS];
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { HyperLogLog;
+pub const COMMANDS: &[Command] = commands! { HyperLogLog, level: APPLICATIONS;
     "pfadd", -2, Write(pfadd), [Write DenyOom Fast], "2.8.9", "O(1) per element",
         "Record elements in a HyperLogLog; returns 1 if that created or changed it.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Insert])],
-        arguments: &[KEY, string("element").optional().multiple()];
+        arguments: &[KEY, string("element").optional().multiple()],
+        +events: |it| it.if_counted('$', "pfadd");
     "pfcount", -2, Read(pfcount, Budgeted), [ReadOnly], "2.8.9", "O(1) per key",
         "Estimate how many distinct elements one or more HyperLogLogs have recorded together.",
-        level: APPLICATIONS,
         keys: &[all(&[Rw, Access]).note("Declared `RW` for compatibility; it never writes.")],
         arguments: &[KEYS];
     "pfmerge", -2, Write(pfmerge), [Write DenyOom], "2.8.9", "O(N) for N keys",
         "Extend a HyperLogLog by everything that others have recorded.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Access, Insert]), from(2, &[Ro, Access])],
-        arguments: &[key("destkey", 0), key("sourcekey", 1).multiple()];
+        arguments: &[key("destkey", 0), key("sourcekey", 1).multiple()],
+        +events: |it| it.always('$', "pfadd");
 };
 
 /// What decoding one sketch counts as, in rows of a reader's budget.

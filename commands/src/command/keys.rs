@@ -26,12 +26,16 @@ pub const COMMANDS: &[Command] = commands! { Generic;
         "Delete the given keys; returns the number deleted. Compaction frees the space.",
         keys: &[all(&[Rm, Delete])],
         arguments: &[KEYS],
-        tips: &["request_policy:multi_shard", "response_policy:agg_sum"];
+        tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
+        +events: |it| it.each_stored('g', "del"),
+        +overwrites: |_| true;
     "unlink", -2, Write(del), [Write Fast], "4.0.0", "O(1) per key, regardless of its size",
         "Delete the given keys, exactly as DEL does.",
         keys: &[all(&[Rm, Delete])],
         arguments: &[KEYS],
-        tips: &["request_policy:multi_shard", "response_policy:agg_sum"];
+        tips: &["request_policy:multi_shard", "response_policy:agg_sum"],
+        +events: |it| it.each_stored('g', "del"),
+        +overwrites: |_| true;
     "exists", -2, Read(exists, Budgeted), [ReadOnly Fast], "1.0.0", "O(N) for N keys",
         "Count how many of the given keys exist; a repeated key counts each time.",
         keys: &[all(&[Ro])],

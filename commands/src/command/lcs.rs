@@ -19,10 +19,9 @@ use crate::number;
 const MAX_CELLS: u64 = MAX_STRING / 4;
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { String;
+pub const COMMANDS: &[Command] = commands! { String, level: APPLICATIONS;
     "lcs", -3, Read(lcs, Blocking), [ReadOnly], "7.0.0", "O(N*M) for strings of N and M bytes",
         "Return the longest common subsequence of two strings, its length or its positions.",
-        level: APPLICATIONS,
         keys: &[two(&[Ro, Access])],
         arguments: &[
             key("key1", 0), key("key2", 0), token("LEN").optional(), token("IDX").optional(),

@@ -72,34 +72,40 @@ pub const COMMANDS: &[Command] = commands! { List;
         "Push elements onto the head of a list, in order; returns the new length.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
-        history: &[("2.4.0", "One call can push several elements.")];
+        history: &[("2.4.0", "One call can push several elements.")],
+        +events: |it| it.if_counted('l', "lpush");
     "rpush", -3, Write(ends::rpush), [Write DenyOom Fast], "1.0.0", EACH_ELEMENT,
         "Push elements onto the tail of a list, in order; returns the new length.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
-        history: &[("2.4.0", "One call can push several elements.")];
+        history: &[("2.4.0", "One call can push several elements.")],
+        +events: |it| it.if_counted('l', "rpush");
     "lpushx", -3, Write(ends::lpushx), [Write DenyOom Fast], "2.2.0", EACH_ELEMENT,
         "Like LPUSH, but do nothing if the list does not exist.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
-        history: &[("4.0.0", "One call can push several elements.")];
+        history: &[("4.0.0", "One call can push several elements.")],
+        +events: |it| it.if_counted('l', "lpush");
     "rpushx", -3, Write(ends::rpushx), [Write DenyOom Fast], "2.2.0", EACH_ELEMENT,
         "Like RPUSH, but do nothing if the list does not exist.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").multiple()],
-        history: &[("4.0.0", "One call can push several elements.")];
+        history: &[("4.0.0", "One call can push several elements.")],
+        +events: |it| it.if_counted('l', "rpush");
     "lpop", -2, Write(ends::lpop), [Write Fast], "1.0.0", "O(N) for N elements popped",
         "Pop one element, or up to count elements, from the head of a list.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
-        history: &[("6.2.0", "Takes a `count`.")];
+        history: &[("6.2.0", "Takes a `count`.")],
+        +events: |it| it.each_changed('l', "lpop");
     "rpop", -2, Write(ends::rpop), [Write Fast], "1.0.0", "O(N) for N elements popped",
         "Pop one element, or up to count elements, from the tail of a list.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
-        history: &[("6.2.0", "Takes a `count`.")];
+        history: &[("6.2.0", "Takes a `count`.")],
+        +events: |it| it.each_changed('l', "rpop");
     "lmove", 5, Write(ends::lmove), [Write DenyOom], "6.2.0", "O(1)",
         "Atomically move an element from either end of one list to either end of another.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -108,13 +114,15 @@ pub const COMMANDS: &[Command] = commands! { List;
             key("source", 0), key("destination", 1),
             one_of("wherefrom", SIDES),
             one_of("whereto", SIDES)
-        ];
+        ],
+        +events: ends::move_events;
     "rpoplpush", 3, Write(ends::rpoplpush), [Write DenyOom], "1.2.0", "O(1)",
         "Atomically move the source list's last element to the head of the destination.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
         arguments: &[key("source", 0), key("destination", 1)],
-        deprecated: Some(("6.2.0", "`LMOVE source destination RIGHT LEFT`"));
+        deprecated: Some(("6.2.0", "`LMOVE source destination RIGHT LEFT`")),
+        +events: ends::move_events;
     "lmpop", -4, Write(ends::lmpop), [Write], "7.0.0",
         "O(N+M) for N keys given and M elements popped",
         "Pop from the head or tail of the first non-empty list among the given keys.",
@@ -124,7 +132,8 @@ pub const COMMANDS: &[Command] = commands! { List;
             integer("numkeys"), key("key", 0).multiple(),
             one_of("where", SIDES),
             integer("count").after("COUNT").optional()
-        ];
+        ],
+        +events: |it| ends::pop_first_events(it, 1);
     "llen", 2, Read(read::llen, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report how many elements a list holds.",
         keys: &[one(&[Ro])],
@@ -150,7 +159,8 @@ pub const COMMANDS: &[Command] = commands! { List;
     "lset", 4, Write(edit::lset), [Write DenyOom], "1.0.0", "O(1)",
         "Overwrite the list element at an existing index.",
         keys: &[one(&[Rw, Update])],
-        arguments: &[KEY, integer("index"), string("element")];
+        arguments: &[KEY, integer("index"), string("element")],
+        +events: |it| it.always('l', "lset");
     "linsert", 5, Write(edit::linsert), [Write DenyOom], "2.2.0",
         "O(N+M) for N elements before the pivot and M between it and the nearer end",
         "Insert into a list just before or after the first occurrence of a pivot.",
@@ -158,14 +168,17 @@ pub const COMMANDS: &[Command] = commands! { List;
         arguments: &[
             KEY, one_of("where", &[token("BEFORE"), token("AFTER")]), string("pivot"),
             string("element")
-        ];
+        ],
+        +events: |it| it.if_counted('l', "linsert");
     "lrem", 4, Write(edit::lrem), [Write], "1.0.0",
         "O(N+M) for a list of N elements, M of which are removed",
         "Remove occurrences of a value from a list; count sets the limit and direction.",
         keys: &[one(&[Rw, Delete])],
-        arguments: &[KEY, integer("count"), string("element")];
+        arguments: &[KEY, integer("count"), string("element")],
+        +events: |it| it.if_counted('l', "lrem");
     "ltrim", 4, Write(edit::ltrim), [Write], "1.0.0", "O(N) for N elements removed",
         "Keep only the list elements from index start to stop, inclusive.",
         keys: &[one(&[Rw, Delete])],
-        arguments: &[KEY, integer("start"), integer("stop")];
+        arguments: &[KEY, integer("start"), integer("stop")],
+        +events: |it| it.when(it.existed(), 'l', "ltrim");
 };

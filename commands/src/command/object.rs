@@ -37,45 +37,39 @@ const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access 
                             tracked. Please note that when switching between policies at runtime \
                             LRU and LFU data will take some time to adjust.";
 
-const OBJECT: &[Command] = commands! { Generic;
+const OBJECT: &[Command] = commands! { Generic, level: APPLICATIONS;
     "object|encoding", 3, Read(encoding, Budgeted), [ReadOnly], "2.2.3", "O(1)",
         "Name the encoding that Redis would choose for a value like this one.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Ro])],
         arguments: &[KEY],
         tips: VARIES,
         help: &["ENCODING <key>", "    Name the encoding that Redis would choose for the value."];
     "object|freq", 3, Read(freq, Latest), [ReadOnly], "4.0.0", "O(1)",
         "Fail for a key that exists: accesses are not counted.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Ro])],
         arguments: &[KEY],
         tips: VARIES,
         help: &["FREQ <key>", "    Fail if the key exists: accesses are not counted."];
     "object|idletime", 3, Read(idletime, Latest), [ReadOnly], "2.2.3", "O(1)",
         "Answer 0 for a key that exists: access times are not tracked.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Ro])],
         arguments: &[KEY],
         tips: VARIES,
         help: &["IDLETIME <key>", "    Answer 0 if the key exists: access times are not tracked."];
     "object|refcount", 3, Read(refcount, Latest), [ReadOnly], "2.2.3", "O(1)",
         "Answer 1 for a key that exists: values are never shared.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Ro])],
         arguments: &[KEY],
         tips: VARIES,
         help: &["REFCOUNT <key>", "    Answer 1 if the key exists: values are never shared."];
     "object|help", 2, Read(object_help, Latest), [Loading Stale], "6.2.0", "O(1)",
         "List the subcommands of OBJECT.",
-        level: APPLICATIONS,
         scope: Some(Slot(|_| None));
 };
 
-const MEMORY: &[Command] = commands! { Server;
+const MEMORY: &[Command] = commands! { Server, level: APPLICATIONS;
     "memory|usage", -3, Read(usage, Budgeted), [ReadOnly], "4.0.0", "O(N) for N sampled rows",
         "Estimate the bytes of a key's rows, before compression.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Ro])],
         arguments: &[KEY, integer("count").after("SAMPLES").optional()],
         help: &[
@@ -84,20 +78,17 @@ const MEMORY: &[Command] = commands! { Server;
         ];
     "memory|help", 2, Read(memory_help, Latest), [Loading Stale], "4.0.0", "O(1)",
         "List the subcommands of MEMORY.",
-        level: APPLICATIONS,
         scope: Some(Slot(|_| None));
 };
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic;
+pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
     "object", -2, Container, [], "2.2.3", "Depends on which subcommand is run",
         "Describe a value in the terms of Redis's objects.",
-        level: APPLICATIONS,
         subcommands: OBJECT;
     "memory", -2, Container, [], "4.0.0", "Depends on which subcommand is run",
         "Estimate how much room keys take.",
         group: CommandGroup::Server,
-        level: APPLICATIONS,
         subcommands: MEMORY;
 };
 

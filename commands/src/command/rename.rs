@@ -8,7 +8,7 @@ use bytes::Bytes;
 use neokv_encoding::key::UserKey;
 use neokv_resp::Reply;
 
-use super::declare::commands;
+use super::declare::{Events, commands};
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
@@ -18,21 +18,20 @@ const COST: &str = "O(N) for a value of N elements or chunks";
 const SAME_KEY: &str = "ERR source and destination objects are the same";
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic;
+pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
     "rename", 3, Write(rename), [Write], "1.0.0", COST,
         "Give a key another name, replacing whatever has that name.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Ow, Update])],
-        arguments: &[KEY, key("newkey", 1)];
+        arguments: &[KEY, key("newkey", 1)],
+        +events: |it| transfer_events(it, Some("rename_from"), "rename_to");
     "renamenx", 3, Write(renamenx), [Write Fast], "1.0.0", COST,
         "Give a key another name, unless that name is taken.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Ow, Insert])],
         arguments: &[KEY, key("newkey", 1)],
-        history: &[("3.2.0", "Answers 0 if both names are equal.")];
+        history: &[("3.2.0", "Answers 0 if both names are equal.")],
+        +events: |it| transfer_events(it, Some("rename_from"), "rename_to");
     "copy", -3, Write(copy), [Write DenyOom], "6.2.0", COST,
         "Duplicate a value and its expiry under another name or in another database.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access]), at(2, &[Ow, Update])],
         database: Some(copy_database),
         arguments: &[
@@ -40,13 +39,15 @@ pub const COMMANDS: &[Command] = commands! { Generic;
             key("destination", 1),
             integer("destination-db").after("DB").optional(),
             token("REPLACE").optional(),
-        ];
+        ],
+        +events: |it| transfer_events(it, None, "copy_to");
     "move", 3, Write(move_key), [Write Fast], "1.0.0", COST,
         "Transfer a key to a database that has no key of this name.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Access, Update])],
         database: Some(|_| Some(2)),
-        arguments: &[KEY, integer("db")];
+        arguments: &[KEY, integer("db")],
+        +events: |it| transfer_events(it, Some("move_from"), "move_to"),
+        +roles: &[NotInCluster];
 };
 
 fn rename(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
@@ -77,6 +78,14 @@ fn move_key(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let target = other_key(tx, key, key, Some(database))?;
     let moved = is_free(tx, &target)? && transfer(tx, key, &target)?;
     Ok(Reply::Integer(moved.into()))
+}
+
+/// A value has gone to another key or database. Its target is new even if it replaces a key.
+fn transfer_events(it: &mut Events<'_>, from: Option<&'static str>, to: &'static str) {
+    let Some(target) = it.changed.iter().copied().find(|key| **key != it.key) else { return };
+    it.push('n', "new", target);
+    from.inspect(|from| it.push('g', from, &it.key.clone()));
+    it.push('g', to, target);
 }
 
 /// The options of COPY.

@@ -16,7 +16,7 @@ use neokv_engine::KeyRange;
 use neokv_resp::Reply;
 
 use self::page::{ScanOptions, page_reply, parse_cursor};
-use super::declare::{Scope, commands};
+use super::declare::{Role, Scope, commands};
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::View;
@@ -35,7 +35,8 @@ pub const COMMANDS: &[Command] = commands! { Generic;
             string("type").after("TYPE").optional().since("6.0.0")
         ],
         history: &[("6.0.0", "Can filter by `TYPE`.")],
-        tips: &["nondeterministic_output", "request_policy:special"];
+        tips: &["nondeterministic_output", "request_policy:special"],
+        +roles: &[ScansSlots];
     "keys", 2, Read(keys, Blocking), [ReadOnly], "1.0.0",
         "O(N) for N keys in the namespace, matching or not",
         "List all key names that match a glob pattern, in a single reply.",
@@ -55,7 +56,7 @@ fn cursor_slot(args: &Args, level: u32) -> Option<u16> {
 #[doc(hidden)]
 pub fn routed_slot(command: &Command, args: &Args, level: u32) -> Option<u16> {
     match command.scope() {
-        Scope::Slot(_) if command.name == "scan" => cursor_slot(args, level),
+        Scope::Slot(_) if command.is(Role::ScansSlots) => cursor_slot(args, level),
         Scope::Slot(slot) => slot(args),
         _ => None,
     }

@@ -46,7 +46,8 @@ pub const COMMANDS: &[Command] = commands! { Server;
         arguments: &[FLUSH_MODE],
         history: FLUSH_MODES_ADDED,
         tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
-        categories: &["@dangerous", "@keyspace"];
+        categories: &["@dangerous", "@keyspace"],
+        +roles: &[AllDatabases];
 };
 
 fn dbsize(view: &View<'_>, _: &Args) -> CommandResult {

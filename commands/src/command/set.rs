@@ -24,7 +24,7 @@ use neokv_encoding::metadata::DataType;
 use neokv_engine::Direction;
 use neokv_resp::{Bulks, Reply, Shape};
 
-use super::declare::commands;
+use super::declare::{Events, commands};
 use super::hash::remove_subkeys;
 use super::scan::page;
 use super::{Args, Command, CommandResult};
@@ -38,12 +38,14 @@ pub const COMMANDS: &[Command] = commands! { Set;
         "Insert members into a set; returns the number of new members.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("member").multiple()],
-        history: &[("2.4.0", "Accepts multiple members.")];
+        history: &[("2.4.0", "Accepts multiple members.")],
+        +events: |it| it.if_counted('s', "sadd");
     "srem", -3, Write(srem), [Write Fast], "1.0.0", "O(N) for N members given",
         "Delete the given members from a set; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("member").multiple()],
-        history: &[("2.4.0", "Accepts multiple members.")];
+        history: &[("2.4.0", "Accepts multiple members.")],
+        +events: |it| it.if_counted('s', "srem");
     "spop", -2, Write(spop), [Write Fast], "1.0.0",
         "O(log N) per member returned from a set of N members",
         "Pop one random member, or up to count members, from a set.",
@@ -51,11 +53,13 @@ pub const COMMANDS: &[Command] = commands! { Set;
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("3.2.0")],
         history: &[("3.2.0", "Takes a `count`.")],
-        tips: &["nondeterministic_output"];
+        tips: &["nondeterministic_output"],
+        +events: |it| it.each_changed('s', "spop");
     "smove", 4, Write(smove), [Write Fast], "1.0.0", "O(1)",
         "Atomically move a member between two sets.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
-        arguments: &[key("source", 0), key("destination", 1), string("member")];
+        arguments: &[key("source", 0), key("destination", 1), string("member")],
+        +events: smove_events;
     "sismember", 3, Read(sismember, Snapshot), [ReadOnly Fast], "1.0.0", "O(1)",
         "Check whether a value is a member of a set: 1 if it is, 0 if not.",
         keys: &[one(&[Ro])],
@@ -136,6 +140,14 @@ fn smove(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         tx.save(to)?;
     }
     Ok(Reply::Integer(1))
+}
+
+fn smove_events(it: &mut Events<'_>) {
+    let target = it.last_key();
+    it.when(target != it.key && !it.changed.is_empty(), 's', "srem");
+    if target != it.key && it.changed.contains(&&target) {
+        it.add('s', "sadd", &target);
+    }
 }
 
 fn spop(tx: &mut Tx<'_>, args: &Args) -> CommandResult {

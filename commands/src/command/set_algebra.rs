@@ -68,17 +68,20 @@ pub const COMMANDS: &[Command] = commands! { Set;
         "O(N*M) at most, for M sets of which the smallest has N members",
         "Store the result of SINTER in the destination key; returns its size.",
         keys: &[one(&[Rw, Update]), from(2, &[Ro, Access])],
-        arguments: &[key("destination", 0), key("key", 1).multiple()];
+        arguments: &[key("destination", 0), key("key", 1).multiple()],
+        +events: |it| it.each_stored('s', "sinterstore");
     "sunionstore", -3, Write(sunionstore), [Write DenyOom], "1.0.0",
         "O(N) for N members across all input sets",
         "Store the result of SUNION in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), from(2, &[Ro, Access])],
-        arguments: &[key("destination", 0), key("key", 1).multiple()];
+        arguments: &[key("destination", 0), key("key", 1).multiple()],
+        +events: |it| it.each_stored('s', "sunionstore");
     "sdiffstore", -3, Write(sdiffstore), [Write DenyOom], "1.0.0",
         "O(N) for N members across all input sets",
         "Store the result of SDIFF in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), from(2, &[Ro, Access])],
-        arguments: &[key("destination", 0), key("key", 1).multiple()];
+        arguments: &[key("destination", 0), key("key", 1).multiple()],
+        +events: |it| it.each_stored('s', "sdiffstore");
 };
 
 /// Members per page where the whole result need not be in memory at once.

@@ -45,10 +45,9 @@ const ORDER: Argument =
 const ALPHA: Argument = grammar::named_token("sorting", "ALPHA").optional();
 
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic;
+pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
     "sort", -2, Write(sort), [Write DenyOom], "1.0.0", COST,
         "Order a collection by its elements or by other keys, and return or store the result.",
-        level: APPLICATIONS,
         answers: Stored,
         keys: &[
             one(&[Ro, Access]),
@@ -58,10 +57,10 @@ pub const COMMANDS: &[Command] = commands! { Generic;
         arguments: &[
             KEY, BY, LIMIT, GET, ORDER, ALPHA, key("destination", 2).after("STORE").optional(),
         ],
-        categories: CATEGORIES;
+        categories: CATEGORIES,
+        +events: |it| it.each_stored('l', "sortstore");
     "sort_ro", -2, Read(sort_ro, Blocking), [ReadOnly], "7.0.0", COST,
         "Order a collection like SORT, without STORE and without a log entry.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access]), unknown(&[Ro, Access]).note(PATTERN_KEYS)],
         arguments: &[KEY, BY, LIMIT, GET, ORDER, ALPHA],
         categories: CATEGORIES;

@@ -51,11 +51,10 @@ const STREAMS: Argument =
     block("streams", &[words::KEYS, string("id").multiple()]).after("STREAMS");
 
 /// The stream commands.
-pub const COMMANDS: &[Command] = commands! { Stream;
+pub const COMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
     "xadd", -5, Write(write::xadd), [Write DenyOom Fast], "5.0.0",
         "O(1) to append, plus O(N) for N entries trimmed",
         "Append an entry to a stream, optionally trimming it; returns the entry's id.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Update]).note("Trimming may remove existing entries.")],
         arguments: &[
             KEY, token("NOMKSTREAM").optional().since("6.2.0"), TRIM.optional(),
@@ -66,74 +65,70 @@ pub const COMMANDS: &[Command] = commands! { Stream;
             ("6.2.0", "Accepts `NOMKSTREAM`, `MINID` and `LIMIT`."),
             ("7.0.0", "Generates the sequence number of an id written as `<ms>-*`."),
         ],
-        tips: &["nondeterministic_output"];
+        tips: &["nondeterministic_output"],
+        +events: write::xadd_events;
     "xtrim", -4, Write(write::xtrim), [Write], "5.0.0", "O(N) for N entries trimmed",
         "Remove a stream's oldest entries, down to a length or up to an id.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, TRIM],
         history: &[("6.2.0", "Accepts `MINID` and `LIMIT`.")],
-        tips: &["nondeterministic_output"];
+        tips: &["nondeterministic_output"],
+        +events: |it| it.if_counted('t', "xtrim");
     "xdel", -3, Write(write::xdel), [Write Fast], "5.0.0", "O(1) per id",
         "Delete stream entries by id; returns the number deleted.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Delete])],
-        arguments: &[KEY, string("id").multiple()];
+        arguments: &[KEY, string("id").multiple()],
+        +events: |it| it.if_counted('t', "xdel");
     "xsetid", -3, Write(write::xsetid), [Write DenyOom Fast], "5.0.0", "O(1)",
         "Overwrite a stream's last id and, optionally, its counters.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Update])],
         arguments: &[
             KEY, string("last-id"),
             integer("entries_added").after("ENTRIESADDED").optional().since("7.0.0"),
             string("max_deleted_entry_id").after("MAXDELETEDID").optional().since("7.0.0")
         ],
-        history: &[("7.0.0", "Accepts `ENTRIESADDED` and `MAXDELETEDID`.")];
+        history: &[("7.0.0", "Accepts `ENTRIESADDED` and `MAXDELETEDID`.")],
+        +events: |it| it.always('t', "xsetid");
     "xlen", 2, Read(read::xlen, Latest), [ReadOnly Fast], "5.0.0", "O(1)",
         "Count the entries that a stream holds.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro])],
         arguments: &[KEY];
     "xrange", -4, Read(read::xrange, Budgeted), [ReadOnly], "5.0.0", "O(N) for N entries returned",
         "Read the stream entries between two ids, oldest first.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("start"), string("end"), COUNT],
         history: &[("6.2.0", "A leading `(` excludes a bound.")];
     "xrevrange", -4, Read(read::xrevrange, Budgeted), [ReadOnly], "5.0.0",
         "O(N) for N entries returned",
         "Read the stream entries between two ids, newest first.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("end"), string("start"), COUNT],
         history: &[("6.2.0", "A leading `(` excludes a bound.")];
     "xread", -4, Read(read::xread, Budgeted), [ReadOnly Blocking], "5.0.0",
         "O(N) for N entries returned",
         "Read the entries after given ids from several streams, optionally waiting for some.",
-        level: APPLICATIONS,
         blocks: Some(read::XREAD_BLOCKS),
         keys: &[streams(1, &[Ro, Access])],
         arguments: &[COUNT, BLOCK, STREAMS];
     "xreadgroup", -7, Write(read::xreadgroup), [Write Blocking], "5.0.0",
         "O(M) for M entries returned",
         "Deliver new entries to a group's consumer, or repeat those it has not acknowledged.",
-        level: APPLICATIONS,
         blocks: Some(read::XREADGROUP_BLOCKS),
         answers: Stored,
         keys: &[streams(4, &[Ro, Access])],
         arguments: &[
             block("group_consumer", &[string("group"), string("consumer")]).after("GROUP"),
             COUNT, BLOCK, token("NOACK").optional(), STREAMS
-        ];
+        ],
+        +events: |_| ();
     "xack", -4, Write(pending::xack), [Write Fast], "5.0.0", "O(1) per id",
         "Acknowledge a group's pending entries; returns how many were pending.",
-        level: APPLICATIONS,
         keys: &[one(&[Rw, Update])],
-        arguments: &[KEY, string("group"), string("id").multiple()];
+        arguments: &[KEY, string("group"), string("id").multiple()],
+        +events: |_| ();
     "xpending", -3, Read(pending::xpending, Budgeted), [ReadOnly], "5.0.0",
         "O(N) for N pending entries examined, or N consumers in the summary",
         "Summarize or list the entries that a group has not acknowledged.",
-        level: APPLICATIONS,
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("group"), block("filters", &[
             integer("min-idle-time").after("IDLE").optional().since("6.2.0"),
@@ -144,7 +139,6 @@ pub const COMMANDS: &[Command] = commands! { Stream;
     "xclaim", -6, Write(pending::xclaim), [Write Fast], "5.0.0",
         "O(log N) per id, among N pending entries",
         "Transfer the given pending entries to a consumer if they have been idle long enough.",
-        level: APPLICATIONS,
         answers: Stored,
         keys: &[one(&[Rw, Update])],
         arguments: &[
@@ -154,11 +148,11 @@ pub const COMMANDS: &[Command] = commands! { Stream;
             integer("count").after("RETRYCOUNT").optional(), token("FORCE").optional(),
             token("JUSTID").optional(), string("id").after("LASTID").optional()
         ],
-        tips: &["nondeterministic_output"];
+        tips: &["nondeterministic_output"],
+        +events: |_| ();
     "xautoclaim", -6, Write(pending::xautoclaim), [Write Fast], "6.2.0",
         "O(1) per pending entry examined, at most ten times COUNT",
         "Scan a group's pending entries and transfer the idle ones to a consumer.",
-        level: APPLICATIONS,
         answers: Stored,
         keys: &[one(&[Rw, Delete])],
         arguments: &[
@@ -166,14 +160,13 @@ pub const COMMANDS: &[Command] = commands! { Stream;
             COUNT, token("JUSTID").optional()
         ],
         history: &[("7.0.0", "Also returns the pending ids whose entries no longer exist.")],
-        tips: &["nondeterministic_output"];
+        tips: &["nondeterministic_output"],
+        +events: |_| ();
     "xgroup", -2, Container, [], "5.0.0", "Varies by subcommand",
         "Manage a stream's consumer groups and their members.",
-        level: APPLICATIONS,
         subcommands: groups::SUBCOMMANDS;
     "xinfo", -2, Container, [], "5.0.0", "Varies by subcommand",
         "Inspect a stream, its groups or their consumers.",
-        level: APPLICATIONS,
         subcommands: info::SUBCOMMANDS;
 };
 

@@ -22,7 +22,8 @@ use neokv_encoding::level;
 use neokv_resp::Reply;
 
 use super::args::ExpiryUnit;
-use super::declare::commands;
+use super::declare::KeyFlag::{self, Access, Ow, Rw, Update};
+use super::declare::{Events, commands};
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
@@ -65,35 +66,46 @@ pub const COMMANDS: &[Command] = commands! { String;
             ("6.2.0", "Takes an absolute expiry (`EXAT`, `PXAT`), and `GET` for the old value."),
             ("7.0.0", "`GET` no longer conflicts with `NX`."),
             ("8.1.0", "Can depend on the current value with `IFEQ`, as in Valkey."),
-        ];
+        ],
+        +events: |it| set_events(it, set_options(it.args).expiry.is_some()),
+        +key_flags: set_key_flags,
+        +overwrites: set_overwrites;
     "delifeq", 3, Write(delifeq), [Write Fast], "9.0.0", "O(N) for N bytes compared",
         "Delete a key only if it holds the given string.",
         level: APPLICATIONS,
         keys: &[one(&[Rm, Delete])],
-        arguments: &[KEY, string("value")];
+        arguments: &[KEY, string("value")],
+        +events: |it| it.each_stored('g', "del");
     "setnx", 3, Write(setnx), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Set a key to a string value only if the key does not exist.",
         keys: &[one(&[Ow, Insert])],
-        arguments: &[KEY, string("value")];
+        arguments: &[KEY, string("value")],
+        +events: |it| it.if_counted('$', "set");
     "setex", 4, Write(setex), [Write DenyOom], "2.0.0", "O(1)",
         "Write a string that expires after a number of seconds.",
         keys: &[one(&[Ow, Update])],
-        arguments: &[KEY, integer("seconds"), string("value")];
+        arguments: &[KEY, integer("seconds"), string("value")],
+        +events: |it| set_events(it, true),
+        +overwrites: |_| true;
     "psetex", 4, Write(psetex), [Write DenyOom], "2.6.0", "O(1)",
         "Write a string that expires after a number of milliseconds.",
         keys: &[one(&[Ow, Update])],
-        arguments: &[KEY, integer("milliseconds"), string("value")];
+        arguments: &[KEY, integer("milliseconds"), string("value")],
+        +events: |it| set_events(it, true),
+        +overwrites: |_| true;
     "getset", 3, Write(getset), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Set a key to a string value and return its previous value.",
         keys: &[one(&[Rw, Access, Update])],
         answers: Stored,
         arguments: &[KEY, string("value")],
-        deprecated: Some(("6.2.0", "`SET key value GET`"));
+        deprecated: Some(("6.2.0", "`SET key value GET`")),
+        +events: |it| it.always('$', "set");
     "getdel", 2, Write(getdel), [Write Fast], "6.2.0", "O(1)",
         "Atomically read a string and delete its key.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
-        arguments: &[KEY];
+        arguments: &[KEY],
+        +events: |it| it.each_stored('g', "del");
     "getex", -2, Write(getex), [Write Fast], "6.2.0", "O(1)",
         "Read a string and optionally change or clear its TTL.",
         keys: &[one(&[Rw, Access, Update]).note("Modifies the key if an expiry option is given.")],
@@ -105,7 +117,8 @@ pub const COMMANDS: &[Command] = commands! { String;
                 unix_time("unix-time-seconds").after("EXAT"),
                 unix_time("unix-time-milliseconds").after("PXAT"), token("PERSIST")
             ]).optional()
-        ];
+        ],
+        +events: getex_events;
     "mget", -2, Read(mget, Budgeted), [ReadOnly Fast], "1.0.0", "O(N) for N keys",
         "Read several strings, with nil for each key that is missing or of another type.",
         keys: &[all(&[Ro, Access])],
@@ -115,12 +128,15 @@ pub const COMMANDS: &[Command] = commands! { String;
         "Write several key-value pairs as strings in one command.",
         keys: &[pairs(&[Ow, Update])],
         arguments: &[block("key_value", &[KEY, string("value")]).multiple()],
-        tips: &["request_policy:multi_shard", "response_policy:all_succeeded"];
+        tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
+        +events: |it| it.each_named('$', "set"),
+        +overwrites: |_| true;
     "msetnx", -3, Write(msetnx), [Write DenyOom], "1.0.1", "O(N) for N keys",
         "Set multiple keys to string values, only if none of the keys exists.",
         keys: &[pairs(&[Ow, Insert])],
         arguments: &[block("key_value", &[KEY, string("value")]).multiple()],
-        tips: &["request_policy:multi_shard", "response_policy:agg_min"];
+        tips: &["request_policy:multi_shard", "response_policy:agg_min"],
+        +events: |it| it.each_named('$', "set");
     "strlen", 2, Read(strlen, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
         "Return a string's length in bytes; 0 if the key is missing.",
         keys: &[one(&[Ro])],
@@ -128,7 +144,8 @@ pub const COMMANDS: &[Command] = commands! { String;
     "append", 3, Write(append), [Write DenyOom Fast], "2.0.0", "O(N) for N bytes added",
         "Add bytes to the end of a string; returns the new length.",
         keys: &[one(&[Rw, Insert])],
-        arguments: &[KEY, string("value")];
+        arguments: &[KEY, string("value")],
+        +events: |it| it.always('$', "append");
     "getrange", 4, Read(getrange, Latest), [ReadOnly], "2.4.0", "O(N) for N bytes in the reply",
         "Read a string's bytes from offset start to end, inclusive.",
         keys: &[one(&[Ro, Access])],
@@ -141,7 +158,8 @@ pub const COMMANDS: &[Command] = commands! { String;
     "setrange", 4, Write(setrange), [Write DenyOom], "2.2.0", "O(N) for N bytes written",
         "Write bytes into a string at an offset, filling any gap with zero bytes.",
         keys: &[one(&[Rw, Update])],
-        arguments: &[KEY, integer("offset"), string("value")];
+        arguments: &[KEY, integer("offset"), string("value")],
+        +events: |it| it.each_changed('$', "setrange");
 };
 
 /// The key, which every command here has as its first argument.
@@ -283,6 +301,26 @@ fn set(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     })
 }
 
+/// The options of a SET; none if they are invalid.
+fn set_options(args: &Args) -> SetOptions<'_> {
+    SetOptions::parse(args::rest(args, 3), true).unwrap_or_default()
+}
+
+fn set_events(it: &mut Events<'_>, expires: bool) {
+    it.each_stored('$', "set");
+    it.when(expires && !it.changed.is_empty() && it.exists(&it.key), 'g', "expire");
+}
+
+/// SET reads its key only with GET.
+fn set_key_flags(args: &Args) -> &'static [KeyFlag] {
+    let has_get = args::rest(args, 3).iter().any(|word| args::is(word, "GET"));
+    if has_get { &[Rw, Access, Update] } else { &[Ow, Update] }
+}
+
+fn set_overwrites(args: &Args) -> bool {
+    matches!(args, [_, _, _]) || args.len() == 5 && set_options(args).expiry.is_some()
+}
+
 /// Whether `key` holds the string `expected`. A string of another length is not read.
 fn holds(view: &View<'_>, key: &Bytes, expected: &[u8]) -> Result<bool, CommandError> {
     let Some((value, _)) = view.open_string(key)? else { return Ok(false) };
@@ -368,6 +406,11 @@ fn getex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         None => {}
     }
     Ok(Reply::Bulk(value))
+}
+
+fn getex_events(it: &mut Events<'_>) {
+    // PERSIST is the only option of one word.
+    it.each_stored('g', if it.args.len() == 3 { "persist" } else { "expire" });
 }
 
 fn mset(tx: &mut Tx<'_>, args: &Args) -> CommandResult {

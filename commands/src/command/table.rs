@@ -144,7 +144,7 @@ fn probe(name: &[u8], buckets: usize) -> impl Iterator<Item = usize> + use<> {
 }
 
 /// The hash of a name, in whatever case it is spelled.
-fn name_hash(name: &[u8]) -> usize {
+pub(super) fn name_hash(name: &[u8]) -> usize {
     // No command's name is longer than this: what comes after cannot make a wrong name right.
     let bytes = name.iter().take(32).map(|byte| usize::from(byte | 0x20));
     bytes.fold(0, |hash: usize, byte| hash.wrapping_mul(37).wrapping_add(byte))

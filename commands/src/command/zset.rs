@@ -83,28 +83,33 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
             ("2.4.0", "Accepts multiple members."),
             ("3.0.2", "Takes a condition (`NX`, `XX`), `CH` to count changes and `INCR` to add."),
             ("6.2.0", "Takes a condition on the current score (`GT`, `LT`)."),
-        ];
+        ],
+        +events: add::zadd_events;
     "zincrby", 4, Write(add::zincrby), [Write DenyOom Fast], "1.2.0",
         "O(log(N)) for a sorted set of N members",
         "Add a number to a member's score; a missing member starts at 0.",
         keys: &[one(&[Rw, Access, Update])],
-        arguments: &[KEY, integer("increment"), string("member")];
+        arguments: &[KEY, integer("increment"), string("member")],
+        +events: |it| it.each_changed('z', "zincr");
     "zrem", -3, Write(remove::zrem), [Write Fast], "1.2.0",
         "O(M*log(N)) for M members given and a sorted set of N",
         "Delete the given members from a sorted set; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("member").multiple()],
-        history: &[("2.4.0", "Accepts multiple members.")];
+        history: &[("2.4.0", "Accepts multiple members.")],
+        +events: |it| it.if_counted('z', "zrem");
     "zpopmin", -2, Write(remove::zpopmin), [Write Fast], "5.0.0", POP_COST,
         "Pop the lowest-scoring member, or up to count members, from a sorted set.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
-        arguments: &[KEY, integer("count").optional()];
+        arguments: &[KEY, integer("count").optional()],
+        +events: |it| it.each_changed('z', "zpopmin");
     "zpopmax", -2, Write(remove::zpopmax), [Write Fast], "5.0.0", POP_COST,
         "Pop the highest-scoring member, or up to count members, from a sorted set.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
-        arguments: &[KEY, integer("count").optional()];
+        arguments: &[KEY, integer("count").optional()],
+        +events: |it| it.each_changed('z', "zpopmax");
     "zmpop", -4, Write(remove::zmpop), [Write], "7.0.0", MULTI_POP_COST,
         "Pop from the low or high end of the first non-empty sorted set among the given keys.",
         keys: &[counted(&[Rw, Access, Delete])],
@@ -113,19 +118,23 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
         arguments: &[
             integer("numkeys"), KEYS, one_of("where", ENDS),
             integer("count").after("COUNT").optional()
-        ];
+        ],
+        +events: |it| remove::pop_first_events(it, 1);
     "zremrangebyrank", 4, Write(remove::zremrangebyrank), [Write], "2.0.0", REMOVAL_COST,
         "Delete the sorted set members ranked from start to stop.",
         keys: &[one(&[Rw, Delete])],
-        arguments: &[KEY, integer("start"), integer("stop")];
+        arguments: &[KEY, integer("start"), integer("stop")],
+        +events: |it| it.if_counted('z', "zremrangebyrank");
     "zremrangebyscore", 4, Write(remove::zremrangebyscore), [Write], "1.2.0", REMOVAL_COST,
         "Delete the sorted set members with scores between min and max.",
         keys: &[one(&[Rw, Delete])],
-        arguments: &[KEY, double("min"), double("max")];
+        arguments: &[KEY, double("min"), double("max")],
+        +events: |it| it.if_counted('z', "zremrangebyscore");
     "zremrangebylex", 4, Write(remove::zremrangebylex), [Write], "2.8.9", REMOVAL_COST,
         "Delete the sorted set members between min and max in lexicographic order.",
         keys: &[one(&[Rw, Delete])],
-        arguments: &[KEY, string("min"), string("max")];
+        arguments: &[KEY, string("min"), string("max")],
+        +events: |it| it.if_counted('z', "zremrangebylex");
     "zcard", 2, Read(read::zcard, Latest), [ReadOnly Fast], "1.2.0", "O(1)",
         "Report how many members a sorted set holds.",
         keys: &[one(&[Ro])],
@@ -192,7 +201,8 @@ pub const COMMANDS: &[Command] = commands! { SortedSet;
             key("dst", 0), key("src", 1), string("min"), string("max"),
             one_of("sortby", &[token("BYSCORE"), token("BYLEX")]).optional(),
             token("REV").optional(), LIMIT
-        ];
+        ],
+        +events: |it| it.each_stored('z', "zrangestore");
     "zrevrange", -4, Read(range::zrevrange, Budgeted), [ReadOnly], "1.2.0", RANGE_COST,
         "Read the members ranked from start to stop, highest score first.",
         keys: &[one(&[Ro, Access])],

@@ -4,6 +4,8 @@
 //! Each of these gets the time, version and seed that apply will give it, so apply repeats exactly
 //! what the evaluation did. [`neokv_raftstore::Evaluator`] describes the protocol.
 
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
@@ -17,6 +19,7 @@ use neokv_resp::Reply;
 
 use super::request::{self, Head};
 use super::{Bounds, EntryContext, ExpiredKey, LogCommand, Statement};
+use crate::command::declare::events::{Before, Event};
 use crate::command::{CommandResult, Handler};
 use crate::error::CommandError;
 use crate::keyspace::reply_limit::reply_bytes;
@@ -41,6 +44,10 @@ pub struct Draft<'e> {
     exempt: Usage,
     /// For reads; a write's seed follows from its position.
     seeds: SplitMix64,
+    /// The latest deadline that has hidden a key from a read.
+    expired: AtomicU64,
+    /// The earliest deadline of a key that a command has found alive.
+    live: AtomicU64,
 }
 
 /// Bytes that a [`Draft`] holds.
@@ -119,6 +126,8 @@ impl<'e> Draft<'e> {
             peak: 0,
             exempt: Usage::default(),
             seeds: SplitMix64::new(!cx.stamp.seed),
+            expired: AtomicU64::new(0),
+            live: AtomicU64::new(u64::MAX),
         }
     }
 
@@ -132,6 +141,25 @@ impl<'e> Draft<'e> {
     /// The entry's time: milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         hlc::ms(self.head.stamp.hlc)
+    }
+
+    /// Moves the entry's time forward. Only before its first command.
+    #[doc(hidden)]
+    pub fn advance_to(&mut self, now_ms: u64) {
+        let stamp = &mut self.head.stamp;
+        stamp.hlc = stamp.hlc.max(hlc::in_era_of(stamp.hlc, now_ms));
+    }
+
+    /// The latest deadline that has hidden a key from a read; 0 if none has.
+    #[doc(hidden)]
+    pub fn expired_ms(&self) -> u64 {
+        self.expired.load(Ordering::Relaxed)
+    }
+
+    /// The earliest deadline that its writes may depend on not having passed.
+    #[doc(hidden)]
+    pub fn live_until_ms(&self) -> u64 {
+        if self.logged.is_empty() { u64::MAX } else { self.live.load(Ordering::Relaxed) }
     }
 
     /// A seed for random choices that no replica has to repeat.
@@ -155,6 +183,8 @@ impl<'e> Draft<'e> {
             max_reply_bytes: self.left() / 2,
         })
         .at_level(self.head.level)
+        .noting(&self.expired)
+        .noting_live(Some(&self.live))
     }
 
     /// Begins a client's request: a command, a transaction or a script. Everything that it runs
@@ -222,14 +252,26 @@ impl<'e> Draft<'e> {
         let (mark, entry, position) = (self.mark(), self.entry(), self.position());
         self.scratch.earlier = mark.changes;
         self.scratch.earlier_signals = mark.signals;
-        let result =
-            handler(&mut entry.tx(&mut self.scratch, self.slots, position, *namespace), args);
+        let mut tx = entry.tx(&mut self.scratch, self.slots, position, *namespace);
+        tx.live = Some(&self.live);
+        let result = handler(&mut tx, args);
+        drop(tx);
         if result.is_err() {
             self.rollback(mark);
         } else if self.has_written_since(mark) {
             self.log(LogCommand::Client { namespace: *namespace, command, args: args.clone() });
         }
         result
+    }
+
+    /// Like [`Draft::run`], with the keyspace events of the command.
+    #[doc(hidden)]
+    pub fn run_with_events(&mut self, it: &Statement) -> Result<(Reply, Vec<Event>), CommandError> {
+        let before = Before::read(&self.view(it.namespace), it.command, &it.args);
+        let (mark, reply) = (self.mark(), self.run(it)?);
+        let left = (self.changes_since(mark), self.signals_since(mark));
+        let events = before.events(self.view(it.namespace), (it.command, &it.args, &reply), left);
+        Ok((reply, events))
     }
 
     /// Removes expired keys of the Region, and returns those that were still there.

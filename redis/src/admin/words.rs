@@ -4,6 +4,7 @@ use std::fmt::Write;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use neokv_commands::command::declare::Extras;
 
 use crate::clock;
 
@@ -18,18 +19,8 @@ const LINE_BYTES: usize = 1 << 20;
 
 /// The words, with those replaced that may be a password or a token.
 pub(crate) fn redacted(args: &[Bytes]) -> impl ExactSizeIterator<Item = Bytes> {
-    let is = move |at: usize, word: &str| {
-        args.get(at).is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
-    };
-    let names_secret = move |at: usize| {
-        let name = args.get(at).map(|it| String::from_utf8_lossy(it).to_ascii_lowercase());
-        name.is_some_and(|name| ["pass", "auth", "token"].iter().any(|part| name.contains(part)))
-    };
-    let is_secret = move |at: usize| {
-        (at > 0 && is(0, "auth"))
-            || (at > 1 && is(0, "hello") && (is(at - 1, "auth") || is(at - 2, "auth")))
-            || (at > 2 && is(0, "config") && is(1, "set") && names_secret(at - 1))
-    };
+    let declared = Extras::of_call(args).is_secret;
+    let is_secret = move |at: usize| declared.is_some_and(|is_secret| is_secret(args, at));
     args.iter()
         .enumerate()
         .map(move |(at, word)| if is_secret(at) { REDACTED } else { word.clone() })

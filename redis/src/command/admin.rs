@@ -24,10 +24,12 @@ pub const COMMANDS: &[Command] = commands! { Server;
                 "Reply with 'default', the only user.",
                 help: &["WHOAMI", "    Always 'default': there are no other users."],
                 level: APPLICATIONS;
-        };
+        },
+        +unsupported: NO_USERS;
     "monitor", 1, session!(monitor), [Admin NoScript Loading Stale], "1.0.0", "O(1)",
         "Stream the commands that other clients of the default namespace send to this node.",
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[NotQueued];
     "shutdown", -1, session!(shutdown), [Admin NoScript Loading Stale NoMulti AllowBusy], "1.0.0",
         "O(1)",
         "Stop this node as SIGTERM does; the connection closes without a reply.",
@@ -73,7 +75,8 @@ pub const COMMANDS: &[Command] = commands! { Server;
         "Exchange the contents of two databases of a standalone server.",
         arguments: &[integer("index1"), integer("index2")],
         categories: &["@keyspace", "@dangerous"],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[SwapsDatabases, NotQueued];
 };
 
 /// The reply to the subcommands of ACL that are not in the table.

@@ -92,10 +92,12 @@ pub const COMMANDS: &[Command] = commands! { Cluster;
                 "Report cluster health, slot coverage and node counts.",
                 tips: &["nondeterministic_output"],
                 help: &["INFO", "    Reports health, slot coverage and node counts."];
-            "cluster|keyslot", 3, session!(key_slot), [Stale], "3.0.0", "O(N) for a key of N bytes",
+            "cluster|keyslot", 3, session!(|_, args| key_slot(args)), [Stale], "3.0.0",
+                "O(N) for a key of N bytes",
                 "Return the hash slot of a key.",
                 arguments: &[string("key")],
-                help: &["KEYSLOT <key>", "    Returns the hash slot of the key."];
+                help: &["KEYSLOT <key>", "    Returns the hash slot of the key."],
+                +in_script: |_, args| key_slot(args);
             "cluster|links", 2, session!(links), [Stale], "7.0.0", "O(N) for N nodes",
                 "List this node's Raft connections, one per peer and direction.",
                 tips: &["nondeterministic_output"],
@@ -238,7 +240,7 @@ fn my_id(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     Ok(Reply::bulk(cx.host.identity().node.clone()))
 }
 
-fn key_slot(_: &mut SessionCx<'_>, args: &Args) -> CommandResult {
+fn key_slot(args: &Args) -> CommandResult {
     Ok(integer(slot_of(args::get(args, 2)?)))
 }
 

@@ -12,6 +12,8 @@
 
 pub mod client;
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use neokv_resp::{Protocol, Reply};
 
@@ -26,10 +28,13 @@ pub const COMMANDS: &[Command] = commands! { Connection;
     "ping", -1, session!(ping), [Fast], "1.0.0", "O(1)",
         "Reply with PONG, or with the message if there is one.",
         arguments: &[string("message").optional()],
-        tips: &["request_policy:all_shards", "response_policy:all_succeeded"];
-    "echo", 2, session!(echo), [Loading Stale Fast], "1.0.0", "O(1)",
+        tips: &["request_policy:all_shards", "response_policy:all_succeeded"],
+        +roles: &[ForSubscribers],
+        +in_script: |_, args| pong(args);
+    "echo", 2, session!(|_, args| pong(args)), [Loading Stale Fast], "1.0.0", "O(1)",
         "Echo the given message back to the client.",
-        arguments: &[string("message")];
+        arguments: &[string("message")],
+        +in_script: |_, args| pong(args);
     "hello", -1, session!(hello), [NoScript Loading Stale Fast NoAuth AllowBusy], "6.0.0", "O(1)",
         "Select RESP2 or RESP3, optionally authenticate, and return server details.",
         arguments: &[
@@ -42,19 +47,26 @@ pub const COMMANDS: &[Command] = commands! { Connection;
         ],
         history: &[
             ("6.2.0", "`HELLO` without arguments is valid and keeps the current protocol."),
-        ];
+        ],
+        +roles: &[NotQueued],
+        +is_secret: follows_auth;
     "auth", -2, session!(auth), [NoScript Loading Stale Fast NoAuth AllowBusy], "1.0.0",
         "O(N) for N namespaces",
         "Authenticate with the server password or a namespace token.",
         arguments: &[string("username").optional().since("6.0.0"), string("password")],
-        history: &[("6.0.0", "A user name may precede the password.")];
+        history: &[("6.0.0", "A user name may precede the password.")],
+        +roles: &[NotQueued],
+        +is_secret: |_, at| at > 0;
     "quit", -1, session!(quit), [NoScript Loading Stale Fast NoAuth AllowBusy], "1.0.0", "O(1)",
-        "Reply with OK, then disconnect.";
+        "Reply with OK, then disconnect.",
+        +roles: &[Resets, ForSubscribers];
     "reset", 1, session!(reset), [NoScript Loading Stale Fast NoAuth AllowBusy], "6.2.0", "O(1)",
-        "Restore this connection's initial state, including its authentication.";
+        "Restore this connection's initial state, including its authentication.",
+        +roles: &[Resets, ForSubscribers];
     "select", 2, session!(select), [Loading Stale Fast], "1.0.0", "O(1)",
         "Switch this connection to one of the databases 0 to 15.",
-        arguments: &[integer("index")];
+        arguments: &[integer("index")],
+        +roles: &[Selects];
     "readonly", 1, session!(readonly), [Loading Stale Fast], "3.0.0", "O(1)",
         "Let followers serve this connection's reads.",
         categories: &["@connection"],
@@ -66,11 +78,13 @@ pub const COMMANDS: &[Command] = commands! { Connection;
     "asking", 1, session!(asking), [Fast], "3.0.0", "O(1)",
         "Let this node accept the next command even if it is a follower of the key's Region.",
         categories: &["@connection"],
-        group: CommandGroup::Cluster;
+        group: CommandGroup::Cluster,
+        +roles: &[Asks];
     "time", 1, session!(time), [Loading Stale Fast], "2.6.0", "O(1)",
         "Return this node's clock as Unix seconds and microseconds.",
         tips: &["nondeterministic_output"],
-        group: CommandGroup::Server;
+        group: CommandGroup::Server,
+        +in_script: |now_ms, _| Ok(time_reply(Duration::from_millis(now_ms)));
 };
 
 fn ping(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
@@ -81,14 +95,22 @@ fn ping(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
             let message = args.get(1).cloned().unwrap_or_default();
             Ok(Reply::Array(vec![Reply::bulk("pong"), Reply::Bulk(message)]))
         }
+        _ => pong(args),
+    }
+}
+
+/// The reply to PING, or to ECHO.
+fn pong(args: &Args) -> CommandResult {
+    match args {
         [_] => Ok(Reply::simple("PONG")),
         [_, message] => Ok(Reply::Bulk(message.clone())),
         _ => Err(CommandError::WrongArity("ping")),
     }
 }
 
-fn echo(_: &mut SessionCx<'_>, args: &Args) -> CommandResult {
-    Ok(Reply::Bulk(args::get(args, 1)?.clone()))
+/// Whether a word of HELLO is the user name or the password after AUTH.
+fn follows_auth(args: &Args, at: usize) -> bool {
+    args.get(at.saturating_sub(2)..at).unwrap_or_default().iter().any(|it| args::is(it, "AUTH"))
 }
 
 /// What HELLO asks for.
@@ -200,6 +222,11 @@ fn authenticate(cx: &mut SessionCx<'_>, user: &[u8], secret: &[u8]) -> Result<()
     let grant = cx.host.schema().admit(user, secret).ok_or_else(|| {
         CommandError::custom("WRONGPASS invalid username-password pair or user is disabled.")
     })?;
+    if !cx.session.client.try_set_tenant(grant.namespace) {
+        // Commands that the client has sent already must not run in another namespace.
+        cx.session.closing = true;
+        return Err(CommandError::custom("ERR max number of clients reached for this namespace"));
+    }
     cx.session.authenticate(grant);
     Ok(())
 }
@@ -240,9 +267,10 @@ fn asking(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
 
 /// Seconds since 1970, and the microseconds of the current second.
 fn time(_: &mut SessionCx<'_>, _: &Args) -> CommandResult {
-    let now = clock::since_epoch();
-    Ok(Reply::Array(vec![
-        Reply::bulk(now.as_secs().to_string()),
-        Reply::bulk(now.subsec_micros().to_string()),
-    ]))
+    Ok(time_reply(clock::since_epoch()))
+}
+
+fn time_reply(now: Duration) -> Reply {
+    let parts = [now.as_secs(), now.subsec_micros().into()];
+    Reply::Array(parts.map(|part| Reply::bulk(part.to_string())).into())
 }

@@ -32,7 +32,8 @@ pub const COMMANDS: &[Command] = commands! { Server;
         arguments: &[string("section").optional().multiple()],
         history: &[("7.0.0", "Accepts multiple section names.")],
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
-        categories: &["@dangerous"];
+        categories: &["@dangerous"],
+        +roles: &[CountsKeys];
 };
 
 fn info(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {

@@ -198,10 +198,9 @@ fn categories(command: &Command) -> impl Iterator<Item = &'static str> + use<> {
     let admin = command.has(Flag::Admin);
     // Containers of the connection's commands are in no category of their own.
     let group = if command.subcommands.is_empty() { command.group.category() } else { None };
-    // WAIT is documented with the commands for keys, and has nothing to do with keys.
-    let group = group.filter(|_| !command.categories.contains(&"@connection"));
-    // So is SORT, whose categories are the types that it sorts.
-    let group = group.filter(|_| command.name != "sort" && command.name != "sort_ro");
+    // WAIT and SORT are documented with the commands for keys, and name a category instead.
+    let is_replaced = |category: &&str| matches!(*category, "@connection" | "@list");
+    let group = group.filter(|_| !command.categories.iter().any(is_replaced));
     [
         command.has(Flag::Write).then_some("@write"),
         (command.has(Flag::ReadOnly) && command.group != CommandGroup::Scripting)
@@ -388,25 +387,11 @@ fn get_keys_and_flags(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let words = args::rest(args, 2);
     let command = command_with_keys(cx, words)?;
     let pairs = command.keys.iter().flat_map(|spec| {
-        let flags = flags_in_call(command, spec, words);
+        let flags = command.extras().key_flags.map_or(spec.flags, |in_call| in_call(words));
         let keys = spec.indexes(words).filter_map(|at| words.get(at));
         keys.map(move |key| Reply::Array(vec![Reply::Bulk(key.clone()), key_flags(flags)]))
     });
     Ok(Reply::Array(pairs.collect()))
-}
-
-/// What happens to the keys of this very call. SET reads its key only with GET, and BITFIELD writes
-/// its key only with SET or INCRBY.
-fn flags_in_call(command: &Command, spec: &KeySpec, words: &Args) -> &'static [KeyFlag] {
-    let has_get = || args::rest(words, 3).iter().any(|word| args::is(word, "GET"));
-    match command.name {
-        "set" if !has_get() => &[KeyFlag::Ow, KeyFlag::Update],
-        "bitfield" if neokv_commands::command::bitmap::only_reads(words) => {
-            &[KeyFlag::Ro, KeyFlag::Access]
-        }
-        "set" | "bitfield" => &[KeyFlag::Rw, KeyFlag::Access, KeyFlag::Update],
-        _ => spec.flags,
-    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Commands that arrive inside something else: a transaction, a script or a proxy's request.
 
-use crate::command::declare::{CommandGroup, Flag};
+use crate::command::declare::{Flag, Role};
 use crate::command::{Args, Command, table};
 use crate::error::CommandError;
 
@@ -12,12 +12,8 @@ const READ_ONLY: &str = "ERR Write commands are not allowed from read-only scrip
 
 /// Checks that a command may be queued after MULTI.
 pub(crate) fn in_transaction(command: &Command) -> Result<(), CommandError> {
-    // A batch cannot see its own range deletes, and the others change what the commands behind
-    // them mean.
-    let is_subscription = command.group == CommandGroup::PubSub && command.has(Flag::NoScript);
-    let changes_client =
-        matches!(command.name, "auth" | "hello" | "client|reply" | "monitor" | "swapdb");
-    if command.has(Flag::NoMulti) || command.is_alone() || is_subscription || changes_client {
+    // A batch cannot see its own range deletes.
+    if command.has(Flag::NoMulti) || command.is_alone() || command.is(Role::NotQueued) {
         return Err(CommandError::custom(NOT_IN_TRANSACTION));
     }
     Ok(())
@@ -33,7 +29,7 @@ pub(crate) fn in_script(args: &Args, is_read_only: bool) -> Result<&'static Comm
     if command.has(Flag::NoScript) {
         return Err(CommandError::custom(NOT_IN_SCRIPT));
     }
-    if is_read_only && (command.is_write() || command.name.ends_with("publish")) {
+    if is_read_only && (command.is_write() || command.is(Role::Publishes)) {
         return Err(CommandError::custom(READ_ONLY));
     }
     Ok(command)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, commands, session};
+use super::declare::{Extras, Role, SessionCx, commands, session};
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::glob::Pattern;
@@ -16,45 +16,53 @@ pub const COMMANDS: &[Command] = commands! { PubSub;
         "O(N) for N channels",
         "Receive the messages of these channels, from all stores.",
         arguments: &[string("channel").multiple()],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[ForSubscribers, NotQueued];
     "psubscribe", -2, session!(subscribe), [PubSub NoScript Loading Stale], "2.0.0",
         "O(N) for N patterns",
         "Receive the messages of all channels that match these glob patterns.",
         arguments: &[block("pattern", &[pattern("pattern")]).multiple()],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[Patterns, ForSubscribers, NotQueued];
     "ssubscribe", -2, session!(subscribe), [PubSub NoScript Loading Stale], "7.0.0",
         "O(N) for N channels",
         "Receive the messages that SPUBLISH sends to these channels.",
         keys: &[all(&[NotKey])],
         arguments: &[string("shardchannel").multiple()],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[Sharded, ForSubscribers, NotQueued];
     "unsubscribe", -1, session!(unsubscribe), [PubSub NoScript Loading Stale], "2.0.0",
         "O(N) for N channels",
         "End the subscriptions to these channels, or to all.",
         arguments: &[string("channel").optional().multiple()],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[ForSubscribers, NotQueued, Essential];
     "punsubscribe", -1, session!(unsubscribe), [PubSub NoScript Loading Stale], "2.0.0",
         "O(N+M) for N patterns given and M subscribed",
         "End the subscriptions to these patterns, or to all.",
         arguments: &[pattern("pattern").optional().multiple()],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[Patterns, ForSubscribers, NotQueued, Essential];
     "sunsubscribe", -1, session!(unsubscribe), [PubSub NoScript Loading Stale], "7.0.0",
         "O(N) for N channels",
         "End the subscriptions to these shard channels, or to all.",
         keys: &[all(&[NotKey])],
         arguments: &[string("shardchannel").optional().multiple()],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[Sharded, ForSubscribers, NotQueued, Essential];
     "publish", 3, session!(publish), [PubSub Loading Stale Fast], "2.0.0",
         "O(N+M) for N subscribers and M patterns",
         "Send a message to a channel; returns the number of subscribers on this node.",
         arguments: &[string("channel"), string("message")],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[Publishes];
     "spublish", 3, session!(publish), [PubSub Loading Stale Fast], "7.0.0",
         "O(N) for N subscribers",
         "Send a message to a shard channel; returns the number of subscribers on this node.",
         keys: &[one(&[NotKey])],
         arguments: &[string("shardchannel"), string("message")],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[Publishes, Sharded];
     "pubsub", -2, Container, [], "2.8.0", "Depends on which subcommand is run",
         "Inspect the subscriptions on this node.",
         subcommands: commands! { PubSub;
@@ -77,28 +85,26 @@ pub const COMMANDS: &[Command] = commands! { PubSub;
                 "O(N) for N shard channels with subscribers",
                 "List the shard channels that have subscribers on this node.",
                 arguments: &[pattern("pattern").optional()],
-                help: &["SHARDCHANNELS [<pattern>]", "    Like CHANNELS, for shard channels."];
+                help: &["SHARDCHANNELS [<pattern>]", "    Like CHANNELS, for shard channels."],
+                +roles: &[Sharded];
             "pubsub|shardnumsub", -2, session!(count_subscribers), [PubSub Loading Stale], "7.0.0",
                 "O(N) for N shard channels",
                 "Count the subscribers of each shard channel on this node.",
                 arguments: &[string("shardchannel").optional().multiple()],
-                help: &["SHARDNUMSUB [<channel> ...]", "    Like NUMSUB, for shard channels."];
+                help: &["SHARDNUMSUB [<channel> ...]", "    Like NUMSUB, for shard channels."],
+                +roles: &[Sharded];
         };
 };
 
 /// The reply of a command whose replies are in the connection's inbox.
 pub(super) const IN_INBOX: Reply = Reply::Push(Vec::new());
 
-/// What a call of SUBSCRIBE or UNSUBSCRIBE, or of their `P` and `S` forms, is about.
+/// The kind of channels that a call is about.
 fn kind_of(args: &Args) -> ChannelKind {
-    let is =
-        |names: [&str; 2]| args.first().is_some_and(|it| names.iter().any(|n| args::is(it, n)));
-    if is(["psubscribe", "punsubscribe"]) {
-        ChannelKind::Pattern
-    } else if is(["ssubscribe", "sunsubscribe"]) {
-        ChannelKind::Shard
-    } else {
-        ChannelKind::Channel
+    match Extras::of_call(args) {
+        call if call.is(Role::Patterns) => ChannelKind::Pattern,
+        call if call.is(Role::Sharded) => ChannelKind::Shard,
+        _ => ChannelKind::Channel,
     }
 }
 
@@ -127,19 +133,12 @@ fn unsubscribe(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 /// An argument is missing.
 pub fn message(namespace: u32, args: &Args) -> Result<Message, CommandError> {
     let [name, channel, payload] = args else { return Err(CommandError::Syntax) };
-    let is_sharded = args::is(name, "spublish");
+    let is_sharded = Extras::of(name).is(Role::Sharded);
     Ok(Message { namespace, is_sharded, channel: channel.clone(), payload: payload.clone() })
 }
 
 fn publish(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     Ok(Reply::count(cx.host.services().publish(message(cx.session.namespace(), args)?)))
-}
-
-/// What a subcommand of PUBSUB is about.
-fn inspected(args: &Args) -> ChannelKind {
-    let is_shard =
-        args.get(1).and_then(|word| word.get(..5)).is_some_and(|it| args::is(it, "shard"));
-    if is_shard { ChannelKind::Shard } else { ChannelKind::Channel }
 }
 
 fn channels(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
@@ -148,7 +147,7 @@ fn channels(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         [pattern] => Some(Pattern::new(pattern.clone())),
         _ => return Err(CommandError::Syntax),
     };
-    let mut names = cx.host.services().pubsub.names(cx.session.namespace(), inspected(args));
+    let mut names = cx.host.services().pubsub.names(cx.session.namespace(), kind_of(args));
     names.retain(|name| pattern.as_ref().is_none_or(|pattern| pattern.matches(name)));
     names.sort();
     Ok(Reply::Array(names.into_iter().map(Reply::Bulk).collect()))
@@ -161,7 +160,7 @@ fn count_patterns(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
 
 fn count_subscribers(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let (pubsub, namespace) = (&cx.host.services().pubsub, cx.session.namespace());
-    let count = |name: &Bytes| Reply::count(pubsub.subscribers(namespace, inspected(args), name));
+    let count = |name: &Bytes| Reply::count(pubsub.subscribers(namespace, kind_of(args), name));
     let pairs =
         args::rest(args, 2).iter().flat_map(|name| [Reply::Bulk(name.clone()), count(name)]);
     Ok(Reply::Array(pairs.collect()))

@@ -1,8 +1,9 @@
 //! ROLE and WAIT, and what `redis-cli --rdb` sends: REPLCONF and SYNC.
 //!
 //! Every node is a master without replicas, as in CLUSTER NODES and INFO: it leads some Regions and
-//! follows others. WAIT counts the followers of Regions. A handler cannot wait, so the server runs
-//! WAIT itself, with the arguments that are read here. It also runs SYNC.
+//! follows others. Only on a proxy does ROLE agree with SENTINEL instead. WAIT counts the followers
+//! of Regions. A handler cannot wait, so the server runs WAIT itself, with the arguments that are
+//! read here. It also runs SYNC.
 
 use std::time::Duration;
 
@@ -18,17 +19,20 @@ pub const COMMANDS: &[Command] = commands! { Server;
     "replconf", -1, session!(replconf), [Admin NoScript Loading Stale AllowBusy], "3.0.0", "O(1)",
         "Announce with 'rdb-only 1' that SYNC is only wanted for its RDB file.";
     "sync", 1, session!(sync), [Admin NoScript NoMulti], "1.0.0", "O(N) for N stored rows",
-        "Send a snapshot of a standalone server as an RDB file, for redis-cli --rdb.";
+        "Send a snapshot of a standalone server as an RDB file, for redis-cli --rdb.",
+        +roles: &[SendsRdb];
     "role", 1, session!(role), [NoScript Loading Stale Fast], "2.8.12", "O(1)",
-        "Report this node as a master without replicas, with its applied log index.",
-        categories: &["@admin", "@dangerous"];
+        "Report this node's role, with its applied log index.",
+        categories: &["@admin", "@dangerous"],
+        +roles: &[Essential];
     "wait", 3, session!(wait), [NoScript], "3.0.0", "O(1)",
         "Block until enough followers have replicated this connection's writes; returns their \
          count.",
         group: CommandGroup::Generic,
         arguments: &[integer("numreplicas"), integer("timeout")],
         tips: &["request_policy:all_shards", "response_policy:agg_min"],
-        categories: &["@connection"];
+        categories: &["@connection"],
+        +roles: &[AwaitsFollowers];
 };
 
 /// The reply to a server that tries to become a replica.
@@ -61,7 +65,8 @@ fn sync(_: &mut SessionCx<'_>, _: &Args) -> CommandResult {
 fn role(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     let (nodes, me) = (cx.host.topology().nodes(), &cx.host.identity().node);
     let applied = nodes.iter().find(|node| node.id == *me).map_or(0, |node| node.applied);
-    Ok(Reply::Array(vec![Reply::bulk("master"), Reply::count(applied), Reply::Array(Vec::new())]))
+    let master = vec![Reply::bulk("master"), Reply::count(applied), Reply::Array(Vec::new())];
+    Ok(super::sentinel::follower_role(cx, applied).unwrap_or(Reply::Array(master)))
 }
 
 /// WAIT without a server around it: there is no follower.

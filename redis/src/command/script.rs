@@ -9,8 +9,8 @@ use neokv_script::sha1_hex;
 
 use super::container::subcommand_help;
 use super::declare::argument::words::{integer, string};
-use super::declare::{Argument, SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Argument, Role, SessionCx, commands, session};
+use super::{Args, Command, CommandResult, Handler, args};
 use crate::error::CommandError;
 use crate::machine::Statement;
 use crate::notice::Notice;
@@ -39,13 +39,15 @@ pub const COMMANDS: &[Command] = commands! { Scripting;
         "Run the cached script that has this SHA-1 digest.",
         keys: &[counted_at(2, &[Rw, Access, Update])],
         arguments: &[string("sha1"), NUMKEYS, KEYS.optional(), ARGS],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +with_source: "eval";
     "evalsha_ro", -3, Evaluated, [ReadOnly NoScript Stale SkipMonitor NoMandatoryKeys], "7.0.0",
         "Depends on the script",
         "Run a cached script that may not write.",
         keys: &[counted_at(2, &[Ro, Access])],
         arguments: &[string("sha1"), NUMKEYS, KEYS.optional(), ARGS],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +with_source: "eval_ro";
     "script", -2, Container, [], "2.6.0", "Depends on which subcommand is run",
         "Manage cached and running Lua scripts.",
         subcommands: commands! { Scripting;
@@ -63,7 +65,8 @@ pub const COMMANDS: &[Command] = commands! { Scripting;
                 history: &[("6.2.0", "Takes `ASYNC` and `SYNC`.")],
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &["FLUSH [ASYNC|SYNC]", "    Empties the script cache."],
-                level: APPLICATIONS;
+                level: APPLICATIONS,
+                +roles: &[FlushesScripts];
             "script|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
                 "List the SCRIPT subcommands.";
             "script|kill", 2, session!(kill), [NoScript AllowBusy], "2.6.0", "O(1)",
@@ -77,7 +80,8 @@ pub const COMMANDS: &[Command] = commands! { Scripting;
                 arguments: &[string("script")],
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &["LOAD <script>", "    Caches a script for EVALSHA without running it."],
-                level: APPLICATIONS;
+                level: APPLICATIONS,
+                +roles: &[LoadsScript];
         };
 };
 
@@ -111,7 +115,7 @@ pub fn resolve(
 
 /// Whether a command is EVALSHA or EVALSHA_RO.
 pub(crate) fn takes_digest(command: &Command) -> bool {
-    command.name.starts_with("evalsha")
+    matches!(command.handler, Handler::Evaluated) && command.extras().with_source.is_some()
 }
 
 fn missing() -> CommandError {
@@ -148,12 +152,15 @@ impl<'s> PlannedCache<'s> {
 
     /// Takes note of a command that will run on the connection.
     pub(crate) fn note(&mut self, command: &Command, args: &Args) {
-        match (command.name, args::rest(args, 2)) {
+        match args::rest(args, 2) {
             _ if !self.is_needed => {}
-            ("script|load", [body]) if self.scripts.compile(self.namespace, body).is_ok() => {
+            [body]
+                if command.is(Role::LoadsScript)
+                    && self.scripts.compile(self.namespace, body).is_ok() =>
+            {
                 self.add(body);
             }
-            ("script|flush", _) if check_flush(args).is_ok() => {
+            _ if command.is(Role::FlushesScripts) && check_flush(args).is_ok() => {
                 self.is_flushed = true;
                 self.added.clear();
             }

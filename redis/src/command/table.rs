@@ -22,6 +22,7 @@ const TABLES: &[&[Command]] = &[
     super::script::COMMANDS,
     super::pubsub::COMMANDS,
     super::admin::COMMANDS,
+    super::sentinel::COMMANDS,
 ];
 
 static INDEX: LazyLock<Index> = LazyLock::new(|| Index::new(&[TABLES, data::TABLES].concat()));
@@ -107,6 +108,9 @@ mod tests {
         for command in all() {
             let name = command.name;
             assert_ne!(command.arity, 0, "{name}");
+            // One that sends none says `+events: |_| ()`. A flush is never evaluated.
+            let is_evaluated = matches!(command.handler, Handler::Write(_));
+            assert_eq!(command.extras().events.is_some(), is_evaluated, "the events of {name}");
             assert!(!(command.has(Flag::Write) && command.has(Flag::ReadOnly)), "{name}");
             // SWAPDB changes what clients see without going through the log.
             assert_eq!(command.is_write() || name == "swapdb", command.has(Flag::Write), "{name}");

@@ -11,20 +11,24 @@ use crate::session::queue::Queue;
 pub const COMMANDS: &[Command] = commands! { Transactions;
     "multi", 1, session!(multi), [NoScript Loading Stale Fast AllowBusy], "1.2.0", "O(1)",
         "Queue the following commands until EXEC or DISCARD.",
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[BeginsTransaction];
     "exec", 1, session!(exec), [NoScript Loading Stale SkipSlowlog], "1.2.0",
         "Depends on what was queued",
         "Run the queued commands atomically; nil if a watched key has changed.",
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[RunsTransaction];
     "discard", 1, session!(discard), [NoScript Loading Stale Fast AllowBusy], "2.0.0",
         "O(N) for N queued commands",
         "Drop the queued commands and all watches.",
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[DiscardsTransaction];
     "watch", -2, Evaluated, [NoScript Loading Stale Fast AllowBusy], "2.2.0", "O(1) per key",
         "Make the next EXEC fail if one of these keys changes before it.",
         keys: &[all(&[Ro])],
         arguments: &[KEYS],
-        level: APPLICATIONS;
+        level: APPLICATIONS,
+        +roles: &[Watches];
     "unwatch", 1, session!(unwatch), [NoScript Loading Stale Fast AllowBusy], "2.2.0", "O(1)",
         "Drop all watches of this connection.";
 };
@@ -33,7 +37,7 @@ fn multi(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     if cx.session.queue.is_some() {
         return Err(CommandError::custom("ERR MULTI calls can not be nested"));
     }
-    cx.session.queue = Some(Queue::new(cx.session.client.budget.reservation()));
+    cx.session.queue = Some(Queue::new(cx.session.client.reservation()));
     Ok(Reply::Ok)
 }
 

@@ -18,6 +18,7 @@
 mod events;
 mod interests;
 mod queue;
+mod quota;
 mod run;
 mod script;
 mod serve;
@@ -30,7 +31,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use neokv_engine::Unapplied;
-use neokv_raftstore::{Evaluation, EvaluationContext, Evaluator, Projection};
+use neokv_raftstore::{Evaluation, EvaluationContext, Evaluator, Overtaking, Projection};
 use neokv_resp::Reply;
 use parking_lot::Mutex;
 
@@ -39,7 +40,7 @@ use self::run::Run;
 pub use self::script::requested_slot;
 pub use self::waiter::{End, Waiter};
 use crate::budget::{Shares, Slots};
-use crate::command::declare::CommandGroup;
+use crate::command::declare::{CommandGroup, Role};
 use crate::disk::DiskGuard;
 use crate::identity;
 use crate::index_queue::IndexQueue;
@@ -147,25 +148,28 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
             && command.is_alone()
         {
             let databases = &self.services.databases;
-            self.interests.flush(region, |other| match command.name {
-                "flushall" => databases.owner(other) == databases.owner(*namespace),
-                _ => other == *namespace,
+            self.interests.flush(region, |other| match command.is(Role::AllDatabases) {
+                true => databases.owner(other) == databases.owner(*namespace),
+                false => other == *namespace,
             });
             return false;
         }
+        let tenants = self.services.tenants();
         commands.iter().any(LogCommand::needs_evaluation)
+            || tenants.has_quotas() && commands.iter().any(|it| quota::needs_meter(tenants, it))
             || self.services.notifies()
             || self.interests.concern(region, commands)
     }
 
     fn evaluate(&self, cx: &EvaluationContext, commands: &[LogCommand]) -> Evaluation<Reply> {
-        self.evaluate_after(cx, Unapplied::default(), commands).0
+        Run::new(self, cx, Unapplied::default()).evaluate(commands).0
     }
 
     fn evaluate_after(
         &self,
         cx: &EvaluationContext,
         earlier: Unapplied,
+        _: &Overtaking,
         commands: &[LogCommand],
     ) -> (Evaluation<Reply>, Option<Projection>) {
         // Scripts may run for long, so they have slots of their own.

@@ -13,8 +13,8 @@ use super::RedisEvaluator;
 use super::interests::Tenure;
 use super::waiter::{End, Waiter};
 use super::watches::Watch;
-use crate::command::declare::Scope;
 use crate::command::declare::keys::keys;
+use crate::command::declare::{Role, Scope};
 use crate::command::{CommandResult, Handler, args, pubsub, scan};
 use crate::error::CommandError;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
@@ -85,6 +85,13 @@ impl<'e> Run<'e> {
                 outcomes.push(Outcome::Misrouted);
                 continue;
             }
+            let _meter = match super::quota::begin(self.evaluator.services.tenants(), command) {
+                Ok(meter) => meter,
+                Err(refusal) => {
+                    outcomes.push(Outcome::Reply(refusal.reply()));
+                    continue;
+                }
+            };
             self.draft.begin_request();
             let before = self.checkpoint();
             let reply = self.request(command).unwrap_or_else(|error| {
@@ -152,6 +159,9 @@ impl<'e> Run<'e> {
                 statement.command.name
             )));
         }
+        // Apply runs a write again, so its time counts twice.
+        let (tenants, is_write) = (self.evaluator.services.tenants(), statement.command.is_write());
+        let _again = is_write.then(|| tenants.meter(statement.namespace));
         self.run_and_notify(statement)
     }
 
@@ -182,7 +192,7 @@ impl<'e> Run<'e> {
             let before = self.draft.mark();
             let result = match statement.command.handler {
                 Handler::Evaluated => Ok(self.script(statement, false)),
-                Handler::Session(_) if statement.command.name.ends_with("publish") => {
+                Handler::Session(_) if statement.command.is(Role::Publishes) => {
                     self.queued_message(statement)
                 }
                 _ => self.command(statement),
@@ -266,5 +276,5 @@ impl Drop for Effects {
 }
 
 fn is_watch(command: &LogCommand) -> bool {
-    matches!(command, LogCommand::Client { command, .. } if command.name == "watch")
+    matches!(command, LogCommand::Client { command, .. } if command.is(Role::Watches))
 }

@@ -12,7 +12,6 @@ use neokv_script::{Abort, Host, Invocation};
 use super::run::{Run, failure};
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Blocks, Flag, Role};
-use crate::command::nested::{self, NOT_IN_SCRIPT};
 use crate::command::script::keys_and_args;
 use crate::command::{Args, Command, CommandResult, Handler, args, pubsub};
 use crate::error::CommandError;
@@ -98,7 +97,7 @@ impl Run<'_> {
         let services = &*self.evaluator.services;
         let (owner, seed) = (services.databases.owner(*namespace), self.draft.seed());
         let aborted = |abort: Abort| Reply::error(abort.to_string());
-        let _slot = services.scripts.admit(body).map_err(|error| error.reply())?;
+        let _slot = services.scripts.admit(owner, body).map_err(|error| error.reply())?;
         let mut interpreter = services.scripts.take_interpreter(owner).map_err(aborted)?;
         let running = services.scripts.begin(self.region(), owner);
         let mut calls = Calls {
@@ -190,25 +189,18 @@ impl Calls<'_, '_> {
     /// The few commands about the connection or the server that make sense on the leader.
     fn session_command(&mut self, command: &Command, args: &Args) -> CommandResult {
         let services = &*self.run.evaluator.services;
-        match (command.name, args::rest(args, 1)) {
-            ("ping", []) => Ok(Reply::simple("PONG")),
-            ("ping" | "echo", [text]) => Ok(Reply::Bulk(text.clone())),
-            ("ping", _) => Err(CommandError::WrongArity("ping")),
-            ("time", _) => {
-                let now_ms = self.run.draft.now_ms();
-                let parts = [now_ms / 1000, now_ms % 1000 * 1000];
-                Ok(Reply::Array(parts.map(|part| Reply::bulk(part.to_string())).into()))
-            }
-            ("select", [index]) => {
-                let index = services.select(self.owner, index)?;
+        let extras = command.extras();
+        match extras.in_script {
+            Some(handler) => handler(self.run.draft.now_ms(), args),
+            None if extras.is(Role::Selects) => {
+                let index = services.select(self.owner, args::get(args, 1)?)?;
                 self.namespace = services.databases.stored(self.owner, index);
                 Ok(Reply::Ok)
             }
-            ("cluster|keyslot", [_, key]) => Ok(Reply::Integer(slot_of(key).into())),
-            ("publish" | "spublish", _) if self.run.draft.left() == 0 => {
+            None if extras.is(Role::Publishes) && self.run.draft.left() == 0 => {
                 Err(CommandError::LimitExceeded)
             }
-            ("publish" | "spublish", _) => {
+            None if extras.is(Role::Publishes) => {
                 let message = pubsub::message(self.owner, args)?;
                 let reached = services.pubsub.reach(&message);
                 self.run.publish(message);

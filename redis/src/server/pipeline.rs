@@ -51,7 +51,7 @@ use super::routing::scope;
 use crate::clients::Client;
 use crate::command::Handler;
 use crate::command::declare::keys::keys;
-use crate::command::declare::{ReadHandler, ReadMode, Scope};
+use crate::command::declare::{ReadHandler, ReadMode, Role, Scope};
 use crate::session::ReplyMode;
 use crate::stats::Use;
 
@@ -148,7 +148,7 @@ impl Pipeline {
             admission::renew_grant(&mut self.exchange);
         }
         let resolved = admission::admit(&mut self.exchange);
-        let is_asking = resolved.as_ref().is_ok_and(|call| call.command.name == "asking");
+        let command = resolved.as_ref().ok().map(|call| call.command);
         match resolved {
             Ok(call) => self.run(call).await?,
             Err(refusal) => {
@@ -162,15 +162,25 @@ impl Pipeline {
         let exchange = &mut self.exchange;
         admission::charge_replies(exchange);
         // ASKING holds for one command, also for one that was refused.
-        exchange.session.asking &= is_asking;
+        exchange.session.asking =
+            exchange.session.asking && command.is_some_and(|it| it.is(Role::Asks));
         // Arguments share the input's memory, which can grow in place only without them.
         exchange.args.clear();
         // Other connections get their turn, however long this pipeline is.
         tokio::task::coop::consume_budget().await;
-        if exchange.link.has_room() {
+        if let Some(time) = admission::quota::pause(exchange) {
+            Box::pin(self.obey_quota(time)).await?;
+        }
+        if self.exchange.link.has_room() {
             return Ok(());
         }
         Box::pin(self.wait_for_client()).await
+    }
+
+    /// Slows down a client whose namespace goes on sending beyond its quota.
+    async fn obey_quota(&mut self, time: std::time::Duration) -> Result<(), CloseReason> {
+        self.settle().await?;
+        admission::quota::wait(&mut self.exchange, time).await
     }
 
     /// Waits until the client has taken enough replies. SWAPDB may run meanwhile, unless a command
@@ -222,7 +232,7 @@ impl Pipeline {
         match command.handler {
             Handler::Read(handler, mode) => self.read(call, (handler, mode)).await,
             Handler::Write(_) | Handler::WriteAlone(_) => self.gather(call).await,
-            Handler::Evaluated if command.name == "watch" => {
+            Handler::Evaluated if command.is(Role::Watches) => {
                 self.settle().await?;
                 Box::pin(transaction::watch(&mut self.exchange, call)).await
             }
@@ -233,9 +243,13 @@ impl Pipeline {
             Handler::Evaluated => self.gather(call).await,
             Handler::Session(_) | Handler::Container => {
                 self.settle().await?;
-                match command.name {
-                    "exec" => Box::pin(transaction::exec(&mut self.exchange, call)).await,
-                    "sync" => Box::pin(sync::send_rdb(&mut self.exchange, call)).await,
+                match command.extras() {
+                    it if it.is(Role::RunsTransaction) => {
+                        Box::pin(transaction::exec(&mut self.exchange, call)).await
+                    }
+                    it if it.is(Role::SendsRdb) => {
+                        Box::pin(sync::send_rdb(&mut self.exchange, call)).await
+                    }
                     _ => local::run_session(&mut self.exchange, call).await,
                 }
             }
@@ -253,7 +267,7 @@ impl Pipeline {
             self.settle().await?;
         }
         if how.1 == ReadMode::Blocking
-            && call.command.name == "scan"
+            && call.command.is(Role::ScansSlots)
             && !scope::is_whole(&self.exchange.context)
         {
             self.answer_waiting().await?;

@@ -23,6 +23,10 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use neokv_commands::command::declare::Role::{
+    BeginsTransaction, DiscardsTransaction, RunsTransaction, Watches,
+};
+use neokv_commands::command::declare::{Extras, Role};
 
 use crate::error::CommandError;
 
@@ -43,46 +47,26 @@ const DISCARDED: &str =
 /// A command that begins, ends or guards a transaction.
 #[derive(Debug, PartialEq, Eq)]
 pub struct TransactionCommand {
-    /// Its name in lower case.
-    name: &'static str,
-    step: Step,
-    /// The fewest words, its name included.
-    min_words: usize,
-    /// The most words.
-    max_words: usize,
+    role: Role,
 }
-
-/// What a command does to a transaction.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    /// Begins one.
-    Begin,
-    /// Ends one and runs it.
-    Run,
-    /// Ends one and forgets it.
-    Forget,
-    /// Names keys which must not change before the next one.
-    Guard,
-}
-
-const COMMANDS: &[TransactionCommand] = &[
-    TransactionCommand { name: "multi", step: Step::Begin, min_words: 1, max_words: 1 },
-    TransactionCommand { name: "exec", step: Step::Run, min_words: 1, max_words: 1 },
-    TransactionCommand { name: "discard", step: Step::Forget, min_words: 1, max_words: 1 },
-    TransactionCommand { name: "watch", step: Step::Guard, min_words: 2, max_words: usize::MAX },
-];
 
 impl TransactionCommand {
     /// The command that `name` is, in any case.
     #[must_use]
     pub fn of(name: &[u8]) -> Option<&'static TransactionCommand> {
-        COMMANDS.iter().find(|command| name.eq_ignore_ascii_case(command.name.as_bytes()))
+        Extras::of(name).roles?.iter().find_map(|role| match role {
+            BeginsTransaction => Some(&TransactionCommand { role: BeginsTransaction }),
+            RunsTransaction => Some(&TransactionCommand { role: RunsTransaction }),
+            DiscardsTransaction => Some(&TransactionCommand { role: DiscardsTransaction }),
+            Watches => Some(&TransactionCommand { role: Watches }),
+            _ => None,
+        })
     }
 
-    /// Checks the number of words.
+    /// Checks the number of words. Only WATCH has arguments, its keys.
     fn check_arity(&self, args: &[Bytes]) -> Result<(), CommandError> {
-        let fits = (self.min_words..=self.max_words).contains(&args.len());
-        if fits { Ok(()) } else { Err(CommandError::WrongArity(self.name)) }
+        let fits = (args.len() > 1) == (self.role == Watches);
+        if fits { Ok(()) } else { Err(CommandError::WrongArity(Extras::of_call(args).name)) }
     }
 }
 
@@ -96,9 +80,9 @@ impl RefusedTransaction {
     /// Begins or ends a transaction. Returns the error that is the reply.
     pub fn advance(&mut self, command: &TransactionCommand, args: &[Bytes]) -> Cow<'static, str> {
         match command.check_arity(args) {
-            Ok(()) => self.take(command.step).into(),
+            Ok(()) => self.take(command.role).into(),
             // As in Redis, EXEC ends a transaction however it is spelled; others do nothing.
-            Err(error) if command.step == Step::Run => {
+            Err(error) if command.role == RunsTransaction => {
                 self.open = false;
                 let why = error.to_string();
                 let why = why.strip_prefix("ERR ").unwrap_or(&why);
@@ -108,27 +92,23 @@ impl RefusedTransaction {
         }
     }
 
-    fn take(&mut self, step: Step) -> &'static str {
+    fn take(&mut self, role: Role) -> &'static str {
         let was_open = self.open;
-        self.open = match step {
-            Step::Begin => true,
-            Step::Run | Step::Forget => false,
-            Step::Guard => was_open,
-        };
-        match (step, was_open) {
-            (Step::Begin, _) => UNSUPPORTED,
-            (Step::Run, true) => ABORTED,
-            (Step::Run, false) => "ERR EXEC without MULTI",
-            (Step::Forget, true) => DISCARDED,
-            (Step::Forget, false) => "ERR DISCARD without MULTI",
-            (Step::Guard, true) => REFUSED,
-            (Step::Guard, false) => UNWATCHABLE,
+        self.open = role == BeginsTransaction || role == Watches && was_open;
+        match (role, was_open) {
+            (BeginsTransaction, _) => UNSUPPORTED,
+            (RunsTransaction, true) => ABORTED,
+            (RunsTransaction, false) => "ERR EXEC without MULTI",
+            (DiscardsTransaction, true) => DISCARDED,
+            (DiscardsTransaction, false) => "ERR DISCARD without MULTI",
+            (_, true) => REFUSED,
+            (_, false) => UNWATCHABLE,
         }
     }
 
     /// Why the command of this name must not run now. QUIT and RESET always may, as in Redis.
     #[must_use]
     pub fn refuses(self, name: &str) -> Option<&'static str> {
-        (self.open && !matches!(name, "quit" | "reset")).then_some(REFUSED)
+        (self.open && !Extras::of(name.as_bytes()).is(Role::Resets)).then_some(REFUSED)
     }
 }

@@ -9,6 +9,7 @@ use neokv_encoding::region::Epoch;
 use neokv_encoding::{explain, hlc};
 use neokv_inspect::entry::LogEntry;
 use neokv_inspect::{Source, raft};
+use neokv_redis::command::declare::keys::FindKeys;
 use neokv_redis::command::server::check_flush;
 use neokv_redis::command::{declare, table};
 use neokv_redis::namespace::{DATABASES, in_database, parse_database};
@@ -122,28 +123,32 @@ fn named_keys(namespace: u32, words: &[Bytes]) -> Vec<UserKey> {
 
 /// Whether a command may read keys that its words do not name, as SORT does.
 pub(crate) fn has_unnamed_keys(command: &WriteCommand) -> bool {
-    let is_sort = |words: &[Bytes]| words.first().is_some_and(|name| name == "sort");
+    let has_any = |words: &[Bytes]| {
+        table::find(words).is_ok_and(|(_, it)| {
+            it.extras().find_keys.is_none() && it.keys.iter().any(|it| it.find == FindKeys::Unknown)
+        })
+    };
     match &command.kind {
         Some(write_command::Kind::Transaction(it)) => {
-            it.statements.iter().any(|it| is_sort(&it.args))
+            it.statements.iter().any(|it| has_any(&it.args))
         }
-        _ => is_sort(words(command)),
+        _ => has_any(words(command)),
     }
 }
 
 /// The stored namespaces that a command empties.
 pub(crate) fn flushed(command: &WriteCommand) -> Vec<u32> {
-    match words(command) {
-        [name, option, mask] if name == "flushall" && option == "DATABASES" => {
+    let words = words(command);
+    let Some((_, flush)) = table::find(words).ok().filter(|(_, it)| it.is_alone()) else {
+        return Vec::new();
+    };
+    match words {
+        [_, option, mask] if flush.is(declare::Role::AllDatabases) && option == "DATABASES" => {
             let mask = neokv_resp::parse_integer(mask).unwrap_or(0);
             let chosen = (0..DATABASES).filter(|database| mask >> database & 1 == 1);
             chosen.map(|database| in_database(command.namespace, database)).collect()
         }
-        all @ [name, ..]
-            if (name == "flushall" || name == "flushdb") && check_flush(all).is_ok() =>
-        {
-            vec![command.namespace]
-        }
+        _ if check_flush(words).is_ok() => vec![command.namespace],
         _ => Vec::new(),
     }
 }

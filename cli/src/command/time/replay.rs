@@ -13,6 +13,7 @@ use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_engine::{Engine, Options};
 use neokv_inspect::Source;
 use neokv_inspect::key_dump::{self, KeyDump};
+use neokv_redis::command::declare::Extras;
 use tempfile::TempDir;
 
 use super::ELEMENTS;
@@ -24,16 +25,7 @@ use crate::error::CliError;
 
 /// Whether a command that succeeds leaves its keys the same whatever they were before.
 fn overwrites(words: &[Bytes]) -> bool {
-    match words {
-        [name, ..] if is_among(name, &["del", "unlink", "mset", "setex", "psetex"]) => true,
-        [name, _, _] => name == "set",
-        [name, _, _, unit, _] => name == "set" && is_among(unit, &["ex", "px", "exat", "pxat"]),
-        _ => false,
-    }
-}
-
-fn is_among(word: &[u8], words: &[&str]) -> bool {
-    words.iter().any(|other| word.eq_ignore_ascii_case(other.as_bytes()))
+    Extras::of_call(words).overwrites.is_some_and(|overwrites| overwrites(words))
 }
 
 /// An empty store that gets the entries of a log, and which of its keys are what they really were.

@@ -11,7 +11,7 @@
 //! | `but_last(…)` | every word but the last |
 //! | `option("STORE", 6, …)` | the word after this option, which is searched from this index |
 //! | `streams(1, …)` | the first half of the words after `STREAMS` |
-//! | `unknown(…)` | only the data tells; the handler checks that they are in its Region |
+//! | `unknown(…)` | those that the row's `+find_keys` returns; without it only the data tells, and the handler checks that they are in its Region |
 //!
 //! A command may have several specifications (`SUNIONSTORE destination key …`): the first flag of
 //! each says how the keys are used, the others what for.
@@ -20,6 +20,7 @@ use bytes::Bytes;
 
 use neokv_resp::parse_integer;
 
+use super::Extras;
 use crate::command::Args;
 use crate::command::args::is;
 
@@ -140,7 +141,10 @@ impl KeySpec {
                 let start = options(args, 1).find(|(_, word)| is(word, "STREAMS"))?.0 + 1;
                 Some((start, start + (args.len() - start) / 2, 1))
             }
-            FindKeys::Unknown => None,
+            FindKeys::Unknown => {
+                let (keys, step) = Extras::of_call(args).find_keys?(args)?;
+                (keys.end <= args.len()).then_some((keys.start, keys.end, step.max(1)))
+            }
         }
     }
 
@@ -305,6 +309,18 @@ mod tests {
         for line in ["sintercard 5 a b", "sintercard -1 a b", "sintercard x a b", "sintercard"] {
             assert_eq!(indexes(counted(&[Ro]), line), [0usize; 0], "{line}");
         }
+    }
+
+    #[test]
+    fn a_row_may_bring_its_own_rule() {
+        const TABLE: &[crate::command::Command] = crate::commands! { String;
+            "counted-pairs", -4, Container, [], "7.0.0", "O(1)", "Take counted pairs.",
+                keys: &[unknown(&[Ow])],
+                +find_keys: |args| Some((2..2 + 2 * usize::from(args.get(1)?[0] - b'0'), 2));
+        };
+        let found = |line| keys(TABLE[0].keys, &split(line)).cloned().collect::<Vec<_>>();
+        assert_eq!(found("Counted-Pairs 2 a 1 b 2 EX 10"), ["a", "b"]);
+        assert!(found("counted-pairs 3 a 1 b 2").is_empty());
     }
 
     #[test]

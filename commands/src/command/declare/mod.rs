@@ -16,6 +16,10 @@
 //! Summary, cost, history and HELP lines describe this server, and are never copied from Redis. A
 //! summary is one imperative sentence; a cost starts with its formula: `O(N) for N keys`.
 //!
+//! Fields that begin with `+` come last: the keyspace events of a write, the roles in which the
+//! server treats a command specially, and the others of `extras`. No code asks for a command's
+//! name. A table that begins `Stream, level: APPLICATIONS;` gives all its rows that level.
+//!
 //! Everything else follows from the row: the arity check, the keys (and with them slot, Region,
 //! CROSSSLOT), whether the command goes through the log, on which threads it runs, and what
 //! `COMMAND`, `COMMAND DOCS` and HELP tell.
@@ -28,6 +32,9 @@
 //! * [`argument`]: the grammar of a command's words, for `COMMAND DOCS`.
 
 pub mod argument;
+pub(crate) mod events;
+#[doc(hidden)]
+pub mod extras;
 mod groups;
 pub mod keys;
 
@@ -39,6 +46,10 @@ use neokv_encoding::metadata::DataType;
 use neokv_resp::Reply;
 
 pub use self::argument::Argument;
+#[doc(hidden)]
+pub use self::events::{Event, Events};
+#[doc(hidden)]
+pub use self::extras::{Extras, Role};
 pub use self::groups::{CommandGroup, Flag};
 pub use self::keys::{KeyFlag, KeySpec};
 use super::{Args, CommandResult};
@@ -351,26 +362,39 @@ impl Command {
     }
 }
 
-/// Reads a table of declarations; see the module.
+/// Makes a `&[Command]` of the rows of a table, and registers their `+` fields.
 #[macro_export]
 macro_rules! commands {
-    ($group:ident; $(
+    ($group:ident $(, level: $level:expr)?; $(
         $name:literal, $arity:literal, $handler:expr, [$($flag:ident)*],
-        $since:literal, $complexity:expr, $summary:literal $(, $field:ident: $value:expr)*;
+        $since:literal, $complexity:expr, $summary:literal $(, $field:ident: $value:expr)*
+        $($(, +$extra:ident: $extra_value:expr)+)?;
     )*) => {{
         use $crate::command::declare::words::*;
-        &[$($crate::command::declare::Command {
+        use $crate::command::declare as __declare;
+        const TABLE_DEFAULTS: __declare::Command = __declare::Command {
+            $(level: $level,)?
+            ..__declare::Command::of(__declare::CommandGroup::$group)
+        };
+        $($(__declare::extras::submit! {{
+            #[allow(unused_imports)]
+            use __declare::Role::*;
+            __declare::Extras {
+                name: $name,
+                $($extra: Some($extra_value),)+
+                ..__declare::Extras::NONE
+            }
+        }})?)*
+        &[$(__declare::Command {
             name: $name,
             arity: $arity,
             handler: $handler,
-            flags: &[$($crate::command::declare::Flag::$flag),*],
+            flags: &[$(__declare::Flag::$flag),*],
             since: $since,
             complexity: $complexity,
             summary: $summary,
             $($field: $value,)*
-            ..$crate::command::declare::Command::of(
-                $crate::command::declare::CommandGroup::$group,
-            )
+            ..TABLE_DEFAULTS
         }),*]
     }};
 }

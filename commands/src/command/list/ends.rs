@@ -7,6 +7,7 @@ use neokv_resp::Reply;
 
 use super::End;
 use super::elements;
+use crate::command::declare::Events;
 use crate::command::multi_pop::MultiPop;
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
@@ -95,6 +96,22 @@ pub fn pop_first(tx: &mut Tx<'_>, request: &MultiPop<'_, End>) -> CommandResult 
         }
     }
     Ok(Reply::NilArray)
+}
+
+/// The events of LMPOP and BLMPOP, whose count of keys has this index.
+pub(crate) fn pop_first_events(it: &mut Events<'_>, at: usize) {
+    let Ok(request) = MultiPop::parse(args::rest(it.args, at), End::parse) else { return };
+    it.each_changed('l', if request.end == End::Left { "lpop" } else { "rpop" });
+}
+
+/// The events of LMOVE and its relatives. Those that name no ends move from right to left.
+pub(crate) fn move_events(it: &mut Events<'_>) {
+    let end = |at: usize| End::parse(it.args.get(at)?).ok();
+    let (from, to) = end(3).zip(end(4)).unwrap_or((End::Right, End::Left));
+    if matches!(it.reply, Reply::Bulk(_)) {
+        it.add('l', if to == End::Left { "lpush" } else { "rpush" }, &it.last_key());
+        it.always('l', if from == End::Left { "lpop" } else { "rpop" });
+    }
 }
 
 /// `LMOVE source destination LEFT|RIGHT LEFT|RIGHT`

@@ -22,10 +22,9 @@ const NO_KEY: CommandError = refusal(
      the MKSTREAM option to create an empty stream automatically.",
 );
 
-pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream;
+pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
     "xgroup|create", -5, Write(create), [Write DenyOom], "5.0.0", "O(1)",
         "Add a consumer group that reads the entries after an id.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Rw, Insert])],
         arguments: &[
             KEY, string("groupname"), POSITION, token("MKSTREAM").optional(), ENTRIES_READ
@@ -34,37 +33,37 @@ pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream;
         help: &[
             "CREATE key group id|$ [MKSTREAM] [ENTRIESREAD count]",
             "    Adds a group that reads after the id. MKSTREAM creates a missing stream.",
-        ];
+        ],
+        +events: |it| it.always('t', "xgroup-create");
     "xgroup|setid", -5, Write(setid), [Write], "5.0.0", "O(1)",
         "Move a consumer group to another position in its stream.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Rw, Update])],
         arguments: &[KEY, string("groupname"), POSITION, ENTRIES_READ],
         history: &[("7.0.0", "Accepts `ENTRIESREAD`.")],
-        help: &["SETID key group id|$ [ENTRIESREAD count]", "    Moves the group to the id."];
+        help: &["SETID key group id|$ [ENTRIESREAD count]", "    Moves the group to the id."],
+        +events: |it| it.always('t', "xgroup-setid");
     "xgroup|destroy", 4, Write(destroy), [Write], "5.0.0",
         "O(N) for N pending entries and consumers",
         "Delete a consumer group with its consumers and pending entries.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Rw, Delete])],
         arguments: &[KEY, string("groupname")],
-        help: &["DESTROY key group", "    Deletes the group, its consumers and pending entries."];
+        help: &["DESTROY key group", "    Deletes the group, its consumers and pending entries."],
+        +events: |it| it.if_counted('t', "xgroup-destroy");
     "xgroup|createconsumer", 5, Write(create_consumer), [Write DenyOom], "6.2.0", "O(1)",
         "Add a consumer to a group; returns 0 if it is already there.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Rw, Insert])],
         arguments: &[KEY, string("groupname"), string("consumername")],
-        help: &["CREATECONSUMER key group consumer", "    Adds a consumer to the group."];
+        help: &["CREATECONSUMER key group consumer", "    Adds a consumer to the group."],
+        +events: |it| it.if_counted('t', "xgroup-createconsumer");
     "xgroup|delconsumer", 5, Write(delete_consumer), [Write], "5.0.0",
         "O(1) per pending entry of the consumer",
         "Remove a consumer from a group; returns how many pending entries it had.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Rw, Delete])],
         arguments: &[KEY, string("groupname"), string("consumername")],
-        help: &["DELCONSUMER key group consumer", "    Deletes a consumer and what it owns."];
+        help: &["DELCONSUMER key group consumer", "    Deletes a consumer and what it owns."],
+        +events: |it| it.when(it.has_signals, 't', "xgroup-delconsumer");
     "xgroup|help", 2, Read(super::help, Latest), [Loading Stale], "5.0.0", "O(1)",
         "List the subcommands of XGROUP.",
-        level: APPLICATIONS,
         scope: Some(Slot(|_| None));
 };
 

@@ -16,10 +16,9 @@ use crate::number;
 /// How many items each list of FULL has unless COUNT says otherwise.
 const DEFAULT_COUNT: u64 = 10;
 
-pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream;
+pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
     "xinfo|stream", -3, Read(stream, Budgeted), [ReadOnly], "5.0.0", "O(1) per item returned",
         "Describe a stream; with FULL, also its entries, groups and consumers.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Ro, Access])],
         arguments: &[KEY, block("full", &[super::COUNT]).after("FULL").optional()],
         history: &[
@@ -32,21 +31,18 @@ pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream;
         ];
     "xinfo|groups", 3, Read(groups, Budgeted), [ReadOnly], "5.0.0", "O(1) per group",
         "Describe each consumer group of a stream, including its lag.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Ro, Access])],
         arguments: &[KEY],
         history: &[("7.0.0", "Also reports `entries-read` and `lag`.")],
         help: &["GROUPS key", "    Describes each group of the stream."];
     "xinfo|consumers", 4, Read(consumers, Budgeted), [ReadOnly], "5.0.0", "O(1) per consumer",
         "Describe each consumer of a group: its pending count and idle time.",
-        level: APPLICATIONS,
         keys: &[at(2, &[Ro, Access])],
         arguments: &[KEY, string("groupname")],
         tips: &["nondeterministic_output"],
         help: &["CONSUMERS key group", "    Describes each consumer of the group."];
     "xinfo|help", 2, Read(super::help, Latest), [Loading Stale], "5.0.0", "O(1)",
         "List the subcommands of XINFO.",
-        level: APPLICATIONS,
         scope: Some(Slot(|_| None));
 };
 

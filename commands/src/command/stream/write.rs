@@ -8,6 +8,7 @@ use neokv_resp::Reply;
 use super::open_stream::{OpenStream, id_reply};
 use super::parse::{self, refusal};
 use crate::command::args::{self, is};
+use crate::command::declare::Events;
 use crate::command::{Args, CommandResult};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
@@ -130,6 +131,11 @@ pub(super) fn xadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     trim(tx, &mut stream, &options)?;
     stream.save(tx)?;
     Ok(id_reply(id))
+}
+
+pub(super) fn xadd_events(it: &mut Events<'_>) {
+    it.each_changed('t', "xadd");
+    it.when(!it.changed.is_empty() && !it.has_grown(), 't', "xtrim");
 }
 
 /// The id of a new entry, which must be greater than `last`.

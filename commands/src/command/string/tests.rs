@@ -194,6 +194,14 @@ fn changing_a_string_keeps_its_expiry() {
 }
 
 #[test]
+fn set_sends_expire_only_with_an_expiry() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.events("SET k ex EX 10"), "new k, set k, expire k");
+    assert_eq!(bench.events("SET k v IFEQ ex"), "set k");
+    assert_eq!(bench.events("SET k v NX EX 10"), "");
+}
+
+#[test]
 fn compare_and_set() {
     Bench::new().check(&[
         ("SET k 1 IFEQ 1", "nil"),

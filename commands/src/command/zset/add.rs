@@ -4,6 +4,7 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 
 use super::rows;
+use crate::command::declare::Events;
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::{Collection, Tx};
@@ -93,6 +94,12 @@ struct Counts {
 /// `ZADD key [NX|XX] [GT|LT] [CH] [INCR] score member [score member ...]`
 pub fn zadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     add(tx, args, ZaddOptions::default())
+}
+
+pub(super) fn zadd_events(it: &mut Events<'_>) {
+    let mut options = ZaddOptions::default();
+    options.parse(args::rest(it.args, 2));
+    it.each_changed('z', if options.increment { "zincr" } else { "zadd" });
 }
 
 /// `ZINCRBY key increment member`

@@ -7,6 +7,7 @@ use neokv_resp::Reply;
 use super::index::Scanned;
 use super::rows::{self, Limit, ScoredMember, Selection};
 use super::survivors;
+use crate::command::declare::Events;
 use crate::command::multi_pop::MultiPop;
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
@@ -105,6 +106,12 @@ pub fn pop_first(tx: &mut Tx<'_>, request: &MultiPop<'_, Direction>) -> CommandR
         }
     }
     Ok(Reply::NilArray)
+}
+
+/// The events of ZMPOP and BZMPOP, whose count of keys has this index.
+pub(crate) fn pop_first_events(it: &mut Events<'_>, at: usize) {
+    let Ok(request) = MultiPop::parse(args::rest(it.args, at), parse_end) else { return };
+    it.each_changed('z', if request.end == Direction::Forward { "zpopmin" } else { "zpopmax" });
 }
 
 /// `ZREMRANGEBYRANK key start stop`

@@ -28,20 +28,9 @@ const LINES: &str = "SET K N, SET K N PX N, SET K N NX, APPEND K N, INCR K, GETD
 /// These may store what is there already, which Redis counts as a change too.
 const OVERWRITING: &str = "set setrange mset pexpire hset sunionstore lmove rename sort";
 
-fn evaluation(bench: &Bench) -> EvaluationContext {
-    EvaluationContext {
-        engine: bench.engine.clone(),
-        descriptor: Arc::clone(&bench.descriptor),
-        term: 1,
-        clock: bench.clock,
-        stamp: Stamp { hlc: hlc::from_ms(bench.now_ms).max(bench.clock), seed: bench.seed },
-        level: bench.level,
-    }
-}
-
 /// The entry that results from these lines.
 fn evaluate(bench: &Bench, lines: &[&str]) -> Option<Bytes> {
-    let cx = evaluation(bench);
+    let cx = bench.evaluation();
     let mut draft = Draft::new(&cx, Bounds::default(), &bench.cursors);
     for line in lines {
         draft.run(&statement(0, line)).unwrap();
@@ -104,7 +93,7 @@ fn a_draft_and_its_entry_do_what_the_commands_do_directly() {
     let (mut random, cursors) = (fastrand::Rng::with_seed(28), CursorTable::new());
     for round in 0..300 {
         evaluated.seed = random.u64(..);
-        let cx = evaluation(&evaluated);
+        let cx = evaluated.evaluation();
         let mut draft = Draft::new(&cx, Bounds::default(), &cursors);
         let (mut ran, mut marks) = (Vec::new(), Vec::new());
         for _ in 0..random.u8(..30) {
@@ -148,8 +137,8 @@ fn drafts_on_entries_in_flight_see_what_they_would_after_their_apply() {
     let (mut rows, mut in_flight) = (Unapplied::default(), VecDeque::new());
     for round in 0..600 {
         prompt.seed = random.u64(..);
-        let cx = evaluation(&prompt);
-        let behind = EvaluationContext { engine: lagging.engine.clone(), ..evaluation(&prompt) };
+        let cx = prompt.evaluation();
+        let behind = EvaluationContext { engine: lagging.engine.clone(), ..prompt.evaluation() };
         let mut plain = Draft::new(&cx, Bounds::default(), &cursors);
         let mut chained = Draft::after(&behind, rows, Bounds::default(), &cursors);
         for _ in 0..random.u8(..6) {
@@ -181,7 +170,7 @@ fn a_draft_whose_limit_changed_its_rows_projects_nothing() {
     let mut bench = Bench::new();
     let members = (0..3000).map(|n| format!(" {n} {}{n}", "m".repeat(n / 2000 * 300)));
     bench.run(&format!("ZADD z{}", members.collect::<String>()));
-    let cx = evaluation(&bench);
+    let cx = bench.evaluation();
     let project = |command_bytes| {
         let bounds = Bounds { command_bytes, ..Bounds::default() };
         let mut draft = Draft::new(&cx, bounds, &bench.cursors);
@@ -226,7 +215,7 @@ fn apply_keeps_no_replies_of_an_evaluated_entry() {
 fn what_writes_nothing_or_too_much_is_not_logged() {
     let bench = Bench::new();
     assert_eq!(evaluate(&bench, &["GET k", "DEL k", "LPOP k"]), None);
-    let cx = evaluation(&bench);
+    let cx = bench.evaluation();
     let bounds = Bounds { entry_bytes: 2000, command_bytes: 2000 };
     let mut draft = Draft::new(&cx, bounds, &bench.cursors);
     let mark = draft.mark();
@@ -243,7 +232,7 @@ fn a_purge_takes_a_position_and_changes_nothing_visible() {
     let mut bench = Bench::new();
     bench.run("SET a v PX 1");
     bench.advance(1);
-    let cx = evaluation(&bench);
+    let cx = bench.evaluation();
     let cursors = CursorTable::new();
     let mut draft = Draft::new(&cx, Bounds::default(), &cursors);
     let (mark, key) = (draft.mark(), ExpiredKey { key: "a".into(), expire_ms: START_MS + 1 });

@@ -151,7 +151,8 @@ pub const COMMANDS: &[Command] = commands! { Connection;
                 help: &[
                     "REPLY (ON|OFF|SKIP)",
                     "    OFF suppresses replies until ON; SKIP suppresses only the next one.",
-                ];
+                ],
+                +roles: &[NotQueued];
             "client|setinfo", 4, session!(set_info), [NoScript Loading Stale], "7.2.0", "O(1)",
                 "Record the client library's name or version for CLIENT LIST.",
                 arguments: &[
@@ -199,7 +200,8 @@ pub const COMMANDS: &[Command] = commands! { Connection;
             "client|unpause", 2, session!(admin::unpause), [Admin NoScript Loading Stale], "6.2.0",
                 "O(N) for N waiting clients", "End a CLIENT PAUSE before its time is over.",
                 help: &["UNPAUSE", "    Ends a pause."],
-                level: APPLICATIONS;
+                level: APPLICATIONS,
+                +roles: &[EndsPause];
         };
 };
 

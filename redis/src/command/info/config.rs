@@ -69,7 +69,8 @@ pub const COMMANDS: &[Command] = commands! { Server;
                 help: &[
                     "SET <name> <value>",
                     "    Changes notify-keyspace-events; accepts other values that change nothing.",
-                ];
+                ],
+                +is_secret: follows_secret_name;
         };
 };
 
@@ -87,6 +88,13 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         cx.session.broadcast = Some(Notice::SelectEvents(services.events.get()));
     }
     Ok(reply)
+}
+
+/// Whether a word of CONFIG SET follows a name that suggests a password or a token.
+fn follows_secret_name(args: &Args, at: usize) -> bool {
+    let name = args.get(at.saturating_sub(1)).filter(|_| at > 2).map(|it| it.to_ascii_lowercase());
+    let name = String::from_utf8_lossy(name.as_deref().unwrap_or_default());
+    ["pass", "auth", "token"].iter().any(|part| name.contains(part))
 }
 
 fn reset_stat(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {

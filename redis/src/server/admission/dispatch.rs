@@ -11,15 +11,13 @@
 //! ([`writes`](crate::server::execution::writes)): a client whose key is elsewhere must hear so,
 //! also from a store that is full.
 
-use std::time::Instant;
-
 use bytes::{BufMut, Bytes, BytesMut};
 use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
 use neokv_resp::Protocol;
 
-use crate::command::declare::{Flag, NotFound};
-use crate::command::{Args, Command, Handler, admin, args, table};
+use crate::command::declare::{Extras, Flag, NotFound, Role};
+use crate::command::{Args, Command, Handler, args, table};
 use crate::error::{CommandError, shown};
 use crate::schema::{LOADING, OPEN_NAMESPACE};
 use crate::session::Session;
@@ -117,9 +115,7 @@ pub(crate) fn resolve_in(
 #[cold]
 fn abort_transaction(session: &mut Session, args: &Args, refusal: Refusal) -> Refusal {
     match refusal {
-        Refusal::Error { position, text }
-            if args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"exec")) =>
-        {
+        Refusal::Error { position, text } if Extras::of_call(args).is(Role::RunsTransaction) => {
             session.queue = None;
             session.unwatch();
             let why = text.strip_prefix("ERR ").unwrap_or(&text);
@@ -137,12 +133,11 @@ fn check(state: ServerState, session: &mut Session, args: &Args) -> Result<Call,
     let (position, command) = match table::find(args) {
         Ok(found) => found,
         Err(NotFound::Command) => return Err(unlisted(args)),
-        Err(NotFound::Subcommand { position, container: "acl" }) => {
-            return Err(Refusal::Error { position: Some(position), text: admin::NO_USERS.into() });
-        }
         Err(NotFound::Subcommand { position, container }) => {
             let word = args.get(1).map(|word| &word[..]).unwrap_or_default();
-            let text = CommandError::unknown_subcommand(container, word).to_string();
+            let unknown = || CommandError::unknown_subcommand(container, word).to_string();
+            let text =
+                Extras::of(container.as_bytes()).unsupported.map_or_else(unknown, Into::into);
             return Err(Refusal::Error { position: Some(position), text });
         }
     };
@@ -161,7 +156,7 @@ fn check(state: ServerState, session: &mut Session, args: &Args) -> Result<Call,
     }
     if session.is_subscribed()
         && session.protocol == Protocol::Resp2
-        && !is_for_subscribers(command)
+        && !command.is(Role::ForSubscribers)
     {
         return Err(refuse(format!(
             "ERR Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET \
@@ -179,15 +174,10 @@ fn check(state: ServerState, session: &mut Session, args: &Args) -> Result<Call,
     {
         return Err(refuse(NO_DATABASE.to_owned()));
     }
-    // Last, because what is refused here is not taken out of the quota. What is not about keys is
-    // free: a client must always be able to find its way.
-    if let Some(quota) = session.quota()
-        && !matches!(command.handler, Handler::Session(_))
-    {
-        let bytes = args.iter().map(Bytes::len).sum::<usize>();
-        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
-        let begun = quota.begin(Instant::now(), bytes).map_err(|error| refuse(error.to_string()));
-        if begun.is_err() && command.name == "watch" {
+    // Last, because what is refused here is not taken out of the quota.
+    if let Some(quota) = session.quota() {
+        let begun = super::quota::charge(quota, command, args).map_err(|it| refuse(it.to_string()));
+        if begun.is_err() && command.is(Role::Watches) {
             note_refused_watch(session, args);
         }
         begun?;
@@ -197,7 +187,7 @@ fn check(state: ServerState, session: &mut Session, args: &Args) -> Result<Call,
 
 /// EXEC counts, because its commands may have been queued before a restore began.
 pub(crate) fn touches_keys(command: &Command) -> bool {
-    !matches!(command.handler, Handler::Session(_)) || command.name == "exec"
+    !matches!(command.handler, Handler::Session(_)) || command.is(Role::RunsTransaction)
 }
 
 /// Makes the next EXEC answer nil: the client may have sent it already, and it must not run
@@ -230,11 +220,6 @@ fn unlisted(args: &Args) -> Refusal {
         // Clients that probe for a command look for these first words.
         Refusal::Error { position: None, text: format!("ERR unknown command '{name}': {advice}") }
     })
-}
-
-/// Whether a client of RESP2 may send this command while it has subscriptions.
-fn is_for_subscribers(command: &Command) -> bool {
-    command.name.ends_with("subscribe") || matches!(command.name, "ping" | "quit" | "reset")
 }
 
 /// Whether these are words of an HTTP request. A web page can make a browser send one to any port

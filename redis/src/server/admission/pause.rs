@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use crate::command::Command;
-use crate::command::declare::Flag;
+use crate::command::declare::{Flag, KeyFlag, Role};
 use crate::server::connection::link::{CloseReason, Interrupt};
 use crate::server::exchange::Exchange;
 
 /// Whether a pause holds this command back now.
 pub(crate) fn holds(exchange: &Exchange, command: &Command) -> bool {
     // An operator must be able to connect and end the pause.
-    let is_exempt = command.name == "client|unpause" || command.has(Flag::NoAuth);
+    let is_exempt = command.is(Role::EndsPause) || command.has(Flag::NoAuth);
     let pause = &exchange.context.services.admin.pause;
     !is_exempt && pause.holds(counts_as_write(exchange, command)).is_some()
 }
@@ -38,7 +38,7 @@ pub(crate) async fn wait(exchange: &mut Exchange, command: &Command) -> Result<(
 /// Whether CLIENT PAUSE WRITE holds a command back.
 fn counts_as_write(exchange: &Exchange, command: &Command) -> bool {
     match &exchange.session.queue {
-        Some(queue) if command.name == "exec" => queue.has(may_write),
+        Some(queue) if command.is(Role::RunsTransaction) => queue.has(may_write),
         _ => may_write(command),
     }
 }
@@ -46,5 +46,6 @@ fn counts_as_write(exchange: &Exchange, command: &Command) -> bool {
 /// The commands that Redis holds back during a pause of writes.
 fn may_write(command: &Command) -> bool {
     command.has(Flag::Write)
-        || matches!(command.name, "eval" | "evalsha" | "publish" | "spublish" | "pfcount")
+        || command.is(Role::Publishes)
+        || command.keys.iter().any(|spec| spec.flags.contains(&KeyFlag::Rw))
 }

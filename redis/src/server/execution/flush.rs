@@ -18,9 +18,10 @@ use super::gathered::{Group, Terms};
 use super::scan;
 use super::writes;
 use super::writes::{is_refusal, propose_all};
-use crate::command::declare::Merge;
+use crate::command::declare::{Merge, Role};
 use crate::command::server::check_flush;
 use crate::machine::LogCommand;
+use crate::quota::LONGEST_RUN;
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::CloseReason;
 use crate::server::exchange::{Exchange, Failed};
@@ -55,6 +56,10 @@ pub(crate) async fn write_every(
     loop {
         let (reply, is_final) = match flush_rest(exchange, call, &mut flush).await {
             Ok(failure) => {
+                // A flush has its entries to itself. A longer time was spent waiting for a leader.
+                if let Some(quota) = exchange.session.quota() {
+                    quota.ran(std::time::Instant::now(), flush.began.elapsed().min(LONGEST_RUN));
+                }
                 let seed = exchange.session.seed();
                 exchange.answer(call, Ok(failure.unwrap_or_else(|| merge(flush.replies, seed))));
                 return Ok(());
@@ -177,7 +182,7 @@ async fn check_serve(exchange: &Exchange, regions: &[Destination]) -> Result<(),
 /// The command in `args`, for one Region.
 fn group_of_one(exchange: &Exchange, call: Call, to: &Destination, terms: Terms) -> Group {
     let (namespace, mut args) = (exchange.keyspace(), exchange.args.clone());
-    if call.command.name == "flushall"
+    if call.command.is(Role::AllDatabases)
         && let Some(databases) = exchange.context.services.all_databases(namespace)
     {
         args.truncate(1);

@@ -6,7 +6,7 @@ use super::info;
 use super::replicated;
 use super::swap;
 use super::transaction;
-use crate::command::declare::{CommandGroup, SessionCx};
+use crate::command::declare::{CommandGroup, Role, SessionCx};
 use crate::command::replication::WaitRequest;
 use crate::command::{CommandResult, Handler, table};
 use crate::error::CommandError;
@@ -27,6 +27,7 @@ pub(crate) async fn run_session(exchange: &mut Exchange, call: Call) -> Result<(
         exchange.link.client.end_work();
         Box::pin(exchange.deliver_messages()).await?;
         exchange.begin_work().await;
+        admission::charge_replies(exchange);
     }
     match outcome {
         // Its replies were in the inbox, in their place among the messages.
@@ -36,7 +37,9 @@ pub(crate) async fn run_session(exchange: &mut Exchange, call: Call) -> Result<(
         }
         outcome => exchange.answer(call, outcome),
     }
-    admission::spare_reply(exchange);
+    if admission::quota::is_essential(call.command) {
+        admission::spare_reply(exchange);
+    }
     exchange.link.set_authenticated(exchange.session.is_authenticated());
     Ok(())
 }
@@ -55,15 +58,17 @@ pub(crate) async fn session_outcome(
     }
     let outcome = match call.command.handler {
         // Handlers cannot wait, so the connection does that for them.
-        _ if call.command.name == "wait" => match WaitRequest::parse(&exchange.args) {
+        _ if call.command.is(Role::AwaitsFollowers) => match WaitRequest::parse(&exchange.args) {
             Ok(mut request) => {
                 request.followers *= usize::from(may_block);
                 Ok(Box::pin(wait_idly(exchange, request)).await?)
             }
             Err(error) => Err(error),
         },
-        _ if call.command.name == "swapdb" => Box::pin(swap::swap_databases(exchange)).await,
-        _ if call.command.name == "info"
+        _ if call.command.is(Role::SwapsDatabases) => {
+            Box::pin(swap::swap_databases(exchange)).await
+        }
+        _ if call.command.is(Role::CountsKeys)
             && scope::is_whole(&exchange.context)
             && crate::command::info::shows_keys(&exchange.args) =>
         {
@@ -71,6 +76,7 @@ pub(crate) async fn session_outcome(
         }
         Handler::Session(handler) => {
             let (session, host) = (&mut exchange.session, &*exchange.context);
+            let _meter = host.services.tenants().meter(session.namespace());
             handler(&mut SessionCx { session, host, commands: table::table() }, &exchange.args)
         }
         // Cannot be: the arity of a container asks for a second word, which names a subcommand.

@@ -25,6 +25,7 @@ use super::gathered::WriteAnswer;
 use super::local;
 use super::statement;
 use super::writes;
+use crate::command::declare::Role;
 use crate::command::declare::keys::keys;
 use crate::command::script::{PlannedCache, takes_digest};
 use crate::command::{Command, Handler, args, pubsub};
@@ -87,7 +88,7 @@ pub(crate) fn enqueue(exchange: &mut Exchange, call: Call) {
 
 /// The size of the script that a proxy copies into its request for the command in `args`.
 fn forwarded_script_bytes(exchange: &Exchange, command: &Command) -> usize {
-    let is_copied = exchange.context.proxy && command.name.starts_with("evalsha");
+    let is_copied = exchange.context.proxy && takes_digest(command);
     let Some(digest) = exchange.args.get(1).filter(|_| is_copied) else { return 0 };
     let script = exchange.context.services.scripts.get(exchange.session.namespace(), digest);
     script.map_or(0, |script| script.len())
@@ -153,12 +154,12 @@ fn plan(exchange: &Exchange, queued: Vec<Queued>) -> (Transaction, Vec<Source>) 
     let leader_publishes = leader_publishes(exchange, &queued);
     for Queued { command, position, args } in queued {
         let call = Call { command, position };
-        if command.name == "select" {
+        if matches!(command.handler, Handler::Session(_)) && command.is(Role::Selects) {
             let selected = args::get(&args, 1).and_then(|word| services.select(owner, word));
             namespace = selected.ok().map(|index| services.databases.stored(owner, index));
         }
         sources.push(match (command.handler, namespace) {
-            _ if leader_publishes && command.name.ends_with("publish") => {
+            (Handler::Session(_), _) if leader_publishes && command.is(Role::Publishes) => {
                 let namespace = exchange.keyspace();
                 statements.push(Statement { namespace, command, args: args.clone() });
                 Source::Message(call, args)

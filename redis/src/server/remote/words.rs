@@ -114,10 +114,9 @@ pub(super) fn to_attempt<I>(reply: Reply, statement: &mut Statement) -> Option<A
 fn statement(namespace: u32, args: Vec<Bytes>) -> Option<Statement> {
     let command = nested::from_proxy(&args)?;
     // A forwarded EVALSHA brings its own copy of the source, so it weighs what an EVAL does.
-    let command = match command.name {
-        "evalsha" => table::lookup(b"eval")?,
-        "evalsha_ro" => table::lookup(b"eval_ro")?,
-        _ => command,
+    let command = match command.extras().with_source {
+        Some(name) => table::lookup(name.as_bytes())?,
+        None => command,
     };
     Some(Statement { namespace, command, args })
 }
