@@ -4,6 +4,9 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
+/// The folder of the lists, and where it was before. Moving it must not erase its history.
+const FOLDERS: [&str; 2] = ["dev/release/promised", "release/promised"];
+
 /// Lines that were removed before this test existed. Release 0.1.2 changed the type in
 /// `Handler::Session` (`docs/rust-api.md`), and no release had the longer array.
 const LOST: [&str; 4] = [
@@ -22,15 +25,18 @@ fn git(dir: &Path, words: &str) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// The lines that a commit had in a file of the folder, and that the file lacks now.
-fn removed_lines(dir: &Path) -> BTreeSet<String> {
+/// The lines that a commit had in a list, in any of the [`FOLDERS`], and that the list lacks now.
+fn removed_lines(root: &Path) -> BTreeSet<String> {
     let mut removed = BTreeSet::new();
-    for commit in git(dir, "log --full-history --format=%H -- .").lines() {
-        for file in git(dir, &format!("ls-tree -r --name-only {commit}")).lines() {
-            let now = std::fs::read_to_string(dir.join(file)).unwrap_or_default();
-            let now: BTreeSet<&str> = now.lines().collect();
-            let then = git(dir, &format!("cat-file blob {commit}:./{file}"));
-            removed.extend(then.lines().filter(|line| !now.contains(line)).map(str::to_owned));
+    for folder in FOLDERS {
+        for commit in git(root, &format!("log --full-history --format=%H -- {folder}")).lines() {
+            for file in git(root, &format!("ls-tree -r --name-only {commit} -- {folder}")).lines() {
+                let today = root.join(file.replacen(folder, FOLDERS[0], 1));
+                let now = std::fs::read_to_string(today).unwrap_or_default();
+                let now: BTreeSet<&str> = now.lines().collect();
+                let then = git(root, &format!("cat-file blob {commit}:./{file}"));
+                removed.extend(then.lines().filter(|line| !now.contains(line)).map(str::to_owned));
+            }
         }
     }
     removed
@@ -38,7 +44,7 @@ fn removed_lines(dir: &Path) -> BTreeSet<String> {
 
 #[test]
 fn no_promised_line_was_removed() {
-    let mut removed = removed_lines(&Path::new(env!("CARGO_MANIFEST_DIR")).join("promised"));
+    let mut removed = removed_lines(&crate::installation::sources());
     removed.retain(|line| !LOST.contains(&line.as_str()));
     let removed = Vec::from_iter(removed).join("\n");
     assert!(
@@ -48,24 +54,29 @@ fn no_promised_line_was_removed() {
 }
 
 #[test]
-fn a_removal_is_found_before_and_after_its_commit() {
+fn a_removal_is_found_before_and_after_its_commit_and_across_a_move() {
     let root = tempfile::tempdir().unwrap();
-    let dir = &root.path().join("promised");
-    std::fs::create_dir(dir).unwrap();
-    git(root.path(), "init -q");
+    let root = root.path();
+    let dir = &root.join(FOLDERS[1]);
+    std::fs::create_dir_all(dir).unwrap();
+    git(root, "init -q");
     let commit = || {
-        git(dir, "add -A");
-        git(dir, "-c user.name=a -c user.email=a@a -c commit.gpgsign=false commit -qm a");
+        git(root, "add -A");
+        git(root, "-c user.name=a -c user.email=a@a -c commit.gpgsign=false commit -qm a");
     };
     std::fs::write(dir.join("list"), "a\nc\n").unwrap();
     commit();
     std::fs::write(dir.join("list"), "a\nb\nc\n").unwrap();
     commit();
-    assert_eq!(removed_lines(dir), BTreeSet::new());
+    // The commit that moves the folder is also the one that removes a line.
+    std::fs::create_dir(root.join("dev")).unwrap();
+    std::fs::rename(root.join("release"), root.join("dev/release")).unwrap();
+    let dir = &root.join(FOLDERS[0]);
+    assert_eq!(removed_lines(root), BTreeSet::new());
     std::fs::write(dir.join("list"), "a\nB\nc\n").unwrap();
-    assert_eq!(Vec::from_iter(removed_lines(dir)), ["b"]);
+    assert_eq!(Vec::from_iter(removed_lines(root)), ["b"]);
     commit();
-    assert_eq!(Vec::from_iter(removed_lines(dir)), ["b"]);
+    assert_eq!(Vec::from_iter(removed_lines(root)), ["b"]);
     std::fs::remove_file(dir.join("list")).unwrap();
-    assert_eq!(Vec::from_iter(removed_lines(dir)), ["B", "a", "b", "c"]);
+    assert_eq!(Vec::from_iter(removed_lines(root)), ["B", "a", "b", "c"]);
 }
