@@ -11,7 +11,8 @@ use std::process::Command;
 const DISK: &str = "NEOKV_TEST_SMALL_DISK";
 
 /// The disk, in the inner run. The outer one starts it, waits for it and gets nothing. `test` is
-/// the path of the calling test in its program, as a literal: `dev/scripts/skipped-tests` looks for it.
+/// the path of the calling test in its program, as a literal: `dev/scripts/skipped-tests` looks for
+/// it.
 pub(crate) fn small_disk(test: &str, megabytes: u32) -> Option<PathBuf> {
     if let Some(disk) = std::env::var_os(DISK) {
         return Some(disk.into());

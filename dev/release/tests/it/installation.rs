@@ -48,7 +48,8 @@ fn check_notices(path: &Path) {
 #[test]
 fn a_crate_without_a_licence_text_fails_the_notices() {
     let dir = tempfile::tempdir().unwrap();
-    let script = r#"mkdir -p project/dev/scripts project/src other/src out; cp "$0" project/dev/scripts
+    let script = r#"mkdir -p project/dev/scripts project/src other/src out
+        cp "$0" project/dev/scripts
         package() { printf '[package]\nname = "%s"\nversion = "1.0.0"\n' "$1"; }
         package other >other/Cargo.toml; touch other/src/lib.rs project/src/lib.rs
         package neoctl >project/Cargo.toml

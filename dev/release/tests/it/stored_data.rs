@@ -1,7 +1,8 @@
 //! Directories that released programs wrote open whole, and take writes.
 //!
-//! Each archive in `dev/release/samples` has `expected.json` with every key's type, value and expiry.
-//! Its servers were killed right after the last write, so some keys are only in the Raft log.
+//! Each archive in `dev/release/samples` has `expected.json` with every key's type, value and
+//! expiry. Its servers were killed right after the last write, so some keys are only in the Raft
+//! log.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr};
