@@ -1,7 +1,7 @@
 //! What the leader evaluates before it proposes: scripts, transactions that read or are watched,
 //! blocking commands, every write to a key that a client watches or waits for, and all writes while
 //! keyspace notifications are on. In a cluster the next few entries are evaluated too, so that
-//! scripts overlap with them.
+//! scripts overlap with them. Scripts and transactions that only read run on a snapshot instead.
 //!
 //! ```text
 //! queued    EVAL …          RPUSH q a    EXEC (watched)    BLPOP r 0
@@ -17,11 +17,16 @@
 
 mod events;
 mod interests;
+mod overtaken;
 mod queue;
 mod quota;
+pub(crate) mod relays;
+mod reroute;
 mod run;
 mod script;
 mod serve;
+mod snapshot;
+pub(crate) mod touched;
 mod waiter;
 mod watches;
 
@@ -34,19 +39,30 @@ use neokv_engine::Unapplied;
 use neokv_raftstore::{Evaluation, EvaluationContext, Evaluator, Overtaking, Projection};
 use neokv_resp::Reply;
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 pub use self::interests::Interests;
+use self::interests::tenure;
+use self::relays::Relays;
+pub(crate) use self::reroute::Reroute;
+pub use self::reroute::requested_slot;
 use self::run::Run;
-pub use self::script::requested_slot;
+pub(crate) use self::snapshot::{has_script, is_read_only};
+use self::touched::Touched;
 pub use self::waiter::{End, Waiter};
 use crate::budget::{Shares, Slots};
-use crate::command::declare::{CommandGroup, Role};
+use crate::command::declare::Role;
 use crate::disk::DiskGuard;
 use crate::identity;
 use crate::index_queue::IndexQueue;
 use crate::keyspace::CursorTable;
 use crate::machine::{Bounds, LogCommand, RedisMachine, Statement};
+use crate::scripts::slot_count;
 use crate::services::Services;
+
+/// What a write is told that times out behind an evaluation.
+const BEHIND_SCRIPT: &str = "a long script is holding up its writes; retry, or send SCRIPT KILL";
+const BEHIND_TRANSACTION: &str = "a long transaction is holding up its writes";
 
 /// The evaluator of all Regions of a store.
 pub struct RedisEvaluator {
@@ -63,6 +79,10 @@ pub struct RedisEvaluator {
     /// For evaluations of transactions. Each may use as much memory as an entry in apply.
     transactions: Slots,
     index_queue: IndexQueue,
+    /// For scripts on snapshots. They leave the memory of one script to those that write.
+    pub(crate) read_only_scripts: Semaphore,
+    pub(crate) touched: Touched,
+    pub(crate) relays: Relays,
 }
 
 /// A waiter that the evaluator knows, until this is dropped.
@@ -100,6 +120,9 @@ impl RedisEvaluator {
             last_id,
             transactions,
             index_queue: IndexQueue::default(),
+            read_only_scripts: Semaphore::new((slot_count(shares) - 1).max(1)),
+            touched: Touched::default(),
+            relays: Relays::default(),
         }
     }
 
@@ -162,6 +185,7 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
     }
 
     fn evaluate(&self, cx: &EvaluationContext, commands: &[LogCommand]) -> Evaluation<Reply> {
+        self.interests.begin(cx.descriptor.id, tenure(cx));
         Run::new(self, cx, Unapplied::default()).evaluate(commands).0
     }
 
@@ -169,15 +193,21 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
         &self,
         cx: &EvaluationContext,
         earlier: Unapplied,
-        _: &Overtaking,
+        overtaking: &Overtaking,
         commands: &[LogCommand],
     ) -> (Evaluation<Reply>, Option<Projection>) {
+        let runs_script = commands.iter().any(has_script);
+        let runs_transaction = commands.iter().any(|it| matches!(it, LogCommand::Transaction(_)));
         // Scripts may run for long, so they have slots of their own.
-        let mut calls = commands.iter().flat_map(LogCommand::calls);
-        let needs_slot = commands.iter().any(|it| matches!(it, LogCommand::Transaction(_)))
-            && !calls.any(|(command, _)| command.group == CommandGroup::Scripting);
-        let _slot = needs_slot.then(|| self.transactions.take(Duration::MAX));
-        Run::new(self, cx, earlier).evaluate(commands)
+        let _slot =
+            (runs_transaction && !runs_script).then(|| self.transactions.take(Duration::MAX));
+        self.interests.begin(cx.descriptor.id, tenure(cx));
+        let run = Run::new(self, cx, earlier);
+        match (runs_script, runs_transaction) {
+            (true, _) => run.evaluate_overtaken((overtaking, BEHIND_SCRIPT), commands),
+            (_, true) => run.evaluate_overtaken((overtaking, BEHIND_TRANSACTION), commands),
+            _ => run.evaluate(commands),
+        }
     }
 }
 

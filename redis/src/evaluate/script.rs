@@ -9,6 +9,7 @@ use neokv_encoding::slot::slot_of;
 use neokv_resp::Reply;
 use neokv_script::{Abort, Host, Invocation};
 
+use super::reroute::Reroute;
 use super::run::{Run, failure};
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Blocks, Flag, Role};
@@ -17,17 +18,8 @@ use crate::command::{Args, Command, CommandResult, Handler, args, pubsub};
 use crate::error::CommandError;
 use crate::machine::{Mark, Statement};
 
-/// Begins the reply to a script without keys that has to run in the Region of a slot.
-const ELSEWHERE: &str = "TRYAGAIN the script was not executed; it needs the Region of slot ";
-
 const OTHER_SLOT: &str = "ERR Script attempted to access keys that do not hash to the same slot";
 const OTHER_REGION: &str = "ERR Script attempted to access a non local key in a cluster node";
-
-/// The slot by which a script without keys must be routed, if its reply asks for that.
-pub fn requested_slot(reply: &Reply) -> Option<u16> {
-    let Reply::Error(text) = reply else { return None };
-    text.strip_prefix(ELSEWHERE)?.parse().ok()
-}
 
 /// Bytes of the status and error texts in a script's reply. [`Draft::hold`] takes those to be
 /// short, as they are in the replies of commands.
@@ -68,10 +60,6 @@ impl Run<'_> {
     pub(super) fn script(&mut self, statement: &Statement, stands_alone: bool) -> Reply {
         let before = self.checkpoint();
         match self.try_script(statement, stands_alone) {
-            // No script may pass for one that did nothing.
-            Ok(Reply::Error(text)) if text.starts_with(ELSEWHERE) => {
-                Reply::error(format!("ERR {text}"))
-            }
             Ok(reply) => {
                 self.draft.hold_bytes(line_bytes(&reply));
                 reply
@@ -99,7 +87,7 @@ impl Run<'_> {
         let aborted = |abort: Abort| Reply::error(abort.to_string());
         let _slot = services.scripts.admit(owner, body).map_err(|error| error.reply())?;
         let mut interpreter = services.scripts.take_interpreter(owner).map_err(aborted)?;
-        let running = services.scripts.begin(self.region(), owner);
+        let running = services.scripts.begin_in(self.holds_writes.then(|| self.region()), owner);
         let mut calls = Calls {
             start: self.draft.mark(),
             run: self,
@@ -117,7 +105,11 @@ impl Run<'_> {
                 services.scripts.return_interpreter(owner, interpreter);
                 Ok(reply)
             }
-            Err(abort) => Err(calls.aborted.unwrap_or_else(|| aborted(abort))),
+            Err(abort) => {
+                let reply = calls.aborted.unwrap_or_else(|| aborted(abort));
+                self.aborted = Some(reply.clone());
+                Err(reply)
+            }
         }
     }
 }
@@ -174,7 +166,7 @@ impl Calls<'_, '_> {
         for slot in keys(command.keys, args).map(|key| slot_of(key)) {
             let is_here = self.run.cx.descriptor.slots.contains(slot);
             if !is_here && self.slot.is_none() && self.may_move {
-                self.aborted = Some(Reply::error(format!("{ELSEWHERE}{slot}")));
+                self.aborted = Some(Reroute(slot).reply());
             }
             if self.run.evaluator.services.cluster_mode && self.slot.is_some_and(|it| it != slot) {
                 return Err(CommandError::custom(OTHER_SLOT));

@@ -6,7 +6,7 @@ use super::gathered::WriteAnswer;
 use super::writes;
 use crate::command::{Handler, script};
 use crate::error::CommandError;
-use crate::evaluate::requested_slot;
+use crate::evaluate::Reroute;
 use crate::machine::{LogCommand, Statement};
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::CloseReason;
@@ -50,16 +50,17 @@ pub(crate) async fn run_keyless_script(
             }
         };
     let (script, mut slots) = (LogCommand::Client { namespace, command, args }, Vec::new());
-    for left in (0..MOST_ROUTES).rev() {
+    let mut routes = 0;
+    let answer = loop {
         let answer = writes::write_one(exchange, call, script.clone(), slots).await?;
-        let (WriteAnswer::Called(reply) | WriteAnswer::Rejected(reply)) = &answer;
-        match requested_slot(reply).filter(|_| left > 0) {
-            Some(slot) => slots = vec![slot],
-            None => {
-                writes::answer_write(exchange, call, answer);
-                break;
-            }
+        let WriteAnswer::Called(reply) = &answer else { break answer };
+        routes += 1;
+        match Reroute::of(reply) {
+            Some(Reroute(slot)) if routes < MOST_ROUTES => slots = vec![slot],
+            Some(reroute) => break WriteAnswer::Called(reroute.error()),
+            None => break answer,
         }
-    }
+    };
+    writes::answer_write(exchange, call, answer);
     Ok(())
 }

@@ -20,6 +20,7 @@ use neokv_resp::{Parser, ParserLimits, Protocol, Reply};
 
 use super::Origin;
 use crate::command::Args;
+use crate::evaluate::Reroute;
 
 /// The version of this format.
 const VERSION: u8 = 1;
@@ -194,7 +195,9 @@ impl Answer {
                 let places = outcomes.iter().enumerate().filter(|(_, reply)| reply.is_none());
                 head.extend(places.map(|(place, _)| place.to_string()));
                 encode_command(&head, &mut out);
-                outcomes.iter().flatten().for_each(|reply| reply.write(protocol, &mut out));
+                for reply in outcomes.iter().flatten() {
+                    Reroute::encode(reply).as_ref().unwrap_or(reply).write(protocol, &mut out);
+                }
             }
             Answer::Refused(refusal) => {
                 let mut head = vec!["refused".to_owned()];
@@ -300,7 +303,7 @@ impl Body {
 
     fn reply(&mut self) -> Result<Reply, FormatError> {
         let reply = Decoder::default().next(&mut self.input).ok().flatten();
-        reply.map(Reply::from).ok_or(FormatError::Malformed("reply"))
+        reply.map(|it| Reroute::decode(it.into())).ok_or(FormatError::Malformed("reply"))
     }
 
     fn end(self) -> Result<(), FormatError> {
@@ -394,6 +397,17 @@ mod tests {
                 assert!(Answer::decode(Bytes::copy_from_slice(&bytes[..cut])).is_err(), "{cut}");
             }
         }
+    }
+
+    #[test]
+    fn a_reroute_travels_as_the_line_that_every_release_knows() {
+        let line = "TRYAGAIN the script was not executed; it needs the Region of slot 7";
+        let answer = |reply| Answer::Done(vec![Some(reply)]);
+        let sent = answer(Reroute(7).reply()).encode(Protocol::Resp3);
+        assert!(sent.ends_with(format!("\r\n-{line}\r\n").as_bytes()), "{sent:?}");
+        assert_eq!(Answer::decode(sent), Ok(answer(Reroute(7).reply())));
+        let forged = answer(Reply::error(line)).encode(Protocol::Resp3);
+        assert_eq!(Answer::decode(forged), Ok(answer(Reply::error(format!("ERR {line}")))));
     }
 
     #[test]

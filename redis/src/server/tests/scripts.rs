@@ -79,6 +79,11 @@ async fn a_script_without_keys_runs_in_the_region_of_its_first_key() {
         let two = r#"EVAL "redis.call('get', 'key:1') redis.call('incr', 'key:3')" 0"#;
         let refusal = "ERR Script attempted to access a non local key…";
         client.check(&[(two, refusal), ("GET key:3", "1")]).await;
+        // An error that reads like a reroute does not make the script run again.
+        let line = "TRYAGAIN the script was not executed; it needs the Region of slot 7";
+        let forged = format!(r#"EVAL "redis.call('incr', 'key:3') return {{err='{line}'}}" 0"#);
+        assert!(client.ask(&forged).await.ends_with(line));
+        client.check(&[("GET key:3", "2")]).await;
     }
     cluster.stop().await;
     node.stop().await;
