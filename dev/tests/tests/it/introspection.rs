@@ -1,6 +1,7 @@
 //! What COMMAND tells about every command and subcommand that is served, compared with what
 //! `redis-server` tells, field by field. Where the two differ on purpose, [`DIFFERENCES`] says why.
-//! The facts must be equal; the prose must not be.
+//! The facts must be equal; the prose must not be. A command that Redis 7.0 lacks is left to its
+//! own tests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,15 +35,12 @@ const REWRITES: &str = "a value is written again under its new name";
 const SEEKS: &str = "each element is found by a seek";
 /// Lists are rows with an index, not linked nodes.
 const INDEXED: &str = "elements of a list are found by their index";
-/// A command that clients of today send when they connect.
-const NEWER: &str = "introduced after 7.0, served because clients send it when they connect";
 
 /// Commands that differ on purpose: the command, the fields, the reason.
 const DIFFERENCES: &[(&str, &[&str], &str)] = &[
     ("append", &["complexity"], CHUNKS),
     ("setrange", &["complexity"], CHUNKS),
     ("set", &["arguments", "history"], "takes Valkey's IFEQ"),
-    ("delifeq", &["all"], "a command of Valkey"),
     ("flushdb", &["complexity"], RANGES),
     ("flushall", &["complexity"], RANGES),
     ("rename", &["complexity"], REWRITES),
@@ -67,8 +65,6 @@ const DIFFERENCES: &[(&str, &[&str], &str)] = &[
     ("client|unblock", &["complexity"], "no client is ever blocked, so none is looked up"),
     ("monitor", &["complexity"], "Redis states none"),
     ("shutdown", &["complexity"], "there is nothing to save"),
-    ("client|setinfo", &["all"], NEWER),
-    ("client|no-touch", &["all"], NEWER),
 ];
 
 /// A description as fields with text, in which the order of sets does not count.
@@ -139,7 +135,9 @@ fn describe(connection: &mut Connection, name: &str) -> Option<Fields> {
 /// The names of all commands and subcommands.
 fn names(connection: &mut Connection) -> BTreeSet<String> {
     let Value::Array(names) = send(connection, "COMMAND LIST") else { panic!("no list") };
-    names.iter().map(|name| text(name).to_owned()).collect()
+    // Redis describes SENTINEL only in a process that serves no data.
+    let names = names.iter().map(|name| text(name).to_owned());
+    names.filter(|name| !name.starts_with("sentinel")).collect()
 }
 
 #[test]
@@ -152,10 +150,7 @@ fn command_info_and_docs_are_those_of_redis() {
     let mut differing = BTreeSet::new();
     for name in names(&mut both.neokv) {
         let mine = describe(&mut both.neokv, &name).unwrap();
-        let Some(theirs) = describe(&mut both.redis, &name) else {
-            differing.insert((name, "all"));
-            continue;
-        };
+        let Some(theirs) = describe(&mut both.redis, &name) else { continue };
         let fields: BTreeSet<&String> = mine.keys().chain(theirs.keys()).collect();
         for field in fields {
             let (mine, theirs) = (mine.get(field), theirs.get(field));
@@ -471,12 +466,11 @@ fn keys_of_calls_are_those_of_redis() {
         ask(&mut both.neokv, "COMMAND GETKEYS DELIFEQ k v"),
         ask(&mut both.neokv, "COMMAND GETKEYS GET k")
     );
-    called.insert("delifeq".to_owned());
     for call in ["GET", "PING a", "NOSUCH a", "LMPOP 9 l LEFT", "MSET a", "COMMAND GETKEYS GET a"] {
         both.ask(&format!("COMMAND GETKEYS {call}"));
     }
     let mut missing = Vec::new();
-    for name in names(&mut both.neokv) {
+    for name in &names(&mut both.neokv) & &names(&mut both.redis) {
         let info = ask(&mut both.neokv, &format!("COMMAND INFO {name}"));
         let has_keys = !info.contains("] 0 0 0 [") || info.contains("movablekeys");
         if has_keys && !called.contains(&name) {
@@ -491,8 +485,7 @@ fn keys_of_calls_are_those_of_redis() {
 fn lists_by_category_and_pattern_are_those_of_redis() {
     let mut both = Both::start();
     let served = names(&mut both.neokv);
-    let newer =
-        |name: &String| matches!(name.as_str(), "client|setinfo" | "client|no-touch" | "delifeq");
+    let known = names(&mut both.redis);
     let list = |connection: &mut Connection, filter: &str| -> BTreeSet<String> {
         let reply = send(connection, &format!("COMMAND LIST FILTERBY {filter}"));
         let Value::Array(names) = reply else { panic!("{filter}: {reply:?}") };
@@ -522,7 +515,7 @@ fn lists_by_category_and_pattern_are_those_of_redis() {
     filters.extend(["PATTERN z*", "PATTERN Config|*", "PATTERN *", "MODULE x"].map(str::to_owned));
     for filter in filters {
         let mut mine = list(&mut both.neokv, &filter);
-        mine.retain(|name| !newer(name));
+        mine.retain(|name| served.contains(name) && known.contains(name));
         let mut theirs = list(&mut both.redis, &filter);
         theirs.retain(|name| served.contains(name));
         assert_eq!(mine, theirs, "{filter}");

@@ -28,6 +28,13 @@ const NOTES: &[&str] = &["TODO", "FIXME", "XXX"];
 /// What files the rules are about, by the ends of their names.
 const ENDINGS: &[&str] = &["rs", "md", "toml", "proto", "py", "mjs"];
 
+/// Where a command's declaration decides, and neither its name nor the text of an error.
+const DECLARED: &[&str] = &["commands/src/", "redis/src/", "cli/src/command/"];
+
+/// Code that must read such text: the lookup of a command, the line by which stores reroute a
+/// script, and the client of another server.
+const READS_TEXT: &[&str] = &["/table.rs", "/reference.rs", "/reroute.rs", "/transfer/"];
+
 /// A file of the project: its path below the root, and its text.
 struct Source {
     path: String,
@@ -60,6 +67,7 @@ impl Source {
             faults.extend(self.faults_of_lines());
             faults.extend(self.long_functions());
             faults.extend(self.long_file());
+            faults.extend(self.branches_on_text());
         }
         if self.is_prose() {
             faults.extend(self.wide_prose());
@@ -137,10 +145,41 @@ impl Source {
         (lines > most).then(|| format!("{}: {lines} lines, {most} are allowed", self.path))
     }
 
+    /// Lines of product code that compare a command's name or an error's text.
+    fn branches_on_text(&self) -> Vec<String> {
+        let is_exempt = READS_TEXT.iter().chain(&["/testing"]).any(|it| self.path.contains(it));
+        if self.is_test() || is_exempt || !DECLARED.iter().any(|it| self.path.starts_with(it)) {
+            return Vec::new();
+        }
+        let code = self.numbered().take_while(|(_, line)| !line.starts_with("mod tests {"));
+        let found = code.filter(|(_, line)| compares_text(line));
+        let advice = "a branch on a name or an error's text; declare a role or a type";
+        found.map(|(number, _)| format!("{}:{number}: {advice}", self.path)).collect()
+    }
+
     fn numbered(&self) -> impl Iterator<Item = (usize, &str)> {
         // `split` and not `lines`, which would take a carriage return for a part of the line's end.
         self.text.split('\n').enumerate().map(|(at, line)| (at + 1, line))
     }
+}
+
+fn compares_text(line: &str) -> bool {
+    let code = without_strings(line.split("//").next().unwrap_or_default());
+    let tests = [" == ", " != ", ".starts_with(", ".ends_with(", ".contains(", ".strip_prefix("];
+    let is_compared = |subject: &str| {
+        let before = ["match ", "match (", "matches!(", "== ", "!= ", "contains(&"];
+        code.match_indices(subject).any(|(at, _)| {
+            let path = |c: char| c.is_alphanumeric() || matches!(c, '_' | '.');
+            let (head, tail) = (code[..at].trim_end_matches(path), &code[at + subject.len()..]);
+            before.iter().any(|it| head.ends_with(it))
+                || tests.iter().chain(&[".eq_ignore"]).any(|it| tail.starts_with(it))
+        })
+    };
+    let names = ["command.name", "declared.name", "command.word()", "command.first_word()"];
+    let first_word = ["args.first()", "words.first()"].iter().any(|it| code.contains(it))
+        && ["== \"", "== b\"", "case(b\"", ", \"\"))"].iter().any(|it| code.contains(it));
+    let error = code.contains("Reply::Error(") && is_compared("text");
+    names.into_iter().any(is_compared) || first_word || error || is_compared("error.to_string()")
 }
 
 /// A line without what stands in quotes.
@@ -251,6 +290,22 @@ fn faults_are_found() {
     let named = "// Beyond words\nlet x = \"Beyond\";\nlet landed = InFlight;\n";
     assert_eq!(faults("a.rs", named), "a.rs:3: landed is no word of the field");
     assert_eq!(faults("src/deprecated.rs", named), "");
+}
+
+#[test]
+fn branches_on_names_and_error_texts_are_found() {
+    for line in [
+        r#"_ if call.command.name == "wait" => wait(),"#,
+        r#"match (command.name, rest) {"#,
+        r#"!matches!(command.name, "exec" | "discard")"#,
+        r#"statement.command.name.ends_with("publish")"#,
+        r#"args.first().is_some_and(|name| name.eq_ignore_ascii_case(b"exec"))"#,
+        r#"Ok(Reply::Error(text)) if text.starts_with(ELSEWHERE) => {"#,
+    ] {
+        assert!(faults("redis/src/a.rs", &format!("{line}\n")).contains("a branch on"), "{line}");
+        assert_eq!(faults("redis/src/a/tests.rs", &format!("{line}\n")), "");
+    }
+    assert_eq!(faults("redis/src/a.rs", "Err(CommandError::WrongArity(command.name))\n"), "");
 }
 
 #[test]
