@@ -19,6 +19,7 @@
 //! | `path` | `~` in paths, and bounded reads of text files |
 //! | `secret` | passwords from files, flags and variables |
 //! | `file` | TOML configuration files |
+//! | `loader` | the servers' precedence of flags, variables and the file |
 //!
 //! # Guarantees
 //!
@@ -30,6 +31,8 @@
 //! Try `cargo run -p neokv-options --example parse -- 1h30m 1.5gb`.
 
 mod file;
+#[doc(hidden)]
+pub mod loader;
 mod path;
 mod secret;
 mod value;

@@ -1,4 +1,4 @@
-//! Merges flags, environment variables and the configuration file, in that order of precedence.
+//! From what [`neokv_options::loader`] finds in flags, variables and the file to a [`Config`].
 //!
 //! ```text
 //! NEOMETA_ID=1                  ─▶ --id=1           ─┐
@@ -8,16 +8,13 @@
 //!
 //! Every value becomes a flag, so clap applies the same parsers and constraints to all of them.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
-use neokv_options::{
-    ConfigFile, check_secret, hide_stray_argument, nearest, read_secret, toml_comment, toml_string,
-};
+use neokv_options::loader::{self, Declaration, Layer, Loaded};
+use neokv_options::{hide_stray_argument, toml_comment, toml_string, unexpanded_home_warning};
 
 use super::{CLUSTER, Config, SECTIONS, path_parser};
 
@@ -27,13 +24,9 @@ pub const FORMER_VARIABLES: &[(&str, &str)] = &[(FORMER_LOG_VARIABLE, LOG_VARIAB
 const LOG_VARIABLE: &str = "NEOMETA_LOG_LEVEL";
 const FORMER_LOG_VARIABLE: &str = "NEOMETA_LOG";
 const PREFIX: &str = "NEOMETA_";
-const CONFIG_VARIABLE: &str = "NEOMETA_CONFIG";
-
-// Ids of arguments.
-const CONFIG: &str = "config";
 const PRINT_CONFIG: &str = "print_config";
-const SECRET: &str = "cluster_secret";
-const SECRET_FILE: &str = "cluster_secret_file";
+const SECRET: &str = "cluster-secret";
+const SECRET_FILE: &str = "cluster-secret-file";
 
 const AFTER_HELP: &str = "\
 Flags override environment variables, which override the configuration file. For example,
@@ -55,36 +48,12 @@ pub enum Request {
     PrintConfig(String),
 }
 
-/// The sources of a value, from the lowest precedence to the highest.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Layer {
-    File,
-    Environment,
-    Flag,
-}
-
-/// An option that the user has set.
-struct Setting {
-    layer: Layer,
-    /// The flag, variable or key that set it, for messages.
-    place: String,
-    flag: String,
-    /// The value, unless it is on the command line already.
-    value: Option<OsString>,
-}
-
-/// Settings by the id of their argument.
-type Settings = BTreeMap<String, Setting>;
-
-/// The `NEOMETA_` variables by name.
-type Variables = BTreeMap<String, OsString>;
-
 /// The command line of `neometa`: the options of [`Config`], and those that [`load()`] handles.
 #[must_use]
 pub fn command() -> Command {
-    let config = Arg::new(CONFIG)
+    let config = Arg::new("config")
         .long("config")
-        .env(CONFIG_VARIABLE)
+        .env("NEOMETA_CONFIG")
         .value_name("FILE")
         .value_parser(path_parser())
         .help("Configuration file, in TOML format, up to 1 MiB");
@@ -92,8 +61,8 @@ pub fn command() -> Command {
         .long("print-config")
         .action(ArgAction::SetTrue)
         .help("Print the effective configuration as TOML, with the source of each value, and exit");
-    let secret_file = Arg::new(SECRET_FILE)
-        .long("cluster-secret-file")
+    let secret_file = Arg::new("cluster_secret_file")
+        .long(SECRET_FILE)
         .env("NEOMETA_CLUSTER_SECRET_FILE")
         .value_name("FILE")
         .value_parser(path_parser())
@@ -133,115 +102,63 @@ pub fn load(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Request, clap::Error> {
     let mut arguments: Vec<OsString> = arguments.into_iter().collect();
-    let variables: Variables = environment
-        .into_iter()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
-        .filter(|(name, _)| name.starts_with(PREFIX))
-        .collect();
     // The first pass only finds out which flags are given. The second one reports errors.
     let flags = command().ignore_errors(true).try_get_matches_from(&arguments)?;
-    let file = read_file(&flags, &variables)?;
-    let mut settings = Settings::new();
-    for option in command().get_arguments() {
-        if let Some(setting) = setting(option, &flags, &variables, &file) {
-            settings.insert(option.get_id().to_string(), setting);
-        }
+    let options: Vec<Declaration> = command().get_arguments().filter_map(declaration).collect();
+    let mut loaded =
+        loader::load(PREFIX, &options, &flags, environment, advice).map_err(invalid)?;
+    // The other layers go first, so that a last flag without its value cannot swallow one of them.
+    let given = arguments.split_off(arguments.len().min(1));
+    for (flag, (text, _)) in loaded.values.iter().filter(|(_, it)| it.1.layer != Layer::Flag) {
+        let mut argument = OsString::from(format!("--{flag}="));
+        argument.push(text);
+        arguments.push(argument);
     }
-    // They go first, so that a last flag without its value cannot swallow one of them.
-    let first = arguments.len().min(1);
-    let given = arguments.split_off(first);
-    arguments.extend(settings.values().filter_map(Setting::argument));
     arguments.extend(given);
 
-    let prints = is_on_command_line(&flags, PRINT_CONFIG);
-    let matches = parse(&arguments, &settings, prints)?;
-    let secret = cluster_secret(&matches, &mut settings)?;
+    let prints = flags.value_source(PRINT_CONFIG) == Some(ValueSource::CommandLine);
+    let matches = parse(&arguments, &loaded, prints)?;
+    loaded.resolve_secret(SECRET, SECRET_FILE, false).map_err(invalid)?;
     if prints {
-        return Ok(Request::PrintConfig(print(&matches, &settings)));
+        return Ok(Request::PrintConfig(print(&matches, &loaded)));
     }
     let mut config = Config::from_arg_matches(&matches)?;
-    config.cluster_secret = secret;
+    let secret =
+        loaded.values.get(SECRET).map(|(text, _)| text.to_string_lossy().trim().to_owned());
+    config.cluster_secret = secret.filter(|secret| !secret.is_empty());
     config.check().map_err(invalid)?;
-    let warnings = warnings(&config, &variables);
-    Ok(Request::Serve { config: Box::new(config), warnings })
+    loaded.warnings.extend(unexpanded_home_warning(&config.dir));
+    Ok(Request::Serve { config: Box::new(config), warnings: loaded.warnings })
 }
 
-impl Setting {
-    /// The flag to add to the command line.
-    fn argument(&self) -> Option<OsString> {
-        let mut argument = OsString::from(format!("{}=", self.flag));
-        argument.push(self.value.as_ref()?);
-        Some(argument)
-    }
+fn invalid(why: impl std::fmt::Display) -> clap::Error {
+    clap::Error::raw(ErrorKind::ValueValidation, format!("{why}\n"))
 }
 
-fn invalid(message: String) -> clap::Error {
-    clap::Error::raw(ErrorKind::ValueValidation, message + "\n")
+/// The names of an option in every layer, unless it is only a flag.
+fn declaration(option: &Arg) -> Option<Declaration> {
+    let (flag, current) = (option.get_long()?, variable(option)?);
+    let former = FORMER_VARIABLES.iter().filter(|pair| pair.1 == current).map(|pair| pair.0);
+    Some(Declaration {
+        id: option.get_id().to_string(),
+        flag: flag.to_owned(),
+        variables: [current].into_iter().chain(former).map(str::to_owned).collect(),
+        key: file_key(option)?,
+        // `--print-config` and `conf/neometa.env` show an unset option as empty.
+        ignores_empty: Some(if flag == SECRET_FILE { Layer::Environment } else { Layer::File }),
+        must_be_quoted: flag == SECRET,
+    })
 }
 
-fn is_on_command_line(flags: &ArgMatches, id: &str) -> bool {
-    flags.value_source(id) == Some(ValueSource::CommandLine)
-}
-
-/// Reads the configuration file, if there is one, and refuses a key that is not an option.
-fn read_file(flags: &ArgMatches, variables: &Variables) -> Result<ConfigFile, clap::Error> {
-    let path = if is_on_command_line(flags, CONFIG) {
-        flags.get_one::<PathBuf>(CONFIG).map(PathBuf::as_path)
-    } else {
-        variables.get(CONFIG_VARIABLE).map(Path::new)
-    };
-    let Some(path) = path else { return Ok(ConfigFile::default()) };
-    let shown = path.display();
-    let file = ConfigFile::read(path)
-        .and_then(|file| file.require_string("cluster.cluster-secret").map(|()| file))
-        .map_err(|error| invalid(format!("failed to load configuration file {shown}: {error}")))?;
-    let command = command();
-    let known: Vec<String> = command.get_arguments().filter_map(file_key).collect();
-    if let Some(key) = file.unknown_key(&known) {
-        let name = key.rsplit('.').next().unwrap_or(key);
-        let is_flag_only =
-            command.get_arguments().any(|it| it.get_long() == Some(name) && file_key(it).is_none());
-        let hint = match nearest(key, &known) {
-            _ if is_flag_only => format!("--{name} is accepted only on the command line"),
-            Some(candidate) => format!("did you mean '{candidate}'?"),
-            None => "--print-config lists the valid keys".to_owned(),
-        };
-        return Err(invalid(format!("unknown key '{key}' in configuration file {shown}; {hint}")));
-    }
-    Ok(file)
-}
-
-/// The setting of an option from the highest layer that has one.
-fn setting(
-    option: &Arg,
-    flags: &ArgMatches,
-    variables: &Variables,
-    file: &ConfigFile,
-) -> Option<Setting> {
-    let (key, current) = (file_key(option)?, variable(option)?);
-    let flag = format!("--{}", option.get_long()?);
-    let former = FORMER_VARIABLES.iter().find(|pair| pair.1 == current);
-    let found = variables.get_key_value(current).or_else(|| variables.get_key_value(former?.0));
-    let found = found.filter(|(_, value)| !(value.is_empty() && option.get_id() == SECRET_FILE));
-    let (layer, place, value) = if is_on_command_line(flags, option.get_id().as_str()) {
-        (Layer::Flag, format!("flag {flag}"), None)
-    } else if let Some((name, value)) = found {
-        (Layer::Environment, format!("environment variable {name}"), Some(value.clone()))
-    } else {
-        // An empty string or list in the file leaves the option unset.
-        let value = file.get(&key).filter(|value| !value.is_empty())?;
-        let place = format!("configuration file {}, key {key}", file.path().display());
-        (Layer::File, place, Some(OsString::from(value)))
-    };
-    Some(Setting { layer, place, flag, value })
+/// Explains a key or a variable that has the name of an option for a single start.
+fn advice(name: &str) -> Option<String> {
+    let is_flag_only =
+        command().get_arguments().any(|it| it.get_long() == Some(name) && file_key(it).is_none());
+    is_flag_only.then(|| format!("--{name} is accepted only on the command line"))
 }
 
 /// Parses the merged command line. `--print-config` works without the required options.
-fn parse(
-    arguments: &[OsString],
-    settings: &Settings,
-    prints: bool,
-) -> Result<ArgMatches, clap::Error> {
+fn parse(arguments: &[OsString], loaded: &Loaded, prints: bool) -> Result<ArgMatches, clap::Error> {
     let command = command().mut_args(|option| {
         let is_required = option.is_required_set() && !prints;
         option.env(None::<&'static str>).required(is_required)
@@ -251,9 +168,9 @@ fn parse(
             Some(ContextValue::String(usage)) => usage.split([' ', '[']).next(),
             _ => None,
         };
-        let merged = settings.values().find(|it| Some(it.flag.as_str()) == flag);
-        if let Some(setting) = merged.filter(|it| it.layer != Layer::Flag) {
-            let tip = format!("the value comes from {}", setting.place);
+        let value = flag.and_then(|flag| loaded.values.get(flag.strip_prefix("--")?));
+        if let Some((_, origin)) = value.filter(|(_, origin)| origin.layer != Layer::Flag) {
+            let tip = format!("the value comes from {origin}");
             error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
         }
         hide_stray_argument(&mut error, arguments, &["--cluster-secret"]);
@@ -261,51 +178,8 @@ fn parse(
     })
 }
 
-/// The secret itself or the one in the file, whichever is in the higher layer. An empty secret
-/// never overrides a file. The option that is not in effect is removed from `settings`.
-fn cluster_secret(
-    matches: &ArgMatches,
-    settings: &mut Settings,
-) -> Result<Option<String>, clap::Error> {
-    // Whitespace around the cluster secret is not part of it.
-    let text = matches.get_one::<String>(SECRET).map(|it| it.trim()).filter(|it| !it.is_empty());
-    let text_layer = text.and(settings.get(SECRET)).map(|it| it.layer);
-    let file_layer = settings.get(SECRET_FILE).map(|it| it.layer);
-    match matches.get_one::<PathBuf>(SECRET_FILE) {
-        Some(path) if file_layer > text_layer => {
-            settings.remove(SECRET);
-            read_secret(path).map(Some).map_err(|error| {
-                invalid(format!("invalid --cluster-secret-file {}: {error}", path.display()))
-            })
-        }
-        Some(_) if file_layer == text_layer => Err(invalid(
-            "both --cluster-secret and --cluster-secret-file are set; remove one of them".into(),
-        )),
-        _ => {
-            settings.remove(SECRET_FILE);
-            check_secret(text.unwrap_or_default())
-                .map_err(|error| invalid(format!("invalid --cluster-secret: {error}")))?;
-            Ok(text.map(str::to_owned))
-        }
-    }
-}
-
-fn warnings(config: &Config, variables: &Variables) -> Vec<String> {
-    let mut known: Vec<String> =
-        command().get_arguments().filter_map(variable).map(str::to_owned).collect();
-    known.extend(FORMER_VARIABLES.iter().map(|pair| pair.0.to_owned()));
-    let mut warnings = Vec::new();
-    for name in variables.keys().filter(|name| !known.contains(name)) {
-        let hint = nearest(name, &known).map(|it| format!("; did you mean '{it}'?"));
-        let hint = hint.unwrap_or_default();
-        warnings.push(format!("ignoring unknown environment variable {name}{hint}"));
-    }
-    warnings.extend(neokv_options::unexpanded_home_warning(&config.dir));
-    warnings
-}
-
 /// The effective configuration as a file that [`load()`] reads back, except for the secret.
-fn print(matches: &ArgMatches, settings: &Settings) -> String {
+fn print(matches: &ArgMatches, loaded: &Loaded) -> String {
     let command = command();
     let mut out = String::from("# NeoKV configuration: neometa --config THIS_FILE\n");
     for (heading, section) in SECTIONS {
@@ -316,18 +190,18 @@ fn print(matches: &ArgMatches, settings: &Settings) -> String {
             let id = option.get_id().as_str();
             let values = matches.get_raw(id).into_iter().flatten();
             let values: Vec<String> = values.map(|it| toml_value(&it.to_string_lossy())).collect();
-            let setting = settings.get(id);
+            let setting = option.get_long().and_then(|flag| loaded.values.get(flag));
             let is_unset = setting.is_none() && option.get_default_values().is_empty();
             let line = if is_unset {
                 format!("# {name} = \"\"")
-            } else if id == SECRET {
+            } else if name == SECRET {
                 format!("# {name} = \"(hidden)\"")
             } else if option.get_value_delimiter().is_some() {
                 format!("{name} = [{}]", values.join(", "))
             } else {
                 format!("{name} = {}", values.concat())
             };
-            let source = setting.map(|it| format!("   # from {}", it.place)).unwrap_or_default();
+            let source = setting.map(|it| format!("   # from {}", it.1)).unwrap_or_default();
             let help = option.get_help().map(ToString::to_string).unwrap_or_default();
             out.push_str(&format!("\n{}{line}{source}\n", toml_comment(&help)));
         }
@@ -486,5 +360,7 @@ mod tests {
         let expected =
             "ignoring unknown environment variable NEOMETA_DIRR; did you mean 'NEOMETA_DIR'?";
         assert_eq!(warnings, [expected]);
+        let once = format!("{:?}", request(MEMBER, &[("NEOMETA_BOOTSTRAP", "yes")]));
+        assert!(once.contains("--bootstrap is accepted only on the command line"), "{once}");
     }
 }

@@ -4,6 +4,7 @@
 //! try. `neokv` prints it on stderr and leaves with code 2 (usage).
 
 use super::source::Source;
+use neokv_options::loader::LoadError;
 use std::path::PathBuf;
 
 /// A configuration that cannot be used.
@@ -67,4 +68,17 @@ pub enum ConfigError {
     /// A row of the option table pairs a kind with a field of another type. A test rules this out.
     #[error("internal error: the option table is inconsistent; please report this bug")]
     Table,
+}
+
+impl ConfigError {
+    /// An error of the loader, in the shape of the others.
+    pub(super) fn of(error: LoadError) -> ConfigError {
+        match error {
+            LoadError::File(path, why) => ConfigError::File { path, why: why.to_string() },
+            LoadError::UnknownKey(path, key, hint) => ConfigError::UnknownKey { path, key, hint },
+            LoadError::Secret(option, origin, why) => {
+                ConfigError::Secret { option, source_place: Source::of(&origin), why }
+            }
+        }
+    }
 }

@@ -1,16 +1,7 @@
-//! From four layers to one value per option: flags > environment > file > default.
+//! From the command line, the environment and the file to [`Settings`].
 //!
-//! ```text
-//! --port 7000            flag          wins
-//! NEOKV_PORT=6500        environment   if no flag
-//! [network] port = 6400  file          if neither (the file is --config or NEOKV_CONFIG)
-//! 16379                  default       if nothing else
-//! ```
-//!
-//! The order is the same for every option, and each value remembers its [`Source`], so that an
-//! error and `--print-config` can say where a value came from. The arguments and variables are
-//! passed in, which keeps the tests independent of each other. Only `~` in a path depends on the
-//! process's own environment.
+//! [`neokv_options::loader`] finds the text of each option. This module parses it, or the default,
+//! by the table. Each value remembers its [`Source`], for errors and for `--print-config`.
 
 use super::command_line;
 use super::error::ConfigError;
@@ -18,14 +9,12 @@ use super::event_classes::EventClasses;
 use super::options::{Config, ConfigOption, OPTIONS};
 use super::program::Program;
 use super::redis_names;
-use super::secrets;
 use super::source::Source;
 use super::value::OptionValue;
 use clap::ArgMatches;
-use neokv_options::{ConfigFile, hide_stray_argument, nearest};
-use std::collections::BTreeMap;
+use neokv_options::loader::{self, Declaration, Loaded};
+use neokv_options::{check_secret, has_outer_whitespace, hide_stray_argument};
 use std::ffi::OsString;
-use std::path::Path;
 
 /// One option with its effective value.
 #[derive(Clone, Debug)]
@@ -61,11 +50,6 @@ pub enum Request {
     PrintConfig(Settings),
 }
 
-/// The environment that counts: variables that start with this.
-const PREFIX: &str = "NEOKV_";
-/// The variable that names the file.
-const CONFIG_VARIABLE: &str = "NEOKV_CONFIG";
-
 /// Reads all layers for the standalone server: [`load_for`] with [`Program::Neokv`].
 ///
 /// # Errors
@@ -88,25 +72,17 @@ pub fn load_for(
     environment: impl IntoIterator<Item = (OsString, OsString)>,
 ) -> Result<Request, ConfigError> {
     let matches = parse_flags(program, arguments.into_iter().collect())?;
-    let variables = neokv_variables(environment);
-    let file = match matches
-        .get_one::<String>(command_line::CONFIG)
-        .or_else(|| variables.get(CONFIG_VARIABLE))
-    {
-        Some(path) => read_file(program, Path::new(path))?,
-        None => ConfigFile::default(),
-    };
-    let mut list = OPTIONS
-        .iter()
-        .map(|option| {
-            if !program.has(option) {
-                return setting(program, option, None, &BTreeMap::new(), &ConfigFile::default());
-            }
-            let flag = matches.get_one::<String>(option.name).cloned();
-            setting(program, option, flag, &variables, &file)
-        })
-        .collect::<Result<Vec<_>, _>>()?;
-    secrets::resolve(&mut list)?;
+    let options: Vec<Declaration> = program.options().map(declaration).collect();
+    let advice = |name: &str| redis_names::hint(program, name);
+    let mut loaded =
+        loader::load("NEOKV_", &options, &matches, environment, advice).map_err(ConfigError::of)?;
+    // Clients may have the same invisible characters in their password, so those only warn.
+    loaded.resolve_secret("requirepass", "requirepass-file", true).map_err(ConfigError::of)?;
+    loaded
+        .resolve_secret("cluster-secret", "cluster-secret-file", false)
+        .map_err(ConfigError::of)?;
+    let list = OPTIONS.iter().map(|option| setting(program, option, &loaded));
+    let mut list = list.collect::<Result<Vec<_>, _>>()?;
     let values: Vec<OptionValue> = list.iter().map(|setting| setting.value.clone()).collect();
     let config = Config::from_values(&values).ok_or(ConfigError::Table)?;
     let port = list.iter().find(|setting| setting.option.name == "port");
@@ -120,8 +96,7 @@ pub fn load_for(
             allowed: "a port number, or off if --redis-tls-port is set".to_owned(),
         });
     }
-    let mut notes = notes(program, &config, &variables);
-    notes.extend(secrets::password_warning(&config));
+    let notes = [loaded.warnings, warnings(&config)].concat();
     list.retain(|setting| program.has(setting.option));
     let settings = Settings { program, config, list, notes };
     Ok(if matches.get_flag(command_line::PRINT_CONFIG) {
@@ -150,21 +125,28 @@ fn parse_flags(program: Program, arguments: Vec<OsString>) -> Result<ArgMatches,
     })
 }
 
+fn declaration(option: &ConfigOption) -> Declaration {
+    Declaration {
+        id: option.name.to_owned(),
+        flag: option.name.to_owned(),
+        variables: vec![option.env()],
+        key: option.toml(),
+        ignores_empty: None,
+        // Not `requirepass`: earlier releases accepted a number for it.
+        must_be_quoted: option.name == "cluster-secret",
+    }
+}
+
+/// Parses the text that the user gave for an option, or its default.
 fn setting(
     program: Program,
     option: &'static ConfigOption,
-    flag: Option<String>,
-    variables: &BTreeMap<String, String>,
-    file: &ConfigFile,
+    loaded: &Loaded,
 ) -> Result<Setting, ConfigError> {
-    let (text, source) = if let Some(text) = flag {
-        (text, Source::Flag(option.name))
-    } else if let Some(text) = variables.get(&option.env()) {
-        (text.clone(), Source::Environment(option.env()))
-    } else if let Some(text) = file.get(&option.toml()) {
-        (text.to_owned(), Source::File { path: file.path().to_owned(), key: option.toml() })
-    } else {
-        (program.default_of(option).to_owned(), Source::Default)
+    let (text, source) = match loaded.values.get(option.name) {
+        // Text that is not UTF-8 is no valid value, and the error shows what is left of it.
+        Some((text, origin)) => (text.to_string_lossy().into(), Source::of(origin)),
+        None => (program.default_of(option).to_owned(), Source::Default),
     };
     let is_events = option.name == EventClasses::OPTION;
     match option.kind.parse(&text).filter(|_| !is_events || EventClasses::parse(&text).is_ok()) {
@@ -186,30 +168,9 @@ fn setting(
     }
 }
 
-/// The variables that start with the prefix. One that is not UTF-8 cannot be a valid value of any
-/// option; what is lost in the conversion shows up in the error message.
-fn neokv_variables(
-    environment: impl IntoIterator<Item = (OsString, OsString)>,
-) -> BTreeMap<String, String> {
-    environment
-        .into_iter()
-        .filter_map(|(name, value)| {
-            Some((name.into_string().ok()?, value.to_string_lossy().into_owned()))
-        })
-        .filter(|(name, _)| name.starts_with(PREFIX))
-        .collect()
-}
-
-fn notes(program: Program, config: &Config, variables: &BTreeMap<String, String>) -> Vec<String> {
-    let known: Vec<String> =
-        program.options().map(ConfigOption::env).chain([CONFIG_VARIABLE.to_owned()]).collect();
+/// Warnings about values that are allowed, but probably not intended.
+fn warnings(config: &Config) -> Vec<String> {
     let mut notes = Vec::new();
-    for variable in variables.keys().filter(|name| !known.contains(name)) {
-        let name = variable.trim_start_matches(PREFIX).replace('_', "-");
-        let hint = redis_names::hint(program, &name).or_else(|| suggestion(variable, &known));
-        let hint = hint.map(|hint| format!("; {hint}")).unwrap_or_default();
-        notes.push(format!("ignoring unknown environment variable {variable}{hint}"));
-    }
     if config.requirepass.is_empty() && config.bind.iter().any(|address| !address.is_loopback()) {
         notes.push(
             "listening on a non-loopback address without a password: anyone who can reach the port \
@@ -218,28 +179,23 @@ fn notes(program: Program, config: &Config, variables: &BTreeMap<String, String>
         );
     }
     notes.extend(neokv_options::unexpanded_home_warning(&config.dir));
+    notes.extend(password_warning(config));
     notes
 }
 
-/// Reads the configuration file, and refuses a key that is not an option of the program.
-fn read_file(program: Program, path: &Path) -> Result<ConfigFile, ConfigError> {
-    // Not `requirepass`: earlier releases accepted a number for it.
-    let secret = program.options().find(|it| it.name == "cluster-secret").map(ConfigOption::toml);
-    let file = ConfigFile::read(path)
-        .and_then(|file| secret.map_or(Ok(()), |key| file.require_string(&key)).map(|()| file))
-        .map_err(|error| ConfigError::File { path: path.to_owned(), why: error.to_string() })?;
-    let known: Vec<String> = program.options().map(ConfigOption::toml).collect();
-    if let Some(key) = file.unknown_key(&known) {
-        let name = key.rsplit('.').next().unwrap_or(key);
-        let hint = redis_names::hint(program, name)
-            .or_else(|| suggestion(key, &known))
-            .unwrap_or_else(|| "remove the key".to_owned());
-        return Err(ConfigError::UnknownKey { path: path.to_owned(), key: key.to_owned(), hint });
+/// The warning for a password with characters that its owner cannot see, if it has any.
+fn password_warning(config: &Config) -> Option<String> {
+    if let Err(why) = check_secret(&config.requirepass) {
+        return Some(format!("requirepass: {why}, unless clients also send that character"));
     }
-    Ok(file)
-}
-
-/// `did you mean 'x'?` for the closest candidate, if one is close.
-fn suggestion(wrong: &str, candidates: &[String]) -> Option<String> {
-    nearest(wrong, candidates).map(|candidate| format!("did you mean '{candidate}'?"))
+    has_outer_whitespace(&config.requirepass).then(|| match &config.requirepass_file {
+        Some(path) => format!(
+            "requirepass-file: the password in {} starts or ends with whitespace; accepting it \
+             both with and without that whitespace",
+            path.display()
+        ),
+        None => "requirepass: the password starts or ends with whitespace; remove it, unless \
+                 clients also send it"
+            .to_owned(),
+    })
 }

@@ -36,7 +36,6 @@ mod parameters;
 mod print;
 mod program;
 mod redis_names;
-mod secrets;
 mod source;
 #[cfg(test)]
 mod tests;

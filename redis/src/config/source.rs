@@ -3,6 +3,10 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use neokv_options::loader::{Layer, Origin};
+
+use super::options::OPTIONS;
+
 /// Where a value came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -19,6 +23,20 @@ pub enum Source {
     Environment(String),
     /// The named flag, without dashes.
     Flag(&'static str),
+}
+
+impl Source {
+    /// The source that the loader has found.
+    pub(super) fn of(origin: &Origin) -> Source {
+        match origin.layer {
+            Layer::File => Source::File { path: origin.file.clone(), key: origin.name.clone() },
+            Layer::Environment => Source::Environment(origin.name.clone()),
+            Layer::Flag => {
+                let option = OPTIONS.iter().find(|option| option.name == origin.name);
+                option.map_or(Source::Default, |option| Source::Flag(option.name))
+            }
+        }
+    }
 }
 
 impl fmt::Display for Source {
