@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use neokv_encoding::catalog::Catalog;
 use neokv_inspect::online::Session;
 use neokv_meta::api;
 use neokv_meta::api::change_request::Change;
@@ -304,6 +305,19 @@ impl Cluster {
     pub(crate) fn change_step(&self, change: Change, _: &WriteToken) -> Result<(), CliError> {
         let changed = self.call("Change", self.client.change(change));
         changed.map_err(|source| failed(&self.servers, source))
+    }
+
+    /// The catalog of the cluster with this id.
+    pub(crate) fn catalog(&self, cluster: u64) -> Result<Catalog, CliError> {
+        let read = self.call("Catalog", self.client.catalog(cluster, &Catalog::default()));
+        read.map_err(|source| failed(&self.servers, source))
+    }
+
+    /// Puts entries into the cluster's catalog.
+    pub(crate) fn put_catalog(&self, entries: &Catalog, _: &WriteToken) -> Result<(), CliError> {
+        let cluster = self.describe()?.cluster.map_or(0, |cluster| cluster.id);
+        let put = self.call("Catalog", self.client.catalog(cluster, entries));
+        put.map(drop).map_err(|source| failed(&self.servers, source))
     }
 
     /// A timestamp that is greater than all that were given out before.

@@ -58,6 +58,7 @@
 //! | [`region`] | replicas, descriptors, applied states |
 //! | [`slot_stats`] | how many keys a slot holds |
 //! | [`meta`] | what the meta servers of a cluster keep |
+//! | `catalog` | what applications configure, and every store must know |
 //! | `lineage` | how an old copy of a data directory is recognised |
 //! | [`snapshot`] | what a snapshot of a Region consists of |
 //! | [`backup`] | the manifest and the data files of a backup |
@@ -88,6 +89,8 @@
 #![cfg_attr(not(test), deny(clippy::little_endian_bytes, clippy::host_endian_bytes))]
 
 pub mod backup;
+#[doc(hidden)]
+pub mod catalog;
 pub mod chunk;
 pub mod double;
 pub mod epoch;

@@ -9,6 +9,7 @@
 //! {meta}ids                           first id that nobody has
 //! {meta}time                          bound of the timestamps
 //! {meta}store/0000000000000003        a store: addresses, labels, what is wished of it
+//! {meta}region/0000000000000000       the catalog, from format level 5
 //! {meta}region/0000000000000007       a Region, as its leader reported it
 //! {meta}operator/0000000000000007     the steps under way for a Region
 //! {meta}namespace/00000001            a namespace: name, token, quota

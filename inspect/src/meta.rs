@@ -3,6 +3,7 @@
 //! Each record is one row of family `metadata`, under a name such as `{meta}cluster`. The format is
 //! in [`neokv_encoding::meta`].
 
+use neokv_encoding::catalog::{self, Catalog};
 use neokv_encoding::family::Family;
 use neokv_encoding::meta::proto::record::Kind;
 use neokv_encoding::meta::{Name, Stored};
@@ -33,7 +34,9 @@ pub fn records(source: &Source) -> Option<MetaRecords> {
     let read = scan(source, Family::Metadata, KeyRange::all(), &mut |_| {}, |key, value| {
         let record = Name::of_key(key).and_then(|name| {
             let stored = Stored::decode(value)?;
-            if let Some(Kind::Region(region)) = &stored.record.kind {
+            if name == catalog::RECORD {
+                Catalog::from_record(stored.record.kind.as_ref())?;
+            } else if let Some(Kind::Region(region)) = &stored.record.kind {
                 regions.push(Descriptor::decode(&region.descriptor)?);
             }
             Ok((name, stored))

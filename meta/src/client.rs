@@ -18,7 +18,10 @@ mod servers;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use neokv_encoding::catalog::Catalog;
 use neokv_encoding::region::Descriptor;
+#[doc(hidden)]
+pub use neokv_raftstore::Backoff;
 pub use neokv_raftstore::transport::grpc::{ClusterSecret, TlsFiles};
 use neokv_raftstore::transport::grpc::{Credentials, StoreTools};
 pub use neokv_raftstore::{Consistency, ReplicaDigest};
@@ -158,6 +161,23 @@ impl Client {
             async move { server.change(request).await }
         };
         self.ask(Repeat::IfNothingHappened, call).await.map(drop)
+    }
+
+    /// Puts the entries of `changes`, if any, into the catalog of a cluster, and returns all of it.
+    ///
+    /// # Errors
+    ///
+    /// [`MetaError`]; [`MetaError::Unknown`] if the change may have been made.
+    #[doc(hidden)]
+    pub async fn catalog(&self, cluster: u64, changes: &Catalog) -> Result<Catalog, MetaError> {
+        let request = api::CatalogRequest { cluster, changes: changes.to_bytes() };
+        let call = |mut server: Api| {
+            let request = request.clone();
+            async move { server.catalog(request).await }
+        };
+        let repeat = if changes.is_empty() { Repeat::Always } else { Repeat::IfNothingHappened };
+        let reply = self.ask(repeat, call).await?;
+        Catalog::from_bytes(&reply.catalog).map_err(|why| MetaError::Refused(why.to_string()))
     }
 
     /// Has the store that leads a Region compare what all its replicas hold; `known` says which one

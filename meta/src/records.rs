@@ -18,6 +18,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use neokv_encoding::DecodeError;
+use neokv_encoding::catalog::{self, Catalog};
 use neokv_encoding::meta::proto::record::Kind;
 use neokv_encoding::meta::proto::{self, Change, Expect, Record, Write};
 use neokv_encoding::meta::{Name, Stored};
@@ -110,7 +112,8 @@ impl Records {
     /// Every Region, as it was last reported. Two may overlap for a moment after a split or a
     /// merge: the one with the greater version is right about their slots.
     pub fn regions(&self) -> impl Iterator<Item = Descriptor> {
-        let regions = self.range(Name::Region(0), Name::Region(u64::MAX));
+        // The record of Region 0 is the catalog.
+        let regions = self.range(Name::Region(1), Name::Region(u64::MAX));
         regions.filter_map(|(_, kind)| match kind {
             Kind::Region(region) => Descriptor::decode(&region.descriptor).ok(),
             _ => None,
@@ -152,6 +155,11 @@ impl Records {
             (Name::Namespace(id), Kind::Namespace(namespace)) => Some((id, namespace)),
             _ => None,
         })
+    }
+
+    /// The catalog.
+    pub(crate) fn catalog(&self) -> Result<Catalog, DecodeError> {
+        Catalog::from_record(self.kind(catalog::RECORD))
     }
 
     /// Every meta server that came in place of another one, the newest last.

@@ -7,6 +7,7 @@ use neokv_encoding::DecodeError;
 use neokv_encoding::backup::file::DataFile;
 use neokv_encoding::backup::proto::{BackupFile, BackupManifest, BackupRegion};
 use neokv_encoding::backup::{manifest, rows};
+use neokv_encoding::catalog::Catalog;
 
 use super::location::{DATA, Location, MANIFESTS};
 use crate::code::Code;
@@ -64,14 +65,16 @@ impl fmt::Display for BackupId {
 pub(crate) struct Backup {
     pub(crate) id: BackupId,
     pub(crate) manifest: BackupManifest,
+    /// What clients have configured.
+    pub(crate) catalog: Catalog,
 }
 
 impl Backup {
     pub(crate) fn read(location: &Location, id: BackupId) -> Result<Backup, CliError> {
         let path = id.path();
         let bytes = location.get(&path, MAX_MANIFEST_BYTES)?;
-        match manifest::decode(&bytes.map_err(|why| corrupt(location, &path, why))?) {
-            Ok(manifest) => Ok(Backup { id, manifest }),
+        match manifest::decode_with_catalog(&bytes.map_err(|why| corrupt(location, &path, why))?) {
+            Ok((manifest, catalog)) => Ok(Backup { id, manifest, catalog }),
             Err(error @ DecodeError::Unknown { .. }) => Err(CliError::Transfer {
                 code: &Code::NEWER_BACKUP,
                 what: "the backup is in a format that this release does not know",

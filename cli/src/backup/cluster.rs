@@ -2,7 +2,7 @@
 //!
 //! 1. The meta servers record the restore, and every store starts to refuse data commands.
 //! 2. The cluster is confirmed to have no keys, and what deleted keys have left is cleared.
-//! 3. Namespaces and settings are set.
+//! 3. Namespaces, settings and the catalog are set.
 //! 4. The rows go through the Raft log of whichever Region has their slots. Regions split and move
 //!    meanwhile as under any other load, so the size of the cluster does not matter.
 //! 5. The record is removed, and the stores serve.
@@ -66,6 +66,9 @@ pub(crate) fn restore(
         change(Change::Restore(state(true))).map_err(unfinished)?;
     }
     schema_changes(&backup.manifest).into_iter().try_for_each(change).map_err(unfinished)?;
+    if !backup.catalog.is_empty() {
+        cluster.put_catalog(&backup.catalog, token).map_err(unfinished)?;
+    }
 
     // Metadata first: without it, compaction would drop the other rows as orphans.
     let is_metadata = |(_, file): &Job<'_>| file.family == Family::Metadata.name();

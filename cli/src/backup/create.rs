@@ -6,6 +6,7 @@ use std::time::Duration;
 use neokv_encoding::backup::file::DataFile;
 use neokv_encoding::backup::proto::{BackupManifest, BackupNamespace, BackupRegion};
 use neokv_encoding::backup::{manifest, rows};
+use neokv_encoding::catalog::{Catalog, LEVEL};
 use neokv_encoding::family::Family;
 use neokv_encoding::key::slot_bounds;
 use neokv_encoding::meta::proto::record::Kind;
@@ -68,9 +69,10 @@ pub(crate) fn create(
     let pace = Pace::new(options.rate);
     let mut copier = Copier { uploader, pace, earlier: Vec::new(), unchanged: 0, read: 0 };
     let mut attempt = 1;
-    let (manifest, paused) = loop {
+    let (manifest, paused, catalog) = loop {
         bar.say("taking a consistent snapshot");
         let cut = Cut::take(target, options.max_pause)?;
+        let catalog = read_catalog(target, &cut)?;
         match copier.copy(target, location, &cut, bar) {
             // The snapshot was lost with its store. The next cut finds another leader.
             Err(CliError::Inspect(InspectError::Server { .. }))
@@ -78,25 +80,39 @@ pub(crate) fn create(
             {
                 attempt += 1;
             }
-            copied => break (copied?, cut.paused),
+            copied => break (copied?, cut.paused, catalog),
         }
     };
     copier.uploader.finish()?;
-    let backup = commit(location, manifest, bar)?;
+    let backup = commit(location, (manifest, catalog), bar)?;
     Ok(Created { backup, unchanged: copier.unchanged, written: copier.uploader.written, paused })
+}
+
+/// The catalog of the cluster, or the file of the standalone server.
+fn read_catalog(target: &Target, cut: &Cut) -> Result<Catalog, CliError> {
+    match cut.cluster.as_ref().and_then(|known| known.cluster.as_ref()) {
+        Some(cluster) if cluster.level >= LEVEL => target.open_cluster()?.catalog(cluster.id),
+        None if target.cluster.server.is_none() && target.cluster.store.is_none() => {
+            let read = neokv_redis::catalog::read(&target.dir);
+            read.map_err(|why| CliError::local("read the catalog", why))
+        }
+        _ => Ok(Catalog::default()),
+    }
 }
 
 /// Writes the manifest, if all its files are there.
 fn commit(
     location: &Location,
-    manifest: BackupManifest,
+    (manifest, catalog): (BackupManifest, Catalog),
     bar: &mut Bar<'_>,
 ) -> Result<Backup, CliError> {
     // The first lock may have expired while this process was suspended, and let a prune in.
     let lock = Lock::shared(location, bar)?;
-    let backup = Backup { id: BackupId::after(&catalog::ids(location)?, &manifest), manifest };
+    let id = BackupId::after(&catalog::ids(location)?, &manifest);
+    let backup = Backup { id, manifest, catalog };
     missing_file(location, &backup)?.map_or(Ok(()), Err)?;
-    location.put(&backup.id.path(), manifest::encode(&backup.manifest))?;
+    location
+        .put(&backup.id.path(), manifest::encode_with_catalog(&backup.manifest, &backup.catalog))?;
     // Retries can outlast this lock too. A prune that starts from now on sees the manifest.
     if lock.check().is_err() {
         let _lock = Lock::shared(location, bar)?;

@@ -45,6 +45,10 @@ pub(crate) fn restore(
     engine.flush().map_err(failed)?;
     drop(held);
     drop(engine);
+    if !backup.catalog.is_empty() {
+        let written = neokv_redis::catalog::write(&staging.path(), &backup.catalog);
+        written.map_err(|error| failed(EngineError::Io { detail: error.to_string() }))?;
+    }
     staging.commit().map_err(failed)
 }
 

@@ -51,6 +51,10 @@ impl Real {
         assert_eq!(column(&self.json("namespace list")["namespaces"], "/name"), ["shop"]);
         self.0.add_store(4).unwrap();
         self.wait_for_token(4, "secret");
+        let mut client =
+            Connection::open(&self.0.address(4), &Credentials::default(), TIMEOUT).unwrap();
+        let setting = client.call(&["CONFIG", "GET", "slowlog-max-len"]).unwrap();
+        assert!(format!("{setting:?}").contains("\"7\""), "{setting:?}");
         let fourth = column(&self.json("store list")["stores"], "/id").pop().unwrap();
         self.until("region list", &format!("@{fourth}"));
         self.until("meta operators", "No operators are in progress");
@@ -61,6 +65,7 @@ impl Real {
 fn furnished() -> Real {
     let real = Real::cluster(2);
     real.write("SET kept 1");
+    real.write("CONFIG SET slowlog-max-len 7");
     real.put_namespace("secret");
     real.wait_for_token(2, "secret");
     real

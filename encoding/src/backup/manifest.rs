@@ -5,6 +5,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::proto::{BackupManifest, BackupRegion};
 use super::rows;
+use crate::catalog::Catalog;
 use crate::error::DecodeError;
 use crate::layout::{self, Field, Reader, Result, Trace, evidence, show};
 use crate::slot::{SLOTS, SlotRange};
@@ -26,9 +27,23 @@ const MESSAGE: &Field =
     &Field::new("message", "the Regions, their files, and the cluster's namespaces and settings")
         .message("BackupManifest");
 
+/// The fields of the message that [`BackupManifest`] lacks.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Extension {
+    #[prost(message, optional, tag = "8")]
+    catalog: Option<Catalog>,
+}
+
 /// The bytes of a manifest.
 pub fn encode(manifest: &BackupManifest) -> Vec<u8> {
-    let message = manifest.encode_to_vec();
+    encode_with_catalog(manifest, &Catalog::default())
+}
+
+/// The bytes of a manifest that includes a catalog.
+#[doc(hidden)]
+pub fn encode_with_catalog(manifest: &BackupManifest, catalog: &Catalog) -> Vec<u8> {
+    let extension = Extension { catalog: (!catalog.is_empty()).then(|| catalog.clone()) };
+    let message = [manifest.encode_to_vec(), extension.encode_to_vec()].concat();
     [&MAGIC.to_be_bytes()[..], &[VERSION], &Sha256::digest(&message)[..], &message].concat()
 }
 
@@ -38,6 +53,17 @@ pub fn encode(manifest: &BackupManifest) -> Vec<u8> {
 /// The bytes are corrupt or from a newer release, or do not describe a whole keyspace.
 pub fn decode(bytes: &[u8]) -> std::result::Result<BackupManifest, DecodeError> {
     layout::decode(bytes, "backup manifest", read)
+}
+
+/// The inverse of [`encode_with_catalog`].
+///
+/// # Errors
+/// Those of [`decode`].
+#[doc(hidden)]
+pub fn decode_with_catalog(
+    bytes: &[u8],
+) -> std::result::Result<(BackupManifest, Catalog), DecodeError> {
+    layout::decode(bytes, "backup manifest", read_with_catalog)
 }
 
 /// Whether a Region can continue from this clock.
@@ -69,14 +95,18 @@ impl BackupManifest {
 }
 
 pub(crate) fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<BackupManifest> {
+    read_with_catalog(r).map(|(manifest, _)| manifest)
+}
+
+fn read_with_catalog<T: Trace>(r: &mut Reader<'_, T>) -> Result<(BackupManifest, Catalog)> {
     require(r.u64(MAGIC_FIELD)? == MAGIC, "magic", "this is not a backup manifest")?;
     r.tag(VERSION_FIELD, |version| (version == VERSION).then_some(()))?;
     let (checksum, message) = (r.bytes(CHECKSUM, SUM_BYTES)?, r.rest(MESSAGE));
     require(Sha256::digest(message)[..] == *checksum, "checksum", "it does not match the content")?;
-    let manifest = BackupManifest::decode(message)
-        .map_err(|_| DecodeError::Invalid { what: "message", why: "it is not a BackupManifest" })?;
+    let corrupt = |_| DecodeError::Invalid { what: "message", why: "it is not a BackupManifest" };
+    let manifest = BackupManifest::decode(message).map_err(corrupt)?;
     check(&manifest)?;
-    Ok(manifest)
+    Ok((manifest, Extension::decode(message).map_err(corrupt)?.catalog.unwrap_or_default()))
 }
 
 fn check(manifest: &BackupManifest) -> Result<()> {

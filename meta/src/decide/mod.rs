@@ -7,6 +7,7 @@
 //! | [`regions`] | a Region's leader reports its shape |
 //! | [`operators`] | steps for a Region begin and end |
 //! | [`namespaces`] | a namespace comes, changes, goes |
+//! | `catalog` | entries of the catalog are put |
 //! | [`levels`] | the format level is raised |
 //! | [`recovery`] | stores are declared lost, Regions recreated, the records rebuilt |
 //! | [`restore`] | a backup is restored into a new cluster |
@@ -16,6 +17,7 @@
 //! down what shall change, or says in a sentence why it may not. Run them with
 //! [`Registry::edit`](crate::registry::Registry::edit).
 
+pub(crate) mod catalog;
 pub mod cluster;
 pub mod levels;
 pub mod namespaces;

@@ -70,6 +70,9 @@ pub fn check(
             return wrong(format!("peer {} or its store is listed twice", peer.id));
         }
     }
+    if Name::Region(region.id) == neokv_encoding::catalog::RECORD {
+        return wrong("the id is reserved".into());
+    }
     if region.slots.is_empty() || peers.iter().all(|peer| peer.role != PeerRole::Voter) {
         return wrong("the descriptor has no slots or no voters".into());
     }

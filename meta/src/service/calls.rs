@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use neokv_encoding::catalog::Catalog;
 use neokv_encoding::level;
 use neokv_encoding::meta::proto;
 use neokv_encoding::raft::Peer;
@@ -15,7 +16,9 @@ use crate::api::store_wish::Wish;
 use crate::api::{self, meta_server::Meta};
 use crate::cluster::Cluster;
 use crate::decide::stores::Wish as Wished;
-use crate::decide::{cluster, levels, namespaces, operators, regions, restore, servers, stores};
+use crate::decide::{
+    catalog, cluster, levels, namespaces, operators, regions, restore, servers, stores,
+};
 use crate::records::Records;
 use crate::registry::MetaError;
 use crate::reports::{RegionReport, StoreReport};
@@ -88,6 +91,17 @@ impl Meta for Arc<MetaService> {
     ) -> Result<Response<api::StatusReply>, Status> {
         let servers = Some(self.servers());
         Ok(Response::new(api::StatusReply { servers, ..describe::status(&self.registry) }))
+    }
+
+    async fn catalog(
+        &self,
+        request: Request<api::CatalogRequest>,
+    ) -> Result<Response<api::CatalogReply>, Status> {
+        let api::CatalogRequest { cluster, changes } = request.into_inner();
+        let changes = Catalog::from_bytes(&changes);
+        let changes = changes.map_err(|error| status(refuse(error.to_string())))?;
+        let edited = self.registry.edit(|draft| catalog::update(draft, cluster, &changes)).await;
+        answer(edited.map(|(all, _)| api::CatalogReply { catalog: all.to_bytes() }))
     }
 }
 

@@ -72,7 +72,7 @@ impl RouteLog {
 /// What tells routes apart: the term, the newest record of a Region or of the cluster, the number
 /// of changes of leaders, the stores' addresses, and which stores are up.
 fn version(records: &Records, reports: &Reports, term: u64, up: &[u64]) -> String {
-    let is_of_routes = |name: &Name| matches!(name, Name::Region(_) | Name::Cluster);
+    let is_of_routes = |name: &Name| matches!(name, Name::Region(1..) | Name::Cluster);
     let of_routes = records.records().filter(|(name, _)| is_of_routes(name));
     let (count, newest) = of_routes
         .fold((0u64, 0), |(count, newest), (_, stored)| (count + 1, stored.revision.max(newest)));

@@ -1,5 +1,6 @@
 //! The namespaces, for stores, and whether a restore keeps clients out of them.
 
+use neokv_encoding::catalog;
 use neokv_encoding::meta::Name;
 
 use crate::api;
@@ -20,9 +21,11 @@ pub(super) fn news(records: &Records, known: &str) -> Option<api::Namespaces> {
 }
 
 /// What tells the namespaces of two instants apart: how many there are, and the newest revision.
-/// Who removes one makes them fewer, and any other change is newer.
+/// Who removes one makes them fewer, and any other change is newer. The catalog counts as one of
+/// them, which tells a store when to read it again.
 fn version(records: &Records) -> String {
-    let namespaces = records.records().filter(|(name, _)| matches!(name, Name::Namespace(_)));
+    let counts = |name: &Name| matches!(*name, Name::Namespace(_) | catalog::RECORD);
+    let namespaces = records.records().filter(|(name, _)| counts(name));
     let (count, newest) = namespaces
         .fold((0u64, 0), |(count, newest), (_, stored)| (count + 1, stored.revision.max(newest)));
     format!("{count}-{newest}")

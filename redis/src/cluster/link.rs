@@ -4,7 +4,7 @@
 //!   Join        once, at each start: the addresses may be new
 //!   Heartbeat   every second, and at once when a Region that is led here changes or moves
 //!               ─▶ routes, if there are newer ones    ─▶ topology, transport, replicas
-//!               ─▶ namespaces, likewise               ─▶ who may come in
+//!               ─▶ namespaces, likewise               ─▶ who may come in, catalog
 //!               ─▶ errands                            ─▶ one task for each
 //! ```
 //!
@@ -25,6 +25,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::catalog::CatalogFollower;
 use super::errands::Errands;
 use super::meta_servers::{FAREWELL, MetaServers};
 use super::meter::Meter;
@@ -66,6 +67,7 @@ pub struct Link {
     transport: GrpcTransport,
     server: GrpcServer,
     namespaces: NamespaceTable,
+    catalog: CatalogFollower,
     /// Whether the meta servers had accepted the store before it opened.
     has_joined: bool,
     stop: watch::Sender<bool>,
@@ -86,12 +88,15 @@ impl Link {
         let meter = Arc::new(Meter::new(Arc::clone(context)));
         let errands = Errands::new(Arc::clone(&store)).with_meter(Arc::clone(&meter));
         let namespaces = NamespaceTable::open(Arc::clone(context), &context.settings.config.dir);
+        let catalog =
+            CatalogFollower::open(context, Arc::clone(&meta.client), announcement.cluster);
         let (stop, stopped) = watch::channel(false);
         let talk = Talk {
             meta,
             announcement: api::JoinRequest { is_listening: true, ..announcement },
             routes,
             namespaces: namespaces.clone(),
+            catalog: catalog.clone(),
             store,
             errands,
             meter,
@@ -100,15 +105,18 @@ impl Link {
         };
         talk.adopt_routes();
         let talk = tokio::spawn(talk.run(has_joined, stopped));
-        Link { transport, server, namespaces, has_joined, stop, talk }
+        Link { transport, server, namespaces, catalog, has_joined, stop, talk }
     }
 
     /// Waits until clients may come: the store knows who they can be.
     pub async fn ready(&self) {
         if self.has_joined {
             // The cached ones may still hold a token that was revoked meanwhile.
-            let _cached_will_do =
-                tokio::time::timeout(FIRST_HEARTBEAT, self.namespaces.fresh()).await;
+            let fresh = async {
+                self.namespaces.fresh().await;
+                self.catalog.clone().follow(self.namespaces.version()).await;
+            };
+            let _cached_will_do = tokio::time::timeout(FIRST_HEARTBEAT, fresh).await;
         }
         self.namespaces.known().await;
     }
@@ -143,6 +151,7 @@ struct Talk {
     announcement: api::JoinRequest,
     routes: RouteTable,
     namespaces: NamespaceTable,
+    catalog: CatalogFollower,
     store: Arc<Store<RedisMachine>>,
     errands: Errands,
     meter: Arc<Meter>,
@@ -279,11 +288,13 @@ impl Talk {
             tracing::error!(%error, "failed to decode the routing table; check that all nodes run \
                 the same release");
         }
+        // Each time, because what did not succeed is tried again. Before the namespaces, because
+        // a new store then serves, and must know the level.
+        self.adopt_routes();
         if let Some(message) = reply.namespaces {
             self.namespaces.replace(&message).await;
         }
-        // Each time, because what did not succeed is tried again.
-        self.adopt_routes();
+        self.catalog.start_following(self.namespaces.version());
         let routes = self.routes.load();
         if routes.stores.contains_key(&self.announcement.store) {
             self.meta.fence.retain_awaited(|store| routes.stores.contains_key(&store));

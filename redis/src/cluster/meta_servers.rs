@@ -23,7 +23,7 @@ pub(super) const FAREWELL: Duration = Duration::from_millis(500);
 
 /// The meta servers, as one store sees them.
 pub(super) struct MetaServers {
-    client: Client,
+    pub(super) client: Arc<Client>,
     engine: Engine,
     pub(super) fence: Arc<Fence>,
     pub(super) monitor: Arc<Monitor>,
@@ -42,7 +42,14 @@ impl MetaServers {
         let file = KeptFile::new(engine.dir(), FILE);
         let known = file.load().unwrap_or_default();
         client.learn(&known);
-        MetaServers { client, engine, fence, monitor, file, known: Mutex::new(known) }
+        MetaServers {
+            client: Arc::new(client),
+            engine,
+            fence,
+            monitor,
+            file,
+            known: Mutex::new(known),
+        }
     }
 
     /// Announces the store. If they accept it, it may vote; if they fence it, it never may again.

@@ -12,8 +12,8 @@
 //!      │  ──▶ errands ────────────────────────▶ other peers, other leaders
 //! ```
 //!
-//! The meta servers are never asked while a client waits. When they are gone the store serves on by
-//! what it has heard last, and keeps that in its directory for its next start.
+//! The meta servers are never asked while a client waits, except for CONFIG SET. When they are gone
+//! the store serves on by what it has heard last, which it keeps for its next start.
 //!
 //! | file | what it is |
 //! | --- | --- |
@@ -26,10 +26,12 @@
 //! | `report` | what a heartbeat says |
 //! | [`membership`] | joining; what the store is then |
 //! | [`namespaces`] | who may come in |
+//! | `catalog` | the settings that clients have made |
 //! | [`replicas`] | replicas that the routes give to this store, or take from it |
 //! | [`errands`] | steps for Regions that it leads |
 //! | [`link`] | the conversation with the meta servers |
 
+mod catalog;
 pub mod errands;
 pub mod kept;
 pub mod link;

@@ -190,7 +190,7 @@ fn is_same(text: &str, value: &str) -> bool {
     text.eq_ignore_ascii_case(value) || bytes(text).is_some_and(|text| bytes(value) == Some(text))
 }
 
-/// The values that CONFIG SET has given to tuning parameters. They are gone after a restart.
+/// The values that CONFIG SET has given to tuning parameters.
 #[derive(Debug, Default)]
 pub struct ParameterStore {
     values: Mutex<BTreeMap<&'static str, String>>,

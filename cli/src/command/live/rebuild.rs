@@ -6,6 +6,7 @@
 
 use std::path::Path;
 
+use neokv_encoding::catalog::{self, Catalog};
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 use neokv_encoding::raft::PeerRole;
@@ -85,6 +86,9 @@ impl Rebuilt {
             let namespace = namespace.ok_or_else(|| lacks(namespaces::FILE))?;
             rebuilt.put(Name::Namespace(id), Kind::Namespace(namespace));
         }
+        if let Some(kept) = KeptFile::new(dir, catalog::FILE).load::<Catalog>() {
+            rebuilt.put(catalog::RECORD, kept.to_record());
+        }
         // The most, so that the rebuilt servers remove no replica that was wanted.
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let cluster = proto::Cluster {
@@ -108,6 +112,7 @@ impl Rebuilt {
     fn put(&mut self, name: Name, kind: Kind) {
         match name {
             Name::Store(_) => self.stores += 1,
+            catalog::RECORD => {}
             Name::Region(_) => self.regions += 1,
             Name::Namespace(_) => self.namespaces += 1,
             _ => {}

@@ -69,7 +69,11 @@ mod replicas;
 #[cfg(test)]
 mod scenario;
 #[cfg(test)]
+mod sentinel;
+#[cfg(test)]
 mod service;
+#[cfg(test)]
+mod settings;
 #[cfg(test)]
 mod slow_disks;
 #[cfg(test)]

@@ -6,25 +6,30 @@
 //! else is refused: options are read once, at the start, and a value that is not in the file, the
 //! environment or the flags would not survive a restart.
 //!
-//! The exception is `notify-keyspace-events`, which programs set when they start. It changes on all
-//! reachable stores, until they restart.
+//! The exceptions are `notify-keyspace-events`, which programs set when they start, and the tuning
+//! parameters. From format level 5 they go into the catalog, and so reach every store and survive
+//! restarts.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
+use neokv_encoding::catalog::{self, Catalog, SETTINGS};
 use neokv_encoding::level;
 use neokv_resp::Reply;
 
 use crate::command::container::subcommand_help;
 use crate::command::declare::{SessionCx, commands, session};
 use crate::command::{Args, Command, CommandResult, args};
+use crate::config::ParameterValues::{Fixed, FixedOr};
 use crate::config::{
     EventClasses, OptionValue, Parameter, ParameterStore, Setting, Settings, buffer_limit_text,
     is_buffer_limit,
 };
 use crate::error::{CommandError, shown};
+use crate::host::Host;
 use crate::keyspace::glob::Pattern;
-use crate::notice::Notice;
+use crate::notice::{Item, Notice};
 use crate::services::Services;
 
 /// The option whose value CONFIG shows and reads in another form than the flag.
@@ -60,7 +65,7 @@ pub const COMMANDS: &[Command] = commands! { Server;
                 ];
             "config|set", -4, session!(set), [Admin NoScript Loading Stale], "2.0.0",
                 "O(N) for N settings",
-                "Set notify-keyspace-events, or accept settings that leave behavior unchanged.",
+                "Set notify-keyspace-events or a tuning parameter, durably and on all stores.",
                 arguments: &[
                     block("parameter_value", &[string("parameter"), string("value")]).multiple()
                 ],
@@ -75,19 +80,40 @@ pub const COMMANDS: &[Command] = commands! { Server;
 };
 
 fn get(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
-    Ok(Configuration::of(cx).get(args::rest(args, 2)))
+    Ok(Configuration::of(cx.host).get(args::rest(args, 2)))
 }
 
 fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
-    let reply = Configuration::of(cx).set(args::rest(args, 2))?;
-    crate::command::admin::apply_parameters(cx.host);
-    let services = cx.host.services();
-    let has_events = args::pairs(args, 2).any(|(name, _)| args::is(name, EventClasses::OPTION));
-    // Stores of earlier releases take no notices.
-    if has_events && services.level.get() >= level::APPLICATIONS {
-        cx.session.broadcast = Some(Notice::SelectEvents(services.events.get()));
+    let changes = Configuration::of(cx.host).changes(args::rest(args, 2))?;
+    let (services, copy) = (cx.host.services(), cx.host.schema().catalog());
+    if changes.is_empty() {
+        return Ok(Reply::Ok);
     }
-    Ok(reply)
+    if services.level.get() < catalog::LEVEL || !copy.is_open() {
+        apply_settings(cx.host, &changes);
+        let has_events = changes.section(SETTINGS).any(|(name, _)| name == EventClasses::OPTION);
+        // Stores of earlier releases take no notices.
+        if has_events && services.level.get() >= level::APPLICATIONS {
+            cx.session.broadcast = Some(Notice::SelectEvents(services.events.get()));
+        }
+        return Ok(Reply::Ok);
+    }
+    let tell_others = services.peers.ask(&Item::Catalog, |_| true);
+    cx.session.defer(async move {
+        match Arc::clone(&copy).update(changes.clone()).await {
+            Ok(()) => drop(tell_others.await),
+            // A program that sets the same at every start must start without the meta servers.
+            Err(_) if copy.contains(&changes) => {}
+            Err(why) => return Err(CommandError::custom(format!("ERR CONFIG SET failed - {why}"))),
+        }
+        Ok(Reply::Ok)
+    })
+}
+
+/// Puts the settings of a catalog into effect on this node.
+pub(crate) fn apply_settings(host: &dyn Host, catalog: &Catalog) {
+    Configuration::of(host).apply(catalog);
+    crate::command::admin::apply_parameters(host);
 }
 
 /// Whether a word of CONFIG SET follows a name that suggests a password or a token.
@@ -118,23 +144,13 @@ struct Configuration<'a> {
     port: u16,
 }
 
-/// What the value of one pair of CONFIG SET means.
-enum Change {
-    /// It is the option's value already.
-    Nothing,
-    /// The value of `notify-keyspace-events`.
-    Events(EventClasses),
-    /// The value of a tuning parameter.
-    Keep(&'static Parameter, String),
-}
-
 impl<'a> Configuration<'a> {
-    fn of(cx: &SessionCx<'a>) -> Configuration<'a> {
+    fn of(host: &'a dyn Host) -> Configuration<'a> {
         Configuration {
-            services: cx.host.services(),
-            settings: cx.host.settings(),
-            parameters: cx.host.parameters(),
-            port: cx.host.identity().port(),
+            services: host.services(),
+            settings: host.settings(),
+            parameters: host.parameters(),
+            port: host.identity().port(),
         }
     }
 
@@ -182,8 +198,8 @@ impl<'a> Configuration<'a> {
         }
     }
 
-    /// Sets all pairs or none. As in Redis, all names are looked at before the first value is.
-    fn set(&self, pairs: &Args) -> CommandResult {
+    /// What the pairs of CONFIG SET change. As in Redis, all names are checked before any value.
+    fn changes(&self, pairs: &Args) -> Result<Catalog, CommandError> {
         if !pairs.len().is_multiple_of(2) {
             return Err(CommandError::Syntax);
         }
@@ -195,17 +211,34 @@ impl<'a> Configuration<'a> {
                 return Err(failed(name, "duplicate parameter"));
             }
         }
-        let changes = args::pairs(pairs, 0).map(|(name, value)| self.change(name, value));
-        let changes = changes.collect::<Result<Vec<_>, _>>()?;
-        self.parameters.set(changes.into_iter().filter_map(|change| match change {
-            Change::Nothing => None,
-            Change::Events(classes) => {
-                self.services.events.set(classes);
-                None
+        let mut changes = Catalog::default();
+        for (name, value) in args::pairs(pairs, 0) {
+            if let Some((name, value)) = self.change(name, value)? {
+                changes.put(SETTINGS, name, value);
             }
-            Change::Keep(parameter, value) => Some((parameter, value)),
-        }));
-        Ok(Reply::Ok)
+        }
+        Ok(changes)
+    }
+
+    /// Uses the settings of a catalog, except any that this release does not understand.
+    fn apply(&self, catalog: &Catalog) {
+        let mut values = Vec::new();
+        for (name, value) in catalog.section(SETTINGS) {
+            let (text, parameter) =
+                (String::from_utf8_lossy(value), Parameter::of(name.as_bytes()));
+            if let Some(value) = parameter.and_then(|it| Some((it, it.parse(&text).ok()?))) {
+                values.push(value);
+            } else if let (EventClasses::OPTION, Ok(classes)) = (name, EventClasses::parse(&text)) {
+                let option = &self.settings.config.notify_keyspace_events;
+                if !option.is_empty() && EventClasses::parse(option) != Ok(classes) {
+                    tracing::warn!(%classes, "CONFIG SET overrides --notify-keyspace-events");
+                }
+                self.services.events.set(classes);
+            } else {
+                tracing::warn!(name, "ignoring an unknown or invalid setting in the catalog");
+            }
+        }
+        self.parameters.set(values);
     }
 
     /// The name under which an option or parameter is declared.
@@ -219,7 +252,8 @@ impl<'a> Configuration<'a> {
         self.settings.list.iter().find(|setting| args::is(name, setting.option.config_get))
     }
 
-    fn change(&self, name: &[u8], value: &[u8]) -> Result<Change, CommandError> {
+    /// The name and value to keep for one pair; `None` if the value is the only one allowed.
+    fn change(&self, name: &[u8], value: &[u8]) -> Result<Option<(&str, String)>, CommandError> {
         let text = String::from_utf8_lossy(value);
         if args::is(name, EventClasses::OPTION) {
             let classes = EventClasses::parse(&text).map_err(|why| failed(name, why))?;
@@ -227,7 +261,7 @@ impl<'a> Configuration<'a> {
                 let why = "keyspace notifications need format level 4; finish the upgrade first";
                 return Err(failed(name, why));
             }
-            return Ok(Change::Events(classes));
+            return Ok(Some((EventClasses::OPTION, classes.to_string())));
         }
         if let Some(setting) = self.option(name) {
             let option = setting.option;
@@ -238,7 +272,7 @@ impl<'a> Configuration<'a> {
                 (_, value) => option.kind.parse(&text) == Some(value),
             };
             if is_same {
-                return Ok(Change::Nothing);
+                return Ok(None);
             }
             return Err(failed(
                 name,
@@ -253,7 +287,8 @@ impl<'a> Configuration<'a> {
         }
         let parameter = Parameter::of(name).ok_or_else(|| unknown(name))?;
         let value = parameter.parse(&text).map_err(|why| failed(name, &why))?;
-        Ok(Change::Keep(parameter, value))
+        let is_fixed = matches!(parameter.values, Fixed(_) | FixedOr(..));
+        Ok((!is_fixed).then_some((parameter.name, value)))
     }
 }
 
@@ -276,6 +311,12 @@ mod tests {
     use super::*;
     use crate::config;
     use crate::testing::words;
+
+    impl Configuration<'_> {
+        fn set(&self, pairs: &Args) -> Result<(), CommandError> {
+            self.changes(pairs).map(|changes| self.apply(&changes))
+        }
+    }
 
     fn with_defaults<T>(run: impl FnOnce(&Configuration<'_>) -> T) -> T {
         let settings = config::defaults().expect("the table is consistent");

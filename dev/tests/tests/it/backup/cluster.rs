@@ -57,6 +57,8 @@ fn from_three_stores_to_five_to_a_standalone_server() {
     insist(&mut client, &[b"HSET", b"wide", b"field", &noise(7, 4_500_000)]);
     say(&mut shop, "AUTH blue");
     say(&mut shop, "SET string blue");
+    say(&mut client, "CONFIG SET slowlog-max-len 7");
+    let has_setting = |mut client| ask(&mut client, "CONFIG GET slowlog-max-len").contains("\"7\"");
     let expected = digest(&mut client);
     run(&on(&three, &format!("backup create {location} {PATIENT}")));
     let export = on(&three, &format!("export {}", path(folder.path(), "dump.rdb")));
@@ -73,6 +75,7 @@ fn from_three_stores_to_five_to_a_standalone_server() {
     }
     run(&on(&five, &format!("restore {location} -w --timeout 30s")));
     assert_eq!(digest(&mut connect(&five)), expected);
+    until("the setting is restored", || has_setting(connect(&five)));
     let mut shop = connect(&five);
     assert_eq!([ask(&mut shop, "AUTH blue"), ask(&mut shop, "DBSIZE")], ["OK", "1"]);
     five.wait_until("the data splits", || Ok(five.descriptors()?.len() > 1)).unwrap();
@@ -84,6 +87,7 @@ fn from_three_stores_to_five_to_a_standalone_server() {
     assert!(String::from_utf8_lossy(&output.stdout).contains("namespace 7 (shop)"), "{output:?}");
     let alone = Server::neokv_in(dir.as_ref(), &[]).unwrap();
     assert_eq!(digest(&mut alone.connect().unwrap()), expected);
+    assert!(has_setting(alone.connect().unwrap()));
     run(&format!("--dir {dir} verify"));
     assert_eq!(run(&format!("--dir {dir} export - --dry-run --namespace 7"))["keys"], 1);
     fails(&format!("--dir {dir} export - --dry-run --namespace 8"), 1, "no namespace 8");

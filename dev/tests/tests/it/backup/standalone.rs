@@ -44,6 +44,7 @@ fn every_key_comes_back_in_its_database_and_deleted_ones_stay_out() {
     for line in ["DEL deleted", "SWAPDB 0 3", "SWAPDB 3 5", "SELECT 3", "SET was-five 1"] {
         say(&mut client, line);
     }
+    say(&mut client, "CONFIG SET slowlog-max-len 7");
     let created = run(&create(&server, &location));
     assert!(created["backup"]["bytes"].as_u64().unwrap() < 10_000, "{created}");
     assert_eq!(created["backup"]["keys"], 15);
@@ -53,6 +54,7 @@ fn every_key_comes_back_in_its_database_and_deleted_ones_stay_out() {
     let restored = serve(&dir);
     let mut other = restored.connect().unwrap();
     assert_eq!(digest(&mut other), digest(&mut client));
+    assert!(ask(&mut other, "CONFIG GET slowlog-max-len").contains("\"7\""));
     assert_eq!([ask(&mut other, "SELECT 5"), ask(&mut other, "GET only-in-0")], ["OK", "\"1\""]);
     run(&format!("--dir {dir} verify"));
     let id = |dir: &Path| run(&format!("--dir {} backup create {location}", dir.display()));
