@@ -17,14 +17,29 @@ use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::budget::{Budget, Shares};
+use crate::budget::{Budget, Reservation, Shares};
+use crate::namespace::OPEN_NAMESPACE;
 
 /// No command has been run yet.
 const NO_COMMAND: usize = usize::MAX;
 
+/// The ids that a proxy has for its clients. Ids stay below 2^53, and so exact in JavaScript and
+/// Lua, for store ids up to 9,006.
+const IDS_PER_STORE: u64 = 1_000_000_000_000;
+
+/// The id before the first one of a proxy's clients. Every id fits a signed 64-bit reply.
+fn id_base(store: u64) -> u64 {
+    store % 9_000_000 * IDS_PER_STORE
+}
+
+/// Whether a client with this id can be connected to this proxy.
+pub(crate) fn is_id_of(store: u64, id: u64) -> bool {
+    id - id % IDS_PER_STORE == id_base(store)
+}
+
 /// What others may know about a connection.
 pub struct Client {
-    /// Its number, never used again in this process. The first is 1.
+    /// Its number, never used again in this process. The first is 1, except on a proxy.
     pub id: u64,
     /// The address it came from.
     pub peer: SocketAddr,
@@ -34,6 +49,8 @@ pub struct Client {
     pub since: Instant,
     /// Shared by all connections, for what they keep between commands.
     pub(crate) budget: Arc<Budget>,
+    /// Its place among `maxclients`, which counts for its namespace.
+    seat: Mutex<Reservation>,
     names: Mutex<ClientNames>,
     version: AtomicU8,
     readonly: AtomicBool,
@@ -86,13 +103,14 @@ pub struct ClientNames {
 }
 
 impl Client {
-    fn new(id: u64, peer: SocketAddr, local: SocketAddr, budget: Arc<Budget>) -> Client {
+    fn new(id: u64, peer: SocketAddr, local: SocketAddr, all: &Clients) -> Client {
         Client {
             id,
             peer,
             local,
             since: Instant::now(),
-            budget,
+            budget: Arc::clone(&all.budget),
+            seat: Mutex::new(all.seats.charge(OPEN_NAMESPACE, 1)),
             names: Mutex::new(ClientNames::default()),
             version: AtomicU8::new(2),
             readonly: AtomicBool::new(false),
@@ -110,6 +128,33 @@ impl Client {
             busy: AtomicBool::new(false),
             waker: AtomicWaker::new(),
         }
+    }
+
+    /// The namespace that the connection counts for: the default one until it authenticates.
+    pub(crate) fn tenant(&self) -> u32 {
+        self.seat.lock().namespace()
+    }
+
+    /// Counts the connection for a namespace from now on.
+    pub(crate) fn set_tenant(&self, namespace: u32) {
+        self.seat.lock().transfer(namespace);
+    }
+
+    /// Like [`Client::set_tenant`]. False if the namespace has its share of connections.
+    pub(crate) fn try_set_tenant(&self, namespace: u32) -> bool {
+        let mut seat = self.seat.lock();
+        let before = seat.namespace();
+        seat.transfer(namespace);
+        let fits = before == namespace || seat.is_within_share();
+        if !fits {
+            seat.transfer(before);
+        }
+        fits
+    }
+
+    /// An empty reservation for what the connection keeps between commands.
+    pub(crate) fn reservation(&self) -> Reservation {
+        self.budget.reservation(self.tenant())
     }
 
     /// What the client calls itself.
@@ -270,6 +315,8 @@ pub struct Clients {
     gone: Notify,
     /// For what they keep between commands.
     pub(crate) budget: Arc<Budget>,
+    /// Counts the connections by namespace.
+    seats: Arc<Budget>,
 }
 
 impl Clients {
@@ -285,12 +332,18 @@ impl Clients {
     ) -> Clients {
         Clients {
             budget: Budget::new(shares.clients),
+            seats: Budget::of_items(shares.connections),
             commands: commands.into_iter().collect(),
             list: Mutex::default(),
             count: AtomicUsize::new(0),
             last_id: AtomicU64::new(0),
             gone: Notify::new(),
         }
+    }
+
+    /// Gives clients ids that no other store gives. Call it before the first one connects.
+    pub(crate) fn number_for(&self, store: u64) {
+        self.last_id.store(id_base(store), Ordering::Relaxed);
     }
 
     /// A client's line in CLIENT LIST, with the fields of Redis 7.0 and the library's name and
@@ -358,7 +411,7 @@ impl Clients {
             return None;
         }
         let id = self.last_id.fetch_add(1, Ordering::Relaxed) + 1;
-        let client = Arc::new(Client::new(id, peer, local, Arc::clone(&self.budget)));
+        let client = Arc::new(Client::new(id, peer, local, self));
         list.insert(id, client.clone());
         self.count.store(list.len(), Ordering::Relaxed);
         Some(client)

@@ -26,9 +26,10 @@
 //! | module | what it is |
 //! | --- | --- |
 //! | [`clock`], [`password`], [`databases`] | the time, secrets, where a database is stored |
+//! | [`catalog`] | the settings that clients have made, for all stores and later starts |
 //! | [`quota`], [`schema`] | namespaces: who may come in, which keys that client sees, how often |
 //! | [`config`], [`process`] | options; exit, signals, logs, memory and processor time |
-//! | `budget` | the memory that clients can make the node keep |
+//! | `budget`, `tenants` | the memory that clients can make the node keep; each namespace's share |
 //! | [`clients`], [`pubsub`], [`notice`] | all connections, their channels, news for other stores |
 //! | [`admin`] | the slow log, pauses, and the request to stop |
 //! | [`session`] | the state of one connection |
@@ -55,6 +56,8 @@
 #[doc(hidden)]
 pub mod admin;
 mod budget;
+#[doc(hidden)]
+pub mod catalog;
 #[doc(hidden)]
 pub mod cleaner;
 #[doc(hidden)]
@@ -112,6 +115,7 @@ pub mod services;
 pub mod session;
 #[doc(hidden)]
 pub mod stats;
+mod tenants;
 #[doc(hidden)]
 pub mod topology;
 

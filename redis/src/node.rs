@@ -24,6 +24,7 @@ pub mod directory;
 mod error;
 mod last_run;
 mod resources;
+mod switch_master;
 #[cfg(test)]
 mod tests;
 
@@ -46,13 +47,14 @@ pub use self::deprecated::*;
 pub use self::directory::Directory;
 pub use self::error::NodeError;
 use self::resources::Resources;
+use crate::catalog::{self, CatalogFile};
 use crate::config::{Config, Settings, Source, Sync};
 use crate::databases::Order;
 use crate::disk::{DiskGuard, Watcher};
 use crate::identity::NodeIdentity;
 use crate::machine::{Bounds, RedisMachine};
 use crate::process::memory_limit::memory_limit;
-use crate::server::execution::indexer;
+use crate::server::execution::{indexer, park};
 use crate::server::{Context, ContextSource, Ports, Server, Threads, report, tls};
 use crate::{cleaner, metrics, process};
 
@@ -76,10 +78,9 @@ pub struct Node {
     context: Arc<Context>,
     server: Option<Server>,
     disk_watcher: Option<Watcher>,
-    /// True ends the cleaner and the indexer.
+    /// True ends the `tasks`.
     stop: watch::Sender<bool>,
-    cleaner: Option<JoinHandle<()>>,
-    indexer: Option<JoinHandle<()>>,
+    tasks: Vec<JoinHandle<()>>,
     sampler: Option<JoinHandle<()>>,
     /// Records the time of a standalone server's run.
     recorder: Option<JoinHandle<()>>,
@@ -122,7 +123,9 @@ impl Node {
         if stands_alone && !config.trust_clock {
             last_run::check(&engine, &store_config.clock)?;
         }
-        let order = database_order(&engine)?;
+        let order = Order::read(engine.dir()).map_err(|error| unreadable(&engine, &error))?;
+        let catalog = stands_alone.then(|| catalog::read(engine.dir())).transpose();
+        let catalog = catalog.map_err(|error| unreadable(&engine, &error))?;
         // The Raft store starts the groups of the Regions that are there.
         let machine = Arc::new(RedisMachine::new(bounds(config, &resources)));
         let ways = Arc::clone(&transport);
@@ -151,9 +154,12 @@ impl Node {
         });
         context.services.databases.adopt(order);
         let (stop, _) = watch::channel(false);
-        let (server, disk_watcher, cleaner, indexer, sampler, recorder) = Default::default();
+        let (server, disk_watcher, tasks, sampler, recorder) = Default::default();
         let context = Arc::new(context);
-        Ok(Node { context, server, disk_watcher, stop, cleaner, indexer, sampler, recorder })
+        if let Some(kept) = catalog {
+            context.open_catalog(CatalogFile(context.engine.dir().into()), kept);
+        }
+        Ok(Node { context, server, disk_watcher, stop, tasks, sampler, recorder })
     }
 
     /// Starts to serve and returns the port: the one for TLS, if there is no other.
@@ -179,8 +185,15 @@ impl Node {
             let clock = context.store.config().clock.clone();
             self.recorder = Some(tokio::spawn(last_run::keep_recording(config.dir.clone(), clock)));
         }
-        self.cleaner = Some(self.start_cleaner());
-        self.indexer = Some(tokio::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
+        self.tasks.push(self.start_cleaner());
+        let stop = || self.stop.subscribe();
+        self.tasks.push(tokio::spawn(cleaner::run_touched(Arc::clone(context), stop())));
+        self.tasks.push(tokio::spawn(park::watch_leaders(Arc::clone(context), stop())));
+        self.tasks.push(tokio::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
+        if config.proxy {
+            let announcing = switch_master::announce(Arc::clone(context), self.stop.subscribe());
+            self.tasks.push(tokio::spawn(announcing));
+        }
         let threads = Threads::start(config.threads)
             .map_err(|source| NodeError::Runtime { what: "the client I/O threads", source })?;
         let context = Arc::clone(context);
@@ -270,7 +283,7 @@ impl Node {
         }
         // No connection writes any more; the cleaner still may, so it ends before the Raft store.
         self.stop.send_replace(true);
-        for task in [self.cleaner.take(), self.indexer.take()].into_iter().flatten() {
+        for task in std::mem::take(&mut self.tasks) {
             // A task that panicked has stopped too.
             let _stopped = task.await;
         }
@@ -285,16 +298,14 @@ impl Node {
     }
 }
 
-/// The order that SWAPDB has left the databases in.
-fn database_order(engine: &Engine) -> Result<Order, NodeError> {
-    Order::read(engine.dir()).map_err(|error| {
-        let detail = error.to_string();
-        let source = match error.kind() {
-            std::io::ErrorKind::InvalidData => EngineError::Corruption { file: None, detail },
-            _ => EngineError::Io { detail },
-        };
-        NodeError::Directory { dir: engine.dir().to_path_buf(), source }
-    })
+/// The error for a state file of the directory that cannot be read.
+fn unreadable(engine: &Engine, error: &std::io::Error) -> NodeError {
+    let detail = error.to_string();
+    let source = match error.kind() {
+        std::io::ErrorKind::InvalidData => EngineError::Corruption { file: None, detail },
+        _ => EngineError::Io { detail },
+    };
+    NodeError::Directory { dir: engine.dir().to_path_buf(), source }
 }
 
 /// Why a Region has failed, if it has. A Region that was removed from this store has stopped too,

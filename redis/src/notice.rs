@@ -4,7 +4,11 @@
 //! batch    2 · [sender, run, number of the first] · notice …
 //! notice   [publish or spublish, namespace, channel, text]    [unwatch, token]
 //!          [load, namespace, script]    [flush, namespace]    [kill, namespace]    [events, bits]
-//! answer   one byte: whether a script was killed
+//!          from format level 5:
+//!          [channel or pattern or shard, namespace, name, subscribers]    [resync, next number]
+//!          [list or disconnect or unblock, 0, word …]    [catalog, 0]    [lost, namespace]
+//! answer   one byte: 1 if a script was killed, 2 to ask for a resync, else 0;
+//!          to a request about clients, lines or a count as text
 //! ```
 //!
 //! Brackets are RESP arrays. The first byte tells a batch from a forwarded command. A batch whose
@@ -15,7 +19,7 @@ use neokv_resp::client::encode_command;
 use neokv_resp::{Parser, ParserLimits};
 
 use crate::config::EventClasses;
-use crate::pubsub::Message;
+use crate::pubsub::{ChannelKind, Message, SubscriberCount};
 
 const TAG: u8 = 2;
 
@@ -50,6 +54,45 @@ pub enum Notice {
     SelectEvents(EventClasses),
 }
 
+/// What a batch carries: a [`Notice`], or one of the requests that format level 5 adds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Item {
+    Notice(Notice),
+    /// A count on the sender has changed.
+    Subscribers(SubscriberCount),
+    /// The rest of this batch are all counts of the sender, whose stream continues with `next`.
+    Resync {
+        next: u64,
+    },
+    /// Do to the receiver's clients what a subcommand of CLIENT with these arguments does.
+    Clients(ClientAction, Vec<Bytes>),
+    /// The catalog has changed: read it again.
+    Catalog,
+    /// The sender has dropped messages and counts of this namespace.
+    Lost {
+        namespace: u32,
+    },
+}
+
+/// The subcommands of CLIENT that cover all stores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ClientAction {
+    List,
+    Kill,
+    Unblock,
+}
+
+/// Where a batch stands in its sender's stream. The fields are those of [`Batch`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Head {
+    pub(crate) sender: u64,
+    pub(crate) run: u64,
+    pub(crate) first: u64,
+}
+
+/// The answer of a store that has no copy of the sender's subscriber counts.
+pub(crate) const RESYNC: Bytes = Bytes::from_static(&[2]);
+
 /// Notices that travel together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Batch {
@@ -82,13 +125,7 @@ impl Notice {
             Notice::KillScripts { namespace } => ("kill", u64::from(*namespace), &[]),
             Notice::SelectEvents(classes) => ("events", u64::from(classes.bits()), &[]),
         };
-        let number = number.to_string();
-        let mut words = vec![name.as_bytes(), number.as_bytes()];
-        words.extend(texts.iter().map(|text| &text[..]));
-        // Growing would leave up to half of the allocation unused while it waits in an outbox.
-        let mut out = BytesMut::with_capacity(words.iter().map(|word| word.len() + 16).sum());
-        encode_command(&words, &mut out);
-        out.freeze()
+        encode(name, number, texts.iter().copied())
     }
 
     fn decode(words: &[Bytes]) -> Option<Notice> {
@@ -112,6 +149,50 @@ impl Notice {
     }
 }
 
+impl Item {
+    /// Its bytes in a batch.
+    pub(crate) fn encode(&self) -> Bytes {
+        match self {
+            Item::Notice(notice) => notice.encode(),
+            Item::Subscribers(SubscriberCount { namespace, kind, name, count }) => {
+                let kind = match kind {
+                    ChannelKind::Channel => "channel",
+                    ChannelKind::Pattern => "pattern",
+                    ChannelKind::Shard => "shard",
+                };
+                encode(kind, u64::from(*namespace), [name, &count.to_string().into()])
+            }
+            Item::Resync { next } => encode("resync", *next, []),
+            Item::Clients(ClientAction::List, words) => encode("list", 0, words),
+            Item::Clients(ClientAction::Kill, words) => encode("disconnect", 0, words),
+            Item::Clients(ClientAction::Unblock, words) => encode("unblock", 0, words),
+            Item::Catalog => encode("catalog", 0, []),
+            Item::Lost { namespace } => encode("lost", u64::from(*namespace), []),
+        }
+    }
+
+    fn decode(words: &[Bytes]) -> Option<Item> {
+        let [name, first, rest @ ..] = words else { return None };
+        let subscribers = |kind| {
+            let [name, count] = rest else { return None };
+            let (namespace, name, count) = (number(first)?, name.clone(), number(count)?);
+            Some(Item::Subscribers(SubscriberCount { namespace, kind, name, count }))
+        };
+        match &name[..] {
+            b"channel" => subscribers(ChannelKind::Channel),
+            b"pattern" => subscribers(ChannelKind::Pattern),
+            b"shard" => subscribers(ChannelKind::Shard),
+            b"resync" => Some(Item::Resync { next: number(first)? }),
+            b"list" => Some(Item::Clients(ClientAction::List, rest.to_vec())),
+            b"disconnect" => Some(Item::Clients(ClientAction::Kill, rest.to_vec())),
+            b"unblock" => Some(Item::Clients(ClientAction::Unblock, rest.to_vec())),
+            b"catalog" => Some(Item::Catalog),
+            b"lost" => Some(Item::Lost { namespace: number(first)? }),
+            _ => Notice::decode(words).map(Item::Notice),
+        }
+    }
+}
+
 impl Batch {
     /// Whether the body of a message between stores is a batch.
     pub fn is_one(body: &[u8]) -> bool {
@@ -132,22 +213,31 @@ impl Batch {
     /// # Errors
     /// [`MalformedNotice`], whatever the bytes are.
     pub fn decode(body: Bytes) -> Result<Batch, MalformedNotice> {
+        let (Head { sender, run, first }, items) = Batch::decode_items(&body)?;
+        let notices = items.into_iter().map(|item| match item {
+            Item::Notice(notice) => Ok(notice),
+            _ => Err(MalformedNotice),
+        });
+        Ok(Batch { sender, run, first, notices: notices.collect::<Result<_, _>>()? })
+    }
+
+    /// Reads a batch of any format level.
+    pub(crate) fn decode_items(body: &[u8]) -> Result<(Head, Vec<Item>), MalformedNotice> {
         let mut input = BytesMut::from(body.strip_prefix(&[TAG]).ok_or(MalformedNotice)?);
         // The sender has kept to its own limits.
-        let mut parser = Parser::new(ParserLimits { max_bulk: 1 << 30, ..ParserLimits::default() });
+        let limits = ParserLimits { max_bulk: 1 << 30, ..ParserLimits::default() };
+        let mut parser = Parser::new(limits);
         let mut read = || {
             let head = parser.next(&mut input).ok()??;
             let [sender, run, first] = head.as_slice() else { return None };
-            let mut notices = Vec::new();
+            let mut items = Vec::new();
             while !input.is_empty() {
-                notices.push(Notice::decode(&parser.next(&mut input).ok()??)?);
+                items.push(Item::decode(&parser.next(&mut input).ok()??)?);
             }
-            Some(Batch {
-                sender: number(sender)?,
-                run: number(run)?,
-                first: number(first)?,
-                notices,
-            })
+            Some((
+                Head { sender: number(sender)?, run: number(run)?, first: number(first)? },
+                items,
+            ))
         };
         read().ok_or(MalformedNotice)
     }
@@ -156,6 +246,16 @@ impl Batch {
     pub fn answer(has_effect: bool) -> Bytes {
         Bytes::from_static(if has_effect { &[1] } else { &[0] })
     }
+}
+
+fn encode<'t>(name: &str, number: u64, texts: impl IntoIterator<Item = &'t Bytes>) -> Bytes {
+    let number = number.to_string();
+    let mut words = vec![name.as_bytes(), number.as_bytes()];
+    words.extend(texts.into_iter().map(|text| &text[..]));
+    // Growing would leave up to half of the allocation unused while it waits in an outbox.
+    let mut out = BytesMut::with_capacity(words.iter().map(|word| word.len() + 16).sum());
+    encode_command(&words, &mut out);
+    out.freeze()
 }
 
 fn number<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
@@ -191,6 +291,25 @@ mod tests {
                         *2 $6 events $4 4160 ";
         assert_eq!(bytes, expected.replace(' ', "\r\n"));
         assert_eq!(Batch::decode(bytes), Ok(batch));
+    }
+
+    #[test]
+    fn the_items_of_level_5_have_these_bytes() {
+        let count = |kind| SubscriberCount { namespace: 7, kind, name: "c".into(), count: 2 };
+        for (item, expected) in [
+            (Item::Subscribers(count(ChannelKind::Channel)), "*4 $7 channel $1 7 $1 c $1 2 "),
+            (Item::Subscribers(count(ChannelKind::Pattern)), "*4 $7 pattern $1 7 $1 c $1 2 "),
+            (Item::Subscribers(count(ChannelKind::Shard)), "*4 $5 shard $1 7 $1 c $1 2 "),
+            (Item::Resync { next: 9 }, "*2 $6 resync $1 9 "),
+            (Item::Clients(ClientAction::List, vec![]), "*2 $4 list $1 0 "),
+            (Item::Clients(ClientAction::Kill, vec!["a".into()]), "*3 $10 disconnect $1 0 $1 a "),
+            (Item::Clients(ClientAction::Unblock, vec!["5".into()]), "*3 $7 unblock $1 0 $1 5 "),
+            (Item::Catalog, "*2 $7 catalog $1 0 "),
+        ] {
+            assert_eq!(item.encode(), expected.replace(' ', "\r\n"));
+            let decoded = Batch::decode_items(&Batch::encode([1, 2, 3], [&item.encode()]));
+            assert_eq!(decoded, Ok((Head { sender: 1, run: 2, first: 3 }, vec![item])));
+        }
     }
 
     proptest! {

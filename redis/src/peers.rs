@@ -1,36 +1,44 @@
 //! Sending [`Notice`]s to the other stores, and noticing when some were lost.
 //!
-//! Each pair of stores has one ordered, numbered stream. The sender has one batch under way at a
+//! Each pair of stores has one ordered, numbered stream. The sender has one batch in progress at a
 //! time and repeats it until it is answered; the receiver skips what it has seen. What cannot be
-//! delivered in time, or does not fit the outbox, is dropped, and the receiver finds a gap.
+//! delivered in time, or does not fit the outbox, is dropped, and the receiver finds a gap. A
+//! tenant that fills the outbox loses only its own notices, and the receiver is told so.
+//!
+//! # Proxies
+//!
+//! With `--proxy`, from format level 5, the stores act as one server:
+//!
+//! * Every change of a subscriber count enters the streams, so each store knows all counts.
+//! * A client gets its reply only when the other stores have acknowledged its messages and
+//!   subscriptions (`Peers::acknowledged`). Whatever it sends next, through whichever store, can
+//!   therefore not overtake them.
+//! * A store that misses the timeout for that is not waited for until it answers in time again.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+mod outbox;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use neokv_raftstore::Config;
+use neokv_encoding::level;
 use neokv_raftstore::transport::{Message, Transport};
+use neokv_raftstore::{ActiveLevel, Config};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
+use self::outbox::{ACK_TIMEOUT, Outbox};
 use crate::budget::Shares;
-use crate::identity;
-use crate::notice::{Batch, Notice};
+use crate::namespace::OPEN_NAMESPACE;
+use crate::notice::{Batch, Head, Item, Notice};
+use crate::pubsub::PubSub;
 use crate::topology::Topology;
 
-/// Bytes that a waiting notice takes besides its text.
-const OVERHEAD: usize = 128;
-
-/// Bytes of one batch, unless a single notice is larger.
-const BATCH_BYTES: usize = 1 << 20;
-
-/// How long a batch is repeated before everything that waits is dropped.
-const PATIENCE: Duration = Duration::from_secs(5);
-
-/// Pause before a batch is repeated.
-const RETRY: Duration = Duration::from_millis(100);
+/// The format level from which proxies share their subscribers and clients.
+const ONE_SERVER: u32 = level::CORRECTIONS;
 
 /// How long a broadcast waits for a store.
 const BROADCAST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,20 +46,26 @@ const BROADCAST_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the list of stores is used before it is read again.
 const REFRESH: Duration = Duration::from_millis(100);
 
+/// How often a proxy with subscribers sends something to every store.
+const KEEPALIVE: Duration = Duration::from_millis(250);
+
 /// The other stores. A standalone server has none, which is the default.
 #[derive(Default)]
 pub struct Peers {
-    cluster: Option<Cluster>,
+    cluster: Option<Arc<Cluster>>,
     /// For each sender, its run and the number that its next notice should have.
     expected: Mutex<BTreeMap<u64, (u64, u64)>>,
 }
 
 struct Cluster {
     here: u64,
+    level: ActiveLevel,
     /// Weak, because it holds the store, which holds the evaluator, which publishes.
     topology: Weak<dyn Topology>,
     transport: Arc<dyn Transport>,
     runtime: Handle,
+    /// The subscribers that are announced to the others, if this store is a proxy.
+    pubsub: OnceLock<Weak<PubSub>>,
     outboxes: Mutex<Outboxes>,
     /// Bytes that may wait for one store. The outboxes share their notices.
     outbox_limit: usize,
@@ -63,22 +77,15 @@ struct Outboxes {
     refreshed: Option<Instant>,
 }
 
-/// The stream to one store.
-struct Outbox {
-    from: u64,
-    to: u64,
-    run: u64,
-    transport: Arc<dyn Transport>,
-    queue: Mutex<Queue>,
-}
-
-#[derive(Default)]
-struct Queue {
-    notices: VecDeque<Bytes>,
-    bytes: usize,
-    /// How many notices have left the queue, sent or dropped.
-    gone: u64,
-    is_sending: bool,
+/// How a batch continues its sender's stream.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Arrival {
+    /// How many of its items have arrived before.
+    pub(crate) seen: usize,
+    /// Whether items before it were lost.
+    pub(crate) has_gap: bool,
+    /// Whether the sender has started again.
+    pub(crate) is_new_run: bool,
 }
 
 impl Peers {
@@ -100,71 +107,140 @@ impl Peers {
         let runtime = Handle::try_current().ok().filter(|_| !config.stands_alone);
         let cluster = runtime.map(|runtime| Cluster {
             here: config.store_id,
+            level: config.level.clone(),
             topology,
             transport,
             runtime,
+            pubsub: OnceLock::new(),
             outboxes: Mutex::default(),
             outbox_limit: shares.outbox,
         });
-        Peers { cluster, expected: Mutex::default() }
+        Peers { cluster: cluster.map(Arc::new), expected: Mutex::default() }
+    }
+
+    /// Makes this store a proxy, which announces its subscribers to the others.
+    pub(crate) fn share(&self, pubsub: &Arc<PubSub>) {
+        let Some(cluster) = &self.cluster else { return };
+        cluster.pubsub.get_or_init(|| Arc::downgrade(pubsub));
+        let weak = Arc::downgrade(cluster);
+        cluster.runtime.spawn(keep_alive(weak.clone()));
+        pubsub.announce_with(move |count| {
+            if let Some(cluster) = weak.upgrade().filter(|cluster| cluster.is_one_server()) {
+                let namespace = count.namespace;
+                cluster.push(
+                    &Item::Subscribers(count).encode(),
+                    namespace,
+                    Some(namespace),
+                    |_| true,
+                );
+            }
+        });
+    }
+
+    /// Whether this store answers for the subscribers and clients of all stores.
+    #[inline]
+    pub(crate) fn is_one_server(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_one_server())
     }
 
     /// Adds a notice to the stream of one store.
     pub fn send(&self, store: u64, notice: &Notice) {
-        self.send_where(notice, |to| to == store);
+        if let Some(cluster) = &self.cluster {
+            cluster.push(&notice.encode(), OPEN_NAMESPACE, None, |to| to == store);
+        }
     }
 
     /// Adds a notice to the streams of all other stores.
     pub fn send_all(&self, notice: &Notice) {
-        self.send_where(notice, |_| true);
+        self.send_awaited(notice, None);
     }
 
-    fn send_where(&self, notice: &Notice, is_chosen: impl Fn(u64) -> bool) {
-        let Some(cluster) = &self.cluster else { return };
-        let (encoded, mut outboxes) = (notice.encode(), cluster.outboxes.lock());
-        if outboxes.refreshed.is_none_or(|at| at.elapsed() >= REFRESH) {
-            cluster.refresh(&mut outboxes);
+    /// Like [`Peers::send_all`]. With a namespace, [`Peers::acknowledged`] waits for the notice.
+    pub(crate) fn send_awaited(&self, notice: &Notice, namespace: Option<u32>) {
+        if let Some(cluster) = &self.cluster {
+            let owner = match notice {
+                Notice::Publish(message) => message.namespace,
+                _ => OPEN_NAMESPACE,
+            };
+            cluster.push(&notice.encode(), owner, namespace, |_| true);
         }
-        for outbox in outboxes.by_store.values().filter(|outbox| is_chosen(outbox.to)) {
-            if outbox.queue.lock().push(encoded.clone(), cluster.outbox_limit) {
-                cluster.runtime.spawn(Arc::clone(outbox).send());
-            }
+    }
+
+    /// Waits until the other stores have the messages and subscriptions that a namespace has sent
+    /// so far, for at most [`ACK_TIMEOUT`].
+    pub(crate) async fn acknowledged(&self, namespace: u32) {
+        let Some(cluster) = &self.cluster else { return };
+        let awaited = |outbox: &Arc<Outbox>| Some((outbox.awaited(namespace)?, Arc::clone(outbox)));
+        let open: Vec<_> = cluster.outboxes.lock().by_store.values().filter_map(awaited).collect();
+        let deadline = Instant::now() + ACK_TIMEOUT;
+        for (number, outbox) in open {
+            outbox.wait_for(number, deadline).await;
         }
     }
 
     /// Sends a notice to all stores that are up, and waits for them. Returns whether it had an
     /// effect on any.
     pub async fn broadcast(&self, notice: &Notice) -> bool {
-        let Some(cluster) = &self.cluster else { return false };
-        let body = Batch::encode([cluster.here, 0, 0], [&notice.encode()]);
-        let calls = cluster.others().filter(|(_, is_up)| *is_up).map(|(store, _)| {
-            let call = cluster.transport.call(store, Message::command(0, body.clone()));
-            tokio::time::timeout(BROADCAST_TIMEOUT, call)
-        });
-        let answers = join_all(calls).await.into_iter().flatten().flatten();
-        answers.into_iter().any(|answer| answer == Batch::answer(true))
+        self.ask(&Item::Notice(notice.clone()), |_| true).await.contains(&Batch::answer(true))
+    }
+
+    /// Sends a request, outside the streams, to those of the chosen stores that are up. Returns the
+    /// answers that arrive within [`BROADCAST_TIMEOUT`].
+    pub(crate) fn ask<F: Fn(u64) -> bool>(
+        &self,
+        request: &Item,
+        is_chosen: F,
+    ) -> impl Future<Output = Vec<Bytes>> + Send + use<F> {
+        let (cluster, request) = (self.cluster.clone(), request.encode());
+        let others = cluster.iter().flat_map(|cluster| cluster.others());
+        let stores: Vec<_> = others.filter(|(store, is_up)| *is_up && is_chosen(*store)).collect();
+        async move {
+            let Some(cluster) = cluster else { return Vec::new() };
+            let body = Batch::encode([cluster.here, 0, 0], [&request]);
+            let calls = stores.into_iter().map(|(store, _)| {
+                let call = cluster.transport.call(store, Message::command(0, body.clone()));
+                tokio::time::timeout(BROADCAST_TIMEOUT, call)
+            });
+            join_all(calls).await.into_iter().flatten().flatten().collect()
+        }
     }
 
     /// The notices of a batch that are new, and whether others were lost before them.
     pub fn receive(&self, batch: Batch) -> (Vec<Notice>, bool) {
         let Batch { sender, run, first, mut notices } = batch;
+        let arrival = self.arrive(Head { sender, run, first }, notices.len());
+        (notices.split_off(arrival.seen), arrival.has_gap)
+    }
+
+    /// Advances a sender's stream past a batch of `count` items.
+    pub(crate) fn arrive(&self, Head { sender, run, first }: Head, count: usize) -> Arrival {
         if first == 0 {
-            return (notices, false);
+            return Arrival::default();
         }
         let mut expected = self.expected.lock();
-        let next = match expected.get(&sender) {
-            Some((known, next)) if *known == run => *next,
+        let (next, is_new_run) = match expected.get(&sender) {
+            Some((known, next)) if *known == run => (*next, false),
             // The stream has started again, and this store was there to hear all of it.
-            Some(_) => 1,
-            None => first,
+            Some(_) => (1, true),
+            None => (first, true),
         };
-        expected.insert(sender, (run, next.max(first.saturating_add(notices.len() as u64))));
-        let seen = usize::try_from(next.saturating_sub(first)).unwrap_or(usize::MAX);
-        (notices.split_off(seen.min(notices.len())), first > next)
+        expected.insert(sender, (run, next.max(first.saturating_add(count as u64))));
+        let seen = usize::try_from(next.saturating_sub(first)).unwrap_or(usize::MAX).min(count);
+        Arrival { seen, has_gap: first > next, is_new_run }
+    }
+
+    /// Whether the stream of a batch's sender continues with this number.
+    pub(crate) fn expects(&self, head: Head, next: u64) -> bool {
+        self.expected.lock().get(&head.sender) == Some(&(head.run, next))
     }
 }
 
 impl Cluster {
+    #[inline]
+    fn is_one_server(&self) -> bool {
+        self.pubsub.get().is_some() && self.level.get() >= ONE_SERVER
+    }
+
     /// The other stores, each with whether it is up.
     fn others(&self) -> impl Iterator<Item = (u64, bool)> {
         let nodes = self.topology.upgrade().map(|topology| topology.nodes()).unwrap_or_default();
@@ -174,12 +250,37 @@ impl Cluster {
             .map(|node| (node.store, node.is_up))
     }
 
+    /// Adds an item of the namespace `owner` to the streams of the chosen stores.
+    fn push(
+        &self,
+        item: &Bytes,
+        owner: u32,
+        awaited_by: Option<u32>,
+        is_chosen: impl Fn(u64) -> bool,
+    ) {
+        // A store of an earlier release understands only a loss that concerns all namespaces.
+        let owner = if self.level.get() >= level::CORRECTIONS { owner } else { OPEN_NAMESPACE };
+        self.start_where(|it| is_chosen(it.to) && it.push(item.clone(), owner, awaited_by));
+    }
+
+    /// Visits the outbox of every store, and starts to send where `visit` returns true.
+    fn start_where(&self, visit: impl Fn(&Outbox) -> bool) {
+        let mut outboxes = self.outboxes.lock();
+        if outboxes.refreshed.is_none_or(|at| at.elapsed() >= REFRESH) {
+            self.refresh(&mut outboxes);
+        }
+        for outbox in outboxes.by_store.values().filter(|outbox| visit(outbox)) {
+            self.runtime.spawn(Arc::clone(outbox).send());
+        }
+    }
+
     fn refresh(&self, outboxes: &mut Outboxes) {
         let mut known = std::mem::take(&mut outboxes.by_store);
         for (to, _) in self.others() {
             let outbox = known.remove(&to).unwrap_or_else(|| {
-                let (run, transport) = (identity::random(), Arc::clone(&self.transport));
-                Arc::new(Outbox { from: self.here, to, run, transport, queue: Mutex::default() })
+                let (transport, pubsub) = (Arc::clone(&self.transport), self.pubsub.get().cloned());
+                let pubsub = pubsub.unwrap_or_default();
+                Arc::new(Outbox::new([self.here, to], transport, pubsub, self.outbox_limit))
             });
             outboxes.by_store.insert(to, outbox);
         }
@@ -187,54 +288,19 @@ impl Cluster {
     }
 }
 
-impl Outbox {
-    /// Sends batches until the queue is empty.
-    async fn send(self: Arc<Self>) {
-        loop {
-            let Some((first, notices)) = self.queue.lock().next_batch() else { return };
-            let body = Batch::encode([self.from, self.run, first], &notices);
-            let delivery = async {
-                while self.transport.call(self.to, Message::command(0, body.clone())).await.is_err()
-                {
-                    tokio::time::sleep(RETRY).await;
-                }
-            };
-            if tokio::time::timeout(PATIENCE, delivery).await.is_err() {
-                tracing::debug!(store = self.to, "dropping messages for an unreachable store");
-                self.queue.lock().drop_all();
-            }
+/// Keeps this store's subscribers counted by the others, probes stalled stores, and stops counting
+/// the subscribers of silent ones. Ends with the node.
+async fn keep_alive(cluster: Weak<Cluster>) {
+    loop {
+        tokio::time::sleep(KEEPALIVE).await;
+        let Some(cluster) = cluster.upgrade() else { return };
+        let Some(pubsub) = cluster.pubsub.get().and_then(Weak::upgrade) else { return };
+        pubsub.remote.write().expire();
+        let has_subscribers = pubsub.has_subscribers();
+        let has_stalled = || cluster.outboxes.lock().by_store.values().any(|it| it.is_stalled());
+        if cluster.is_one_server() && (has_subscribers || has_stalled()) {
+            cluster.start_where(|it| (has_subscribers || it.is_stalled()) && it.claim_if_idle());
         }
-    }
-}
-
-impl Queue {
-    /// Adds a notice. True if a task must be started to send it.
-    fn push(&mut self, notice: Bytes, limit: usize) -> bool {
-        if self.bytes > limit {
-            self.drop_all();
-        }
-        self.bytes += notice.len() + OVERHEAD;
-        self.notices.push_back(notice);
-        !std::mem::replace(&mut self.is_sending, true)
-    }
-
-    fn drop_all(&mut self) {
-        self.gone += self.notices.len() as u64;
-        (self.notices, self.bytes) = (VecDeque::new(), 0);
-    }
-
-    /// The next notices, with the number of the first. `None` ends the task that sends.
-    fn next_batch(&mut self) -> Option<(u64, Vec<Bytes>)> {
-        let (first, before, mut batch) = (self.gone + 1, self.bytes, Vec::new());
-        while before - self.bytes < BATCH_BYTES
-            && let Some(notice) = self.notices.pop_front()
-        {
-            self.bytes -= notice.len() + OVERHEAD;
-            batch.push(notice);
-        }
-        self.gone += batch.len() as u64;
-        self.is_sending = !batch.is_empty();
-        self.is_sending.then_some((first, batch))
     }
 }
 
@@ -256,14 +322,5 @@ mod tests {
         assert_eq!(receive(7, 10, 1), (1, true));
         assert_eq!(receive(8, 1, 1), (1, false), "the sender has started again");
         assert_eq!(receive(9, 3, 1), (1, true), "and has lost its first notices");
-    }
-
-    #[test]
-    fn a_full_outbox_leaves_a_gap_in_the_numbers() {
-        let (mut queue, large) = (Queue::default(), Bytes::from(vec![0; 1000]));
-        assert!(queue.push(large, 1000));
-        assert!(!queue.push("next".into(), 1000));
-        assert_eq!(queue.next_batch(), Some((2, vec!["next".into()])));
-        assert_eq!(queue.next_batch(), None);
     }
 }

@@ -25,9 +25,10 @@ use neokv_encoding::meta::proto;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
+use crate::catalog::CatalogCopy;
 use crate::databases::Databases;
 use crate::password::Password;
-use crate::quota::{Limits, Quota};
+use crate::quota::{Limits, Quota, Quotas};
 
 /// The namespace of clients that give no token.
 pub const OPEN_NAMESPACE: u32 = crate::namespace::OPEN_NAMESPACE;
@@ -83,6 +84,9 @@ pub struct Schema {
     version: AtomicU64,
     refuses_unknown_secrets: AtomicBool,
     databases: Arc<Databases>,
+    catalog: Arc<CatalogCopy>,
+    /// Those of `known`, for code that has no grant.
+    pub(crate) quotas: Arc<Quotas>,
     /// Whether a restore keeps all clients from the keys.
     is_loading: AtomicBool,
     /// The backup that is being restored, once a restart would know of it too; else empty.
@@ -137,6 +141,8 @@ impl Schema {
             version,
             refuses_unknown_secrets,
             databases,
+            quotas: Arc::default(),
+            catalog: Arc::default(),
             is_loading,
             restoring,
             restore_lock,
@@ -160,6 +166,11 @@ impl Schema {
 
     pub(crate) fn set_restoring(&self, backup: &str) {
         self.restoring.store(Arc::new(backup.to_owned()));
+    }
+
+    /// The catalog, which is distributed like the namespaces.
+    pub(crate) fn catalog(&self) -> Arc<CatalogCopy> {
+        Arc::clone(&self.catalog)
     }
 
     /// The databases of these namespaces.
@@ -200,6 +211,9 @@ impl Schema {
                 namespaces: namespaces.iter().map(known).collect(),
             }
         });
+        let known = self.known.load();
+        let quotas = known.namespaces.iter().filter_map(|(id, it)| Some((*id, it.quota.clone()?)));
+        self.quotas.set(quotas.collect());
         self.version.fetch_max(before.version + 1, Ordering::Release);
     }
 

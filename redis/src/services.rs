@@ -1,6 +1,7 @@
 //! What connections and the evaluator share, besides the data.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use neokv_commands::command::declare::Role;
 use neokv_encoding::level;
@@ -10,7 +11,7 @@ use crate::admin::Admin;
 use crate::config::EventSetting;
 use crate::databases::Databases;
 use crate::error::CommandError;
-use crate::machine::Statement;
+use crate::machine::{LogCommand, Statement};
 use crate::namespace::{DATABASES, database_of, parse_database};
 use crate::notice::Notice;
 use crate::number;
@@ -18,6 +19,9 @@ use crate::peers::Peers;
 use crate::pubsub::{Message, PubSub};
 use crate::scripts::Scripts;
 use crate::tenants::Tenants;
+
+/// About how long it takes to wake a subscriber's connection and write to its socket.
+const DELIVERY_TIME: Duration = Duration::from_micros(10);
 
 /// See the module.
 #[derive(Default)]
@@ -52,11 +56,32 @@ impl Services {
         self.events.get().selects_any() && self.level.get() >= level::APPLICATIONS
     }
 
-    /// Sends a message to its subscribers on all stores. Returns their number on this one.
-    pub fn publish(&self, message: Message) -> u64 {
-        let reached = self.pubsub.deliver(&message);
-        self.peers.send_all(&Notice::Publish(message));
+    /// Hands a message to its subscribers on this node, and returns their number. Matching it and
+    /// sending it to each of them count as its namespace's run time.
+    pub(crate) fn deliver(&self, message: &Message) -> u64 {
+        let Some(quota) = self.tenants().quota(message.namespace) else {
+            return self.pubsub.deliver(message);
+        };
+        let (began, reached) = (Instant::now(), self.pubsub.deliver(message));
+        let sending = DELIVERY_TIME.saturating_mul(u32::try_from(reached).unwrap_or(u32::MAX));
+        quota.ran(Instant::now(), began.elapsed() + sending);
         reached
+    }
+
+    /// Sends a message to its subscribers on all stores. Returns the number of the known ones.
+    pub fn publish(&self, message: Message) -> u64 {
+        let (here, elsewhere) = (self.deliver(&message), self.pubsub.reach_elsewhere(&message));
+        // Without subscribers on other stores, nobody can see the order in which it arrives there.
+        let awaited_by = (elsewhere > 0).then_some(message.namespace);
+        self.peers.send_awaited(&Notice::Publish(message), awaited_by);
+        here + elsewhere
+    }
+
+    /// Whether the leader may send messages for these writes that their client must wait for.
+    #[inline]
+    pub(crate) fn may_publish(&self, commands: &[LogCommand]) -> bool {
+        self.peers.is_one_server()
+            && (self.notifies() || commands.iter().any(LogCommand::needs_evaluation))
     }
 
     /// The database of a namespace that the argument of SELECT names.

@@ -6,9 +6,11 @@ pub mod transaction;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use neokv_commands::command::declare::{Command, Role};
 use neokv_raftstore::SplitMix64;
-use neokv_resp::Protocol;
+use neokv_resp::{Protocol, Reply};
+use parking_lot::Mutex;
 
 use self::queue::{Queue, Watched};
 use self::transaction::{RefusedTransaction, TransactionCommand};
@@ -23,6 +25,9 @@ use crate::schema::{Grant, OPEN_NAMESPACE};
 /// A connection whose name ends with this reads from followers. Some clients send READONLY only to
 /// nodes that lead nothing, but all can name their connections.
 const FOLLOWER_READS: &[u8] = b"follower-reads";
+
+/// The rest of a command that waits for other servers.
+type Deferred = BoxFuture<'static, Result<Reply, CommandError>>;
 
 /// The state of one connection. Owned by its task; what others may see is in [`Client`].
 pub struct Session {
@@ -48,6 +53,10 @@ pub struct Session {
     pub subscriber: Option<Subscriber>,
     /// What the other stores must do before the running command is answered.
     pub broadcast: Option<Notice>,
+    /// What the running command has yet to wait for. The lock only makes the session `Sync`.
+    deferred: Mutex<Option<Deferred>>,
+    /// Whether other stores may still lack messages or subscriptions of this client.
+    pub(crate) has_unacknowledged: bool,
     /// The index of the selected database.
     database: u8,
     /// The last SELECT was refused: the client may believe to be in another database.
@@ -100,6 +109,8 @@ impl Session {
             unwatched: Vec::new(),
             subscriber: None,
             broadcast: None,
+            deferred: Mutex::default(),
+            has_unacknowledged: false,
             database: 0,
             no_database: false,
             replies: ReplyMode::On,
@@ -108,6 +119,21 @@ impl Session {
             is_rdb_only: false,
             seeds: SplitMix64::new(seed),
         }
+    }
+
+    /// Makes the result of `rest` the reply to the running command, whose handler cannot wait.
+    /// Returns a placeholder for the handler to return.
+    pub(crate) fn defer(
+        &mut self,
+        rest: impl Future<Output = Result<Reply, CommandError>> + Send + 'static,
+    ) -> Result<Reply, CommandError> {
+        *self.deferred.get_mut() = Some(Box::pin(rest));
+        Ok(Reply::Nil)
+    }
+
+    /// What the handler has passed to [`Session::defer`].
+    pub(crate) fn take_deferred(&mut self) -> Option<Deferred> {
+        self.deferred.get_mut().take()
     }
 
     /// Whether the client may run commands.

@@ -11,6 +11,7 @@
 //! CLIENT is a file of its own, [`mod@client`].
 
 pub mod client;
+pub(crate) mod others;
 
 use std::time::Duration;
 

@@ -52,44 +52,44 @@ pub const COMMANDS: &[Command] = commands! { PubSub;
         +roles: &[Sharded, ForSubscribers, NotQueued, Essential];
     "publish", 3, session!(publish), [PubSub Loading Stale Fast], "2.0.0",
         "O(N+M) for N subscribers and M patterns",
-        "Send a message to a channel; returns the number of subscribers on this node.",
+        "Send a message to a channel; returns the number of subscribers.",
         arguments: &[string("channel"), string("message")],
         level: APPLICATIONS,
         +roles: &[Publishes];
     "spublish", 3, session!(publish), [PubSub Loading Stale Fast], "7.0.0",
         "O(N) for N subscribers",
-        "Send a message to a shard channel; returns the number of subscribers on this node.",
+        "Send a message to a shard channel; returns the number of subscribers.",
         keys: &[one(&[NotKey])],
         arguments: &[string("shardchannel"), string("message")],
         level: APPLICATIONS,
         +roles: &[Publishes, Sharded];
     "pubsub", -2, Container, [], "2.8.0", "Depends on which subcommand is run",
-        "Inspect the subscriptions on this node.",
+        "Inspect the subscriptions; with --proxy, those of all stores.",
         subcommands: commands! { PubSub;
             "pubsub|channels", -2, session!(channels), [PubSub Loading Stale], "2.8.0",
                 "O(N) for N channels with subscribers",
-                "List the channels that have subscribers on this node.",
+                "List the channels that have subscribers.",
                 arguments: &[pattern("pattern").optional()],
                 help: &["CHANNELS [<pattern>]", "    Lists the channels that have subscribers."];
             "pubsub|help", 2, session!(subcommand_help), [Loading Stale], "6.2.0", "O(1)",
                 "List the PUBSUB subcommands.";
             "pubsub|numpat", 2, session!(count_patterns), [PubSub Loading Stale], "2.8.0", "O(1)",
-                "Count the patterns that have subscribers on this node.",
+                "Count the patterns that have subscribers.",
                 help: &["NUMPAT", "    Counts the patterns that have subscribers."];
             "pubsub|numsub", -2, session!(count_subscribers), [PubSub Loading Stale], "2.8.0",
                 "O(N) for N channels",
-                "Count the subscribers of each channel on this node, without patterns.",
+                "Count the subscribers of each channel, without patterns.",
                 arguments: &[string("channel").optional().multiple()],
                 help: &["NUMSUB [<channel> ...]", "    Counts the subscribers of each channel."];
             "pubsub|shardchannels", -2, session!(channels), [PubSub Loading Stale], "7.0.0",
                 "O(N) for N shard channels with subscribers",
-                "List the shard channels that have subscribers on this node.",
+                "List the shard channels that have subscribers.",
                 arguments: &[pattern("pattern").optional()],
                 help: &["SHARDCHANNELS [<pattern>]", "    Like CHANNELS, for shard channels."],
                 +roles: &[Sharded];
             "pubsub|shardnumsub", -2, session!(count_subscribers), [PubSub Loading Stale], "7.0.0",
                 "O(N) for N shard channels",
-                "Count the subscribers of each shard channel on this node.",
+                "Count the subscribers of each shard channel.",
                 arguments: &[string("shardchannel").optional().multiple()],
                 help: &["SHARDNUMSUB [<channel> ...]", "    Like NUMSUB, for shard channels."],
                 +roles: &[Sharded];
@@ -110,6 +110,7 @@ fn kind_of(args: &Args) -> ChannelKind {
 
 pub(super) fn subscriber<'s>(cx: &'s mut SessionCx<'_>) -> &'s mut Subscriber {
     let (pubsub, session) = (&cx.host.services().pubsub, &mut *cx.session);
+    session.has_unacknowledged = cx.host.services().peers.is_one_server();
     let (namespace, client) = (session.namespace(), &session.client);
     session
         .subscriber
@@ -138,6 +139,7 @@ pub fn message(namespace: u32, args: &Args) -> Result<Message, CommandError> {
 }
 
 fn publish(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
+    cx.session.has_unacknowledged = cx.host.services().peers.is_one_server();
     Ok(Reply::count(cx.host.services().publish(message(cx.session.namespace(), args)?)))
 }
 
@@ -149,7 +151,6 @@ fn channels(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     };
     let mut names = cx.host.services().pubsub.names(cx.session.namespace(), kind_of(args));
     names.retain(|name| pattern.as_ref().is_none_or(|pattern| pattern.matches(name)));
-    names.sort();
     Ok(Reply::Array(names.into_iter().map(Reply::Bulk).collect()))
 }
 

@@ -231,6 +231,11 @@ const DIFFERENCES: &[(&str, &str)] = &[
          succeeds, so that pipelined commands cannot reach the wrong database.",
     ),
     ("client|tracking client|caching", "Client-side caching cannot be enabled."),
+    (
+        "client|list client|kill client|unblock",
+        "Cover the clients of [all stores](applications.md#clients-of-other-stores) with \
+         `--proxy`, and otherwise those of this node.",
+    ),
     ("client|unblock", "Returns 0 for a client that is blocked in `WAIT`, and leaves it blocked."),
     ("client|no-evict client|no-touch", "Only sets a flag in `CLIENT LIST`."),
     (
@@ -254,7 +259,12 @@ const DIFFERENCES: &[(&str, &str)] = &[
         "Adds the sections `neokv`, `raft` and `rocksdb`. Fields that do not apply, such as fork \
          times and the replication backlog, are omitted.",
     ),
-    ("role info", "Every node reports itself as a master without replicas."),
+    (
+        "role info",
+        "Every node reports itself as a master without replicas, except that `ROLE` on a proxy \
+         [names the leader](clients.md#sentinel).",
+    ),
+    ("sentinel", "Every store answers it, for [discovery only](clients.md#sentinel)."),
     (
         "sync replconf",
         "Only for [`redis-cli --rdb`](migrate.md#moving-out) on a standalone server. No writes \
@@ -263,9 +273,9 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ("config|get", "Returns NeoKV's options and a subset of Redis's parameters."),
     (
         "config|set",
-        "`notify-keyspace-events` changes on all reachable stores until they restart; the class \
-         `m` is not supported. Otherwise only values that change nothing are accepted: the current \
-         value of an option, or a Redis tuning parameter such as `hash-max-listpack-entries`.",
+        "`notify-keyspace-events` (without the class `m`) and Redis's tuning parameters are \
+         [kept for all stores](applications.md#settings). Most tuning parameters have no effect. \
+         An option can only be set to its current value.",
     ),
     (
         "slowlog",
@@ -344,7 +354,8 @@ const DIFFERENCES: &[(&str, &str)] = &[
     ("script|kill", "Also ends a script that has written, and discards its writes."),
     (
         "publish spublish pubsub",
-        "Counts only the subscribers on this node, although messages reach those on every store.",
+        "Messages reach every store. The counts cover [all stores](applications.md#pubsub) with \
+         `--proxy`, and otherwise this node, as in Redis Cluster.",
     ),
     (
         "spublish ssubscribe",

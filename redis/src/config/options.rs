@@ -293,6 +293,8 @@ options! {
     proxy: bool = "proxy", Cluster, Flag, "no", "proxy",
         "Forward commands to the store that leads the key's Region, for clients without cluster \
          support. By default clients are redirected, which is faster.";
+    sentinel_name: String = "sentinel-name", Cluster, Text, "mymaster", "sentinel-name",
+        "Name of the master that clients of Redis Sentinel ask for.";
     whole_keyspace: bool = "whole-keyspace", Cluster, Flag, "no", "whole-keyspace",
         "Make DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHALL and INFO cover the whole cluster, as --proxy \
          does. By default they cover the slots that this store leads, as in Redis Cluster.";
@@ -459,7 +461,7 @@ options! {
         "notify-keyspace-events",
         "Keyspace notifications to publish, as the letters of Redis, such as Ex or KEA. Empty \
          disables them. They slow down writes and require format level 4. Use the same value on \
-         all stores; CONFIG SET overrides it until the next restart.";
+         all stores. A value from CONFIG SET overrides it, also after restarts.";
 
     metrics_bind: Option<SocketAddr> = "metrics-bind", Observe, Listen, "off", "metrics-bind",
         "Address of the Prometheus endpoint, served at /metrics. off disables it.";

@@ -1,27 +1,31 @@
-//! Channels and their subscribers on this node.
+//! Channels and their subscribers: those on this node, and behind proxies the number of the others.
 //!
 //! Messages bypass the log. Channels belong to a namespace, across its databases. A message is
 //! encoded once, and its subscribers share the bytes until their connections send them.
 //! [`crate::peers`] carries it to the other stores.
 
 mod backlog;
+mod channels;
 mod inbox;
 mod monitors;
+mod remote;
 mod subscriber;
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, Bytes, BytesMut};
 use neokv_resp::{Protocol, Reply};
 use parking_lot::RwLock;
 
 use self::backlog::Backlog;
+use self::channels::{Channel, Channels, Table};
 pub use self::inbox::Inbox;
 use self::monitors::Monitors;
+use self::remote::Remote;
+pub(crate) use self::remote::SubscriberCount;
 pub use self::subscriber::Subscriber;
-use crate::budget::{self, Shares};
-use crate::keyspace::glob::Pattern;
+use crate::budget::Shares;
 
 /// What a subscription names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -58,9 +62,13 @@ pub struct Message {
     pub payload: Bytes,
 }
 
-/// See the module.
+/// The subscriptions that a node knows of.
 pub struct PubSub {
-    channels: RwLock<Channels>,
+    channels: RwLock<Channels<Inboxes>>,
+    /// The subscribers on the other stores. Empty without `--proxy`.
+    pub(crate) remote: RwLock<Remote>,
+    /// Is told every change of a count on this node, in order.
+    listener: OnceLock<Box<dyn Fn(SubscriberCount) + Send + Sync>>,
     pub(crate) monitors: Monitors,
     backlog: Backlog,
     /// Bytes that the subscriptions of one connection may take.
@@ -73,24 +81,22 @@ impl Default for PubSub {
     }
 }
 
-/// A namespace, and a kind of subscription in it.
-type Table = (u32, ChannelKind);
-
-/// Everything that has a subscriber.
-#[derive(Default)]
-struct Channels(HashMap<Table, HashMap<Bytes, Channel>>);
-
-struct Channel {
-    pattern: Option<Box<Pattern>>,
-    /// By the ids of their clients.
-    inboxes: BTreeMap<u64, Arc<Inbox>>,
-}
+/// The subscribers of one name, by the ids of their clients.
+type Inboxes = BTreeMap<u64, Arc<Inbox>>;
 
 impl PubSub {
     pub(crate) fn new(shares: &Shares) -> PubSub {
-        let (channels, monitors) = Default::default();
+        let (channels, monitors, listener) = Default::default();
+        let remote = RwLock::new(Remote::new(shares.clients));
         let backlog = Backlog::new(shares.messages);
-        PubSub { channels, monitors, backlog, subscription_limit: shares.subscriptions }
+        PubSub {
+            channels,
+            remote,
+            listener,
+            monitors,
+            backlog,
+            subscription_limit: shares.subscriptions,
+        }
     }
 
     /// Hands a line to the clients that have sent MONITOR, except its sender.
@@ -100,58 +106,111 @@ impl PubSub {
 
     /// Hands a message to its subscribers on this node, and returns their number.
     pub fn deliver(&self, message: &Message) -> u64 {
-        self.each_match(message, |kind, name, channel| {
+        let mut reached = 0;
+        for (kind, name, inboxes) in self.channels.read().matching(message) {
+            reached += inboxes.len() as u64;
             // A disconnected subscriber may still have thousands of matching patterns.
-            if channel.inboxes.values().all(|inbox| inbox.client.is_killed()) {
-                return;
+            if inboxes.values().all(|inbox| inbox.client.is_killed()) {
+                continue;
             }
             let mut parts = vec![Reply::bulk(format!("{}message", kind.prefix()))];
             parts.extend((kind == ChannelKind::Pattern).then(|| Reply::Bulk(name.clone())));
             parts.extend([&message.channel, &message.payload].map(|it| Reply::Bulk(it.clone())));
-            self.backlog.send(frame(parts, Protocol::default()), channel.inboxes.values());
-        })
+            self.backlog.send(frame(parts, Protocol::default()), inboxes.values());
+        }
+        reached
     }
 
-    /// The number of subscribers on this node that a message would reach.
+    /// Hands a message of the server itself to those who have subscribed to this very channel, in
+    /// every namespace. An application's patterns do not expect it.
+    pub(crate) fn announce(&self, name: &Bytes, payload: &Bytes) {
+        let parts = [&Bytes::from_static(b"message"), name, payload];
+        let frame = frame(parts.map(|it| Reply::Bulk(it.clone())).into(), Protocol::default());
+        let channels = self.channels.read();
+        let chosen = channels
+            .all()
+            .filter(|((_, kind), of, _)| *kind == ChannelKind::Channel && *of == name);
+        chosen.for_each(|(.., inboxes)| self.backlog.send(frame.clone(), inboxes.values()));
+    }
+
+    /// The number of known subscribers that a message would reach.
     pub fn reach(&self, message: &Message) -> u64 {
-        self.each_match(message, |_, _, _| {})
+        let here: usize = self.channels.read().matching(message).map(|(.., it)| it.len()).sum();
+        here as u64 + self.reach_elsewhere(message)
     }
 
-    fn each_match(&self, message: &Message, visit: impl Fn(ChannelKind, &Bytes, &Channel)) -> u64 {
-        let (channels, name) = (self.channels.read(), &message.channel);
-        let table = |kind| channels.0.get(&(message.namespace, kind));
-        let kind = if message.is_sharded { ChannelKind::Shard } else { ChannelKind::Channel };
-        let exact = table(kind).and_then(|table| table.get(name)).map(|it| (kind, name, it));
-        let patterns = table(ChannelKind::Pattern).filter(|_| !message.is_sharded);
-        let matching = patterns.into_iter().flatten().filter_map(|(pattern, channel)| {
-            let matches = channel.pattern.as_ref().is_some_and(|it| it.matches(name));
-            matches.then_some((ChannelKind::Pattern, pattern, channel))
-        });
-        let reached = exact.into_iter().chain(matching).map(|(kind, name, channel)| {
-            visit(kind, name, channel);
-            channel.inboxes.len() as u64
-        });
-        reached.sum()
+    /// The part of [`PubSub::reach`] that is on other stores.
+    pub(crate) fn reach_elsewhere(&self, message: &Message) -> u64 {
+        let remote = self.remote.read();
+        let matching = remote.tables().flat_map(|channels| channels.matching(message));
+        matching.map(|(.., count)| u64::from(*count)).sum()
     }
 
-    /// The names that have subscribers.
+    /// The names that have known subscribers, sorted.
     pub fn names(&self, namespace: u32, kind: ChannelKind) -> Vec<Bytes> {
-        let channels = self.channels.read();
-        channels.0.get(&(namespace, kind)).into_iter().flat_map(HashMap::keys).cloned().collect()
+        let table = (namespace, kind);
+        let mut names: Vec<Bytes> = self.channels.read().names(table).cloned().collect();
+        names.extend(self.remote.read().tables().flat_map(|it| it.names(table)).cloned());
+        BTreeSet::from_iter(names).into_iter().collect()
     }
 
-    /// The number of subscribers of exactly this name.
+    /// The number of known subscribers of exactly this name.
     pub fn subscribers(&self, namespace: u32, kind: ChannelKind, name: &[u8]) -> u64 {
+        let table = (namespace, kind);
+        let here = self.channels.read().get(table, name).map_or(0, |it| it.subscribers.len());
+        let remote = self.remote.read();
+        let elsewhere = remote.tables().filter_map(|channels| channels.get(table, name));
+        here as u64 + elsewhere.map(|it| u64::from(it.subscribers)).sum::<u64>()
+    }
+
+    /// Whether this node has a subscriber.
+    pub(crate) fn has_subscribers(&self) -> bool {
+        !self.channels.read().is_empty()
+    }
+
+    /// The counts of all names on this node.
+    pub(crate) fn counts(&self) -> Vec<SubscriberCount> {
         let channels = self.channels.read();
-        let channel = channels.0.get(&(namespace, kind)).and_then(|table| table.get(name));
-        channel.map_or(0, |channel| channel.inboxes.len() as u64)
+        channels.all().map(|(table, name, inboxes)| count_of(table, name, inboxes)).collect()
+    }
+
+    /// Calls `announce` after every change of a count on this node, with the table locked.
+    pub(crate) fn announce_with(&self, announce: impl Fn(SubscriberCount) + Send + Sync + 'static) {
+        self.listener.get_or_init(|| Box::new(announce));
+    }
+
+    /// Adds or removes a subscriber of a name. The caller has locked the table.
+    fn change(
+        &self,
+        channels: &mut Channels<Inboxes>,
+        (table, name): (Table, &Bytes),
+        inbox: &Arc<Inbox>,
+        is_added: bool,
+    ) {
+        let inboxes = &mut channels.entry(table, name).subscribers;
+        if is_added {
+            inboxes.insert(inbox.client.id, Arc::clone(inbox));
+        } else {
+            inboxes.remove(&inbox.client.id);
+        }
+        if let Some(announce) = self.listener.get() {
+            announce(count_of(table, name, inboxes));
+        }
+        if inboxes.is_empty() {
+            channels.remove(table, name);
+        }
     }
 
     /// Disconnects every subscriber: the only sign of lost messages that clients understand.
     pub fn disconnect_all(&self) {
+        self.disconnect(|_| true);
+    }
+
+    /// Disconnects the subscribers of the chosen namespaces.
+    pub(crate) fn disconnect(&self, is_chosen: impl Fn(u32) -> bool) {
         let channels = self.channels.read();
-        let all = channels.0.values().flat_map(HashMap::values).flat_map(|it| it.inboxes.values());
-        let killed = all.filter(|inbox| inbox.client.kill()).count();
+        let all = channels.all().flat_map(|(.., inboxes)| inboxes.values());
+        let killed = all.filter(|inbox| is_chosen(inbox.namespace) && inbox.client.kill()).count();
         if killed > 0 {
             tracing::warn!(
                 killed,
@@ -161,27 +220,9 @@ impl PubSub {
     }
 }
 
-impl Channels {
-    fn add(&mut self, table: Table, name: &Bytes, inbox: &Arc<Inbox>) {
-        let channel = self.0.entry(table).or_default().entry(name.clone()).or_insert_with(|| {
-            let pattern = (table.1 == ChannelKind::Pattern).then(|| Pattern::new(name.clone()));
-            Channel { pattern: pattern.map(Box::new), inboxes: BTreeMap::new() }
-        });
-        channel.inboxes.insert(inbox.client.id, Arc::clone(inbox));
-    }
-
-    fn remove(&mut self, table: Table, name: &Bytes, client: u64) {
-        let Some(channels) = self.0.get_mut(&table) else { return };
-        let Some(channel) = channels.get_mut(name) else { return };
-        channel.inboxes.remove(&client);
-        if channel.inboxes.is_empty() {
-            channels.remove(name);
-            budget::shrink(channels);
-        }
-        if channels.is_empty() {
-            self.0.remove(&table);
-        }
-    }
+fn count_of((namespace, kind): Table, name: &Bytes, inboxes: &Inboxes) -> SubscriberCount {
+    let count = u32::try_from(inboxes.len()).unwrap_or(u32::MAX);
+    SubscriberCount { namespace, kind, name: name.clone(), count }
 }
 
 /// A push message as an [`Inbox`] holds it.

@@ -32,7 +32,7 @@ pub struct Subscriber {
 impl Subscriber {
     /// A client without subscriptions.
     pub fn new(pubsub: Arc<PubSub>, namespace: u32, client: Arc<Client>) -> Subscriber {
-        let (memory, inbox) = (client.budget.reservation(), pubsub.backlog.open(client));
+        let (memory, inbox) = (client.reservation(), pubsub.backlog.open(client, namespace));
         let (names, counts, bytes) = Default::default();
         Subscriber { pubsub, namespace, inbox, names, counts, bytes, memory }
     }
@@ -77,7 +77,7 @@ impl Subscriber {
             let name = Bytes::copy_from_slice(name);
             let mut channels = pubsub.channels.write();
             if self.names.insert((kind, name.clone())) {
-                channels.add((self.namespace, kind), &name, &self.inbox);
+                pubsub.change(&mut channels, ((self.namespace, kind), &name), &self.inbox, true);
                 self.count(kind, &name, true);
             }
             self.confirm(kind, "subscribe", Reply::Bulk(name), Protocol::default());
@@ -98,7 +98,7 @@ impl Subscriber {
         for name in names {
             let mut channels = pubsub.channels.write();
             if self.names.remove(&(kind, name.clone())) {
-                channels.remove((self.namespace, kind), &name, self.inbox.client.id);
+                pubsub.change(&mut channels, ((self.namespace, kind), &name), &self.inbox, false);
                 self.count(kind, &name, false);
             }
             self.confirm(kind, "unsubscribe", Reply::Bulk(name), protocol);
@@ -140,11 +140,8 @@ fn bytes_of(kind: ChannelKind, name: &[u8]) -> usize {
 impl Drop for Subscriber {
     fn drop(&mut self) {
         for (kind, name) in &self.names {
-            self.pubsub.channels.write().remove(
-                (self.namespace, *kind),
-                name,
-                self.inbox.client.id,
-            );
+            let channels = &mut self.pubsub.channels.write();
+            self.pubsub.change(channels, ((self.namespace, *kind), name), &self.inbox, false);
         }
         self.pubsub.monitors.remove(self.inbox.client.id);
         self.pubsub.backlog.close(self.inbox.client.id);

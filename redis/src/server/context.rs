@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use neokv_encoding::catalog::Catalog;
 use neokv_engine::Engine;
 use neokv_raftstore::Store;
 use neokv_raftstore::transport::Transport;
@@ -16,8 +16,10 @@ use tokio::sync::Semaphore;
 
 use crate::admin::{Admin, SlowLog};
 use crate::budget::{self, Shares};
+use crate::catalog::Keeper;
 use crate::clients::Clients;
 use crate::command::declare::Flag;
+use crate::command::info::config::apply_settings;
 use crate::command::table;
 use crate::config::{Config, EventClasses, ParameterStore, Settings, Source};
 use crate::disk::DiskGuard;
@@ -26,7 +28,6 @@ use crate::evaluate::RedisEvaluator;
 use crate::identity::NodeIdentity;
 use crate::keyspace::CursorTable;
 use crate::machine::{Bounds, LogCommand, RedisMachine};
-use crate::notice::{Batch, MalformedNotice, Notice};
 pub use crate::password::Password;
 use crate::peers::Peers;
 use crate::process::memory_limit::memory_limit;
@@ -35,6 +36,7 @@ use crate::schema::Schema;
 use crate::scripts::Scripts;
 use crate::services::Services;
 use crate::stats::ServerStats;
+use crate::tenants::Tenants;
 use crate::topology::Topology;
 
 /// What all connections share.
@@ -117,14 +119,18 @@ impl Context {
             None => Password::new(&config.requirepass),
         });
         let available = memory_limit();
-        let shares = Shares::of(budget::memory(config, available));
+        let bounds = store.machine().bounds();
+        let limits = ServerLimits::within(&settings, available, bounds);
+        let mut shares = Shares::of(budget::memory(config, available));
+        (shares.buffers, shares.connections) = (limits.buffered, limits.clients);
+        let tenants = Tenants::new(Arc::clone(&schema.quotas), schema.databases(), &shares);
         let (known, ways) = (Arc::downgrade(&topology), Arc::clone(&transport));
         let services = Arc::new(Services {
             databases: schema.databases(),
             level: store.config().level.clone(),
             cluster_mode: config.cluster_mode,
             peers: Peers::with_shares(store.config(), known, ways, &shares),
-            scripts: Scripts::new(&shares),
+            scripts: Scripts::of_tenants(&shares, Arc::new(tenants)),
             pubsub: Arc::new(PubSub::new(&shares)),
             admin: Admin { slow_log: SlowLog::new(&shares), ..Admin::default() },
             ..Services::default()
@@ -133,7 +139,11 @@ impl Context {
         services
             .events
             .set(EventClasses::parse(&config.notify_keyspace_events).unwrap_or_default());
-        let bounds = store.machine().bounds();
+        let clients = Clients::with_shares(names(), &shares);
+        if proxy {
+            services.peers.share(&services.pubsub);
+            clients.number_for(store.id());
+        }
         let evaluator = Arc::new(RedisEvaluator::with_shares(
             Arc::clone(&services),
             Arc::clone(&disk),
@@ -154,12 +164,12 @@ impl Context {
             parameters: ParameterStore::default(),
             identity,
             cursors: CursorTable::new(),
-            limits: ServerLimits::within(&settings, available, bounds),
+            limits,
             schema,
             cluster_mode: config.cluster_mode,
-            clients: Clients::with_shares(names(), &shares),
+            clients,
             stats: ServerStats::new(names()),
-            blocking_reads: Semaphore::new(blocking_reads()),
+            blocking_reads: Semaphore::new(shares.blocking_reads),
             buffered: AtomicUsize::new(0),
             started: Instant::now(),
             settings,
@@ -191,25 +201,12 @@ impl Context {
         self.store.machine().bounds().command_bytes
     }
 
-    /// Does what another store asks for, and returns the answer.
-    pub(crate) fn take_notices(&self, body: Bytes) -> Result<Bytes, MalformedNotice> {
-        let Services { peers, pubsub, scripts, .. } = &*self.services;
-        let (notices, has_gap) = peers.receive(Batch::decode(body)?);
-        if has_gap {
-            pubsub.disconnect_all();
-        }
-        let mut has_effect = false;
-        for notice in notices {
-            match notice {
-                Notice::Publish(message) => drop(pubsub.deliver(&message)),
-                Notice::Unwatch { token } => self.evaluator.interests().unwatch(token),
-                Notice::LoadScript { namespace, body } => drop(scripts.load(namespace, &body)),
-                Notice::FlushScripts { namespace } => scripts.flush(namespace),
-                Notice::KillScripts { namespace } => has_effect |= scripts.kill(Some(namespace)),
-                Notice::SelectEvents(classes) => self.services.events.set(classes),
-            }
-        }
-        Ok(Batch::answer(has_effect))
+    /// Starts to follow the catalog, from what the last run has kept of it.
+    pub(crate) fn open_catalog(self: &Arc<Self>, keeper: impl Keeper + 'static, kept: Catalog) {
+        let context = Arc::downgrade(self);
+        self.schema.catalog().open(keeper, kept, move |catalog| {
+            context.upgrade().inspect(|context| apply_settings(&**context, catalog));
+        });
     }
 
     /// Moves a connection's share of [`Context::buffered`] from `before` to `after`; returns the
@@ -223,12 +220,6 @@ impl Context {
             self.buffered.fetch_sub(less, Ordering::Relaxed) - less
         }
     }
-}
-
-/// Twice the number of processors: enough to keep disks busy, too few to fill memory with
-/// unfinished replies.
-fn blocking_reads() -> usize {
-    std::thread::available_parallelism().map_or(4, |cores| cores.get() * 2)
 }
 
 /// Bounds on connections and their buffers.

@@ -89,6 +89,7 @@ impl Pipeline {
         }
         self.settle().await?;
         let exchange = &mut self.exchange;
+        super::execution::messages::settle(exchange).await?;
         admission::charge_replies(exchange);
         exchange.args.clear();
         exchange.router.forget();

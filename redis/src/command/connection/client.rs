@@ -3,20 +3,16 @@
 //! Everything that Redis 7.0 has is answered, and SETINFO and NO-TOUCH of 7.2, because client
 //! libraries send them on connecting. TRACKING can be switched off, not on.
 
-use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use neokv_resp::{Reply, parse_integer};
+use neokv_resp::Reply;
 
-use crate::clients::{Client, Unblock};
+use super::others;
 use crate::command::container::subcommand_help;
 use crate::command::declare::{SessionCx, commands, session};
 use crate::command::{Args, Command, CommandResult, admin, args};
 use crate::error::{CommandError, shown};
-use crate::keyspace::ReplyLimit;
-use crate::number;
 use crate::session::ReplyMode;
 
 /// CLIENT.
@@ -43,13 +39,13 @@ pub const COMMANDS: &[Command] = commands! { Connection;
             "client|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
                 "List the CLIENT subcommands with their syntax.";
             "client|id", 2, session!(id), [NoScript Loading Stale], "5.0.0", "O(1)",
-                "Return this connection's ID, which is unique on this node.",
-                help: &["ID", "    Returns this connection's ID, which is unique on this node."];
+                "Return this connection's ID, which is unique on this node and among proxies.",
+                help: &["ID", "    Returns this connection's unique ID."];
             "client|info", 2, session!(info), [NoScript Loading Stale], "6.2.0", "O(1)",
                 "Return the CLIENT LIST entry for this connection.",
                 tips: &["nondeterministic_output"],
                 help: &["INFO", "    Returns the CLIENT LIST entry for this connection."];
-            "client|kill", -3, session!(kill), [Admin NoScript Loading Stale], "2.4.0",
+            "client|kill", -3, session!(others::kill), [Admin NoScript Loading Stale], "2.4.0",
                 "O(N) for N open connections",
                 "Disconnect the clients that match an address or a set of filters.",
                 arguments: &[
@@ -91,9 +87,9 @@ pub const COMMANDS: &[Command] = commands! { Connection;
                     "    * SKIPME (YES|NO)",
                     "      Whether to skip the calling client (default: YES).",
                 ];
-            "client|list", -2, session!(list), [Admin NoScript Loading Stale], "2.4.0",
+            "client|list", -2, session!(others::list), [Admin NoScript Loading Stale], "2.4.0",
                 "O(N) for N open connections",
-                "Describe this node's open connections, one per line.",
+                "Describe the open connections, one per line; with --proxy, those of all stores.",
                 arguments: &[
                     one_of("normal_master_replica_pubsub", &[
                         token("NORMAL"), token("MASTER"), token("REPLICA"), token("PUBSUB")
@@ -186,8 +182,8 @@ pub const COMMANDS: &[Command] = commands! { Connection;
                 "O(1)",
                 "Report the key tracking state, which is always off.",
                 help: &["TRACKINGINFO", "    Shows the tracking status, which is always off."];
-            "client|unblock", -3, session!(unblock), [Admin NoScript Loading Stale], "5.0.0",
-                "O(1)",
+            "client|unblock", -3, session!(others::unblock), [Admin NoScript Loading Stale],
+                "5.0.0", "O(1)",
                 "End another client's wait in a blocking command; returns 1 if it was blocked.",
                 arguments: &[
                     integer("client-id"),
@@ -287,7 +283,7 @@ fn switch(args: &Args) -> Result<bool, CommandError> {
 }
 
 /// Whether a word is the first of two.
-fn either(word: &[u8], one: &str, other: &str) -> Result<bool, CommandError> {
+pub(super) fn either(word: &[u8], one: &str, other: &str) -> Result<bool, CommandError> {
     if args::is(word, one) {
         Ok(true)
     } else if args::is(word, other) {
@@ -300,137 +296,6 @@ fn either(word: &[u8], one: &str, other: &str) -> Result<bool, CommandError> {
 fn info(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     let line = cx.host.clients().line(&cx.session.client, Instant::now(), Some("client|info"));
     Ok(Reply::Verbatim("txt", (line + "\n").into()))
-}
-
-/// The type of clients that a word names.
-fn client_type(name: &[u8]) -> Result<&'static str, CommandError> {
-    let mut types = ["normal", "pubsub", "slave", "replica", "master"].into_iter();
-    let unknown = || CommandError::custom(format!("ERR Unknown client type '{}'", shown(name)));
-    types.find(|known| args::is(name, known)).ok_or_else(unknown)
-}
-
-fn type_of(client: &Client) -> &'static str {
-    if client.is_subscribed() { "pubsub" } else { "normal" }
-}
-
-fn list(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
-    let clients = cx.host.clients();
-    let chosen: Vec<Arc<Client>> = match args::rest(args, 2) {
-        [] => clients.all(),
-        [option, kind] if args::is(option, "type") => {
-            let kind = client_type(kind)?;
-            clients.all().into_iter().filter(|client| type_of(client) == kind).collect()
-        }
-        [option, ids @ ..] if args::is(option, "id") && !ids.is_empty() => {
-            let id = |text: &Bytes| {
-                number::integer(text).map_err(|_| CommandError::custom("ERR Invalid client ID"))
-            };
-            let ids = ids.iter().map(id).collect::<Result<Vec<_>, _>>()?;
-            let known = ids.into_iter().filter_map(|id| clients.get(u64::try_from(id).ok()?));
-            known.collect()
-        }
-        _ => return Err(CommandError::Syntax),
-    };
-    let now = Instant::now();
-    let me = cx.session.client.id;
-    // An id may be given a million times.
-    let (mut text, mut limit) = (String::new(), ReplyLimit::new(cx.host.max_reply_bytes()));
-    for client in &chosen {
-        let line = clients.line(client, now, (client.id == me).then_some("client|list"));
-        limit.add(line.len())?;
-        text.push_str(&line);
-        text.push('\n');
-    }
-    Ok(Reply::Verbatim("txt", text.into()))
-}
-
-/// Which clients CLIENT KILL means. All conditions must hold.
-struct KillFilter<'a> {
-    id: Option<u64>,
-    peer: Option<&'a Bytes>,
-    local: Option<&'a Bytes>,
-    kind: Option<&'static str>,
-    skip_me: bool,
-}
-
-impl<'a> KillFilter<'a> {
-    fn parse(options: &'a Args) -> Result<KillFilter<'a>, CommandError> {
-        let mut filter =
-            KillFilter { id: None, peer: None, local: None, kind: None, skip_me: true };
-        if !options.len().is_multiple_of(2) {
-            return Err(CommandError::Syntax);
-        }
-        for (option, value) in args::pairs(options, 0) {
-            if args::is(option, "id") {
-                let id =
-                    parse_integer(value).and_then(|id| u64::try_from(id).ok()).filter(|id| *id > 0);
-                let wrong = || CommandError::custom("ERR client-id should be greater than 0");
-                filter.id = Some(id.ok_or_else(wrong)?);
-            } else if args::is(option, "type") {
-                filter.kind = Some(client_type(value)?);
-            } else if args::is(option, "addr") {
-                filter.peer = Some(value);
-            } else if args::is(option, "laddr") {
-                filter.local = Some(value);
-            } else if args::is(option, "user") {
-                check_user(value)?;
-            } else if args::is(option, "skipme") {
-                filter.skip_me = either(value, "yes", "no")?;
-            } else {
-                return Err(CommandError::Syntax);
-            }
-        }
-        Ok(filter)
-    }
-
-    fn include(&self, client: &Client) -> bool {
-        let at = |wanted: Option<&Bytes>, address: SocketAddr| {
-            wanted.is_none_or(|wanted| wanted == address.to_string().as_bytes())
-        };
-        self.kind.is_none_or(|kind| kind == type_of(client))
-            && self.id.is_none_or(|id| id == client.id)
-            && at(self.peer, client.peer)
-            && at(self.local, client.local)
-    }
-}
-
-fn check_user(name: &[u8]) -> Result<(), CommandError> {
-    if name == b"default" {
-        return Ok(());
-    }
-    Err(CommandError::custom(format!("ERR No such user '{}'", shown(name))))
-}
-
-fn kill(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
-    if let [_, _, address] = args {
-        let filter =
-            KillFilter { id: None, peer: Some(address), local: None, kind: None, skip_me: false };
-        return match kill_all(cx, &filter) {
-            0 => Err(CommandError::custom("ERR No such client")),
-            _ => Ok(Reply::Ok),
-        };
-    }
-    let filter = KillFilter::parse(args::rest(args, 2))?;
-    Ok(Reply::count(kill_all(cx, &filter)))
-}
-
-/// Ends the connections that `filter` means, this one after its reply. Returns how many.
-fn kill_all(cx: &mut SessionCx<'_>, filter: &KillFilter<'_>) -> u64 {
-    let me = cx.session.client.id;
-    let mut killed = 0u64;
-    for client in cx.host.clients().all() {
-        if !filter.include(&client) || (client.id == me && filter.skip_me) {
-            continue;
-        }
-        // This connection ends after its reply.
-        let first = if client.id == me {
-            !std::mem::replace(&mut cx.session.closing, true)
-        } else {
-            client.kill()
-        };
-        killed += u64::from(first);
-    }
-    killed
 }
 
 fn reply(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
@@ -448,23 +313,6 @@ fn reply(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         return Err(CommandError::Syntax);
     }
     Ok(Reply::Ok)
-}
-
-fn unblock(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
-    let how = match args::rest(args, 3) {
-        [] => Unblock::Timeout,
-        [word] if args::is(word, "timeout") => Unblock::Timeout,
-        [word] if args::is(word, "error") => Unblock::Error,
-        [_] => {
-            return Err(CommandError::custom(
-                "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR",
-            ));
-        }
-        _ => return Err(CommandError::Syntax),
-    };
-    let id = u64::try_from(number::integer(args::get(args, 2)?)?).ok();
-    let client = id.and_then(|id| cx.host.clients().get(id));
-    Ok(Reply::Integer(client.is_some_and(|client| client.unblock(how)).into()))
 }
 
 fn tracking(_: &mut SessionCx<'_>, args: &Args) -> CommandResult {

@@ -83,6 +83,9 @@ pub(crate) async fn session_outcome(
         _ => Err(CommandError::WrongArity(call.command.name)),
     };
     transaction::release_watches(exchange);
+    if let Some(rest) = exchange.session.take_deferred() {
+        return Box::pin(exchange.link.while_open(rest)).await;
+    }
     match exchange.session.broadcast.take() {
         None => Ok(outcome),
         Some(notice) => Box::pin(broadcast(exchange, notice, outcome)).await,

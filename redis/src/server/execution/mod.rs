@@ -5,8 +5,10 @@
 //! | [`reads`], [`immediate`], [`waiting`], [`region_read`] | reads |
 //! | [`writes`], [`gathered`], [`round`] | writes |
 //! | [`transaction`], [`statement`] | MULTI and WATCH; scripts |
+//! | [`read_only`] | transactions and scripts that only read, on a snapshot |
 //! | [`blocking`], [`park`] | waiting for data: on the connection, and on the leader |
 //! | [`local`], [`swap`] | commands about the connection or the process |
+//! | [`messages`] | waiting until other stores have a client's messages |
 //! | [`scan`], [`flush`], [`info`] | commands over all Regions |
 //! | [`replicated`], [`sync`] | WAIT; SYNC, for `redis-cli --rdb` |
 //! | [`restore`] | clearing a Region, and writing rows of a backup to it |
@@ -19,7 +21,9 @@ pub(crate) mod immediate;
 pub(crate) mod indexer;
 pub(crate) mod info;
 pub(crate) mod local;
+pub(crate) mod messages;
 pub(crate) mod park;
+pub(crate) mod read_only;
 pub mod reads;
 pub(crate) mod region_read;
 pub(crate) mod replicated;

@@ -28,6 +28,7 @@
 //! Regions: a Region for whose replies there is no room goes in the next round
 //! ([`round`]).
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use neokv_encoding::slot::slot_of;
@@ -35,10 +36,13 @@ use neokv_raftstore::{Done, Progress, ProposeError};
 use neokv_resp::Reply;
 
 use super::gathered::{Group, Terms, Write, WriteAnswer, WritesInOrder};
+use super::read_only::is_for_snapshot;
 use super::round::{self, ReplyRoom, RoundPart as _};
 use crate::command::declare::keys::keys;
+use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Bounds, LogCommand};
+use crate::server::Context;
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::CloseReason;
 use crate::server::exchange::Exchange;
@@ -50,6 +54,9 @@ use crate::topology::Topology;
 
 /// What became of the commands of a group.
 type GroupOutcome = (Vec<usize>, WriteOutcome);
+
+/// A group's [`Group::destination`] and [`Group::reader`].
+type Target<'e> = (&'e Destination, Option<&'e Arc<Context>>);
 
 /// Sends writes through the log, and appends their replies.
 pub(crate) async fn write_all(
@@ -103,8 +110,23 @@ async fn round(
     writes: &mut WritesInOrder,
     spent: Duration,
 ) -> Result<Option<Duration>, CloseReason> {
+    super::messages::settle(exchange).await?;
     let (is_last, began) = (exchange.wait.is_over(), Instant::now());
+    let tenants = exchange.context.services.tenants();
+    let _share = match tenants.reserve_writes(exchange.session.namespace(), writes.open()) {
+        Ok(share) => share,
+        Err(error) => {
+            for (place, _) in writes.take_open() {
+                writes.answer(place, WriteAnswer::Rejected(error.reply()));
+            }
+            return Ok(None);
+        }
+    };
     let groups = groups(exchange, writes, is_last, spent);
+    // Another store that leads waits for its own messages before it answers.
+    exchange.session.has_unacknowledged = groups.iter().any(|group| {
+        !group.destination.is_elsewhere() && exchange.context.services.may_publish(&group.commands)
+    });
     let is_progress = propose(exchange, writes, groups).await?;
     if is_last && !is_progress {
         // Their Regions changed in every round, so they are refused.
@@ -168,7 +190,14 @@ fn groups(
     };
     while let Some((place, command)) = open.next() {
         match route_write(exchange, writes, place, &command) {
-            Ok(to) => add(&mut groups, to, (place, command), (&terms, open.len())),
+            Ok(to) => {
+                if let Err(other) = add(&mut groups, to, (place, command), (&terms, open.len())) {
+                    // The next round keeps the order between writes and read-only requests.
+                    writes.reopen([other]);
+                    writes.reopen(open);
+                    break;
+                }
+            }
             // This command and all behind it wait for the next round.
             Err(NoRoute::NotYet(_)) if !is_last => {
                 writes.reopen([(place, command)]);
@@ -184,17 +213,18 @@ fn groups(
     }
     groups
         .iter()
+        .filter(|group| group.reader.is_none())
         .for_each(|group| exchange.execution.written.insert(group.destination.descriptor.slots));
     groups
 }
 
-/// Where one write goes.
+/// Where one write goes, and the node if it only reads and runs on a snapshot.
 fn route_write<'e>(
     exchange: &'e mut Exchange,
     writes: &mut WritesInOrder,
     place: usize,
     command: &LogCommand,
-) -> Result<&'e Destination, NoRoute> {
+) -> Result<Target<'e>, NoRoute> {
     let write = writes.write(place).ok_or_else(|| NoRoute::Refused(changing()))?;
     let (context, declared) = (&exchange.context, write.call.command);
     let to = match command {
@@ -208,16 +238,20 @@ fn route_write<'e>(
         _ => {
             let keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
             let slots = keys.map(|key| slot_of(key)).chain(write.slots.iter().copied());
-            exchange.router.route_slots(context, declared, slots)?
+            let allows_follower = write.access.readonly && is_read_only(command);
+            exchange.router.route_slots(context, declared, slots, allows_follower)?
         }
     };
     write.slot = to.slot;
+    if is_for_snapshot(context, to.destination, command) {
+        return Ok((to.destination, Some(context)));
+    }
     // Another node knows about its own disk and scripts.
     if !to.destination.is_elsewhere() {
         let admitted = context.admit(to.destination.descriptor.id, command);
         admitted.map_err(|error| NoRoute::Refused(error.reply()))?;
     }
-    Ok(to.destination)
+    Ok((to.destination, None))
 }
 
 /// Proposes the groups, at the same time as far as there is room for their replies, and notes
@@ -348,13 +382,14 @@ fn failed(topology: &dyn Topology, slot: u16, error: &ProposeError) -> WriteAnsw
     if is_refusal(error) { WriteAnswer::Rejected(reply) } else { WriteAnswer::Called(reply) }
 }
 
-/// Adds a command, with its place among the writes, to the group of its Region.
+/// Adds a command, with its place among the writes, to the group of its Region. It comes back if
+/// only one of the two runs on a snapshot.
 fn add(
     groups: &mut Vec<Group>,
-    to: &Destination,
+    (to, reader): Target<'_>,
     (place, command): (usize, LogCommand),
     (terms, following): (&Terms, usize),
-) {
+) -> Result<(), (usize, LogCommand)> {
     let is_same = |group: &Group| group.destination.descriptor.id == to.descriptor.id;
     // Nearly always the last one.
     let known = match groups.last() {
@@ -362,6 +397,7 @@ fn add(
         _ => groups.iter_mut().find(|group| is_same(group)),
     };
     match known {
+        Some(group) if group.reader.is_some() != reader.is_some() => return Err((place, command)),
         Some(group) => {
             group.places.push(place);
             group.commands.push(command);
@@ -372,9 +408,11 @@ fn add(
             let (mut places, mut commands) = (Vec::with_capacity(room), Vec::with_capacity(room));
             places.push(place);
             commands.push(command);
-            groups.push(Group { destination: to.clone(), places, commands, terms: terms.clone() });
+            let (terms, reader) = (terms.clone(), reader.cloned());
+            groups.push(Group { destination: to.clone(), places, commands, terms, reader });
         }
     }
+    Ok(())
 }
 
 /// Proposes the groups, all at the same time, and waits until every Region has answered.

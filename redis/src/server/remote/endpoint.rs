@@ -13,24 +13,28 @@ use futures_util::future::BoxFuture;
 use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
-use neokv_raftstore::{Consistency, Done, Region, SplitMix64};
+use neokv_raftstore::{Consistency, Done, Progress, ProposeError, Region, SplitMix64};
 use neokv_resp::Reply;
 use tokio::runtime::Handle;
 use tokio::task::JoinError;
 
 use super::format::{Answer, Head, Kind, MOST_BYTES, Refusal, Request};
-use super::{Origin, words};
+use super::mailboxes::Mailboxes;
+use super::{Origin, notices, words};
 use crate::command::declare::ReadMode;
 use crate::command::declare::keys::keys;
 use crate::command::{Args, Command, CommandResult, Handler, table};
 use crate::error::CommandError;
+use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, RedisMachine, Statement};
 use crate::notice::Batch;
 use crate::server::Context;
 use crate::server::exchange::error_reply;
-use crate::server::execution::park::{self, WaitTerms};
+use crate::server::execution::park::{self, Attempt, WaitTerms};
+use crate::server::execution::read_only;
 use crate::server::execution::region_read::RegionRead;
+use crate::server::routing::refusals::write_refused;
 use crate::stats::Use;
 
 /// The reply to a read that has found a defect of the program.
@@ -45,6 +49,7 @@ pub struct NodeEndpoint {
     store: Arc<dyn Endpoint>,
     /// For commands: messages of Raft arrive on another one, which must not wait.
     runtime: Handle,
+    mailboxes: Mailboxes,
 }
 
 /// A command that has arrived.
@@ -61,7 +66,7 @@ impl NodeEndpoint {
     #[must_use]
     pub fn new(context: Arc<Context>) -> NodeEndpoint {
         let store = context.store.endpoint();
-        NodeEndpoint { context, store, runtime: Handle::current() }
+        NodeEndpoint { context, store, runtime: Handle::current(), mailboxes: Mailboxes::default() }
     }
 }
 
@@ -74,7 +79,7 @@ impl Endpoint for NodeEndpoint {
         if Batch::is_one(&message.body) {
             let context = Arc::clone(&self.context);
             // Its sender waits for the answer before it sends the next one, so order is kept.
-            let taking = self.runtime.spawn(async move { context.take_notices(message.body) });
+            let taking = self.runtime.spawn(notices::take(context, message.body));
             return Box::pin(async move {
                 let taken = taking.await.map_err(|error| crashed(store, &error))?;
                 taken.map_err(|why| TransportError::Refused { store, why: why.to_string() })
@@ -82,7 +87,8 @@ impl Endpoint for NodeEndpoint {
         }
         // A task of its own: what it reads delays no other message of its connection, and it gives
         // back in order what it has taken although nobody may wait for it any more.
-        let answering = self.runtime.spawn(answer(Arc::clone(&self.context), message.body));
+        let (context, mailboxes) = (Arc::clone(&self.context), self.mailboxes.clone());
+        let answering = self.runtime.spawn(answer(context, mailboxes, message.body));
         Box::pin(async move { answering.await.unwrap_or_else(|error| Err(crashed(store, &error))) })
     }
 
@@ -99,13 +105,25 @@ impl Endpoint for NodeEndpoint {
     }
 }
 
-async fn answer(context: Arc<Context>, body: Bytes) -> Result<Bytes, TransportError> {
+async fn answer(
+    context: Arc<Context>,
+    mailboxes: Mailboxes,
+    body: Bytes,
+) -> Result<Bytes, TransportError> {
     let store = context.store.id();
     let refused = |why| TransportError::Refused { store, why };
     let Request { head, commands } =
         Request::decode(body).map_err(|error| refused(error.to_string()))?;
     let blocking = commands.first().and_then(|words| words::to_blocking(head.namespace, words));
+    let relayed = commands.first().and_then(|words| words::to_relay(head.namespace, words));
     let answer = match (head.kind, blocking) {
+        _ if let Some(call) = relayed => mailboxes.answer(&context, head, call).await,
+        (Kind::Read, _) if commands.first().is_some_and(|words| words::is_evaluated(words)) => {
+            let read = |args| words::to_write(head.namespace, args).filter(is_read_only);
+            let arrived = arrive(commands, read).map_err(refused)?;
+            accept(&context, arrived.iter().flat_map(LogCommand::calls)).map_err(refused)?;
+            read_snapshot(&context, head, arrived).await
+        }
         (Kind::Read, _) => {
             let arrived = arrive(commands, arrive_read).map_err(refused)?;
             accept(&context, arrived.iter().map(|it| (it.command, &it.args[..])))
@@ -227,8 +245,11 @@ async fn read_one(
     {
         return Ok(outcome);
     }
-    // Nobody closes it.
-    let _place = context.blocking_reads.acquire().await.map_err(|_| Refusal::NotReady)?;
+    let turn = context.services.tenants().read_turn(read.namespace, &context.blocking_reads).await;
+    let _turn = match turn {
+        Ok(turn) => turn,
+        Err(error) => return Ok(Err(error)),
+    };
     read.renew();
     let context = Arc::clone(context);
     let work = move || read.run_on_snapshot(&context, handler, &args);
@@ -236,21 +257,44 @@ async fn read_one(
     Ok(ran.unwrap_or_else(|_| Ok(Ok(Reply::error(CRASHED))))?)
 }
 
+/// Runs the first of these read-only transactions or scripts.
+async fn read_snapshot(
+    context: &Arc<Context>,
+    Head { region: id, epoch, namespace, protocol, .. }: Head,
+    requests: Vec<LogCommand>,
+) -> Result<Answer, Refusal> {
+    let origin = Origin { namespace, protocol, is_proxied: false, is_readonly: false };
+    let region = region(context, id)?;
+    let replies = read_only::run_here(context, (&region, epoch), origin, requests);
+    Ok(Answer::Done(replies.await?.into_iter().map(Some).collect()))
+}
+
+/// The Region of a request. The refusal names the leader, if that is another store.
+pub(super) fn led_region(
+    context: &Context,
+    head: Head,
+) -> Result<Arc<Region<RedisMachine>>, Refusal> {
+    let region = region(context, head.region)?;
+    if !region.is_serving() {
+        region.read_now(head.epoch)?;
+    }
+    Ok(region)
+}
+
 /// Makes one attempt of a blocking command.
 async fn block(
-    context: &Context,
+    context: &Arc<Context>,
     head: Head,
     mut statement: Statement,
     mut terms: WaitTerms,
 ) -> Result<Answer, Refusal> {
-    let region = region(context, head.region)?;
-    // Names the leader, if it is another store.
-    if !region.is_serving() {
-        region.read_now(head.epoch)?;
-    }
-    let never = std::future::pending::<()>();
+    let (region, never) = (led_region(context, head)?, std::future::pending::<()>);
     let attempt =
-        park::attempt(context, (&region, head.epoch), &mut statement, &mut terms, never).await;
+        park::attempt(context, (&region, head.epoch), &mut statement, &mut terms, never()).await;
+    if matches!(attempt, Attempt::Ready) {
+        let context = Arc::downgrade(context);
+        tokio::spawn(park::pass_on(context, head.region, statement.clone(), never()));
+    }
     Ok(Answer::Done(vec![words::of_attempt(attempt, statement)]))
 }
 
@@ -263,6 +307,10 @@ async fn write(context: &Context, head: Head, arrived: Vec<LogCommand>) -> Resul
     if context.store.config().level.get() < level::APPLICATIONS && arrived.iter().any(is_new) {
         return Err(Refusal::NotReady);
     }
+    let _share = match context.services.tenants().reserve_writes(head.namespace, &arrived) {
+        Ok(share) => share,
+        Err(error) => return Ok(Answer::Done(vec![Some(error.reply()); arrived.len()])),
+    };
     // If another store leads the Region, its disk counts.
     let refusal = |command: &LogCommand| {
         let refusal = context.admit(id, command).err().filter(|_| region.is_serving());
@@ -274,7 +322,21 @@ async fn write(context: &Context, head: Head, arrived: Vec<LogCommand>) -> Resul
     if commands.is_empty() && context.disk.refusing() && region.is_serving() {
         return Err(Refusal::NoSpace);
     }
-    let progress = region.propose_some(epoch, commands).await?;
+    let may_publish = context.services.may_publish(&commands);
+    let count = commands.len();
+    let progress = match region.propose_some(epoch, commands).await {
+        // A refusal would not carry the cause, and the proxy would try again.
+        Err(error @ ProposeError::NotReady { .. }) if region.held_up_by().is_some() => {
+            let reply = Done::Reply(write_refused(&*context.topology, 0, &error));
+            Progress { done: vec![reply; count], rest: Vec::new() }
+        }
+        progress => progress?,
+    };
+    if may_publish {
+        // The client's next message may take another way, and must not overtake these.
+        let owner = context.services.databases.owner(head.namespace);
+        context.services.peers.acknowledged(owner).await;
+    }
     let mut done = progress.done.into_iter().map(|done| match done {
         Done::Reply(reply) => Some(reply),
         Done::Misrouted { .. } => None,

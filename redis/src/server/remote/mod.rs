@@ -32,7 +32,10 @@
 mod endpoint;
 pub mod format;
 mod leader;
+mod mailboxes;
+mod notices;
 mod refusal;
+mod relay;
 #[cfg(test)]
 mod tests;
 mod words;

@@ -1,0 +1,87 @@
+//! The receiving end of [`crate::peers`]: doing what another store asks for.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::command::connection::others;
+use crate::notice::{Batch, Head, Item, MalformedNotice, Notice, RESYNC};
+use crate::server::Context;
+use crate::services::Services;
+
+/// Carries out a batch, and returns the answer.
+pub(super) async fn take(context: Arc<Context>, body: Bytes) -> Result<Bytes, MalformedNotice> {
+    let (head, items) = Batch::decode_items(&body)?;
+    match items.as_slice() {
+        [Item::Clients(action, options)] => {
+            let answer = others::answer(&context.clients, *action, options);
+            answer.map(Bytes::from).map_err(|_| MalformedNotice)
+        }
+        [Item::Catalog] => Ok(Batch::answer(context.schema.catalog().refresh().await.is_ok())),
+        [Item::Resync { next }, counts @ ..] => {
+            resync(&context, head, *next, counts);
+            Ok(Batch::answer(false))
+        }
+        _ => take_in_order(&context, head, items),
+    }
+}
+
+/// Replaces the copy of a store's subscriber counts.
+fn resync(context: &Context, head: Head, next: u64, counts: &[Item]) {
+    let mut remote = context.services.pubsub.remote.write();
+    // A request that has timed out may arrive after later changes.
+    if context.services.peers.expects(head, next) {
+        remote.reset(head.sender);
+        for item in counts {
+            if let Item::Subscribers(count) = item {
+                remote.update(head.sender, count);
+            }
+        }
+    }
+}
+
+fn take_in_order(
+    context: &Context,
+    head: Head,
+    items: Vec<Item>,
+) -> Result<Bytes, MalformedNotice> {
+    let Services { peers, pubsub, .. } = &*context.services;
+    let arrival = peers.arrive(head, items.len());
+    if arrival.has_gap {
+        pubsub.disconnect_all();
+    }
+    if arrival.has_gap || arrival.is_new_run {
+        pubsub.remote.write().forget(head.sender);
+    }
+    let mut has_effect = false;
+    for item in items.into_iter().skip(arrival.seen) {
+        match item {
+            Item::Notice(notice) => has_effect |= carry_out(context, notice),
+            Item::Subscribers(count) => pubsub.remote.write().update(head.sender, &count),
+            Item::Lost { namespace } => {
+                pubsub.disconnect(|it| it == namespace);
+                pubsub.remote.write().forget(head.sender);
+            }
+            Item::Resync { .. } | Item::Clients(..) | Item::Catalog => return Err(MalformedNotice),
+        }
+    }
+    // The level is not checked: the sender may have heard of it first, and an earlier release
+    // ignores the answers in a stream.
+    let is_counted = context.proxy && head.first != 0;
+    let lacks_counts = is_counted && !pubsub.remote.write().renew(head.sender);
+    Ok(if lacks_counts { RESYNC } else { Batch::answer(has_effect) })
+}
+
+/// Returns whether a script was killed.
+fn carry_out(context: &Context, notice: Notice) -> bool {
+    let Services { scripts, .. } = &*context.services;
+    match notice {
+        Notice::Publish(message) => drop(context.services.deliver(&message)),
+        Notice::Unwatch { token } => context.evaluator.interests().unwatch(token),
+        Notice::LoadScript { namespace, body } => drop(scripts.load(namespace, &body)),
+        Notice::FlushScripts { namespace } => scripts.flush(namespace),
+        Notice::KillScripts { namespace } => return scripts.kill(Some(namespace)),
+        Notice::SelectEvents(classes) => context.services.events.set(classes),
+    }
+    false
+}
