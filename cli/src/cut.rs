@@ -13,6 +13,7 @@ use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_inspect::online::Session;
 use neokv_inspect::{InspectError, Source};
 use neokv_meta::api::DescribeReply;
+use neokv_meta::client::Backoff;
 
 use crate::code::Code;
 use crate::environment::now_ms;
@@ -75,20 +76,20 @@ impl Cut {
         if !target.asks_cluster()? {
             return of_standalone(target);
         }
-        let give_up = Instant::now() + patience(target);
-        loop {
-            match of_cluster(target, max_pause) {
-                Ok(cut) => return Ok(cut),
-                Err(Failure::Fatal(error)) => return Err(error),
-                Err(Failure::Retry(why)) if Instant::now() >= give_up => {
-                    let hint = "check the cluster with neoctl doctor; if it is healthy but slow, \
-                                raise --timeout, or the --max-pause of backup create";
-                    return Err(no_cut(target, why, hint));
-                }
-                Err(Failure::Retry(why)) => tracing::debug!("retrying the cut: {why}"),
+        let is_transient = |failure: &Failure| {
+            let Failure::Retry(why) = failure else { return false };
+            tracing::debug!("failed to take the cut: {why}");
+            true
+        };
+        let hint = "check the cluster with neoctl doctor; if it is healthy but slow, raise \
+                    --timeout, or the --max-pause of backup create";
+        let backoff = Backoff::constant(BETWEEN_ATTEMPTS).within(patience(target));
+        backoff.retry_blocking(|| of_cluster(target, max_pause), is_transient).map_err(|failure| {
+            match failure {
+                Failure::Fatal(error) => error,
+                Failure::Retry(why) => no_cut(target, why, hint),
             }
-            std::thread::sleep(BETWEEN_ATTEMPTS);
-        }
+        })
     }
 }
 

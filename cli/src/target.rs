@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
@@ -21,6 +21,7 @@ use neokv_inspect::key_list::Part;
 use neokv_inspect::online::Session;
 use neokv_inspect::{InspectError, Source};
 use neokv_meta::api::DescribeReply;
+use neokv_meta::client::Backoff;
 use neokv_meta::decide::regions::owners;
 
 use crate::cluster::{self, Cluster};
@@ -331,18 +332,11 @@ impl Target {
     /// Retries until the timeout while no leader is known: the meta servers learn of a new one only
     /// from its next heartbeat. A survey's result is fixed, and is not waited on.
     fn with_leader<T>(&self, attempt: impl Fn() -> Result<T, CliError>) -> Result<T, CliError> {
-        let started = Instant::now();
-        loop {
-            let outcome = attempt();
-            let can_wait = self.surveyed().is_none()
-                && started.elapsed() + LEADER_POLL_INTERVAL < self.cluster.timeout;
-            match outcome {
-                Err(CliError::NoLeader { .. }) if can_wait => {
-                    std::thread::sleep(LEADER_POLL_INTERVAL);
-                }
-                outcome => return outcome,
-            }
-        }
+        // The last pause must end before the timeout.
+        let timeout = self.cluster.timeout.saturating_sub(LEADER_POLL_INTERVAL);
+        Backoff::constant(LEADER_POLL_INTERVAL).within(timeout).retry_blocking(attempt, |error| {
+            matches!(error, CliError::NoLeader { .. }) && self.surveyed().is_none()
+        })
     }
 
     pub(crate) fn session_with(

@@ -53,8 +53,10 @@
 //! | module | what it is |
 //! | --- | --- |
 //! | `mailbox`, `blocking`, `panics`, `random`, `metrics` | plumbing |
+//! | `backoff` | retries, also for the crates above |
 //! | `clock` | the one clock of a store |
 //! | `region_clock` | the time of one Region |
+//! | `overtaking` | reads that do not wait for a long evaluation |
 //! | [`state_file`] | small files that are replaced atomically |
 //! | `level` | the active format level |
 //! | [`fence`] | keeps stale and cloned directories out |
@@ -96,6 +98,7 @@
 mod testing;
 
 pub(crate) mod apply;
+mod backoff;
 mod blocking;
 pub mod clock;
 mod config;
@@ -114,6 +117,7 @@ pub mod metrics;
 pub mod monitor;
 mod open;
 mod operation;
+mod overtaking;
 mod ownership;
 mod panics;
 pub(crate) mod propose;
@@ -137,6 +141,8 @@ pub mod transport;
 pub(crate) mod types;
 
 #[doc(hidden)]
+pub use backoff::Backoff;
+#[doc(hidden)]
 pub use blocking::spawn_blocking;
 pub use clock::Clock;
 pub use config::{Config, Execution, FatalError, FatalHook, SyncMode};
@@ -149,6 +155,8 @@ pub use level::ActiveLevel;
 pub use machine::{ApplyContext, ApplyError, Leadership, Outcome, Stamp, StateMachine};
 pub use operation::lifecycle::record_restored;
 pub use operation::split::SplitPlan;
+#[doc(hidden)]
+pub use overtaking::Overtaking;
 pub use propose::{Caller, Done, Progress};
 pub use random::SplitMix64;
 pub use read::ReadPoint;

@@ -1,6 +1,8 @@
 //! Waiting out elections and restarts during a restore into a cluster.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use neokv_meta::client::Backoff;
 
 use crate::code::Code;
 use crate::cut;
@@ -18,17 +20,10 @@ pub(super) fn retry<T>(
     target: &Target,
     mut step: impl FnMut() -> Result<T, String>,
 ) -> Result<T, CliError> {
-    let give_up = Instant::now() + cut::patience(target);
-    loop {
-        match step() {
-            Ok(done) => return Ok(done),
-            Err(why) if Instant::now() >= give_up => {
-                let (code, what) = (&Code::UNFINISHED, "the restore did not finish");
-                let place = target.place();
-                return Err(CliError::Transfer { code, what, place, why, hint: AGAIN });
-            }
-            Err(why) => tracing::debug!("retrying: {why}"),
-        }
-        std::thread::sleep(RETRY);
-    }
+    let attempt = || step().inspect_err(|why| tracing::debug!("restore step failed: {why}"));
+    let backoff = Backoff::constant(RETRY).within(cut::patience(target));
+    backoff.retry_blocking(attempt, |_| true).map_err(|why| {
+        let (code, what) = (&Code::UNFINISHED, "the restore did not finish");
+        CliError::Transfer { code, what, place: target.place(), why, hint: AGAIN }
+    })
 }

@@ -28,7 +28,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, Stream, StreamExt};
 use openraft::error::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::{Backoff, RPCOption, RaftNetworkFactory, RaftNetworkV2};
+use openraft::network::{RPCOption, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError,
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
@@ -36,15 +36,13 @@ use openraft::raft::{
 use parking_lot::Mutex;
 
 use super::pace::Pace;
+use crate::backoff::Backoff;
 use crate::inspection::{EventKind, Outcome, Recorder, Request, Sent};
 use crate::published::Published;
 use crate::snapshot::{self, SendError, SendLimits, SnapshotData};
 use crate::transport::link::{Link, Sender};
 use crate::transport::{MessageKind, TransportError, wire};
 use crate::types::{LogId, StoreNode, TypeConfig, Vote};
-
-/// Pauses before an unreachable peer is tried again, in milliseconds; the last one repeats.
-const BACKOFF_MS: [u64; 6] = [50, 100, 200, 400, 1000, 2000];
 
 /// Appends that may be with one follower, unanswered: enough for four a millisecond at a round trip
 /// of 30 ms. [`super::pace`] bounds their bytes.
@@ -329,10 +327,11 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         answer.map_err(rpc_error)
     }
 
-    fn backoff(&self) -> Option<Backoff> {
-        let last = BACKOFF_MS.last().copied().unwrap_or(1000);
-        let pauses = BACKOFF_MS.into_iter().chain(std::iter::repeat(last));
-        Some(Backoff::new(pauses.map(Duration::from_millis)))
+    /// Pauses before an unreachable peer is tried again: short at first, then at most 2 s.
+    fn backoff(&self) -> Option<openraft::network::Backoff> {
+        let ms = Duration::from_millis;
+        let short = Backoff::exponential(ms(50), ms(400)).take(4);
+        Some(openraft::network::Backoff::new(short.chain(Backoff::exponential(ms(1000), ms(2000)))))
     }
 }
 

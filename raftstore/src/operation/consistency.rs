@@ -28,6 +28,7 @@ use neokv_encoding::raft::Peer;
 use neokv_encoding::region::Descriptor;
 use tokio::time::Instant;
 
+use crate::backoff::Backoff;
 use crate::digest::{self, DigestAnswer, State};
 use crate::error::StoreError;
 use crate::machine::StateMachine;
@@ -84,8 +85,9 @@ impl<M: StateMachine> Region<M> {
     /// Asks a peer until it has its digest, or there is a reason why it has none. One that fails
     /// its probes, or has not answered for as long as an election takes, is down.
     async fn digest_of(&self, peer: &Peer, index: u64) -> ReplicaDigest {
-        let (began, mut answered) = (Instant::now(), Instant::now());
-        let mut pause = SHORTEST_PAUSE;
+        let mut answered = Instant::now();
+        let mut backoff = Backoff::exponential(SHORTEST_PAUSE, LONGEST_PAUSE)
+            .within(self.config.catch_up_timeout);
         loop {
             let answer = self.ask_digest(peer, index).await;
             if answer.is_ok() {
@@ -101,12 +103,9 @@ impl<M: StateMachine> Region<M> {
                 Ok(DigestAnswer::Underway) => ReplicaDigest::Unfinished,
                 Err(error) => ReplicaDigest::Unreachable { why: error.to_string() },
             };
-            let is_over = began.elapsed() > self.config.catch_up_timeout;
-            if is_down || is_over || self.published.stopped().is_some() {
-                return found;
-            }
+            let can_answer = !is_down && self.published.stopped().is_none();
+            let Some(pause) = backoff.next().filter(|_| can_answer) else { return found };
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
         }
     }
 

@@ -41,6 +41,7 @@ use neokv_engine::Durability;
 
 use super::{damaged, lifecycle};
 use crate::apply::{AdminOutcome, AdminRefusal, OperationContext};
+use crate::backoff::Backoff;
 use crate::blocking::blocking;
 use crate::error::StoreError;
 use crate::inspection::EventKind;
@@ -256,13 +257,11 @@ impl<M: StateMachine> Inner<M> {
     async fn start_child(self: &Arc<Self>, parent: u64, child: u64) -> Result<(), StoreError> {
         let failed =
             |source| StoreError::Io { what: "failed to start the child Region".into(), source };
-        loop {
+        let drain = || async {
             let engine = self.engine.clone();
-            match blocking(move || engine.drain()).await.map_err(failed)? {
-                Err(error) if error.is_full() => tokio::time::sleep(RETRY).await,
-                drained => break drained?,
-            }
-        }
+            Ok(blocking(move || engine.drain()).await.map_err(failed)??)
+        };
+        Backoff::constant(RETRY).retry(drain, StoreError::is_full).await?;
         let _one_at_a_time = self.lifecycle.lock().await;
         let store = Arc::clone(self);
         let recorded = blocking(move || store.recorded_or_clear(child)).await;

@@ -19,6 +19,7 @@ use neokv_encoding::meta::proto::Label;
 use neokv_meta::api;
 use neokv_meta::client::Client;
 use neokv_meta::registry::MetaError;
+use neokv_raftstore::Backoff;
 use neokv_raftstore::transport::grpc::{
     ClusterSecret, GrpcError, GrpcServer, GrpcSettings, GrpcTransport, TlsFiles,
 };
@@ -152,15 +153,14 @@ fn stale(meta: &MetaServers, why: String) -> NodeError {
 
 /// Asks the meta servers whether a known store may run. False if they do not say in time.
 async fn join_briefly(meta: &MetaServers, request: &api::JoinRequest) -> Result<bool, NodeError> {
-    let end = tokio::time::Instant::now() + VERDICT;
-    loop {
-        match meta.join(request.clone()).await {
-            Ok(_) => return Ok(true),
-            Err(MetaError::Fenced(why)) => return Err(stale(meta, why)),
-            Err(MetaError::Retry { .. }) if tokio::time::Instant::now() < end => {}
-            // The heartbeats report it, and try again.
-            Err(_) => return Ok(false),
-        }
+    // The client has already paused between its own attempts.
+    let backoff = Backoff::constant(Duration::ZERO).within(VERDICT);
+    let is_transient = |error: &MetaError| matches!(error, MetaError::Retry { .. });
+    match backoff.retry(|| meta.join(request.clone()), is_transient).await {
+        Ok(_) => Ok(true),
+        Err(MetaError::Fenced(why)) => Err(stale(meta, why)),
+        // The heartbeats report it, and try again.
+        Err(_) => Ok(false),
     }
 }
 
@@ -170,19 +170,17 @@ async fn ask_until_answered(
     announcement: &api::JoinRequest,
 ) -> Result<api::JoinReply, NodeError> {
     let mut last = None;
-    loop {
-        let error = match meta.join(announcement.clone()).await {
-            Ok(reply) => return Ok(reply),
-            Err(error @ MetaError::Refused(_)) => return Err(refused(error)),
-            Err(MetaError::Fenced(why)) => return Err(stale(meta, why)),
-            Err(error) => error,
-        };
-        // Said once, however often it is tried.
-        if last.as_ref() != Some(&error) {
+    let is_transient = |error: &MetaError| {
+        let is_transient = !matches!(error, MetaError::Refused(_) | MetaError::Fenced(_));
+        // Logged once, however often it is tried.
+        if is_transient && last.replace(error.clone()).as_ref() != Some(error) {
             tracing::warn!(%error, "failed to register with the meta servers; retrying");
-            last = Some(error);
         }
-        tokio::time::sleep(PAUSE).await;
+        is_transient
+    };
+    match Backoff::constant(PAUSE).retry(|| meta.join(announcement.clone()), is_transient).await {
+        Err(MetaError::Fenced(why)) => Err(stale(meta, why)),
+        joined => joined.map_err(refused),
     }
 }
 

@@ -21,7 +21,6 @@ use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Status, Streaming};
 
 use super::address::Addresses;
-use super::backoff::Backoff;
 use super::frame::{self, Calls};
 use super::lane::Lane;
 use super::pieces::Outgoing;
@@ -32,6 +31,7 @@ use super::secret::Credentials;
 use super::settings::{GrpcSettings, TlsFiles};
 use super::socket::{Socket, Sockets};
 use super::tls::{self, GrpcError};
+use crate::backoff::Backoff;
 use crate::fence::Witnessed;
 use crate::metrics;
 use crate::random::SplitMix64;
@@ -221,8 +221,9 @@ impl Connection {
     /// Connects whenever somebody wants that, with pauses between attempts.
     async fn keep(self) {
         let settings = &self.common.settings;
-        let random = SplitMix64::from_entropy();
-        let mut backoff = Backoff::new(settings.backoff_min, settings.backoff_max, random);
+        let first = Backoff::exponential(settings.backoff_min, settings.backoff_max);
+        let restart = || first.clone().with_jitter(SplitMix64::from_entropy());
+        let mut backoff = restart();
         let mut last = None;
         let mut was_there = false;
         loop {
@@ -257,12 +258,12 @@ impl Connection {
             }
             metrics::transport_failed();
             self.queue.down(why);
-            if held > backoff.longest() {
+            if held > settings.backoff_max {
                 // Tried again at once: that tells whether the store is lost.
-                backoff.reset();
-            } else {
+                backoff = restart();
+            } else if let Some(pause) = backoff.next() {
                 // One that ends as soon as it is there is as bad as one that never comes.
-                tokio::time::sleep(backoff.pause()).await;
+                tokio::time::sleep(pause).await;
             }
         }
     }

@@ -38,7 +38,7 @@
 //! The first call makes the connection and waits for it. If that fails, or the connection ends,
 //! everything in the lane fails, and so does every call after it, at once, with the last error:
 //! Raft knows better than a queue what is worth sending again. The next attempt comes after a pause
-//! (`backoff`), if anybody has called since, and asks for the address anew ([`Addresses`]).
+//! with jitter, if anybody has called since, and asks for the address anew ([`Addresses`]).
 //!
 //! # Bounds
 //!
@@ -52,7 +52,6 @@
 //! [`GrpcTransport::stop`] and [`GrpcServer::stop`] return when all of them are gone.
 
 mod address;
-mod backoff;
 mod client;
 mod frame;
 mod guard;
