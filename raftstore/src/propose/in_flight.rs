@@ -11,9 +11,9 @@ use neokv_encoding::region::Descriptor;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::caller::{Done, Progress};
 use super::queue::{Returned, Waiter};
 use super::round::Round;
-use super::{Done, Progress};
 use crate::error::ProposeError;
 use crate::machine::Outcome;
 use crate::metrics;

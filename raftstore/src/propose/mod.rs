@@ -45,12 +45,14 @@
 //! [`ProposeError::Unknown`] and it is not retried here. A submission that waits too long is
 //! refused.
 //!
-//! Modules: [`queue`] the submissions and how entries are cut from them, [`quota`] how much may
-//! wait in the whole store, [`window`] how much may be in flight, [`round`] when the next entry
-//! leaves, [`in_flight`] entries on their way, [`proposer`] the task.
+//! Modules, each using only those before it: [`caller`] who submits and what comes back, [`quota`]
+//! how much may wait in the whole store, [`window`] how much may be in flight, [`round`] when the
+//! next entry leaves, [`queue`] the submissions and how entries are cut from them, [`in_flight`]
+//! entries on their way, [`proposer`] the task.
 //!
 //! [`ProposeError::Unknown`]: crate::ProposeError::Unknown
 
+mod caller;
 mod in_flight;
 mod proposer;
 mod queue;
@@ -58,62 +60,9 @@ mod quota;
 mod round;
 mod window;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
-
-use neokv_encoding::region::Descriptor;
+pub use caller::{Caller, Done, Progress};
 pub(crate) use proposer::{
     EvaluationParts, EvaluatorSlot, Proposer, ProposerParts, SubmissionResult,
 };
 pub(crate) use quota::QueueQuota;
 pub(crate) use round::Rounds;
-
-/// The client on whose behalf writes are proposed. Clones share it.
-///
-/// A client that times out closes its connection and sends the write again. If the first copy still
-/// waits in the queue, it must not take effect as well.
-#[derive(Debug, Clone, Default)]
-pub struct Caller(Arc<AtomicBool>);
-
-impl Caller {
-    /// How long a write may wait and still be proposed for a client that has left. A client may
-    /// also close its sending side right after its last command, and expect that to run.
-    pub const GRACE: Duration = Duration::from_secs(1);
-
-    /// The client has closed its connection, or the sending side of it.
-    pub fn leave(&self) {
-        self.0.store(true, Ordering::Release);
-    }
-
-    /// Whether it has.
-    pub fn has_left(&self) -> bool {
-        self.0.load(Ordering::Acquire)
-    }
-}
-
-/// What has become of one command.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Done<C, R> {
-    /// It was carried out; its answer.
-    Reply(R),
-    /// It was not carried out, because the Region has another shape than the caller saw, or its
-    /// replica has left this store. Nothing happened; route it again, by
-    /// [`Store::region_of_slot`](crate::Store::region_of_slot).
-    Misrouted {
-        /// The command.
-        command: C,
-        /// The Region that refused it, as it is. Of a replica that has left this store, as it was
-        /// last: its slots lead elsewhere.
-        descriptor: Arc<Descriptor>,
-    },
-}
-
-/// How far a submission has come.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Progress<C, R> {
-    /// What has become of the first commands, in order: at least one.
-    pub done: Vec<Done<C, R>>,
-    /// The commands behind them, in order. Nothing of them has happened; submit them again.
-    pub rest: Vec<C>,
-}

@@ -15,18 +15,19 @@ use self::evaluate::Evaluations;
 pub(crate) use self::evaluate::{EvaluationParts, EvaluatorSlot};
 use self::responder::{EntryResponder, Offer};
 use self::stamps::Stamps;
+use super::caller::{Caller, Done, Progress};
 use super::in_flight::{AllInFlight, EntryEvents, InFlight};
-use super::queue::{AnswerSender, CommandTraits, Draft, Queue, Returned, Submission};
+use super::queue::{AnswerSender, CommandTraits, Draft, EntryLimits, Queue, Returned, Submission};
 use super::quota::QueueQuota;
 use super::round::{Floor, Round, Rounds};
 use super::window::Window;
-use super::{Caller, Done, Progress};
 use crate::config::Config;
 use crate::error::ProposeError;
 use crate::group::{self, Raft};
 use crate::level::ActiveLevel;
 use crate::machine::{ApplyError, Outcome, StateMachine};
 use crate::metrics;
+use crate::overtaking::Overtaking;
 use crate::published::Published;
 use crate::region_clock::RegionClock;
 use crate::shape::Shape;
@@ -48,26 +49,6 @@ type DraftOf<M> = Draft<<M as StateMachine>::Command, <M as StateMachine>::Reply
 pub(crate) type SubmissionResult<M> =
     super::queue::SubmissionResult<<M as StateMachine>::Command, <M as StateMachine>::Reply>;
 
-/// Bounds of the queue and of entries; see [`Config`].
-#[derive(Debug, Clone)]
-pub(crate) struct EntryLimits {
-    pub(crate) entry_bytes: usize,
-    pub(crate) entry_commands: usize,
-    pub(crate) queue_commands: usize,
-    pub(crate) command_bytes: usize,
-}
-
-impl From<&Config> for EntryLimits {
-    fn from(config: &Config) -> EntryLimits {
-        EntryLimits {
-            entry_bytes: config.entry_bytes,
-            entry_commands: config.entry_commands.max(1),
-            queue_commands: config.queue_commands,
-            command_bytes: config.command_bytes,
-        }
-    }
-}
-
 /// One Region's proposer.
 pub(crate) struct Proposer<M: StateMachine> {
     parts: ProposerParts<M>,
@@ -84,6 +65,7 @@ pub(crate) struct Proposer<M: StateMachine> {
     floor: Floor,
     /// No entry in flight was stamped before this time.
     busy_since_ms: AtomicU64,
+    pub(crate) overtaking: Arc<Overtaking>,
     wake: Notify,
 }
 
@@ -111,6 +93,7 @@ impl<M: StateMachine> Proposer<M> {
     pub(crate) fn new(parts: ProposerParts<M>, config: &Config) -> Arc<Proposer<M>> {
         let retries = config.heartbeat.as_millis() / LEASE_RETRY.as_millis();
         Arc::new(Proposer {
+            overtaking: Arc::new(Overtaking::new(parts.clock.clone())),
             parts,
             limits: EntryLimits::from(config),
             timeout: config.propose_timeout,

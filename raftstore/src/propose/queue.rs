@@ -5,10 +5,30 @@ use std::collections::VecDeque;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use super::proposer::EntryLimits;
+use super::caller::{Caller, Progress};
 use super::quota::Share;
-use super::{Caller, Progress};
+use crate::config::Config;
 use crate::error::ProposeError;
+
+/// Bounds of the queue and of entries; see [`Config`].
+#[derive(Debug, Clone)]
+pub(super) struct EntryLimits {
+    pub(super) entry_bytes: usize,
+    pub(super) entry_commands: usize,
+    pub(super) queue_commands: usize,
+    pub(super) command_bytes: usize,
+}
+
+impl From<&Config> for EntryLimits {
+    fn from(config: &Config) -> EntryLimits {
+        EntryLimits {
+            entry_bytes: config.entry_bytes,
+            entry_commands: config.entry_commands.max(1),
+            queue_commands: config.queue_commands,
+            command_bytes: config.command_bytes,
+        }
+    }
+}
 
 /// What a caller is told in the end.
 pub(super) type SubmissionResult<C, R> = Result<Progress<C, R>, ProposeError>;
