@@ -5,6 +5,8 @@
 //! [`Budget`]: each holder has a [`Reservation`], which returns its bytes when it is dropped. Work
 //! whose memory has a limit of its own, such as a script, takes one of a fixed number of [`Slots`].
 //!
+//! Both know which namespace holds what, and keep each tenant to its share: [`is_within_share`].
+//!
 //! A command that keeps nothing after its reply touches none of this.
 
 mod slots;
@@ -14,10 +16,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 pub(crate) use self::slots::{Slot, Slots};
 use crate::config::Config;
 use crate::error::CommandError;
+use crate::namespace::OPEN_NAMESPACE;
 
 const MIB: usize = 1 << 20;
 
@@ -37,6 +41,18 @@ const SMALL: usize = 256 << 10;
 const EXHAUSTED: &str = "OOM the transactions, subscriptions and blocked commands of all clients \
                          have reached their memory limit; retry later, or raise --memory";
 
+const OVER_SHARE: &str = "OOM the transactions, subscriptions and blocked commands of this \
+                          namespace have reached its share of the memory; retry later";
+
+/// Whether a namespace may hold `held` of something of which `free` is then left.
+///
+/// A tenant may hold as much as it leaves free: half when it is alone, and a third beside another
+/// that takes all it can. So something is always left for the next one, however many namespaces
+/// exist. The default namespace is the operator's, and may take everything.
+pub(crate) fn is_within_share(namespace: u32, held: usize, free: usize) -> bool {
+    namespace == OPEN_NAMESPACE || held <= free
+}
+
 /// The effective `--memory` of a process that may use `limit` bytes.
 pub(crate) fn memory(config: &Config, limit: u64) -> usize {
     let half = if limit == u64::MAX { FALLBACK_MEMORY } else { limit / 2 };
@@ -44,7 +60,8 @@ pub(crate) fn memory(config: &Config, limit: u64) -> usize {
     usize::try_from(memory).unwrap_or(usize::MAX).max(MIN_MEMORY)
 }
 
-/// The limits that follow from `--memory`, in bytes. `docs/applications.md` lists them.
+/// The limits of a node; sizes are in bytes, and follow from `--memory`. `docs/applications.md`
+/// lists them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shares {
     /// What all connections keep: transactions, subscriptions, blocked commands and names.
@@ -67,10 +84,18 @@ pub(crate) struct Shares {
     pub(crate) script: usize,
     /// All running scripts.
     pub(crate) scripts: usize,
+    /// The writes that wait for an entry.
+    pub(crate) writes: usize,
+    /// The input and output of all connections above the high water mark.
+    pub(crate) buffers: usize,
+    /// The number of connections.
+    pub(crate) connections: usize,
+    /// The number of reads on the blocking pool.
+    pub(crate) blocking_reads: usize,
 }
 
 impl Shares {
-    /// The shares of this `--memory`.
+    /// The shares of this `--memory`. Those that other options set are unlimited.
     pub(crate) fn of(memory: usize) -> Shares {
         let script = (memory / 16).clamp(16 * MIB, 256 * MIB);
         Shares {
@@ -85,6 +110,11 @@ impl Shares {
             script_source: script / 16,
             script,
             scripts: memory / 4,
+            writes: (memory / 100 * 5).min(256 * MIB),
+            buffers: usize::MAX,
+            connections: usize::MAX,
+            // Enough to keep disks busy, too few to fill memory with unfinished replies.
+            blocking_reads: std::thread::available_parallelism().map_or(4, |it| it.get() * 2),
         }
     }
 }
@@ -95,23 +125,33 @@ impl Default for Shares {
     }
 }
 
-/// A number of bytes that many holders share.
+/// An amount that many holders share: bytes, unless it is made by [`Budget::of_items`].
 #[derive(Debug)]
 pub(crate) struct Budget {
     limit: usize,
+    /// Reservations are rounded down to a multiple of this.
+    step: usize,
     used: AtomicUsize,
+    /// What each tenant holds of `used`. The default namespace holds the rest, and takes no lock.
+    tenants: Mutex<HashMap<u32, usize>>,
 }
 
 /// One holder's part of a [`Budget`]. The default belongs to none, and is never refused.
 #[derive(Debug, Default)]
 pub(crate) struct Reservation {
     budget: Option<Arc<Budget>>,
+    namespace: u32,
     bytes: usize,
 }
 
 impl Budget {
     pub(crate) fn new(limit: usize) -> Arc<Budget> {
-        Arc::new(Budget { limit, used: AtomicUsize::new(0) })
+        Arc::new(Budget { limit, step: STEP, used: AtomicUsize::new(0), tenants: Mutex::default() })
+    }
+
+    /// A budget that counts things one by one.
+    pub(crate) fn of_items(limit: usize) -> Arc<Budget> {
+        Arc::new(Budget { limit, step: 1, used: AtomicUsize::new(0), tenants: Mutex::default() })
     }
 
     pub(crate) fn limit(&self) -> usize {
@@ -128,47 +168,116 @@ impl Budget {
         self.used.load(Ordering::Relaxed).saturating_sub(self.limit)
     }
 
+    /// What a namespace holds.
+    pub(crate) fn held(&self, namespace: u32) -> usize {
+        let tenants = self.tenants.lock();
+        if namespace != OPEN_NAMESPACE {
+            return tenants.get(&namespace).copied().unwrap_or(0);
+        }
+        self.used.load(Ordering::Relaxed).saturating_sub(tenants.values().sum())
+    }
+
+    /// Whether a namespace would be within its share if it held `more`.
+    pub(crate) fn has_share(&self, namespace: u32, more: usize) -> bool {
+        let used = self.used.load(Ordering::Relaxed).saturating_add(more);
+        let held = || self.held(namespace).saturating_add(more);
+        namespace == OPEN_NAMESPACE
+            || is_within_share(namespace, held(), self.limit.saturating_sub(used))
+    }
+
     /// A reservation of no bytes.
-    pub(crate) fn reservation(self: &Arc<Self>) -> Reservation {
-        Reservation { budget: Some(Arc::clone(self)), bytes: 0 }
+    pub(crate) fn reservation(self: &Arc<Self>, namespace: u32) -> Reservation {
+        Reservation { budget: Some(Arc::clone(self)), namespace, bytes: 0 }
     }
 
     /// Counts exactly `bytes` that are allocated already, even beyond the limit.
-    pub(crate) fn charge(self: &Arc<Self>, bytes: usize) -> Reservation {
-        self.used.fetch_add(bytes, Ordering::Relaxed);
-        Reservation { budget: Some(Arc::clone(self)), bytes }
+    pub(crate) fn charge(self: &Arc<Self>, namespace: u32, bytes: usize) -> Reservation {
+        self.change(namespace, 0, bytes);
+        Reservation { budget: Some(Arc::clone(self)), namespace, bytes }
+    }
+
+    /// Reserves bytes within a namespace's share. One that holds nothing gets any size, so that the
+    /// share never makes a single request impossible.
+    pub(crate) fn reserve_any_size(
+        self: &Arc<Self>,
+        namespace: u32,
+        bytes: usize,
+    ) -> Option<Reservation> {
+        if bytes < self.step {
+            return Some(Reservation::default());
+        }
+        let fits = self.has_share(namespace, bytes) || self.held(namespace) == 0;
+        fits.then(|| self.charge(namespace, bytes))
+    }
+
+    /// Changes the size of one holder's part.
+    fn change(&self, namespace: u32, before: usize, after: usize) {
+        if before != after {
+            // Adding the wrapped difference subtracts it.
+            self.used.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
+            self.attribute(namespace, before, after);
+        }
+    }
+
+    /// Notes whose part has changed.
+    fn attribute(&self, namespace: u32, before: usize, after: usize) {
+        if namespace != OPEN_NAMESPACE {
+            let mut tenants = self.tenants.lock();
+            let held = tenants.entry(namespace).or_default();
+            *held = *held - before + after;
+        }
     }
 }
 
 impl Reservation {
+    /// The namespace that it counts for.
+    pub(crate) fn namespace(&self) -> u32 {
+        self.namespace
+    }
+
+    /// Whether its namespace holds no more than its share.
+    pub(crate) fn is_within_share(&self) -> bool {
+        self.budget.as_ref().is_none_or(|budget| budget.has_share(self.namespace, 0))
+    }
+
     /// Changes its size. Call it before the memory is allocated.
     ///
     /// # Errors
-    /// It would grow beyond what the budget has left, and keeps its size.
+    /// It would grow beyond what the budget has left, or beyond its namespace's share, and keeps
+    /// its size.
     pub(crate) fn try_resize(&mut self, bytes: usize) -> Result<(), CommandError> {
-        let bytes = bytes / STEP * STEP;
-        let Some(budget) = self.budget.as_ref().filter(|_| bytes > self.bytes) else {
+        let Some(budget) = &self.budget else { return Ok(()) };
+        let bytes = bytes / budget.step * budget.step;
+        if bytes <= self.bytes {
             self.resize(bytes);
             return Ok(());
-        };
+        }
+        let more = bytes - self.bytes;
+        if !budget.has_share(self.namespace, more) {
+            return Err(CommandError::custom(OVER_SHARE));
+        }
         let limit = if bytes <= SMALL { budget.limit } else { budget.limit / 4 * 3 };
-        let grow = |used: usize| used.checked_add(bytes - self.bytes).filter(|sum| *sum <= limit);
+        let grow = |used: usize| used.checked_add(more).filter(|sum| *sum <= limit);
         let grown = budget.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, grow);
         grown.map_err(|_| CommandError::custom(EXHAUSTED))?;
+        budget.attribute(self.namespace, self.bytes, bytes);
         self.bytes = bytes;
         Ok(())
     }
 
     /// Changes its size, even beyond the limit.
     pub(crate) fn resize(&mut self, bytes: usize) {
-        let bytes = bytes / STEP * STEP;
-        let (before, Some(budget)) = (self.bytes, &self.budget) else { return };
-        if bytes > before {
-            budget.used.fetch_add(bytes - before, Ordering::Relaxed);
-        } else if bytes < before {
-            budget.used.fetch_sub(before - bytes, Ordering::Relaxed);
-        }
+        let Some(budget) = &self.budget else { return };
+        let bytes = bytes / budget.step * budget.step;
+        budget.change(self.namespace, self.bytes, bytes);
         self.bytes = bytes;
+    }
+
+    /// Counts it for another namespace from now on, even beyond that one's share.
+    pub(crate) fn transfer(&mut self, namespace: u32) {
+        if let Some(budget) = self.budget.as_ref().filter(|_| namespace != self.namespace) {
+            *self = budget.charge(namespace, self.bytes);
+        }
     }
 }
 
@@ -207,20 +316,40 @@ mod tests {
     #[test]
     fn a_large_holder_leaves_room_for_small_ones() {
         let budget = Budget::new(4 * MIB);
-        let mut large = budget.reservation();
+        let mut large = budget.reservation(0);
         assert!(large.try_resize(3 * MIB + STEP).is_err());
         large.try_resize(3 * MIB).unwrap();
-        let mut small: Vec<Reservation> = (0..5).map(|_| budget.reservation()).collect();
+        let mut small: Vec<Reservation> = (0..5).map(|_| budget.reservation(0)).collect();
         let granted: Vec<bool> = small.iter_mut().map(|it| it.try_resize(SMALL).is_ok()).collect();
         assert_eq!(granted, [true, true, true, true, false]);
-        budget.reservation().try_resize(STEP - 1).unwrap();
+        budget.reservation(0).try_resize(STEP - 1).unwrap();
         assert!(!budget.is_exceeded());
 
-        let forced = budget.charge(1);
+        let forced = budget.charge(0, 1);
         assert!(budget.is_exceeded());
         large.try_resize(2 * MIB).unwrap();
         drop((large, small, forced));
         assert_eq!(budget.used.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn a_tenant_holds_at_most_what_it_leaves_free() {
+        let budget = Budget::of_items(64);
+        let take_all = |namespace| {
+            let mut held = budget.reservation(namespace);
+            (1..).find(|count| held.try_resize(*count).is_err());
+            held
+        };
+        let mut all = [1, 2, 3, 0].map(take_all);
+        assert_eq!([1, 2, 3, 0].map(|it| budget.held(it)), [32, 16, 8, 8]);
+        all[0].transfer(2);
+        assert_eq!([1, 2].map(|it| budget.held(it)), [0, 48]);
+        drop(all);
+        assert_eq!([1, 2, 3, 0].map(|it| budget.held(it)), [0; 4]);
+
+        let huge = budget.reserve_any_size(1, 100).unwrap();
+        assert!(budget.reserve_any_size(1, 1).is_none() && budget.reserve_any_size(2, 1).is_some());
+        drop(huge);
     }
 
     #[test]

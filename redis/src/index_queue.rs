@@ -10,7 +10,9 @@ use neokv_encoding::key::UserKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::budget::is_within_share;
 use crate::keyspace::RankDemand;
+use crate::namespace::in_database;
 
 /// The most keys in the queue.
 const MAX_KEYS: usize = 256;
@@ -47,7 +49,15 @@ impl RankDemand for IndexQueue {
     fn report(&self, key: &UserKey, _rows: u64) {
         let mut keys = self.keys.lock();
         let bytes: usize = keys.iter().map(|it| it.key.len()).sum();
-        if keys.len() < MAX_KEYS && bytes < MAX_BYTES && !keys.contains(key) {
+        let owner = in_database(key.namespace, 0);
+        let own = keys.iter().filter(|it| in_database(it.namespace, 0) == owner);
+        let has_room = |held, used, limit: usize| {
+            used < limit && is_within_share(owner, held + 1, limit - used)
+        };
+        if has_room(own.clone().count(), keys.len(), MAX_KEYS)
+            && has_room(own.map(|it| it.key.len()).sum(), bytes, MAX_BYTES)
+            && !keys.contains(key)
+        {
             // An argument shares the connection's read buffer.
             keys.push_back(UserKey { key: Bytes::copy_from_slice(&key.key), ..*key });
             self.added.notify_one();
@@ -72,6 +82,19 @@ mod tests {
             queue.end_turn(continues);
         }
         assert!(queue.keys.lock().is_empty());
+    }
+
+    #[test]
+    fn a_tenant_leaves_room_for_others() {
+        let queue = IndexQueue::default();
+        let report = |namespace, number: u32| {
+            queue.report(&UserKey::new(namespace, number.to_string().into()), 1000);
+        };
+        (0..300).for_each(|number| report(1, number));
+        assert_eq!(queue.keys.lock().len(), MAX_KEYS / 2);
+        report(in_database(1, 3), 0);
+        report(2, 0);
+        assert_eq!(queue.keys.lock().len(), MAX_KEYS / 2 + 1);
     }
 
     #[test]

@@ -23,22 +23,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use neokv_encoding::level;
 use neokv_raftstore::transport::{Message, Transport};
 use neokv_raftstore::{ActiveLevel, Config};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use self::outbox::{ACK_TIMEOUT, Outbox};
+use self::outbox::{ACK_TIMEOUT, ONE_SERVER, Outbox};
 use crate::budget::Shares;
 use crate::namespace::OPEN_NAMESPACE;
 use crate::notice::{Batch, Head, Item, Notice};
 use crate::pubsub::PubSub;
 use crate::topology::Topology;
-
-/// The format level from which proxies share their subscribers and clients.
-const ONE_SERVER: u32 = level::CORRECTIONS;
 
 /// How long a broadcast waits for a store.
 const BROADCAST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -279,7 +275,7 @@ impl Cluster {
         for (to, _) in self.others() {
             let outbox = known.remove(&to).unwrap_or_else(|| {
                 let (transport, pubsub) = (Arc::clone(&self.transport), self.pubsub.get().cloned());
-                let pubsub = pubsub.unwrap_or_default();
+                let pubsub = (pubsub.unwrap_or_default(), self.level.clone());
                 Arc::new(Outbox::new([self.here, to], transport, pubsub, self.outbox_limit))
             });
             outboxes.by_store.insert(to, outbox);

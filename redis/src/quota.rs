@@ -1,6 +1,6 @@
-//! How much a namespace may ask of a node: so many commands and so many bytes per second.
+//! How much a namespace may ask of a node per second: commands, bytes and run time.
 //!
-//! Each of the two is a **token bucket**. It fills at the rate of the quota until it holds what one
+//! Each of them is a **token bucket**. It fills at the rate of the quota until it holds what one
 //! second brings, and each command takes out what it costs. Only the instant at which the bucket is
 //! full again is kept, which is one number for all threads:
 //!
@@ -13,12 +13,36 @@
 //!
 //! A command may begin while anything is left. What it takes beyond that, such as a reply larger
 //! than was left, is a debt that later commands wait for. So the rate holds in the long run without
-//! knowing the size of a reply beforehand.
+//! knowing the size of a reply or the run time beforehand.
+//!
+//! Some work cannot be refused: the refusals themselves, and commands such as PING. Beyond the
+//! quota it is taken out of a fourth bucket, and while that is empty the namespace's connections
+//! pause after each command.
 //!
 //! A node counts for itself: in a cluster, a client gets the quota from each node that it asks.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+
+use arc_swap::ArcSwap;
+
+/// How long one script or transaction of a namespace with a quota may run. It holds up the writes
+/// of its Region meanwhile, so this is far below their timeout.
+pub(crate) const LONGEST_RUN: Duration = Duration::from_millis(250);
+
+/// Microseconds of run time per second.
+const RUN_TIME: u64 = 100_000;
+
+/// Microseconds that an ordinary command takes. The limit on commands covers them.
+const ORDINARY: u64 = 20;
+
+/// Microseconds per second for work beyond the quota: 1,000 ordinary commands.
+const OVERHEAD_TIME: u64 = 1000 * ORDINARY;
+
+/// Bytes of a request that take a microsecond to receive.
+const BYTES_PER_MICROSECOND: u64 = 1 << 10;
 
 /// What a bucket holds, in nanoseconds of its rate.
 const FULL: u64 = 1_000_000_000;
@@ -48,6 +72,22 @@ pub struct Quota {
     began: Instant,
     commands: Bucket,
     bytes: Bucket,
+    /// In microseconds, as is `overhead`.
+    time: Bucket,
+    overhead: Bucket,
+}
+
+/// Takes the time until it is dropped out of a quota.
+pub(crate) struct Meter {
+    quota: Arc<Quota>,
+    began: Instant,
+}
+
+/// The quotas of all namespaces that have one.
+#[derive(Default)]
+pub(crate) struct Quotas {
+    has_any: AtomicBool,
+    by_namespace: ArcSwap<BTreeMap<u32, Arc<Quota>>>,
 }
 
 /// A namespace has used up its quota. Nothing happened.
@@ -72,8 +112,8 @@ impl Quota {
     /// A quota of which nothing is used. `name` is that of the namespace.
     #[must_use]
     pub fn new(name: &str, limits: Limits) -> Quota {
-        let (commands, bytes) = (Bucket::default(), Bucket::default());
-        Quota { name: name.to_owned(), limits, began: Instant::now(), commands, bytes }
+        let (name, (commands, bytes, time, overhead)) = (name.to_owned(), Default::default());
+        Quota { name, limits, began: Instant::now(), commands, bytes, time, overhead }
     }
 
     /// Its limits.
@@ -98,11 +138,9 @@ impl Quota {
         let buckets =
             [(&self.commands, commands, "commands", 1), (&self.bytes, byte_limit, "bytes", bytes)];
         for (bucket, limit, unit, _) in buckets {
-            let wait = bucket.wait(now);
-            if !wait.is_zero() {
-                return Err(OverQuota { namespace: self.name.clone(), limit, unit, wait });
-            }
+            self.check(bucket.wait(now), limit, unit)?;
         }
+        self.check_time_at(now)?;
         for (bucket, limit, _, amount) in buckets {
             bucket.take(now, limit, amount);
         }
@@ -114,6 +152,39 @@ impl Quota {
         self.bytes.take(self.since_began(now), self.limits.bytes, bytes);
     }
 
+    /// Checks that run time is left.
+    pub(crate) fn check_time(&self) -> Result<(), OverQuota> {
+        self.check_time_at(self.since_began(Instant::now()))
+    }
+
+    /// Takes the run time of a command out of the quota.
+    pub(crate) fn ran(&self, now: Instant, time: Duration) {
+        let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        self.time.take(self.since_began(now), RUN_TIME, micros.saturating_sub(ORDINARY));
+    }
+
+    /// Counts a request of this many bytes that [`Quota::begin`] has not taken out.
+    pub(crate) fn overstepped(&self, now: Instant, bytes: u64) {
+        let micros = ORDINARY + bytes / BYTES_PER_MICROSECOND;
+        self.overhead.take(self.since_began(now), OVERHEAD_TIME, micros);
+    }
+
+    /// How long a connection must pause before its next command, if at all.
+    pub(crate) fn pause(&self, now: Instant) -> Option<Duration> {
+        Some(self.overhead.wait(self.since_began(now))).filter(|wait| !wait.is_zero())
+    }
+
+    fn check_time_at(&self, now: u64) -> Result<(), OverQuota> {
+        self.check(self.time.wait(now), RUN_TIME / 1000, "ms of run time")
+    }
+
+    fn check(&self, wait: Duration, limit: u64, unit: &'static str) -> Result<(), OverQuota> {
+        if wait.is_zero() {
+            return Ok(());
+        }
+        Err(OverQuota { namespace: self.name.clone(), limit, unit, wait })
+    }
+
     fn since_began(&self, now: Instant) -> u64 {
         let elapsed = now.saturating_duration_since(self.began).as_nanos();
         // A bucket is full at first, so that it may lie a second back.
@@ -121,7 +192,37 @@ impl Quota {
     }
 }
 
-/// See the module. It knows no clock: `now` and `full_at` are nanoseconds since any instant.
+impl Meter {
+    pub(crate) fn new(quota: Arc<Quota>) -> Meter {
+        Meter { quota, began: Instant::now() }
+    }
+}
+
+impl Drop for Meter {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        self.quota.ran(now, now.saturating_duration_since(self.began));
+    }
+}
+
+impl Quotas {
+    #[inline]
+    pub(crate) fn has_any(&self) -> bool {
+        self.has_any.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn get(&self, namespace: u32) -> Option<Arc<Quota>> {
+        self.by_namespace.load().get(&namespace).cloned()
+    }
+
+    /// Replaces all quotas.
+    pub(crate) fn set(&self, by_namespace: BTreeMap<u32, Arc<Quota>>) {
+        self.has_any.store(!by_namespace.is_empty(), Ordering::Relaxed);
+        self.by_namespace.store(Arc::new(by_namespace));
+    }
+}
+
+/// A token bucket. It knows no clock: `now` and `full_at` are nanoseconds since any instant.
 #[derive(Debug, Default)]
 struct Bucket {
     full_at: AtomicU64,
@@ -201,6 +302,31 @@ mod tests {
         quota.begin(at(1), 1).unwrap();
         let error = quota.begin(at(1), 1).unwrap_err().to_string();
         assert!(error.ends_with("retry in 10 ms"), "{error}");
+    }
+
+    #[test]
+    fn a_long_run_is_a_debt_and_ordinary_ones_are_free() {
+        let quota = Quota::new("shop", Limits { commands: 1_000_000, bytes: 0 });
+        let at = |ms| quota.began + Duration::from_millis(ms);
+        (0..100_000).for_each(|_| quota.ran(at(0), Duration::from_micros(ORDINARY)));
+        quota.begin(at(0), 1).unwrap();
+        quota.ran(at(0), LONGEST_RUN);
+        assert_eq!(
+            quota.begin(at(0), 1).unwrap_err().to_string(),
+            "THROTTLED namespace \"shop\" exceeded its limit of 100 ms of run time per second; \
+             retry in 1500 ms"
+        );
+        quota.begin(at(1500), 1).unwrap();
+    }
+
+    #[test]
+    fn connections_pause_after_a_thousand_requests_beyond_the_quota() {
+        let quota = Quota::new("shop", Limits { commands: 1, bytes: 0 });
+        (0..999).for_each(|_| quota.overstepped(quota.began, 100));
+        assert_eq!(quota.pause(quota.began), None);
+        (0..11).for_each(|_| quota.overstepped(quota.began, 100));
+        assert_eq!(quota.pause(quota.began).map(|it| it.as_millis()), Some(10));
+        quota.begin(quota.began, 1).unwrap();
     }
 
     #[test]

@@ -13,9 +13,15 @@ use parking_lot::{Mutex, RwLock};
 
 use crate::budget::{self, Shares, Slot, Slots};
 use crate::error::CommandError;
+use crate::namespace::OPEN_NAMESPACE;
+use crate::tenants::Tenants;
 
-/// How long a script may run.
+/// How long a script may run, unless its namespace has a quota.
 pub const TIME_LIMIT: Duration = Duration::from_secs(30);
+
+/// The operator's SCRIPT KILL spares the scripts of other namespaces that have run for less than
+/// this: they are not the ones that hold something up.
+const SPARED: Duration = Duration::from_millis(100);
 
 /// How long a script waits for another one to end, if no memory is left for it.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -35,9 +41,10 @@ const BUSY: &str = "BUSY Redis is busy running a script. You can only call SCRIP
 const NO_SLOT: &str = "OOM the script was not executed, because other running scripts hold all \
                        memory for scripts; retry later, or raise --memory";
 
-/// See the module.
+/// The cached and the running scripts of all namespaces.
 pub struct Scripts {
     shares: Shares,
+    pub(crate) tenants: Arc<Tenants>,
     /// One for each script that may run at the same time.
     slots: Slots,
     caches: RwLock<HashMap<u32, Cache>>,
@@ -45,8 +52,9 @@ pub struct Scripts {
     source_bytes: Arc<AtomicUsize>,
     /// With their namespaces; the one used last is last.
     idle: Mutex<VecDeque<(u32, Interpreter)>>,
-    /// By Region: each runs one at a time.
+    /// By an id that is never used again.
     running: Mutex<HashMap<u64, Running>>,
+    last_id: AtomicU64,
     running_count: AtomicUsize,
     /// `busy-reply-threshold`, in milliseconds; 0 is never.
     pub busy_after_ms: AtomicU64,
@@ -94,6 +102,8 @@ impl Drop for Source {
 }
 
 struct Running {
+    /// The Region whose writes it holds up, if any.
+    region: Option<u64>,
     namespace: u32,
     since: Instant,
     kill: KillSwitch,
@@ -102,7 +112,7 @@ struct Running {
 /// A script is running for as long as this lives.
 pub struct RunningScript<'s> {
     scripts: &'s Scripts,
-    region: u64,
+    id: u64,
     /// Set by SCRIPT KILL.
     pub kill: KillSwitch,
 }
@@ -115,10 +125,16 @@ impl Default for Scripts {
 
 impl Scripts {
     pub(crate) fn new(shares: &Shares) -> Scripts {
+        Scripts::of_tenants(shares, Arc::default())
+    }
+
+    pub(crate) fn of_tenants(shares: &Shares, tenants: Arc<Tenants>) -> Scripts {
         let (caches, source_bytes, idle, running, running_count) = Default::default();
         let (slots, busy_after_ms) = (Slots::new(slot_count(shares)), AtomicU64::new(5000));
         Scripts {
             shares: *shares,
+            tenants,
+            last_id: AtomicU64::new(0),
             slots,
             caches,
             source_bytes,
@@ -141,9 +157,9 @@ impl Scripts {
     }
 
     /// Reserves the memory for one run of a script. It may block.
-    pub(crate) fn admit(&self, body: &[u8]) -> Result<Slot<'_>, CommandError> {
+    pub(crate) fn admit(&self, namespace: u32, body: &[u8]) -> Result<Slot<'_>, CommandError> {
         self.check_size(body)?;
-        self.slots.take(SLOT_TIMEOUT).ok_or_else(|| CommandError::custom(NO_SLOT))
+        self.slots.take_for(namespace, SLOT_TIMEOUT).ok_or_else(|| CommandError::custom(NO_SLOT))
     }
 
     /// The script with this digest, in either case.
@@ -210,7 +226,7 @@ impl Scripts {
         self.caches.read().get(&namespace).map_or(0, |cache| cache.order.len())
     }
 
-    /// An interpreter that has run only scripts of this namespace.
+    /// An interpreter that has run only scripts of this namespace, with its time limit.
     ///
     /// # Errors
     /// A new one could not be made.
@@ -219,10 +235,12 @@ impl Scripts {
         let found = idle.iter().rposition(|(owner, _)| *owner == namespace);
         let found = found.and_then(|at| idle.remove(at));
         drop(idle);
-        match found {
-            Some((_, interpreter)) => Ok(interpreter),
-            None => Interpreter::new(Limits { memory: self.shares.script, time: TIME_LIMIT }),
-        }
+        let time = self.tenants.time_limit(namespace).unwrap_or(TIME_LIMIT);
+        let Some((_, mut interpreter)) = found else {
+            return Interpreter::new(Limits { memory: self.shares.script, time });
+        };
+        interpreter.set_time_limit(time);
+        Ok(interpreter)
     }
 
     /// Keeps an interpreter for the next script of its namespace.
@@ -237,18 +255,34 @@ impl Scripts {
 
     /// Notes that a script begins in a Region.
     pub fn begin(&self, region: u64, namespace: u32) -> RunningScript<'_> {
-        let kill = KillSwitch::default();
-        let running = Running { namespace, since: Instant::now(), kill: kill.clone() };
-        self.running.lock().insert(region, running);
-        self.running_count.fetch_add(1, Ordering::Relaxed);
-        RunningScript { scripts: self, region, kill }
+        self.begin_in(Some(region), namespace)
     }
 
-    /// Ends the running scripts of a namespace, or all. False if there are none.
+    /// Notes that a script begins. It holds up the writes of a Region, or of none.
+    pub(crate) fn begin_in(&self, region: Option<u64>, namespace: u32) -> RunningScript<'_> {
+        let (id, kill) = (self.last_id.fetch_add(1, Ordering::Relaxed), KillSwitch::default());
+        let running = Running { region, namespace, since: Instant::now(), kill: kill.clone() };
+        self.running.lock().insert(id, running);
+        self.running_count.fetch_add(1, Ordering::Relaxed);
+        RunningScript { scripts: self, id, kill }
+    }
+
+    /// Ends the running scripts of a namespace, or all. The default namespace is the operator's: it
+    /// also ends the slow scripts of all others. False if there are none.
     pub fn kill(&self, namespace: Option<u32>) -> bool {
         let running = self.running.lock();
-        let chosen = running.values().filter(|it| namespace.is_none_or(|own| own == it.namespace));
+        let may_kill = |killer: u32, script: &Running| {
+            killer == script.namespace
+                || (killer == OPEN_NAMESPACE && script.since.elapsed() >= SPARED)
+        };
+        let chosen = running.values().filter(|it| namespace.is_none_or(|own| may_kill(own, it)));
         chosen.map(|script| script.kill.kill()).count() > 0
+    }
+
+    /// Whether a script is running.
+    #[cfg(test)]
+    pub(crate) fn is_any_running(&self) -> bool {
+        self.running_count.load(Ordering::Relaxed) > 0
     }
 
     /// Checks that no script has held up a Region's writes for too long.
@@ -261,20 +295,21 @@ impl Scripts {
             return Ok(());
         }
         let limit = Duration::from_millis(self.busy_after_ms.load(Ordering::Relaxed));
-        let since = self.running.lock().get(&region).map(|script| script.since);
+        let running = self.running.lock();
+        let since = running.values().find(|it| it.region == Some(region)).map(|it| it.since);
         let is_busy = !limit.is_zero() && since.is_some_and(|since| since.elapsed() >= limit);
         if is_busy { Err(CommandError::custom(BUSY)) } else { Ok(()) }
     }
 }
 
 /// How many scripts fit the memory for all.
-fn slot_count(shares: &Shares) -> usize {
+pub(crate) fn slot_count(shares: &Shares) -> usize {
     (shares.scripts / shares.script).max(1)
 }
 
 impl Drop for RunningScript<'_> {
     fn drop(&mut self) {
-        self.scripts.running.lock().remove(&self.region);
+        self.scripts.running.lock().remove(&self.id);
         self.scripts.running_count.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -1,7 +1,7 @@
 //! Compiling, caching and running scripts.
 
 use std::cell::RefCell;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use foldhash::HashMap;
@@ -76,6 +76,11 @@ impl Interpreter {
         lua.set_global_hook(triggers, |lua, _| check(lua).map(|()| VmState::Continue))?;
         lua.set_memory_limit(limits.memory)?;
         Ok(Interpreter { cache: HashMap::default(), cached_bytes: 0, sandbox, names, limits, lua })
+    }
+
+    /// Replaces [`Limits::time`] for the runs that follow.
+    pub fn set_time_limit(&mut self, time: Duration) {
+        self.limits.time = time;
     }
 
     /// Checks a script and keeps its compiled form for [`Interpreter::run`].

@@ -225,6 +225,8 @@ struct Generation {
 struct Generations {
     young: Generation,
     old: Generation,
+    /// How many times smaller than usual each is; 0 counts as 1.
+    divisor: usize,
 }
 
 /// The positions that cursors point to. Shared by all connections.
@@ -237,6 +239,12 @@ impl CursorTable {
     /// An empty table.
     pub fn new() -> CursorTable {
         CursorTable::default()
+    }
+
+    /// An empty table that remembers this many times fewer positions.
+    #[doc(hidden)]
+    pub fn divided_by(divisor: usize) -> CursorTable {
+        CursorTable { generations: Mutex::new(Generations { divisor, ..Generations::default() }) }
     }
 
     /// Remembers a position and returns its long cursor, which is never 0. `slot` is 0 for
@@ -310,8 +318,9 @@ impl Generations {
     }
 
     fn insert(&mut self, cursor: u64, tag: u64, position: Bytes) {
-        let full = self.young.positions.len() >= GENERATION_POSITIONS
-            || self.young.bytes >= GENERATION_BYTES;
+        let divisor = self.divisor.max(1);
+        let full = self.young.positions.len() >= GENERATION_POSITIONS / divisor
+            || self.young.bytes >= GENERATION_BYTES / divisor;
         if full && !self.young.positions.contains_key(&cursor) {
             self.old = mem::take(&mut self.young);
         }

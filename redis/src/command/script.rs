@@ -70,7 +70,7 @@ pub const COMMANDS: &[Command] = commands! { Scripting;
             "script|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
                 "List the SCRIPT subcommands.";
             "script|kill", 2, session!(kill), [NoScript AllowBusy], "2.6.0", "O(1)",
-                "End this namespace's running scripts on all stores, and discard their writes.",
+                "End and undo running scripts on all stores. A tenant ends only its own.",
                 tips: &["request_policy:all_shards", "response_policy:one_succeeded"],
                 help: &["KILL", "    Ends the running scripts and discards their writes."],
                 level: APPLICATIONS;

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use bytes::Bytes;
 
 use crate::budget;
+use crate::namespace::in_database;
 
 /// Bytes that a watched key takes besides its name, in both tables.
 pub(super) const OVERHEAD: usize = 512;
@@ -26,13 +27,25 @@ pub(super) struct Watch {
 /// See the module.
 #[derive(Default)]
 pub(super) struct Watches {
-    /// Tokens grow, so the first is the oldest.
     by_token: BTreeMap<u64, Watch>,
     by_key: HashMap<Bytes, BTreeSet<u64>>,
+    /// By the namespace across its databases.
+    by_owner: BTreeMap<u32, Held>,
+}
+
+/// The watches of one namespace.
+#[derive(Default)]
+struct Held {
+    /// Tokens grow, so the first is the oldest.
+    tokens: BTreeSet<u64>,
     bytes: usize,
 }
 
 impl Watch {
+    fn owner(&self) -> u32 {
+        in_database(self.namespace, 0)
+    }
+
     fn bytes(&self) -> usize {
         budget::bytes_of(&self.keys, OVERHEAD)
     }
@@ -50,23 +63,30 @@ impl Watches {
     }
 
     pub(super) fn insert(&mut self, token: u64, watch: Watch) {
-        self.bytes += watch.bytes();
+        let held = self.by_owner.entry(watch.owner()).or_default();
+        held.tokens.insert(token);
+        held.bytes += watch.bytes();
         for key in &watch.keys {
             self.by_key.entry(key.clone()).or_default().insert(token);
         }
         self.by_token.insert(token, watch);
     }
 
-    /// The memory that they take.
-    pub(super) fn bytes(&self) -> usize {
-        self.bytes
+    /// Each namespace, with the memory that its watches take.
+    pub(super) fn owners(&self) -> impl Iterator<Item = (u32, usize)> {
+        self.by_owner.iter().map(|(owner, held)| (*owner, held.bytes))
     }
 
-    /// Drops the oldest watches, until `bytes` are freed or none is left.
-    pub(super) fn evict(&mut self, bytes: usize) {
-        let target = self.bytes.saturating_sub(bytes);
-        while self.bytes > target
-            && let Some(&oldest) = self.by_token.keys().next()
+    /// The memory that the watches of a namespace take.
+    pub(super) fn bytes_of(&self, owner: u32) -> usize {
+        self.by_owner.get(&owner).map_or(0, |held| held.bytes)
+    }
+
+    /// Drops the oldest watches of a namespace, until `bytes` are freed or none is left.
+    pub(super) fn evict(&mut self, owner: u32, bytes: usize) {
+        let target = self.bytes_of(owner).saturating_sub(bytes);
+        while let Some(held) = self.by_owner.get(&owner).filter(|held| held.bytes > target)
+            && let Some(&oldest) = held.tokens.first()
         {
             self.remove(oldest);
         }
@@ -74,7 +94,10 @@ impl Watches {
 
     pub(super) fn remove(&mut self, token: u64) -> Option<Watch> {
         let watch = self.by_token.remove(&token)?;
-        self.bytes -= watch.bytes();
+        if let Some(held) = self.by_owner.get_mut(&watch.owner()) {
+            held.tokens.remove(&token);
+            held.bytes -= watch.bytes();
+        }
         for key in &watch.keys {
             let tokens = self.by_key.get_mut(key);
             if tokens.is_some_and(|tokens| tokens.remove(&token) && tokens.is_empty()) {

@@ -54,7 +54,7 @@ impl Resources {
             write_behind: or(config.write_behind, percent(10).min(64 * MIB)).max(MIB),
             block_cache: or(config.block_cache, percent(25)).max(MIB),
             write_buffer,
-            queue: percent(5).min(256 * MIB),
+            queue: budget::Shares::of(memory).writes,
             log_tails: percent(2).min(64 * MIB),
             raft_log: or(raft_log, write_buffer / 4).max(MIB) as u64,
             raft_threads: or(config.raft_threads, (cores / 4).clamp(1, 8)),

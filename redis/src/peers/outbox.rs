@@ -5,8 +5,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_raftstore::Backoff;
+use neokv_encoding::level;
 use neokv_raftstore::transport::{Message, Transport, TransportError};
+use neokv_raftstore::{ActiveLevel, Backoff};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -15,6 +16,9 @@ use crate::identity;
 use crate::namespace::OPEN_NAMESPACE;
 use crate::notice::{Batch, Item, RESYNC};
 use crate::pubsub::PubSub;
+
+/// The format level from which proxies share their subscribers and clients.
+pub(super) const ONE_SERVER: u32 = level::CORRECTIONS;
 
 /// Bytes that a waiting notice takes besides its text.
 const OVERHEAD: usize = 128;
@@ -39,6 +43,7 @@ pub(super) struct Outbox {
     transport: Arc<dyn Transport>,
     /// Whose counts are sent if the store asks for them. Dangling unless this store is a proxy.
     pubsub: Weak<PubSub>,
+    level: ActiveLevel,
     /// Bytes that may wait.
     limit: usize,
     queue: Mutex<Queue>,
@@ -69,11 +74,11 @@ impl Outbox {
     pub(super) fn new(
         [from, to]: [u64; 2],
         transport: Arc<dyn Transport>,
-        pubsub: Weak<PubSub>,
+        (pubsub, level): (Weak<PubSub>, ActiveLevel),
         limit: usize,
     ) -> Outbox {
         let (run, (queue, progress)) = (identity::random(), Default::default());
-        Outbox { from, to, run, transport, pubsub, limit, queue, progress }
+        Outbox { from, to, run, transport, pubsub, level, limit, queue, progress }
     }
 
     /// Adds a notice of the namespace `owner`, for which its clients may have to wait. True if the
@@ -155,7 +160,8 @@ impl Outbox {
     /// than the stream at `next`, which does no harm: every later change is in the stream too.
     async fn deliver(&self, body: &Bytes, next: u64) -> Result<(), TransportError> {
         let call = |body| self.transport.call(self.to, Message::command(0, body));
-        if call(body.clone()).await? != RESYNC {
+        // Below the level no changes would follow, and the copy would go stale.
+        if call(body.clone()).await? != RESYNC || self.level.get() < ONE_SERVER {
             return Ok(());
         }
         let counts = self.pubsub.upgrade().map(|pubsub| pubsub.counts()).unwrap_or_default();

@@ -1,7 +1,7 @@
 //! The unsent messages of all subscribers, and the limit on their memory.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -39,8 +39,8 @@ impl Backlog {
     }
 
     /// An inbox for a client, until [`Backlog::close`].
-    pub(super) fn open(&self, client: Arc<Client>) -> Arc<Inbox> {
-        let inbox = Arc::new(Inbox::new(client, self.budget.reservation()));
+    pub(super) fn open(&self, client: Arc<Client>, namespace: u32) -> Arc<Inbox> {
+        let inbox = Arc::new(Inbox::new(client, self.budget.reservation(namespace)));
         self.inboxes.lock().insert(inbox.client.id, Arc::clone(&inbox));
         inbox
     }
@@ -49,18 +49,21 @@ impl Backlog {
         self.inboxes.lock().remove(&client);
     }
 
-    /// Adds a frame to these inboxes.
+    /// Adds a frame to these inboxes, which are of one namespace.
     pub(super) fn send<'a>(&self, frame: Bytes, to: impl IntoIterator<Item = &'a Arc<Inbox>>) {
-        let _reservation = self.budget.charge(frame.len() + OVERHEAD);
+        let mut to = to.into_iter().peekable();
+        let Some(first) = to.peek() else { return };
+        let _reservation = self.budget.charge(first.namespace, frame.len() + OVERHEAD);
         let frame = Bytes::from_owner(Counted { frame, _reservation });
-        to.into_iter().for_each(|inbox| inbox.push(frame.clone()));
+        to.for_each(|inbox| inbox.push(frame.clone()));
         drop(frame);
         if self.budget.is_exceeded() {
             self.evict();
         }
     }
 
-    /// Disconnects the subscribers that are furthest behind, until the rest fit.
+    /// Disconnects the subscribers that are furthest behind, until the rest fit. It begins with the
+    /// namespace that holds the most, and spares those that hold no more than an equal part.
     #[cold]
     fn evict(&self) {
         let inboxes = self.inboxes.lock();
@@ -69,12 +72,17 @@ impl Backlog {
         let least = self.budget.limit() / inboxes.len().max(1) / 8;
         let sizes = inboxes.values().map(|inbox| (inbox.bytes(), inbox));
         let mut behind: Vec<_> = sizes.filter(|(bytes, _)| *bytes > least).collect();
-        behind.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
+        let held = |inbox: &Inbox| self.budget.held(inbox.namespace);
+        behind.sort_by_cached_key(|(bytes, inbox)| Reverse((held(inbox), *bytes)));
+        let namespaces: BTreeSet<u32> = inboxes.values().map(|inbox| inbox.namespace).collect();
+        let equal_part = self.budget.limit() / namespaces.len().max(1);
         // One message may be larger than the whole limit, or nobody could ever receive it.
         let sending = behind.iter().map(|(_, inbox)| inbox.first_len() + OVERHEAD);
         let spare = sending.max().filter(|bytes| *bytes > self.budget.limit()).unwrap_or(0);
         for (_, inbox) in behind.into_iter().take_while(|_| self.budget.excess() > spare) {
-            inbox.overflow("the unsent messages of all subscribers exceed 10% of --memory");
+            if held(inbox) > equal_part {
+                inbox.overflow("the unsent messages of all subscribers exceed 10% of --memory");
+            }
         }
     }
 }

@@ -22,6 +22,8 @@ const KEPT_SLOTS: usize = 64;
 /// Filled by any thread, and emptied by the subscriber's connection.
 pub struct Inbox {
     pub(super) client: Arc<Client>,
+    /// The namespace that its messages count for.
+    pub(super) namespace: u32,
     waiting: Mutex<Waiting>,
 }
 
@@ -40,7 +42,8 @@ struct Waiting {
 
 impl Inbox {
     pub(super) fn new(client: Arc<Client>, memory: Reservation) -> Inbox {
-        Inbox { client, waiting: Mutex::new(Waiting { memory, ..Waiting::default() }) }
+        let namespace = memory.namespace();
+        Inbox { client, namespace, waiting: Mutex::new(Waiting { memory, ..Waiting::default() }) }
     }
 
     /// Whether no message waits.

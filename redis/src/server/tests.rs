@@ -4,11 +4,16 @@
 mod admin;
 mod blocking;
 mod cluster;
+mod one_server;
 mod overlap;
 mod pubsub;
 mod ranks;
+mod relays;
 mod scripts;
+mod sentinel;
 mod setups;
+mod snapshots;
+mod tenants;
 mod transactions;
 
 use std::sync::Arc;
@@ -111,7 +116,7 @@ async fn a_namespace_over_its_quota_waits_and_others_do_not() {
     });
     assert!((1..500).contains(&done), "{done}");
     assert_eq!(refused.count() + done, 500);
-    assert_eq!(run(&mut shop, &["PING"; 20]).await, ["PONG"; 20], "it costs nothing");
+    assert_eq!(run(&mut shop, &["PING"; 20]).await, ["PONG"; 20], "it is never refused");
     assert_eq!(run(&mut blog, &lines).await.last().unwrap(), "500");
     // What was refused has not happened.
     context.schema.learn([limited(0, 0)]);

@@ -43,6 +43,11 @@ impl Client {
         outline(&self.0.receive().await.unwrap())
     }
 
+    /// Skips what arrives, until the server closes the connection.
+    pub async fn until_closed(&mut self) {
+        while self.0.receive().await.is_ok() {}
+    }
+
     /// [`Client::send`], then [`Client::receive`].
     pub async fn ask(&mut self, line: &str) -> String {
         self.send(line).await;

@@ -171,6 +171,10 @@ impl Cluster {
     }
 
     /// The port for the clients of a node.
+    pub fn context(&self, node: u64) -> &Arc<crate::server::Context> {
+        self.members[&node].node.context()
+    }
+
     pub fn port(&self, node: u64) -> u16 {
         self.members[&node].port
     }

@@ -9,6 +9,7 @@
 
 pub mod dispatch;
 pub(crate) mod pause;
+pub(crate) mod quota;
 
 use std::time::Instant;
 
@@ -34,6 +35,7 @@ pub(crate) fn admit(exchange: &mut Exchange) -> Result<Call, Refusal> {
 /// Answers a command that may not run.
 pub(crate) fn refuse(exchange: &mut Exchange, refusal: &Refusal) {
     charge_replies(exchange);
+    quota::count_refusal(exchange);
     let Exchange { context, session, link, args, .. } = exchange;
     context.stats.count_error(refusal.text());
     if let Refusal::Error { position: Some(position), .. } = refusal {
@@ -78,8 +80,8 @@ pub(crate) fn charge_replies(exchange: &mut Exchange) {
     }
 }
 
-/// Leaves the last reply out of the quota: it is a refusal, or not about keys. Who is over the
-/// quota and asks again would otherwise stay over it.
+/// Leaves the last reply out of the quota: it is a refusal, or its command is essential. A client
+/// that is over the quota and asks again would otherwise stay over it.
 pub(crate) fn spare_reply(exchange: &mut Exchange) {
     exchange.meter.charged = exchange.link.output.written();
 }

@@ -18,6 +18,7 @@ use tokio::time::Sleep;
 use super::buffers;
 use super::output::Output;
 use super::stream::Stream;
+use crate::budget::Reservation;
 use crate::clients::{Client, Unblock};
 use crate::pubsub::Inbox;
 use crate::server::Context;
@@ -87,6 +88,8 @@ pub(crate) struct Link {
     pub(crate) end_of_stream: bool,
     /// This connection's share of [`Context::buffered`].
     pub(crate) buffered: usize,
+    /// The same bytes, as part of its namespace's share.
+    pub(crate) share: Reservation,
     /// Until it is, the client may use little memory.
     pub(crate) is_authenticated: bool,
 }
@@ -133,6 +136,7 @@ impl Link {
             timer: None,
             end_of_stream: false,
             buffered: 0,
+            share: Reservation::default(),
             is_authenticated: false,
             context,
             stream,

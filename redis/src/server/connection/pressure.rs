@@ -23,6 +23,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::link::{CLOSE_TIMEOUT, CloseReason, Link, ReadOutcome, WaitOutcome};
+use crate::budget::Reservation;
 
 impl Link {
     /// Called between commands, and between rounds of writes. Below the high water mark it returns
@@ -86,6 +87,9 @@ impl Link {
         }
         let total = self.context.account(self.buffered, counted);
         self.buffered = counted;
+        let (buffers, tenant) = (&self.context.services.tenants().buffers, self.client.tenant());
+        self.share = Reservation::default();
+        self.share = buffers.charge(tenant, counted);
         if !self.is_authenticated && self.output.len() >= limits.high_water {
             return Err(CloseReason::Unread { bytes: self.output.len(), limit: limits.high_water });
         }
@@ -98,6 +102,13 @@ impl Link {
         }
         if counted > 0 && total > limits.buffered {
             return Err(CloseReason::Unread { bytes: total, limit: limits.buffered });
+        }
+        if counted > 0 && !self.share.is_within_share() {
+            let bytes = buffers.held(tenant);
+            return Err(CloseReason::Unread {
+                bytes,
+                limit: limits.buffered.saturating_sub(total),
+            });
         }
         Ok(())
     }

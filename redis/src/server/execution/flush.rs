@@ -189,7 +189,7 @@ fn group_of_one(exchange: &Exchange, call: Call, to: &Destination, terms: Terms)
         args.extend(["DATABASES".into(), databases.to_string().into()]);
     }
     let command = LogCommand::Client { namespace, command: call.command, args };
-    Group { destination: to.clone(), places: vec![0], commands: vec![command], terms }
+    Group { destination: to.clone(), places: vec![0], commands: vec![command], terms, reader: None }
 }
 
 /// What became of the only command of a group.

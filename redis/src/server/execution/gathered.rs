@@ -1,6 +1,7 @@
 //! The writes that a connection gathers and then proposes together, and their replies.
 
 use std::mem;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -9,13 +10,14 @@ use neokv_raftstore::{Caller, ProposeError};
 use neokv_resp::Reply;
 use tokio::time::Instant;
 
+use super::read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
-use crate::server::ServerLimits;
 use crate::server::admission::dispatch::Call;
 use crate::server::remote::Origin;
 use crate::server::routing::Access;
 use crate::server::routing::destination::{Destination, WriteOutcome};
+use crate::server::{Context, ServerLimits};
 
 /// Writes get a millisecond more for this many bytes, as in the proposer.
 const BYTES_PER_MILLISECOND: usize = 8 << 10;
@@ -88,6 +90,8 @@ pub struct Group {
     pub commands: Vec<LogCommand>,
     /// What applies to all groups of the round.
     pub terms: Terms,
+    /// The node, if the commands only read and run on a snapshot instead of being proposed.
+    pub reader: Option<Arc<Context>>,
 }
 
 /// For whom writes are proposed, and how long they may take.
@@ -104,18 +108,24 @@ pub struct Terms {
 }
 
 impl Group {
-    /// Hands the commands to the Region: they are on their way when this returns.
+    /// Hands the commands to the Region: writes are on their way when this returns.
     pub fn propose(&mut self) -> impl Future<Output = WriteOutcome> {
+        if let Some(context) = &self.reader {
+            // No outcome can be unknown, so the time limit of the transaction or script suffices.
+            let (to, requests) = (&self.destination, mem::take(&mut self.commands));
+            let reading = read_only::run(context, to, self.terms.origin, requests);
+            return Either::Right(Either::Left(Box::pin(reading)));
+        }
         let deadline = self.time_limit().map(|limit| Instant::now() + limit);
         let (commands, Terms { origin, caller, .. }) = (mem::take(&mut self.commands), &self.terms);
         let proposed = self.destination.propose_for(Some(caller), commands, *origin);
         let Some(deadline) = deadline else { return Either::Left(proposed) };
         // In a box, so that the timer takes no memory from writes that have none.
-        Either::Right(Box::pin(async move {
+        Either::Right(Either::Right(Box::pin(async move {
             let why = "the leader did not answer within the write timeout";
             let answered = tokio::time::timeout_at(deadline, proposed).await;
             answered.unwrap_or_else(|_| Err(ProposeError::Unknown { why: why.into() }))
-        }))
+        })))
     }
 
     /// How long to wait for the answer. `None` for a first attempt in this store, where the
@@ -186,6 +196,11 @@ impl WritesInOrder {
     /// Whether every write has its reply, and all were taken.
     pub fn is_finished(&self) -> bool {
         self.next >= self.writes.len()
+    }
+
+    /// The commands that have neither taken effect nor been refused.
+    pub(crate) fn open(&self) -> impl Iterator<Item = &LogCommand> {
+        self.open.iter().map(|(_, command)| command)
     }
 
     /// Takes the open commands out, in order.

@@ -34,7 +34,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::{Either, join_all};
 use neokv_raftstore::ReadError;
 use neokv_resp::Reply;
-use tokio::sync::{Mutex, SemaphorePermit};
+use tokio::sync::Mutex;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
@@ -52,6 +52,7 @@ use crate::server::exchange::{Exchange, Failed, error_reply};
 use crate::server::remote::format::{Head, Kind};
 use crate::server::routing::destination::{Destination, Replica};
 use crate::server::routing::{NoRoute, Place, Route, forwards, read_refused};
+use crate::tenants::ReadTurn;
 
 /// After reading so many rows, a connection yields its thread to the others.
 const ROWS_PER_TURN: u32 = 4096;
@@ -345,12 +346,10 @@ async fn on_blocking_pool(
 }
 
 /// Waits for a place on the blocking pool, behind those that asked for one before.
-async fn permit<'c>(
-    exchange: &Exchange,
-    context: &'c Context,
-) -> Result<SemaphorePermit<'c>, CloseReason> {
-    let permit = exchange.link.while_open(context.blocking_reads.acquire()).await?;
-    permit.map_err(|_closed| CloseReason::Stopping)
+async fn permit<'c>(exchange: &Exchange, context: &'c Context) -> Result<ReadTurn<'c>, Failed> {
+    let turn = context.services.tenants().read_turn(exchange.keyspace(), &context.blocking_reads);
+    let turn = exchange.link.while_open(turn).await?;
+    Ok(turn.map_err(|error| NoRoute::Refused(error.reply()))?)
 }
 
 /// Where a read goes.

@@ -11,9 +11,9 @@ use neokv_engine::{Read, ReadBudget};
 use neokv_raftstore::{ReadError, ReadPoint, Region};
 
 use crate::command::declare::{ReadHandler, ReadMode};
-use crate::command::{Args, CommandResult};
+use crate::command::{Args, CommandResult, table};
 use crate::host::Host;
-use crate::keyspace::{Latest, View, ViewSource};
+use crate::keyspace::{CursorTable, Latest, View, ViewSource};
 use crate::machine::RedisMachine;
 use crate::server::Context;
 use crate::server::remote::Origin;
@@ -29,7 +29,8 @@ pub struct RegionRead {
     point: ReadPoint,
     /// The slot of the command, for MOVED.
     pub slot: u16,
-    namespace: u32,
+    /// The stored namespace.
+    pub(crate) namespace: u32,
     seed: u64,
 }
 
@@ -95,13 +96,14 @@ impl RegionRead {
         handler: ReadHandler,
         args: &Args,
     ) -> Result<Ran, ReadError> {
-        let expired = AtomicU64::new(0);
+        let (expired, tenants) = (AtomicU64::new(0), context.services.tenants());
         let ran = match mode {
             // One look-up: the newest state is one state. A string in chunks takes more.
             ReadMode::Latest => {
                 let outcome = self.region.read_latest(&self.point, |read, now| {
                     let latest = Latest::new(read);
-                    let outcome = handler(&self.view(context, &latest, now).noting(&expired), args);
+                    let view = self.view(context, &context.cursors, &latest, now);
+                    let outcome = handler(&view.noting(&expired), args);
                     let has_missed = latest.has_missed();
                     (!latest.has_refused()).then_some(Ran {
                         outcome: Some(outcome),
@@ -116,7 +118,11 @@ impl RegionRead {
             }
             // Only what is in memory, and not more than the budget.
             ReadMode::Budgeted => self.region.read_budgeted(&self.point, BUDGET, |read, now| {
-                let outcome = handler(&self.view(context, read, now).noting(&expired), args);
+                let (_meter, own) =
+                    (tenants.meter(self.namespace), tenants.cursors(self.namespace));
+                let view =
+                    self.view(context, own.as_deref().unwrap_or(&context.cursors), read, now);
+                let outcome = handler(&view.noting(&expired), args);
                 let outcome = (!read.is_spent()).then_some(outcome);
                 Ran { outcome, rows: read.rows_read(), has_missed: false }
             }),
@@ -125,7 +131,7 @@ impl RegionRead {
                 Ok(Ran { outcome: Some(outcome), rows: 0, has_missed: false })
             }
         }?;
-        self.region.check_expiry(&self.point, expired.into_inner()).map(|()| ran)
+        self.found_expired(context, args, expired.into_inner()).map(|()| ran)
     }
 
     /// Runs a handler on one state for all that it reads.
@@ -135,21 +141,47 @@ impl RegionRead {
         handler: ReadHandler,
         args: &Args,
     ) -> Result<CommandResult, ReadError> {
-        let expired = AtomicU64::new(0);
+        let (expired, tenants) = (AtomicU64::new(0), context.services.tenants());
+        let (_meter, own) = (tenants.meter(self.namespace), tenants.cursors(self.namespace));
+        let cursors = own.as_deref().unwrap_or(&context.cursors);
         let outcome = self.region.read_snapshot(&self.point, |read, now| {
-            handler(&self.view(context, read, now).noting(&expired), args)
+            handler(&self.view(context, cursors, read, now).noting(&expired), args)
         })?;
-        self.region.check_expiry(&self.point, expired.into_inner()).map(|()| outcome)
+        self.found_expired(context, args, expired.into_inner()).map(|()| outcome)
     }
 
-    fn view<'a>(&self, context: &'a Context, read: &'a dyn Read, now_ms: u64) -> View<'a> {
+    /// Checks a read for which keys have expired by this deadline, if it is not 0, and has them
+    /// purged.
+    #[inline]
+    fn found_expired(&self, context: &Context, args: &Args, by_ms: u64) -> Result<(), ReadError> {
+        if by_ms == 0 {
+            return Ok(());
+        }
+        self.region.check_expiry(&self.point, by_ms)?;
+        if let Ok((_, command)) = table::find(args) {
+            context.evaluator.purge_touched(
+                &context.engine,
+                (self.namespace, command, args),
+                by_ms,
+            );
+        }
+        Ok(())
+    }
+
+    fn view<'a>(
+        &self,
+        context: &'a Context,
+        cursors: &'a CursorTable,
+        read: &'a dyn Read,
+        now_ms: u64,
+    ) -> View<'a> {
         View::new(ViewSource {
             read,
             now_ms,
             namespace: self.namespace,
             slots: self.point.descriptor.slots,
             seed: self.seed,
-            cursors: Some(&context.cursors),
+            cursors: Some(cursors),
             max_reply_bytes: context.max_reply_bytes(),
         })
         .reporting(context.evaluator.index_queue())

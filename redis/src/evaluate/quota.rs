@@ -1,0 +1,49 @@
+//! The run time of namespaces with a quota, where it holds up a Region.
+//!
+//! Apply can neither refuse a write nor depend on its time. So the leader evaluates those writes of
+//! such a namespace that may take long, and checks and charges its quota around each request.
+
+use crate::command::Command;
+use crate::command::declare::{CommandGroup, Flag};
+use crate::error::CommandError;
+use crate::machine::LogCommand;
+use crate::quota::Meter;
+use crate::tenants::Tenants;
+
+/// Whether a request must be evaluated so that its time is known.
+pub(super) fn needs_meter(tenants: &Tenants, request: &LogCommand) -> bool {
+    may_take_long(request) && namespace(request).is_some_and(|it| tenants.quota(it).is_some())
+}
+
+/// Starts the meter for a request. The error refuses it: the requests before it have used up its
+/// namespace's run time.
+#[inline]
+pub(super) fn begin(
+    tenants: &Tenants,
+    request: &LogCommand,
+) -> Result<Option<Meter>, CommandError> {
+    let Some(namespace) = namespace(request).filter(|_| tenants.has_quotas()) else {
+        return Ok(None);
+    };
+    // A waiter is submitted again after a failover, and was admitted long ago.
+    if may_take_long(request) && !matches!(request, LogCommand::Blocking { .. }) {
+        tenants.check_time(namespace)?;
+    }
+    Ok(tenants.meter(namespace))
+}
+
+/// Whether the time of a request may depend on the stored data, or on a script.
+fn may_take_long(request: &LogCommand) -> bool {
+    let is_short = |it: &Command| it.has(Flag::Fast) || it.group == CommandGroup::String;
+    !request.calls().all(|(command, _)| is_short(command))
+}
+
+/// The stored namespace of a client's request.
+fn namespace(request: &LogCommand) -> Option<u32> {
+    match request {
+        LogCommand::Client { namespace, .. } => Some(*namespace),
+        LogCommand::Transaction(it) => it.statements.first().map(|it| it.namespace),
+        LogCommand::Blocking { statement, .. } => Some(statement.namespace),
+        LogCommand::Purge { .. } | LogCommand::Restore(_) => None,
+    }
+}

@@ -1,0 +1,64 @@
+//! The quota of a client's namespace, as its connection applies it.
+//!
+//! Every command counts. Beyond the quota a command is refused, unless the client needs it to
+//! connect, find its way or leave. Those commands and the refusals are slowed down instead, so that
+//! a client which ignores its quota still takes little from the node.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use crate::command::declare::{CommandGroup, Flag, Role};
+use crate::command::{Args, Command, Handler};
+use crate::quota::{OverQuota, Quota};
+use crate::server::connection::link::CloseReason;
+use crate::server::exchange::Exchange;
+
+/// Whether a command runs even beyond the quota.
+pub(crate) fn is_essential(command: &Command) -> bool {
+    use CommandGroup::{Cluster, Connection, Transactions};
+    // A refused MULTI would let the commands after it run one by one.
+    matches!(command.handler, Handler::Session(_))
+        && (matches!(command.group, Connection | Cluster | Transactions)
+            || command.has(Flag::AllowBusy)
+            || command.has(Flag::Admin)
+            || command.is(Role::Essential))
+}
+
+/// Takes a command out of a quota.
+pub(super) fn charge(quota: &Quota, command: &Command, args: &Args) -> Result<(), OverQuota> {
+    let (now, bytes) = (Instant::now(), request_bytes(args));
+    let charged = quota.begin(now, bytes);
+    if charged.is_err() && is_essential(command) {
+        quota.overstepped(now, bytes);
+        return Ok(());
+    }
+    charged
+}
+
+/// Counts the command in `args`, which was refused for any reason.
+pub(super) fn count_refusal(exchange: &Exchange) {
+    if let Some(quota) = exchange.session.quota() {
+        quota.overstepped(Instant::now(), request_bytes(&exchange.args));
+    }
+}
+
+/// How long the connection must pause before its next command, if at all.
+#[inline]
+pub(crate) fn pause(exchange: &Exchange) -> Option<Duration> {
+    exchange.session.quota()?.pause(Instant::now()).filter(|_| !exchange.session.closing)
+}
+
+/// Sends the replies so far, and pauses. Every command must have been answered.
+pub(crate) async fn wait(exchange: &mut Exchange, time: Duration) -> Result<(), CloseReason> {
+    exchange.link.flush()?;
+    exchange.link.client.end_work();
+    exchange.link.while_open(tokio::time::sleep(time)).await?;
+    exchange.begin_work().await;
+    exchange.link.clock = Instant::now();
+    Ok(())
+}
+
+fn request_bytes(args: &Args) -> u64 {
+    u64::try_from(args.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u64::MAX)
+}
