@@ -20,6 +20,7 @@
 //! | [`proportion`] | inserts into ten million keys, and samples of large sets |
 //! | [`queues`] | queues that run for minutes, are drained, or have many blocked consumers |
 //! | [`ranks`] | ranks, counts and offsets in large sorted sets |
+//! | [`tenants`] | one namespace beside another that does its worst |
 //! | [`restart`] | the longest start after many kills under load |
 //! | [`regions`] | what many Regions cost |
 //! | [`clients`] | clients of our own, for what follows |
@@ -49,6 +50,7 @@ pub mod restart;
 pub mod single;
 pub mod syscalls;
 pub mod table;
+pub mod tenants;
 pub mod throughput;
 mod usage;
 pub mod workloads;

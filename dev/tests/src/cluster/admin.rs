@@ -37,8 +37,20 @@ impl Cluster {
 
     /// Creates or renames a namespace. Stores learn of it with their next heartbeat.
     pub fn put_namespace(&self, id: u32, name: &str, token: &str) -> io::Result<()> {
+        self.put_limited_namespace(id, name, token, &[])
+    }
+
+    /// Like [`Cluster::put_namespace`], with the options of a quota.
+    pub fn put_limited_namespace(
+        &self,
+        id: u32,
+        name: &str,
+        token: &str,
+        quota: &[&str],
+    ) -> io::Result<()> {
         let words = format!("namespace put {id} --name {name} --write --yes");
-        succeed(neoctl(&self.meta_addresses(), &words)?.env("NEOKV_TOKEN", token)).map(drop)
+        let mut command = neoctl(&self.meta_addresses(), &words)?;
+        succeed(command.args(quota).env("NEOKV_TOKEN", token)).map(drop)
     }
 
     /// The active format level.
