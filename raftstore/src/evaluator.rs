@@ -27,6 +27,7 @@ use neokv_encoding::region::Descriptor;
 use neokv_engine::{Engine, Unapplied};
 
 use crate::machine::{Outcome, Stamp, StateMachine};
+use crate::overtaking::Overtaking;
 
 /// Evaluates commands on the leader. See the module.
 pub trait Evaluator<M: StateMachine>: Send + Sync + 'static {
@@ -42,12 +43,14 @@ pub trait Evaluator<M: StateMachine>: Send + Sync + 'static {
     ///
     /// Without a projection the next evaluation waits until this entry is applied, and `earlier` is
     /// empty then. An evaluator that returns one may also get commands that do not need it, except
-    /// those that must be [alone](StateMachine::alone).
+    /// those that must be [alone](StateMachine::alone). One that may take long lets reads
+    /// overtake it.
     #[doc(hidden)]
     fn evaluate_after(
         &self,
         cx: &EvaluationContext,
         _earlier: Unapplied,
+        _overtaking: &Overtaking,
         commands: &[M::Command],
     ) -> (Evaluation<M::Reply>, Option<Projection>) {
         (self.evaluate(cx, commands), None)

@@ -29,13 +29,14 @@ use futures_util::future::join_all;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{ExpireKey, slot_bounds};
 use neokv_encoding::region::Epoch;
-use neokv_encoding::slot::SlotRange;
+use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_engine::{Direction, KeyRange, Read};
 use neokv_raftstore::{Done, Region, Store};
 use neokv_resp::Reply;
 
 use crate::error::CommandError;
 use crate::machine::{ExpiredKey, LogCommand, RedisMachine};
+use crate::server::Context;
 
 /// Keys per round.
 pub const BATCH: usize = 512;
@@ -140,6 +141,32 @@ pub(crate) async fn run_unless(
             changed = stop.changed() => if changed.is_err() || *stop.borrow() { return },
             () = tokio::time::sleep(wait) => {}
         }
+    }
+}
+
+/// Removes the expired keys that commands have touched, until `stop` changes or its sender is gone.
+pub(crate) async fn run_touched(
+    context: Arc<Context>,
+    mut stop: tokio::sync::watch::Receiver<bool>,
+) {
+    let purge = async {
+        loop {
+            let keys = context.evaluator.touched.take().await.into_iter();
+            let keys = keys.map(|((namespace, key), expire_ms)| Expired {
+                slot: slot_of(&key),
+                namespace,
+                key: ExpiredKey { key, expire_ms },
+            });
+            // A follower leaves its keys to the leader's scan.
+            let purges = purges(&context.store, keys.collect()).into_values();
+            let led = purges.filter(|it| it.region.is_serving() && !context.schema.is_loading());
+            let removed: u64 = join_all(led.map(Purge::propose)).await.iter().sum();
+            context.stats.expired_keys.fetch_add(removed, std::sync::atomic::Ordering::Relaxed);
+        }
+    };
+    tokio::select! {
+        _ = stop.changed() => {}
+        () = purge => {}
     }
 }
 

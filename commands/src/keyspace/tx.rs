@@ -20,6 +20,8 @@
 mod changes;
 mod indexes;
 
+use std::sync::atomic::AtomicU64;
+
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
@@ -75,6 +77,8 @@ pub struct Tx<'a> {
     scratch: Vec<u8>,
     /// Changes to a rank index, until its sorted set is saved.
     pub(super) ranks: Option<Box<Editor>>,
+    /// Gets the earliest deadline of a key that it has found alive.
+    pub(crate) live: Option<&'a AtomicU64>,
 }
 
 impl<'a> Tx<'a> {
@@ -95,6 +99,7 @@ impl<'a> Tx<'a> {
             full_at,
             scratch: Vec::new(),
             ranks: None,
+            live: None,
         }
     }
 
@@ -122,6 +127,7 @@ impl<'a> Tx<'a> {
             max_reply_bytes: self.source.max_bytes / 2,
         })
         .at_level(self.level)
+        .noting_live(self.live)
     }
 
     /// The instant by which keys have expired or not: milliseconds since the Unix epoch, the same

@@ -66,6 +66,8 @@ pub struct View<'a> {
     source: ViewSource<'a>,
     /// Gets the latest deadline that has hidden a key.
     expired: Option<&'a AtomicU64>,
+    /// Gets the earliest deadline that has not.
+    live: Option<&'a AtomicU64>,
     rank_demand: Option<&'a dyn RankDemand>,
     level: u32,
 }
@@ -122,7 +124,8 @@ impl HeaderRow<'_> {
 impl<'a> View<'a> {
     /// A view over `source`.
     pub fn new(source: ViewSource<'a>) -> View<'a> {
-        View { source, expired: None, rank_demand: None, level: neokv_encoding::level::BASE }
+        let level = neokv_encoding::level::BASE;
+        View { source, expired: None, live: None, rank_demand: None, level }
     }
 
     /// The same view at this format level, which decides how elements are sampled and which
@@ -141,6 +144,11 @@ impl<'a> View<'a> {
     #[must_use]
     pub fn noting(self, expired: &'a AtomicU64) -> View<'a> {
         View { expired: Some(expired), ..self }
+    }
+
+    /// The same view, which notes the earliest deadline of a key that it has shown.
+    pub(crate) fn noting_live(self, live: Option<&'a AtomicU64>) -> View<'a> {
+        View { live, ..self }
     }
 
     /// The same view, which reports the sorted sets that need a rank index.
@@ -212,9 +220,14 @@ impl<'a> View<'a> {
 
     /// Whether a record with this expiry is invisible. 0 never expires.
     pub fn is_expired(&self, expire_ms: u64) -> bool {
-        let is_expired = expire_ms != 0 && expire_ms <= self.source.now_ms;
+        if expire_ms == 0 {
+            return false;
+        }
+        let is_expired = expire_ms <= self.source.now_ms;
         if let Some(latest) = self.expired.filter(|_| is_expired) {
             latest.fetch_max(expire_ms, atomic::Ordering::Relaxed);
+        } else if let Some(earliest) = self.live.filter(|_| !is_expired) {
+            earliest.fetch_min(expire_ms, atomic::Ordering::Relaxed);
         }
         is_expired
     }

@@ -80,7 +80,7 @@ impl<M: StateMachine> Region<M> {
     /// What this replica, as the leader, says to a follower that wants to read.
     pub(crate) async fn confirm_for_follower(&self) -> Result<Confirmed, ReadError> {
         // Taken first, so that the writes in flight settle while the quorum is asked.
-        let now_ms = self.now_ms();
+        let now_ms = self.read_ms();
         let index = match self.published.may_read_alone() {
             true => 0,
             false if self.is_serving() => self.reads.join().await?.index,
@@ -89,6 +89,7 @@ impl<M: StateMachine> Region<M> {
         // The follower cannot know what is in flight here, so it gets a time that is settled.
         let give_up = Instant::now() + self.config.read_timeout / 2;
         loop {
+            self.proposer.overtake(now_ms);
             if self.proposer.settled_ms(now_ms) >= now_ms {
                 let index = index.max(self.published.applied_index());
                 return Ok(Confirmed { index, now_ms });
@@ -117,9 +118,11 @@ impl<M: StateMachine> Region<M> {
     /// # Errors
     ///
     /// [`ReadError::NotReady`]: a write that was stamped before the deadline is in flight and may
-    /// extend it, so the result does not count.
+    /// extend it, so the result does not count. A long evaluation is overtaken, so that the next
+    /// attempt does not wait for it.
     pub fn check_expiry(&self, point: &ReadPoint, expire_ms: u64) -> Result<(), ReadError> {
         if expire_ms > point.settled_ms {
+            self.proposer.overtake(expire_ms);
             let why = "a key has expired, but a write in flight may still extend its TTL";
             return Err(ReadError::NotReady { region: self.id, why });
         }
@@ -137,7 +140,7 @@ impl<M: StateMachine> Region<M> {
         if descriptor.epoch.version != epoch.version || descriptor.state != RegionState::Normal {
             return Err(ReadError::StaleEpoch { descriptor });
         }
-        let now_ms = self.now_ms();
+        let now_ms = self.read_ms();
         let settled_ms = self.proposer.settled_ms(now_ms);
         Ok(ReadPoint { descriptor, now_ms, settled_ms, follows: false, replaced })
     }
@@ -153,6 +156,17 @@ impl<M: StateMachine> Region<M> {
         self.clock.now_ms()
     }
 
+    /// Like [`Region::now_ms`], but it stands still while an overtaken evaluation is repeated.
+    fn read_ms(&self) -> u64 {
+        self.proposer.overtaking.read_ms()
+    }
+
+    /// Why writes are waiting, if that is a long evaluation.
+    #[doc(hidden)]
+    pub fn held_up_by(&self) -> Option<&'static str> {
+        self.proposer.overtaking.cause()
+    }
+
     /// The instant at which a read decides expiry that has fixed its state now: that of its
     /// permission, but not before the stamp of any entry whose rows it may see.
     fn instant(&self, point: &ReadPoint) -> u64 {
@@ -164,7 +178,7 @@ impl<M: StateMachine> Region<M> {
     /// read.
     pub fn renew(&self, point: &mut ReadPoint) {
         // A follower has no time of its own, except the stamps of the entries that it has applied.
-        let now = if point.follows { self.clock.stamped_ms() } else { self.now_ms() };
+        let now = if point.follows { self.clock.stamped_ms() } else { self.read_ms() };
         point.now_ms = point.now_ms.max(now);
         let settled_ms = match point.follows {
             true => hlc::ms(self.published.clock()),

@@ -9,8 +9,9 @@
 //! leave after commit, so a replay sends none, and a failover may lose some. In cluster mode they
 //! stay on the leader's node, as in Redis Cluster; otherwise they go to all stores.
 //!
-//! `expired` is sent when the cleaner purges a key or a write replaces it, never by a read. A
-//! consumer that XREADGROUP or a claim creates sends no `xgroup-createconsumer`.
+//! `expired` is sent when the cleaner purges a key or a write replaces it. Any other command that
+//! finds a key expired has it purged at once ([`touched`](super::touched)). A consumer that
+//! XREADGROUP or a claim creates sends no `xgroup-createconsumer`.
 
 use bytes::Bytes;
 use neokv_encoding::key::UserKey;

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::key::UserKey;
+use neokv_raftstore::EvaluationContext;
 use parking_lot::Mutex;
 
 use super::queue::{Lane, Queue, Turn, awaited};
@@ -21,7 +22,12 @@ use crate::machine::LogCommand;
 /// The term of a leader, and the version of its Region's epoch.
 pub(super) type Tenure = (u64, u64);
 
-/// See the module.
+/// The tenure in which an evaluation runs.
+pub(super) fn tenure(cx: &EvaluationContext) -> Tenure {
+    (cx.term, cx.descriptor.epoch.version)
+}
+
+/// The watches and waiters of all Regions that this store leads.
 pub struct Interests {
     regions: Mutex<HashMap<u64, OfRegion>>,
     /// Bytes that the watches of all Regions may take.
@@ -65,6 +71,15 @@ impl OfRegion {
     }
 }
 
+/// The namespace whose watches take the most memory, in all Regions together.
+fn largest_watcher(regions: &HashMap<u64, OfRegion>) -> Option<u32> {
+    let mut sums = BTreeMap::<u32, usize>::new();
+    for (owner, bytes) in regions.values().flat_map(|of| of.watches.owners()) {
+        *sums.entry(owner).or_default() += bytes;
+    }
+    sums.into_iter().max_by_key(|(_, bytes)| *bytes).map(|(owner, _)| owner)
+}
+
 impl Interests {
     pub(super) fn new(shares: &Shares) -> Interests {
         Interests {
@@ -96,8 +111,35 @@ impl Interests {
 
     /// Drops what a Region has from another tenure. Its waiters are submitted again.
     pub(super) fn begin(&self, region: u64, tenure: Tenure) {
-        let stale = self.change(region, |of| (of.tenure != tenure).then(|| std::mem::take(of)));
+        self.drop_if(region, |known| known != tenure);
+    }
+
+    /// Drops what Regions with waiters have, if their `current` tenure is another one or none.
+    pub(crate) fn check_tenures(&self, current: impl Fn(u64) -> Option<Tenure>) {
+        let of_waiters =
+            |(id, of): (&u64, &OfRegion)| (!of.queues.is_empty()).then_some((*id, of.tenure));
+        let mut known: Vec<_> = self.regions.lock().iter().filter_map(of_waiters).collect();
+        known.sort_unstable();
+        for (region, tenure) in known.into_iter().filter(|(id, it)| current(*id) != Some(*it)) {
+            // An evaluation may have begun the next tenure meanwhile.
+            self.drop_if(region, |known| known == tenure);
+        }
+    }
+
+    fn drop_if(&self, region: u64, is_stale: impl FnOnce(Tenure) -> bool) {
+        let stale = self.change(region, |of| is_stale(of.tenure).then(|| std::mem::take(of)));
         stale.flatten().iter().flat_map(OfRegion::waiters).for_each(|waiter| waiter.retry());
+    }
+
+    /// Whether clients wait for a key.
+    pub(crate) fn is_awaited(&self, region: u64, key: &UserKey) -> bool {
+        self.with_queue(region, key, |_| ()).is_some()
+    }
+
+    /// The ids of the parked waiters, in order.
+    #[cfg(test)]
+    pub(crate) fn parked(&self) -> std::collections::BTreeSet<u64> {
+        self.regions.lock().values().flat_map(OfRegion::waiters).map(|it| it.id).collect()
     }
 
     /// Drops everything, as when the databases have changed places.
@@ -142,7 +184,7 @@ impl Interests {
         budget::bytes_of(keys, watches::OVERHEAD) <= self.watch_limit
     }
 
-    /// Adds a watch. Beyond the limit, the Region with the most loses its oldest.
+    /// Adds a watch. Beyond the limit, the namespace with the most loses its oldest.
     pub(super) fn watch(&self, region: u64, tenure: Tenure, token: u64, watch: Watch) {
         // The node that has forwarded it may have more memory.
         if !self.may_watch(&watch.keys) {
@@ -150,11 +192,13 @@ impl Interests {
         }
         self.add(region, tenure, |of| of.watches.insert(token, watch));
         let mut regions = self.regions.lock();
-        while let total = regions.values().map(|of| of.watches.bytes()).sum::<usize>()
+        while let held = regions.values().flat_map(|of| of.watches.owners())
+            && let total = held.map(|(_, bytes)| bytes).sum::<usize>()
             && total > self.watch_limit
-            && let Some(largest) = regions.values_mut().max_by_key(|of| of.watches.bytes())
+            && let Some(owner) = largest_watcher(&regions)
+            && let Some(of) = regions.values_mut().max_by_key(|of| of.watches.bytes_of(owner))
         {
-            largest.watches.evict(total - self.watch_limit);
+            of.watches.evict(owner, total - self.watch_limit);
         }
     }
 
@@ -166,13 +210,20 @@ impl Interests {
         });
     }
 
-    /// Uses watches up. True if none of their keys has changed or expired.
-    pub(super) fn redeem(&self, region: u64, tokens: &[u64], now_ms: u64) -> bool {
+    /// Uses watches up. True if they are of this tenure, and none of their keys has changed or
+    /// expired.
+    pub(super) fn redeem(
+        &self,
+        (region, tenure): (u64, Tenure),
+        tokens: &[u64],
+        now_ms: u64,
+    ) -> bool {
         let holds = |watch: Watch| watch.expire_ms.is_none_or(|at| at > now_ms);
         let count = |of: &mut OfRegion| {
-            tokens.iter().filter(|token| of.watches.remove(**token).is_some_and(holds)).count()
+            let valid = tokens.iter().filter(|it| of.watches.remove(**it).is_some_and(holds));
+            (valid.count(), of.tenure)
         };
-        tokens.is_empty() || self.change(region, count) == Some(tokens.len())
+        tokens.is_empty() || self.change(region, count) == Some((tokens.len(), tenure))
     }
 
     /// Breaks the watches of keys that have changed. Returns those of the `wakeups` that have

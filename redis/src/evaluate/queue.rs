@@ -34,13 +34,11 @@ pub(super) enum Lane {
 /// from another, the ID after which it reads comes first.
 pub(super) type Turn = (Id, Place);
 
-/// See the module.
+/// The waiters of one key.
 #[derive(Default)]
 pub(super) struct Queue {
     waiters: BTreeMap<Place, Arc<Waiter>>,
     lanes: BTreeMap<Lane, BTreeSet<Turn>>,
-    /// The waiters that would take from the key, and have not been passed over.
-    takers: BTreeSet<Place>,
 }
 
 impl Queue {
@@ -57,13 +55,11 @@ impl Queue {
         let place = (waiter.arrived, waiter.id);
         self.waiters.insert(place, Arc::clone(waiter));
         self.lanes.entry(lane).or_default().insert((after, place));
-        self.takers.extend(waiter.takes.then_some(place));
     }
 
     pub(super) fn remove(&mut self, waiter: &Waiter, lane: &Lane, after: Id) {
         let place = (waiter.arrived, waiter.id);
         self.waiters.remove(&place);
-        self.takers.remove(&place);
         let Some(turns) = self.lanes.get_mut(lane) else { return };
         turns.remove(&(after, place));
         if turns.is_empty() {
@@ -81,12 +77,6 @@ impl Queue {
     /// The lanes of consumer groups.
     pub(super) fn groups(&self) -> Vec<Lane> {
         self.lanes.range(Lane::Group(Bytes::new())..).map(|(lane, _)| lane.clone()).collect()
-    }
-
-    /// Marks the waiters that would take from the key. The others ask again by themselves.
-    pub(super) fn pass_over(&mut self) {
-        let takers = std::mem::take(&mut self.takers);
-        takers.iter().filter_map(|place| self.waiters.get(place)).for_each(|it| it.pass_over());
     }
 }
 

@@ -10,7 +10,7 @@ use neokv_raftstore::{Evaluation, EvaluationContext, Outcome, Projection};
 use neokv_resp::Reply;
 
 use super::RedisEvaluator;
-use super::interests::Tenure;
+use super::interests::{Tenure, tenure};
 use super::waiter::{End, Waiter};
 use super::watches::Watch;
 use crate::command::declare::keys::keys;
@@ -19,17 +19,22 @@ use crate::command::{CommandResult, Handler, args, pubsub, scan};
 use crate::error::CommandError;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
 use crate::pubsub::Message;
+use crate::scripts::TIME_LIMIT;
 use crate::services::Services;
 
 /// After this time the remaining requests wait for the next entry, so that replies keep flowing.
 const TIME_SLICE: Duration = Duration::from_millis(100);
 
-/// See the module.
+/// Runs requests over a draft, and collects what must happen if its entry takes effect.
 pub(super) struct Run<'e> {
     pub(super) evaluator: &'e RedisEvaluator,
     pub(super) cx: &'e EvaluationContext,
     pub(super) draft: Draft<'e>,
     pub(super) effects: Effects,
+    /// Whether the Region's writes wait for it. They do not if it runs on a snapshot.
+    pub(super) holds_writes: bool,
+    /// The error with which a kill or a limit has ended the current request, or a script in it.
+    pub(super) aborted: Option<Reply>,
 }
 
 /// What happens outside the data if the entry takes effect.
@@ -57,7 +62,7 @@ impl<'e> Run<'e> {
         let effects = Effects { services, messages: Vec::new(), claimed: Vec::new() };
         let draft = Draft::after(cx, earlier, evaluator.bounds, &evaluator.cursors);
         let draft = draft.reporting(evaluator.index_queue());
-        Run { evaluator, cx, draft, effects }
+        Run { evaluator, cx, draft, effects, holds_writes: true, aborted: None }
     }
 
     pub(super) fn region(&self) -> u64 {
@@ -65,20 +70,26 @@ impl<'e> Run<'e> {
     }
 
     pub(super) fn tenure(&self) -> Tenure {
-        (self.cx.term, self.cx.descriptor.epoch.version)
+        tenure(self.cx)
     }
 
     pub(super) fn evaluate(
         mut self,
         commands: &[LogCommand],
     ) -> (Evaluation<Reply>, Option<Projection>) {
-        self.evaluator.interests.begin(self.region(), self.tenure());
+        let outcomes = self.requests(commands);
+        self.finish(commands, outcomes)
+    }
+
+    /// Runs requests in order, until the entry is full or its time is over.
+    pub(super) fn requests(&mut self, commands: &[LogCommand]) -> Vec<Outcome<Reply>> {
         let (began, mut outcomes) = (Instant::now(), Vec::with_capacity(commands.len()));
         let start = self.draft.mark();
         for command in commands {
             if !outcomes.is_empty() && (self.draft.is_full() || began.elapsed() >= TIME_SLICE) {
                 break;
             }
+            self.aborted = None;
             let mut keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
             let slots = self.cx.descriptor.slots;
             if slots != SlotRange::ALL && !keys.all(|key| slots.contains(slot_of(key))) {
@@ -103,6 +114,15 @@ impl<'e> Run<'e> {
             self.propagate(before.mark);
             self.draft.release(start, before.mark);
         }
+        outcomes
+    }
+
+    /// Turns the draft into an entry.
+    pub(super) fn finish(
+        self,
+        commands: &[LogCommand],
+        outcomes: Vec<Outcome<Reply>>,
+    ) -> (Evaluation<Reply>, Option<Projection>) {
         let Run { draft, effects, .. } = self;
         let settle = Box::new(move |has_effect| effects.settle(has_effect));
         let (payload, mut projection) = draft.project();
@@ -139,7 +159,7 @@ impl<'e> Run<'e> {
                 writes.for_each(|statement| self.draft.exempt_from_log(statement));
                 self.transaction(transaction)
             }
-            LogCommand::Blocking { waiter, .. } => self.block(*waiter),
+            LogCommand::Blocking { waiter, statement } => self.block(*waiter, statement),
             LogCommand::Restore(_) => Err(CommandError::custom("ERR rows cannot be evaluated")),
         }
     }
@@ -162,7 +182,13 @@ impl<'e> Run<'e> {
         // Apply runs a write again, so its time counts twice.
         let (tenants, is_write) = (self.evaluator.services.tenants(), statement.command.is_write());
         let _again = is_write.then(|| tenants.meter(statement.namespace));
-        self.run_and_notify(statement)
+        let result = self.run_and_notify(statement);
+        if let expired_ms @ 1.. = self.draft.expired_ms() {
+            let Statement { namespace, command, args } = statement;
+            let read = self.draft.view(*namespace).read();
+            self.evaluator.purge_touched(read, (*namespace, command, args), expired_ms);
+        }
+        result
     }
 
     fn watch(&mut self, namespace: u32, keys: &[Bytes]) -> CommandResult {
@@ -184,11 +210,22 @@ impl<'e> Run<'e> {
 
     fn transaction(&mut self, transaction: &Transaction) -> CommandResult {
         let Transaction { statements, watches } = transaction;
-        if !self.evaluator.interests.redeem(self.region(), watches, self.draft.now_ms()) {
+        let RedisEvaluator { interests, services, .. } = self.evaluator;
+        if !interests.redeem((self.region(), self.tenure()), watches, self.draft.now_ms()) {
             return Ok(Reply::NilArray);
         }
+        let quota = statements.first().and_then(|it| services.tenants().time_limit(it.namespace));
+        let (began, limit) = (Instant::now(), quota.unwrap_or(TIME_LIMIT));
         let (start, mut replies) = (self.draft.mark(), Vec::with_capacity(statements.len()));
         for statement in statements {
+            if began.elapsed() >= limit {
+                let error = CommandError::custom(format!(
+                    "EXECABORT Transaction discarded because it exceeded the time limit of \
+                     {limit:?}; split it into smaller transactions"
+                ));
+                self.aborted = Some(error.reply());
+                return Err(error);
+            }
             let before = self.draft.mark();
             let result = match statement.command.handler {
                 Handler::Evaluated => Ok(self.script(statement, false)),
@@ -257,7 +294,7 @@ impl Effects {
     fn settle(mut self, has_effect: bool) {
         for (message, is_local) in self.messages.drain(..).filter(|_| has_effect) {
             if is_local {
-                self.services.pubsub.deliver(&message);
+                self.services.deliver(&message);
             } else {
                 self.services.publish(message);
             }

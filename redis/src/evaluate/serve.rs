@@ -11,7 +11,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::DataType;
 use neokv_resp::Reply;
 
-use super::queue::{Lane, Queue};
+use super::queue::{Lane, Queue, awaited};
 use super::run::{Run, failure};
 use super::waiter::{End, Phase, Waiter};
 use crate::command::CommandResult;
@@ -37,10 +37,15 @@ enum Outcome {
 
 impl Run<'_> {
     /// Runs a blocking command that was submitted, and parks it if there is nothing.
-    pub(super) fn block(&mut self, id: u64) -> CommandResult {
+    pub(super) fn block(&mut self, id: u64, submitted: &Statement) -> CommandResult {
         let waiter = self.evaluator.waiters.lock().get(&id).cloned();
-        // Its client has gone.
-        let Some(waiter) = waiter else { return Ok(Reply::NilArray) };
+        let Some(waiter) = waiter else {
+            // Its client has gone, perhaps after it was promised an element. Others get their turn.
+            for (key, ..) in awaited(submitted.command, &submitted.args) {
+                self.serve_queue(&UserKey::new(submitted.namespace, key.clone()));
+            }
+            return Ok(Reply::NilArray);
+        };
         let mut state = waiter.lock();
         if !matches!(state.phase, Phase::Submitted) {
             return Ok(Reply::NilArray);
@@ -108,12 +113,10 @@ impl Run<'_> {
         let (mut last, mut promised) = (None, 0);
         while let Some((turn, waiter)) = interests.next_waiter(region, (key, lane), last) {
             last = Some(turn);
-            if let Lane::Pop(_) = lane {
-                let Some(elements) = self.supply(key).elements else { return };
-                if elements <= promised {
-                    interests.with_queue(region, key, Queue::pass_over);
-                    return;
-                }
+            // A waiter that is only told of the data is promised one element.
+            let is_exhausted = || self.supply(key).elements.is_none_or(|count| count <= promised);
+            if matches!(lane, Lane::Pop(_)) && is_exhausted() {
+                return;
             }
             match self.serve(&waiter, key) {
                 Outcome::Claimed => promised += u64::from(!waiter.takes),

@@ -8,8 +8,6 @@
 //! Only a waiter that is not claimed can be cancelled. So an element is never both popped for a
 //! client and refused by its timeout.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use bytes::Bytes;
 use neokv_resp::Reply;
 use parking_lot::{Mutex, MutexGuard};
@@ -18,7 +16,7 @@ use tokio::sync::Notify;
 use crate::command::Command;
 use crate::machine::Statement;
 
-/// See the module.
+/// One attempt of a blocking command.
 pub struct Waiter {
     /// Unique on this node.
     pub id: u64,
@@ -32,7 +30,6 @@ pub struct Waiter {
     pub(super) command: &'static Command,
     state: Mutex<State>,
     changed: Notify,
-    passed_over: AtomicBool,
 }
 
 /// How the wait of a claimed waiter has ended.
@@ -74,8 +71,8 @@ impl Waiter {
     ) -> Waiter {
         let Statement { namespace, command, args } = statement;
         let state = Mutex::new(State { phase: Phase::Submitted, args, parked_in: None });
-        let (changed, passed_over) = (Notify::new(), AtomicBool::new(false));
-        Waiter { id, arrived, takes, is_resumed, namespace, command, state, changed, passed_over }
+        let changed = Notify::new();
+        Waiter { id, arrived, takes, is_resumed, namespace, command, state, changed }
     }
 
     /// An evaluation holds this while it runs the command, so that it is not cancelled meanwhile.
@@ -93,14 +90,10 @@ impl Waiter {
         self.lock().parked_in.is_some()
     }
 
-    /// Notes that its key has elements which were promised to others.
-    pub(super) fn pass_over(&self) {
-        self.passed_over.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether it must look again soon, because those others may never take them.
+    /// Always false: the store passes on a wake-up that is not used.
+    #[deprecated(note = "a waiter need not look again by itself any more")]
     pub fn was_passed_over(&self) -> bool {
-        self.passed_over.load(Ordering::Relaxed)
+        false
     }
 
     /// The words with which it waits.

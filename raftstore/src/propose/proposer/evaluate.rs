@@ -220,19 +220,23 @@ impl<M: StateMachine> Proposer<M> {
         let evaluator =
             state.parts.evaluator.get().filter(|_| self.accepts(epoch.version)).cloned();
         let (term, limit) = (cx.term, self.window.limit());
+        let overtaking = Arc::clone(&self.overtaking);
         let evaluated = blocking(move || {
             let Some(evaluator) = evaluator else {
                 let outcomes = commands.iter().map(|_| Outcome::Misrouted).collect();
                 let refused = Evaluation { outcomes, payload: None, settle: Box::new(drop) };
                 return (commands, refused, None);
             };
-            let (evaluation, projection) = evaluator.evaluate_after(&cx, earlier, &commands);
+            let (evaluation, projection) =
+                evaluator.evaluate_after(&cx, earlier, &overtaking, &commands);
             // Large effects end the chain, and are freed on this thread.
             (commands, evaluation, projection.filter(|it| it.rows.bytes() <= limit))
         });
         let why = "an internal error ended the evaluation of the command";
         let failed = |_| ProposeError::NotReady { region: self.parts.region, why };
-        let (commands, evaluation, projection) = evaluated.await.map_err(failed)?;
+        let evaluated = evaluated.await;
+        self.overtaking.reset();
+        let (commands, evaluation, projection) = evaluated.map_err(failed)?;
         state.projects = projection.is_some();
         // No later entry may leave the clock at a value that a link of this chain expects.
         projection.iter().for_each(|projection| stamps.skip_to(projection.clock));

@@ -40,7 +40,10 @@ impl<M: StateMachine> Proposer<M> {
             self.in_flight.expire(now);
         }
         let expired = self.queue.lock().expired(now);
-        self.refuse_waiting(expired, "the Raft log cannot keep up with incoming writes");
+        if !expired.is_empty() {
+            let overloaded = "the Raft log cannot keep up with incoming writes";
+            self.refuse_waiting(expired, self.overtaking.cause().unwrap_or(overloaded));
+        }
     }
 
     /// Tells callers that nothing has happened, and that they may try again.

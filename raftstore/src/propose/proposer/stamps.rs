@@ -44,6 +44,17 @@ impl<M: StateMachine> Proposer<M> {
         let since = Some(self.busy_since_ms.load(Ordering::Acquire)).filter(|ms| *ms <= now_ms);
         applied.max(since.unwrap_or(0))
     }
+
+    /// Settles the time up to `until_ms`, if only a long evaluation keeps it from that.
+    pub(crate) fn overtake(&self, until_ms: u64) {
+        self.overtaking.overtake(until_ms, || {
+            let is_alone = self.window.in_flight() == 1;
+            if is_alone {
+                self.busy_since_ms.fetch_max(until_ms, Ordering::AcqRel);
+            }
+            is_alone
+        });
+    }
 }
 
 #[cfg(test)]

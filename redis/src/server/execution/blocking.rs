@@ -34,8 +34,14 @@ use crate::server::routing::{RouteWait, every_region};
 
 const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
-/// How long a command waits on another store before it asks again.
+/// From this format level on, a proxy's waiters share one session with each leader.
+const RELAYED: u32 = level::CORRECTIONS;
+
+/// How long a command waits on another store before it asks again, below [`RELAYED`].
 const SLICE: Duration = Duration::from_secs(1);
+
+/// The same from that level on, in milliseconds: at least this long, and less than twice.
+const RELAYED_SLICE_MS: u64 = 30_000;
 
 /// Pause before a Region that is changing is looked up again.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -68,7 +74,7 @@ pub(crate) async fn block(
     call: Call,
     timeout: Duration,
 ) -> Result<(), CloseReason> {
-    let mut memory = exchange.context.clients.budget.reservation();
+    let mut memory = exchange.link.client.reservation();
     if let Err(error) = memory.try_resize(budget::bytes_of(&exchange.args, size_of::<Bytes>())) {
         exchange.redirect(call, &error.reply());
         return Ok(());
@@ -121,7 +127,7 @@ async fn wait_for_data(
         let Statement { command, args, .. } = &blocked.statement;
         let slots = keys(command.keys, args).map(|key| slot_of(key));
         let (attempt, refusal) =
-            match exchange.router.route_slots(&exchange.context, command, slots) {
+            match exchange.router.route_slots(&exchange.context, command, slots, false) {
                 Ok(place) => {
                     let destination = place.destination.clone();
                     (attempt(exchange, &destination, blocked).await, changing())
@@ -193,8 +199,18 @@ async fn attempt(
         terms.limit = Some(Duration::ZERO);
         return leader.attempt(&to.descriptor, origin, statement, terms, limit).await;
     }
-    (terms.takes, terms.limit) = (false, Some(terms.limit.unwrap_or(SLICE).min(SLICE)));
-    let asking = leader.attempt(&to.descriptor, origin, statement, terms, SLICE * 3);
+    let is_relayed = exchange.context.level() >= RELAYED;
+    // Waiters that came together should not all ask again together.
+    let staggered = Duration::from_millis(RELAYED_SLICE_MS + arrived % RELAYED_SLICE_MS);
+    let slice = if is_relayed { staggered } else { SLICE };
+    (terms.takes, terms.limit) = (false, Some(terms.limit.unwrap_or(slice).min(slice)));
+    let relays = &exchange.context.evaluator.relays;
+    let asking = async {
+        match is_relayed {
+            true => leader.relay(relays, (&to.descriptor, origin), statement, terms).await,
+            false => leader.attempt(&to.descriptor, origin, statement, terms, SLICE * 3).await,
+        }
+    };
     tokio::select! {
         attempt = asking => attempt,
         interrupt = exchange.link.interrupted() => Attempt::Interrupted(interrupt),

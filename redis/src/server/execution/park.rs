@@ -1,24 +1,31 @@
 //! A blocking command on the store that leads its Region: submitted, parked, and ended.
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use neokv_encoding::family::Family;
+use neokv_encoding::key::UserKey;
+use neokv_encoding::metadata::DataType;
 use neokv_encoding::region::Epoch;
 use neokv_raftstore::{Done, ProposeError, Region};
 use neokv_resp::Reply;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::budget;
+use crate::command::declare::keys::keys;
 use crate::evaluate::{End, Waiter};
 use crate::machine::{LogCommand, RedisMachine, Statement};
 use crate::scripts::TIME_LIMIT;
 use crate::server::Context;
 use crate::server::routing::refusals::write_refused;
 
-/// How often a parked command checks that its Region is still led here, and that it was not passed
-/// over.
+/// How often the store checks that it still leads the Regions with waiters.
 const CHECK: Duration = Duration::from_millis(250);
+
+/// How long an element stays promised to a proxy's client that was told of it.
+const PROMISE: Duration = Duration::from_millis(250);
 
 /// Bytes that the leader needs for a word besides its text, if it is a key with its own queue.
 const WORD_OVERHEAD: usize = 640;
@@ -60,7 +67,8 @@ pub(crate) async fn attempt<I>(
     terms: &mut WaitTerms,
     interrupt: impl Future<Output = I>,
 ) -> Attempt<I> {
-    let mut memory = context.clients.budget.reservation();
+    let owner = context.services.databases.owner(statement.namespace);
+    let mut memory = context.clients.budget.reservation(owner);
     if let Err(error) = memory.try_resize(budget::bytes_of(&statement.args, WORD_OVERHEAD)) {
         return Attempt::Served { reply: error.reply(), waited: false };
     }
@@ -80,7 +88,7 @@ pub(crate) async fn attempt<I>(
     let unclaimed = match submitted.map(|mut progress| progress.done.pop()) {
         Ok(Some(Done::Reply(_))) if waiter.has_parked() => {
             (statement.args, terms.is_resumed) = (waiter.args(), true);
-            parked(context, (region, epoch, term), waiter, until, interrupt).await
+            parked(waiter, until, interrupt).await
         }
         Ok(Some(Done::Reply(reply))) if terms.takes || reply.is_error() => {
             return Attempt::Served { reply, waited: false };
@@ -116,24 +124,10 @@ pub(crate) async fn attempt<I>(
 
 /// Waits while the command is parked. Returns what has happened unless an entry has claimed it.
 async fn parked<I>(
-    context: &Context,
-    (region, epoch, term): (&Region<RedisMachine>, Epoch, Option<u64>),
     waiter: &Waiter,
     until: Option<Instant>,
     interrupt: impl Future<Output = I>,
 ) -> Attempt<I> {
-    let outdated = async {
-        if context.store.config().stands_alone {
-            return std::future::pending().await;
-        }
-        while term.is_some()
-            && !waiter.was_passed_over()
-            && region.serving_term() == term
-            && region.descriptor().epoch.version == epoch.version
-        {
-            tokio::time::sleep(CHECK).await;
-        }
-    };
     let timeout = async {
         match until {
             Some(until) => tokio::time::sleep_until(until).await,
@@ -145,7 +139,6 @@ async fn parked<I>(
         () = waiter.ended() => Attempt::Retry,
         interrupt = pin!(interrupt) => Attempt::Interrupted(interrupt),
         () = timeout => Attempt::TimedOut,
-        () = outdated => Attempt::Retry,
     }
 }
 
@@ -163,4 +156,56 @@ async fn claimed<I>(context: &Context, waiter: &Waiter) -> Option<Attempt<I>> {
         }
         End::Unknown | End::Retry => None,
     }
+}
+
+/// Has waiters routed again whose Region has another leader or shape, until `stop` changes or its
+/// sender is gone.
+pub(crate) async fn watch_leaders(context: Arc<Context>, mut stop: watch::Receiver<bool>) {
+    if context.store.config().stands_alone {
+        return;
+    }
+    let interests = context.evaluator.interests();
+    while tokio::time::timeout(CHECK, stop.changed()).await.is_err() {
+        interests.check_tenures(|id| {
+            let region = context.store.region(id)?;
+            Some((region.serving_term()?, region.descriptor().epoch.version))
+        });
+    }
+    interests.reset();
+}
+
+/// Gives the next waiters their turn if a proxy's client, which was told that there is data, has
+/// `left` or does not take it in time.
+pub(crate) async fn pass_on(
+    context: Weak<Context>,
+    region: u64,
+    statement: Statement,
+    left: impl Future,
+) {
+    // All readers of a stream were told.
+    if statement.command.blocks.is_none_or(|blocks| blocks.waits_for == DataType::Stream) {
+        return;
+    }
+    let _timed_out = tokio::time::timeout(PROMISE, left).await;
+    while let Some(context) = context.upgrade()
+        && offer(context, region, &statement).await == Some(false)
+    {
+        tokio::time::sleep(PROMISE).await;
+    }
+}
+
+/// Offers the keys of a blocking command to their waiters. Returns whether that has succeeded, or
+/// `None` if it is not needed.
+async fn offer(context: Arc<Context>, region: u64, statement: &Statement) -> Option<bool> {
+    let region = context.store.region(region).filter(|region| region.is_serving())?;
+    let mut keys = keys(statement.command.keys, &statement.args);
+    keys.find(|key| {
+        let key = UserKey::new(statement.namespace, (*key).clone());
+        context.evaluator.interests().is_awaited(region.id(), &key)
+            && !matches!(context.engine.get(Family::Metadata, &key.metadata()), Ok(None))
+    })?;
+    // No waiter has this id, so the evaluator treats it as one whose client has gone.
+    let gone = LogCommand::Blocking { waiter: 0, statement: Box::new(statement.clone()) };
+    let offered = region.propose_some(region.descriptor().epoch, vec![gone]).await;
+    Some(offered.is_ok_and(|progress| matches!(progress.done[..], [Done::Reply(_)])))
 }

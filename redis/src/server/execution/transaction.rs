@@ -8,7 +8,8 @@
 //!
 //! The data commands and scripts of a transaction go to their Region as one
 //! [`LogCommand::Transaction`]. The other commands run when that has committed, so a message is
-//! never published for writes that did not happen.
+//! never published for writes that did not happen. One that only reads runs on a snapshot
+//! ([`read_only`](super::read_only)).
 //!
 //! The leader sends the messages of scripts and keyspace notifications. If the transaction may
 //! cause any, its PUBLISH commands go to the Region too, so that all messages leave in order.
@@ -25,8 +26,8 @@ use super::gathered::WriteAnswer;
 use super::local;
 use super::statement;
 use super::writes;
-use crate::command::declare::Role;
 use crate::command::declare::keys::keys;
+use crate::command::declare::{Flag, Role};
 use crate::command::script::{PlannedCache, takes_digest};
 use crate::command::{Command, Handler, args, pubsub};
 use crate::host::Host;
@@ -101,7 +102,9 @@ fn check_queued(exchange: &mut Exchange, command: &'static Command) -> Result<()
     if matches!(command.handler, Handler::Session(_)) || slots.peek().is_none() {
         return Ok(());
     }
-    match exchange.router.route_slots(&exchange.context, command, slots) {
+    // EXEC is redirected if the transaction turns out to write.
+    let allows_follower = exchange.session.reads_followers() && !command.is_write();
+    match exchange.router.route_slots(&exchange.context, command, slots, allows_follower) {
         Err(NoRoute::Refused(reply)) => Err(reply),
         Ok(_) | Err(NoRoute::NotYet(_)) => Ok(()),
     }
@@ -196,8 +199,10 @@ fn plan(exchange: &Exchange, queued: Vec<Queued>) -> (Transaction, Vec<Source>) 
 fn leader_publishes(exchange: &Exchange, queued: &[Queued]) -> bool {
     let (services, mut commands) = (&exchange.context.services, queued.iter().map(|it| it.command));
     let notifies = services.notifies();
+    let may_publish =
+        |it: &Command| matches!(it.handler, Handler::Evaluated) && !it.has(Flag::ReadOnly);
     services.level.get() >= level::CORRECTIONS
-        && commands.any(|it| matches!(it.handler, Handler::Evaluated) || notifies && it.is_write())
+        && commands.any(|it| may_publish(it) || notifies && it.is_write())
 }
 
 /// Runs the commands that the Region has not, and returns the reply to EXEC.

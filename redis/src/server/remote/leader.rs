@@ -32,11 +32,11 @@ const LOOK: Duration = Duration::from_millis(250);
 /// The way to a store that leads a Region.
 #[derive(Clone)]
 pub struct RemoteLeader {
-    store: u64,
+    pub(super) store: u64,
     /// The store that asks.
-    here: u64,
+    pub(super) here: u64,
     transport: Arc<dyn Transport>,
-    topology: Arc<dyn Topology>,
+    pub(super) topology: Arc<dyn Topology>,
 }
 
 impl RemoteLeader {
@@ -61,6 +61,19 @@ impl RemoteLeader {
         let request = head.request(commands);
         let (leader, region) = (self.clone(), Arc::clone(region));
         Box::pin(async move { leader.ask(&region, request).await })
+    }
+
+    /// Has read-only transactions or scripts run there. Returns the replies to the first ones.
+    pub(crate) fn run_read_only(
+        &self,
+        region: &Arc<Descriptor>,
+        origin: Origin,
+        requests: &[LogCommand],
+    ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
+        let words = requests.iter().map_while(|it| words::of_write(it, origin.namespace));
+        let words: Vec<_> = words.collect();
+        let words: Vec<&Args> = words.iter().map(AsRef::as_ref).collect();
+        self.read(region, Head::new(Kind::Read, region, origin), &words)
     }
 
     /// Asks whether the Region may be read there now, which is to say that it is served.
@@ -205,7 +218,7 @@ impl RemoteLeader {
     }
 
     /// Sends a request, which is on its way when this returns.
-    fn send(
+    pub(super) fn send(
         &self,
         region: u64,
         body: Bytes,

@@ -5,6 +5,8 @@
 //! blocking      block · arrived · takes · milliseconds · word …
 //! once parked   resume · arrived · takes · milliseconds · word …
 //! its reply     [served, reply] or [ready] or [timeout, word …]
+//! relayed       park · session · token · resume · …    leave · session · token …
+//!               poll · session · number                with the reply [[token, its reply or nil] …]
 //! ```
 //!
 //! They are sent only from the format level on at which every store knows them.
@@ -15,7 +17,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use neokv_resp::Reply;
 
-use crate::command::{Args, Handler, table};
+use crate::command::{Args, Command, Handler, table};
 use crate::machine::{LogCommand, Statement, Transaction};
 use crate::server::admission::nested;
 use crate::server::execution::park::{Attempt, WaitTerms};
@@ -23,6 +25,64 @@ use crate::server::execution::park::{Attempt, WaitTerms};
 const EXEC: &str = "exec";
 const BLOCK: &str = "block";
 const RESUME: &str = "resume";
+const PARK: &str = "park";
+const POLL: &str = "poll";
+const LEAVE: &str = "leave";
+
+/// A call of a proxy's session: see [`relay`](super::relay).
+pub(super) enum RelayCall {
+    Park { token: u64, statement: Statement, terms: WaitTerms },
+    Poll { number: u64 },
+    Leave { tokens: Vec<u64> },
+}
+
+/// Whether the words of a forwarded read stand for a transaction or a script.
+pub(super) fn is_evaluated(words: &Args) -> bool {
+    let is_script = |(_, it): (_, &Command)| matches!(it.handler, Handler::Evaluated);
+    words.first().is_some_and(|name| name == EXEC) || table::find(words).is_ok_and(is_script)
+}
+
+/// The words of a call of this session.
+pub(super) fn of_relay(session: u64, call: &RelayCall) -> Vec<Bytes> {
+    let (name, rest) = match call {
+        RelayCall::Park { token, statement, terms } => {
+            (PARK, [vec![word(token)], of_blocking(statement, *terms)].concat())
+        }
+        RelayCall::Poll { number } => (POLL, vec![word(number)]),
+        RelayCall::Leave { tokens } => (LEAVE, tokens.iter().map(word).collect()),
+    };
+    [word(name), word(session)].into_iter().chain(rest).collect()
+}
+
+/// The session and the call that these words stand for, if they stand for one.
+pub(super) fn to_relay(namespace: u32, words: &Args) -> Option<(u64, RelayCall)> {
+    let [name, session, rest @ ..] = words else { return None };
+    let parse = |word: &Bytes| number(Some(word.clone()));
+    let call = match rest {
+        [token, blocking @ ..] if name == PARK => {
+            let (statement, terms) = to_blocking(namespace, blocking).filter(|it| !it.1.takes)?;
+            RelayCall::Park { token: parse(token)?, statement, terms }
+        }
+        [number] if name == POLL => RelayCall::Poll { number: parse(number)? },
+        _ if name == LEAVE => {
+            RelayCall::Leave { tokens: rest.iter().map(parse).collect::<Option<_>>()? }
+        }
+        _ => return None,
+    };
+    Some((parse(session)?, call))
+}
+
+/// The part of a poll's reply that tells how one attempt has ended: see [`of_attempt`].
+pub(super) fn of_end(token: u64, end: Option<Reply>) -> Reply {
+    Reply::Array(vec![Reply::Bulk(word(token)), end.unwrap_or(Reply::Nil)])
+}
+
+/// The token and the reply in such a part.
+pub(super) fn to_end(part: Reply) -> Option<(u64, Reply)> {
+    let Reply::Array(parts) = part else { return None };
+    let Ok([Reply::Bulk(token), end]) = <[Reply; 2]>::try_from(parts) else { return None };
+    Some((number(Some(token))?, end))
+}
 
 /// The words of a command, if a request for this namespace can carry it.
 pub(super) fn of_write(command: &LogCommand, request: u32) -> Option<Cow<'_, Args>> {
@@ -153,6 +213,17 @@ mod tests {
         assert_eq!(names, ["set", "get"]);
         for line in ["exec", "exec 2 77", "exec 0 0 9 SET a 1", "exec 0 0 1 GET", "GET a"] {
             assert!(to_write(0, words(line)).is_none(), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_calls_of_a_session_have_these_words() {
+        for line in ["park 7 1 resume 123 false 30000 BLPOP a 0", "poll 7 2", "leave 7 1 3"] {
+            let (session, call) = to_relay(0, &words(line)).unwrap();
+            assert_eq!(of_relay(session, &call), words(line));
+        }
+        for line in ["park 7 1 resume 123 true 0 BLPOP a 0", "park 7", "poll 7", "leave x 1"] {
+            assert!(to_relay(0, &words(line)).is_none(), "{line}");
         }
     }
 

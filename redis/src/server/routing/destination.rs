@@ -107,6 +107,10 @@ fn propose_or_give_back<'r>(
     Box::pin(async move {
         let misrouted = |command| Done::Misrouted { command, descriptor: Arc::clone(descriptor) };
         match proposed.await {
+            // Another attempt would wait as long, and hide the cause from the client.
+            Err(error @ ProposeError::NotReady { .. }) if region.held_up_by().is_some() => {
+                Err(error)
+            }
             Err(ProposeError::NotLeader { .. } | ProposeError::NotReady { .. }) => {
                 Ok(Progress { done: kept.into_iter().map(misrouted).collect(), rest: Vec::new() })
             }

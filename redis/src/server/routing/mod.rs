@@ -185,7 +185,8 @@ impl Router {
             Scope::Keys => {
                 let mut others = keys(command.keys, args).map(|key| slot_of(key));
                 let slot = others.next().unwrap_or(0);
-                let destination = self.find(context, command, slot, access)?;
+                let destination =
+                    self.find(context, command, slot, access.allows_follower(command))?;
                 check_same_place(context.cluster_mode, destination, slot, others)?;
                 Ok(Route::One(Place { destination, slot }))
             }
@@ -202,7 +203,8 @@ impl Router {
             Scope::Slot(_) => {
                 // Without a slot the handler refuses the command, in any Region.
                 let slot = scan::routed_slot(command, args, context.level()).unwrap_or(0);
-                let destination = self.find(context, command, slot, access)?;
+                let destination =
+                    self.find(context, command, slot, access.allows_follower(command))?;
                 Ok(Route::One(Place { destination, slot }))
             }
             // Such commands run on the connection and are not routed.
@@ -217,6 +219,7 @@ impl Router {
         context: &Context,
         command: &Command,
         mut slots: impl Iterator<Item = u16>,
+        allows_follower: bool,
     ) -> Result<Place<'_>, NoRoute> {
         let Some(slot) = slots.next() else {
             let mut regions = every_region(context)?;
@@ -225,7 +228,7 @@ impl Router {
             let slot = region.descriptor.slots.start;
             return Ok(Place { destination: self.remember(region), slot });
         };
-        let destination = self.find(context, command, slot, Access::default())?;
+        let destination = self.find(context, command, slot, allows_follower)?;
         check_same_place(context.cluster_mode, destination, slot, slots)?;
         Ok(Place { destination, slot })
     }
@@ -236,7 +239,7 @@ impl Router {
         context: &Context,
         command: &Command,
         slot: u16,
-        access: Access,
+        allows_follower: bool,
     ) -> Result<&Destination, NoRoute> {
         let after = self.known.partition_point(|known| known.descriptor.slots.start <= slot);
         let below = after.wrapping_sub(1);
@@ -247,7 +250,7 @@ impl Router {
         if is_known {
             return self.known.get(below).ok_or_else(not_served);
         }
-        Ok(self.remember(region_of_slot(context, command, slot, access)?))
+        Ok(self.remember(region_of_slot(context, command, slot, allows_follower)?))
     }
 
     fn remember(&mut self, found: Destination) -> &Destination {
@@ -270,7 +273,7 @@ fn region_of_slot(
     context: &Context,
     command: &Command,
     slot: u16,
-    access: Access,
+    allows_follower: bool,
 ) -> Result<Destination, NoRoute> {
     let elsewhere = || context.topology.region_of_slot(slot).filter(|info| !info.is_here);
     let Some(region) = context.store.region_of_slot(slot) else {
@@ -294,7 +297,6 @@ fn region_of_slot(
         {
             return Destination::elsewhere(context, descriptor, leader).ok_or_else(no_leader);
         }
-        let allows_follower = access.allows_follower(command);
         check_replica(&*context.topology, slot, &error, allows_follower)?;
     }
     Ok(Destination::here(region, descriptor))

@@ -1,0 +1,79 @@
+//! Transactions and scripts that only read. They run on a snapshot of any replica, and never enter
+//! the proposer, so they delay no write and need no disk space.
+
+use std::sync::Arc;
+
+use neokv_engine::{Engine, Unapplied};
+use neokv_raftstore::{EvaluationContext, Outcome, ReadError, ReadPoint, Region, Stamp};
+use neokv_resp::Reply;
+
+use super::RedisEvaluator;
+use super::run::Run;
+use crate::command::declare::{CommandGroup, Flag};
+use crate::command::{Args, Command, Handler};
+use crate::identity;
+use crate::machine::{LogCommand, RedisMachine};
+
+/// Whether a request is a script or a transaction that cannot write or publish.
+#[inline]
+pub(crate) fn is_read_only(request: &LogCommand) -> bool {
+    match request {
+        LogCommand::Client { command, args, .. } => is_read_only_script(command, args),
+        LogCommand::Transaction(transaction) => transaction.statements.iter().all(|it| {
+            matches!(it.command.handler, Handler::Read(..))
+                || is_read_only_script(it.command, &it.args)
+        }),
+        _ => false,
+    }
+}
+
+/// Whether a request runs a script.
+pub(crate) fn has_script(request: &LogCommand) -> bool {
+    request.calls().any(|(command, _)| command.group == CommandGroup::Scripting)
+}
+
+/// The first argument is the script's source, also for a command that took its digest.
+#[inline]
+fn is_read_only_script(command: &Command, args: &Args) -> bool {
+    let has_flag =
+        || args.get(1).is_some_and(|body| neokv_script::flags(body).is_ok_and(|it| it.no_writes));
+    matches!(command.handler, Handler::Evaluated)
+        && command.group == CommandGroup::Scripting
+        && (command.has(Flag::ReadOnly) || has_flag())
+}
+
+impl RedisEvaluator {
+    /// Runs the first of these read-only requests on one snapshot. It may block. Returns their
+    /// replies, and the deadline for [`Region::check_expiry`].
+    pub(crate) fn read(
+        &self,
+        engine: &Engine,
+        (region, point): (&Region<RedisMachine>, &ReadPoint),
+        requests: &[LogCommand],
+    ) -> Result<(Vec<Reply>, u64), ReadError> {
+        let term = region.serving_term();
+        let cx = EvaluationContext {
+            engine: engine.clone(),
+            descriptor: Arc::clone(&point.descriptor),
+            term: term.unwrap_or(0),
+            clock: 0,
+            stamp: Stamp { hlc: 0, seed: identity::random() },
+            level: self.services.level.get(),
+        };
+        let mut run = Run::new(self, &cx, Unapplied::default());
+        run.holds_writes = false;
+        // A watch vouches only for a snapshot that was taken in its term.
+        if region.serving_term() != term {
+            return Err(ReadError::NotReady { region: region.id(), why: "its leader is changing" });
+        }
+        // The draft has taken the snapshot, so the Region's instant is not behind any of its rows.
+        region.read_latest(point, |_, now_ms| {
+            run.draft.advance_to(now_ms);
+            let replies = run.requests(requests).into_iter().map_while(|outcome| match outcome {
+                Outcome::Reply(reply) => Some(reply),
+                Outcome::Misrouted => None,
+            });
+            (replies.collect(), run.draft.expired_ms())
+        })
+    }
+}

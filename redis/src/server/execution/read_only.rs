@@ -1,0 +1,135 @@
+//! Running read-only transactions and scripts on a snapshot.
+//!
+//! They are gathered, routed and answered like [`writes`](super::writes), but get a read's
+//! permission instead of a place in the log. A follower serves them after READONLY.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use neokv_encoding::level;
+use neokv_encoding::region::Epoch;
+use neokv_raftstore::{Done, Progress, ProposeError, ReadError, ReadPoint, Region};
+use neokv_resp::Reply;
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+use crate::evaluate::{has_script, is_read_only};
+use crate::machine::{LogCommand, RedisMachine};
+use crate::server::Context;
+use crate::server::remote::Origin;
+use crate::server::routing::destination::{Destination, Replica, WriteOutcome};
+
+/// From this format level on, a proxy forwards them as reads.
+const FORWARDED: u32 = level::READ_CONFIRMATION;
+
+/// How long requests are run again because a write in flight may extend a deadline that they saw.
+const SETTLING: Duration = Duration::from_secs(2);
+
+const CRASHED: &str = "ERR internal error in a read-only transaction or script; see the log";
+
+/// Whether a request runs on a snapshot if it goes there.
+#[inline]
+pub(crate) fn is_for_snapshot(context: &Context, to: &Destination, request: &LogCommand) -> bool {
+    is_read_only(request) && (!to.is_elsewhere() || context.level() >= FORWARDED)
+}
+
+/// Runs the first of these requests in their Region. The others come back, as after a proposal.
+pub(crate) async fn run(
+    context: &Arc<Context>,
+    to: &Destination,
+    origin: Origin,
+    mut requests: Vec<LogCommand>,
+) -> WriteOutcome {
+    let Destination { replica, descriptor } = to;
+    let replies = match replica {
+        Replica::Here(region) => {
+            run_here(context, (region, descriptor.epoch), origin, requests.clone()).await
+        }
+        Replica::There(leader) => leader.run_read_only(descriptor, origin, &requests).await,
+    };
+    match replies {
+        Ok(replies) if (1..=requests.len()).contains(&replies.len()) => {
+            let rest = requests.split_off(replies.len());
+            Ok(Progress { done: replies.into_iter().map(Done::Reply).collect(), rest })
+        }
+        Err(ReadError::NotLeader { region, leader: leader @ Some(_) }) if !origin.is_proxied => {
+            Err(ProposeError::NotLeader { region, leader })
+        }
+        Err(ReadError::Stopped { region, why }) => Err(ProposeError::Stopped { region, why }),
+        // Whatever has happened, it does no harm to route them again.
+        _ => {
+            let back = |command| Done::Misrouted { command, descriptor: Arc::clone(descriptor) };
+            Ok(Progress { done: requests.into_iter().map(back).collect(), rest: Vec::new() })
+        }
+    }
+}
+
+/// Runs the first of these requests on a replica of this store, and returns their replies.
+pub(crate) async fn run_here(
+    context: &Arc<Context>,
+    (region, epoch): (&Arc<Region<RedisMachine>>, Epoch),
+    origin: Origin,
+    requests: Vec<LogCommand>,
+) -> Result<Vec<Reply>, ReadError> {
+    let point = match origin.is_readonly {
+        true => region.read_index_from_leader(epoch).await?,
+        false => region.read_index(epoch).await?,
+    };
+    let (context, region, (mut sender, outcome)) =
+        (Arc::clone(context), Arc::clone(region), oneshot::channel());
+    // In a task of its own, which keeps the turn until the work ends, also if the client leaves.
+    tokio::spawn(async move {
+        let (tenants, Origin { namespace, .. }) = (context.services.tenants(), origin);
+        let turn = async {
+            match requests.iter().any(has_script) {
+                true => tenants.script_turn(namespace, &context.evaluator.read_only_scripts).await,
+                false => tenants.read_turn(namespace, &context.blocking_reads).await,
+            }
+        };
+        let turn = tokio::select! {
+            biased;
+            () = sender.closed() => return,
+            turn = turn => turn,
+        };
+        let replies = match &turn {
+            Ok(_) => read(&context, &region, point, requests.into()).await,
+            Err(refusal) => Ok(vec![refusal.reply()]),
+        };
+        let _client_has_left = sender.send(replies);
+    });
+    outcome.await.unwrap_or_else(|_| Ok(vec![Reply::error(CRASHED)]))
+}
+
+/// Runs requests on the blocking pool until their view of expiry is final.
+async fn read(
+    context: &Arc<Context>,
+    region: &Arc<Region<RedisMachine>>,
+    mut point: ReadPoint,
+    requests: Arc<[LogCommand]>,
+) -> Result<Vec<Reply>, ReadError> {
+    region.renew(&mut point);
+    let (now_ms, mut give_up) = (point.now_ms, None);
+    loop {
+        let owned = (Arc::clone(context), Arc::clone(region), point.clone(), Arc::clone(&requests));
+        let ran = neokv_raftstore::spawn_blocking(move || {
+            let (context, region, point, requests) = owned;
+            context.evaluator.read(&context.engine, (&region, &point), &requests)
+        });
+        let Ok(ran) = ran.await else { return Ok(vec![Reply::error(CRASHED)]) };
+        let (replies, expired_ms) = ran?;
+        if region.check_expiry(&point, expired_ms).is_ok() {
+            return Ok(replies);
+        }
+        // The next run keeps its instant. Otherwise a request that reads many keys could always
+        // find one more that has just expired.
+        let give_up = *give_up.get_or_insert_with(|| Instant::now() + SETTLING);
+        while let Err(error) = region.check_expiry(&point, expired_ms) {
+            if Instant::now() >= give_up {
+                return Err(error);
+            }
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            region.renew(&mut point);
+            point.now_ms = now_ms;
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The leader's end of the waits of proxies' clients. [`relay`](super::relay) has the protocol.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use neokv_resp::Reply;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+
+use super::endpoint::led_region;
+use super::format::{Answer, Head, Refusal};
+use super::relay::{POLL, SESSION_TIMEOUT};
+use super::words::{self, RelayCall};
+use crate::server::Context;
+use crate::server::execution::park::{self, Attempt};
+
+/// The sessions of all proxies, by id.
+#[derive(Clone, Default)]
+pub(super) struct Mailboxes(Arc<Mutex<BTreeMap<u64, Arc<Mailbox>>>>);
+
+/// The waiters of one session.
+#[derive(Default)]
+struct Mailbox {
+    state: Mutex<State>,
+    has_ended: Notify,
+    is_polled: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// The number that the next poll must have.
+    polls: u64,
+    /// By token. Dropping a sender tells its waiter that the client has left.
+    waiters: BTreeMap<u64, watch::Sender<()>>,
+    /// What the next poll takes.
+    ended: Vec<Reply>,
+}
+
+impl Mailboxes {
+    /// Answers a call of a proxy's session.
+    pub(super) async fn answer(
+        &self,
+        context: &Arc<Context>,
+        head: Head,
+        (session, call): (u64, RelayCall),
+    ) -> Result<Answer, Refusal> {
+        let mailbox = self.open(session);
+        let reply = match call {
+            RelayCall::Park { token, mut statement, mut terms } => {
+                let (region, context) = (led_region(context, head)?, Arc::clone(context));
+                let (sender, mut client) = watch::channel(());
+                mailbox.state.lock().waiters.insert(token, sender);
+                tokio::spawn(async move {
+                    let (place, left) = ((&region, head.epoch), client.changed());
+                    let attempt =
+                        park::attempt(&context, place, &mut statement, &mut terms, left).await;
+                    let is_woken = matches!(attempt, Attempt::Ready);
+                    if !matches!(attempt, Attempt::Interrupted(_)) {
+                        let end = words::of_attempt(attempt, statement.clone());
+                        mailbox.state.lock().ended.push(words::of_end(token, end));
+                        mailbox.has_ended.notify_one();
+                    }
+                    let weak = Arc::downgrade(&context);
+                    drop((context, region));
+                    if is_woken {
+                        park::pass_on(weak, head.region, statement, client.changed()).await;
+                    }
+                    mailbox.state.lock().waiters.remove(&token);
+                });
+                Reply::Ok
+            }
+            RelayCall::Poll { number } => Reply::Array(mailbox.poll(number).await?),
+            RelayCall::Leave { tokens } => {
+                let waiters = &mut mailbox.state.lock().waiters;
+                tokens.iter().for_each(|token| drop(waiters.remove(token)));
+                Reply::Ok
+            }
+        };
+        Ok(Answer::Done(vec![Some(reply)]))
+    }
+
+    /// The mailbox of a session. A new one lasts for as long as it is polled.
+    fn open(&self, session: u64) -> Arc<Mailbox> {
+        let mut all = self.0.lock();
+        let mailbox = all.entry(session).or_insert_with(|| {
+            let mailbox = Arc::<Mailbox>::default();
+            tokio::spawn(self.clone().expire(session, Arc::clone(&mailbox)));
+            mailbox
+        });
+        Arc::clone(mailbox)
+    }
+
+    async fn expire(self, session: u64, mailbox: Arc<Mailbox>) {
+        while tokio::time::timeout(SESSION_TIMEOUT, mailbox.is_polled.notified()).await.is_ok() {}
+        self.0.lock().remove(&session);
+        mailbox.state.lock().waiters.clear();
+    }
+}
+
+impl Mailbox {
+    /// Takes the ends of waits, as soon as there are any. It refuses a poll that is out of turn:
+    /// the session had expired, or this store has restarted, and its waiters are gone.
+    async fn poll(&self, number: u64) -> Result<Vec<Reply>, Refusal> {
+        {
+            let mut state = self.state.lock();
+            if state.polls != number {
+                return Err(Refusal::NotReady);
+            }
+            state.polls += 1;
+        }
+        self.is_polled.notify_one();
+        let has_any = async {
+            while self.state.lock().ended.is_empty() {
+                self.has_ended.notified().await;
+            }
+        };
+        let _timed_out = tokio::time::timeout(POLL, has_any).await;
+        Ok(std::mem::take(&mut self.state.lock().ended))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_session_that_is_not_polled_loses_its_waiters_and_its_proxy_finds_out() {
+        let (mailboxes, (sender, client)) = (Mailboxes::default(), watch::channel(()));
+        mailboxes.open(7).state.lock().waiters.insert(1, sender);
+        for number in 0..10 {
+            assert_eq!(mailboxes.open(7).poll(number).await, Ok(Vec::new()));
+        }
+        assert!(client.has_changed().is_ok());
+        tokio::time::sleep(SESSION_TIMEOUT).await;
+        assert!(client.has_changed().is_err());
+        assert_eq!(mailboxes.open(7).poll(10).await, Err(Refusal::NotReady));
+    }
+}
