@@ -3,12 +3,18 @@
 //! Apply can neither refuse a write nor depend on its time. So the leader evaluates those writes of
 //! such a namespace that may take long, and checks and charges its quota around each request.
 
-use crate::command::Command;
-use crate::command::declare::{CommandGroup, Flag};
+use std::time::{Duration, Instant};
+
+use crate::budget;
+use crate::command::declare::{CommandGroup, Flag, Role};
+use crate::command::{Args, Command};
 use crate::error::CommandError;
 use crate::machine::LogCommand;
 use crate::quota::Meter;
 use crate::tenants::Tenants;
+
+/// About how many bytes a cluster replicates and stores in a microsecond.
+const BYTES_PER_MICROSECOND: usize = 32;
 
 /// Whether a request must be evaluated so that its time is known.
 pub(super) fn needs_meter(tenants: &Tenants, request: &LogCommand) -> bool {
@@ -32,9 +38,22 @@ pub(super) fn begin(
     Ok(tenants.meter(namespace))
 }
 
+/// Counts the bytes that a script's call writes or publishes as run time. No connection has counted
+/// them, and most of their cost comes after the script has ended.
+#[inline]
+pub(super) fn charge_call(tenants: &Tenants, namespace: u32, command: &Command, args: &Args) {
+    if let Some(quota) = tenants.quota(namespace)
+        && (command.is_write() || command.is(Role::Publishes))
+    {
+        let micros = budget::bytes_of(args, 0) / BYTES_PER_MICROSECOND;
+        quota.ran(Instant::now(), Duration::from_micros(micros as u64));
+    }
+}
+
 /// Whether the time of a request may depend on the stored data, or on a script.
 fn may_take_long(request: &LogCommand) -> bool {
-    let is_short = |it: &Command| it.has(Flag::Fast) || it.group == CommandGroup::String;
+    let is_short =
+        |it: &Command| it.has(Flag::Fast) || (it.is_write() && it.group == CommandGroup::String);
     !request.calls().all(|(command, _)| is_short(command))
 }
 

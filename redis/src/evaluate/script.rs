@@ -131,6 +131,12 @@ impl Host for Calls<'_, '_> {
 impl Calls<'_, '_> {
     fn dispatch(&mut self, args: Vec<Bytes>) -> CommandResult {
         let command = nested::in_script(&args, self.is_read_only)?;
+        super::quota::charge_call(
+            self.run.evaluator.services.tenants(),
+            self.owner,
+            command,
+            &args,
+        );
         if !matches!(command.handler, Handler::Read(..) | Handler::Write(_)) {
             return self.session_command(command, &args);
         }

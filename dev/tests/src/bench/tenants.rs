@@ -31,6 +31,7 @@ const MEMBERS: u32 = 20_000;
 const ATTACKS: &[(&str, &[&str], usize)] = &[
     ("endless scripts", &["EVAL", "while true do end", "1", "k"], 10),
     ("short scripts", &["EVAL", "return redis.call('incr', KEYS[1])", "1", "n"], 1),
+    ("scripts that write 1 MiB", &["EVAL", LARGE_WRITE, "1", "k"], 1),
     ("slow reads", &["SINTERCARD", "2", "large", "large"], 10),
     ("slow writes", &["SUNIONSTORE", "copy", "large", "large"], 10),
     ("large messages", &["PUBLISH", "channel", "*"], 1),
@@ -40,6 +41,8 @@ const ATTACKS: &[(&str, &[&str], usize)] = &[
     ("INFO", &["INFO", "everything"], 10),
     ("FLUSHALL", &["FLUSHALL"], 1),
 ];
+
+const LARGE_WRITE: &str = "redis.call('set', KEYS[1], string.rep(string.rep('x', 1024), 1024))";
 
 /// The size of the argument `*` of an attack.
 const LARGE: usize = 1 << 20;

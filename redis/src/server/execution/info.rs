@@ -28,6 +28,7 @@ const FEW_REGIONS: usize = 16;
 /// The reply to the INFO in `args`, with the keys of all Regions whose leaders answer.
 pub(crate) async fn whole_info(exchange: &mut Exchange) -> Result<Reply, CloseReason> {
     let (context, owner) = (Arc::clone(&exchange.context), exchange.session.namespace());
+    let meter = context.services.tenants().meter(owner);
     let (mut facts, mut activity) = (context.facts(owner), context.activity(owner, true));
     let mut regions = context.topology.regions();
     regions.retain(|info| !info.is_here && !info.is_led_here);
@@ -45,6 +46,8 @@ pub(crate) async fn whole_info(exchange: &mut Exchange) -> Result<Reply, CloseRe
             asking.push(tokio::time::timeout(TIMEOUT, read).map(move |answer| (index, answer)));
         }
     }
+    // Waiting for other stores is not run time.
+    drop(meter);
     for (index, answer) in exchange.link.while_open(join_all(asking)).await? {
         let Ok(Ok(replies)) = answer else { continue };
         let Some(Reply::Integer(keys)) = replies.into_iter().next() else { continue };
@@ -54,5 +57,6 @@ pub(crate) async fn whole_info(exchange: &mut Exchange) -> Result<Reply, CloseRe
         };
         *sum = sum.saturating_add(u64::try_from(keys).unwrap_or(0));
     }
+    let _meter = context.services.tenants().meter(owner);
     Ok(info::reply(&*context, &facts, &activity, &exchange.args))
 }

@@ -118,6 +118,18 @@ async fn slow_reads_writes_and_read_only_scripts_count_as_run_time() {
     node.stop().await;
 }
 
+/// Whether the script ends in time or not, its 8 MiB are over twice what a second allows.
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_script_publishes_counts_as_run_time() {
+    let (node, port, _dir) = node(limited(1000, 0), &[]).await;
+    let mut shop = client(port, SHOP).await;
+    shop.ask(r#"EVAL "redis.call('publish', 'c', string.rep(string.rep('x', 8192), 1024))" 0"#)
+        .await;
+    let quota = node.context().services.tenants().quota(1).unwrap();
+    assert!(quota.check_time().is_err());
+    node.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_operator_ends_any_script_and_a_tenant_only_its_own() {
     let cluster = proxies(&[1]).await;
