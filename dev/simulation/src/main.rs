@@ -11,7 +11,7 @@
 //! | [`system`] | the functions of the C library that lead there |
 //! | [`scenario`], [`trace`] | what a seed draws, and what is recorded |
 //! | [`process`], [`machine`] | a runtime, and a server with its directory |
-//! | [`async_client`], [`clients`], [`operator`] | who uses the cluster |
+//! | [`clients`], [`operator`] | who uses the cluster, through the tests' [`async_client`] |
 //! | [`liveness`], [`invariants`], [`recovery`] | what is checked |
 //! | [`faults`] | how the faults are carried out |
 //! | [`run`], [`bugs`], [`campaign`] | one seed, seeded bugs, and many seeds |
