@@ -1,5 +1,5 @@
 //! The expired keys that commands have touched. The cleaner purges them at once, which sends their
-//! `expired` events. A purge goes through the log and finds a key only once, so no event is doubled.
+//! `expired` events. A purge goes through the log and finds a key only once, so each is sent once.
 
 use std::collections::BTreeMap;
 

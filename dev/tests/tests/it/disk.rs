@@ -123,7 +123,7 @@ fn on_a_disk_that_is_really_full_nothing_acknowledged_is_lost() {
         assert!(refused.is_error(), "{refused:?}");
     }
     assert_there(&mut other, 0..acknowledged);
-    let script = "EVAL_RO return(redis.call('strlen',KEYS[1])) 1 key:0";
+    let script = r#"EVAL_RO "return redis.call('strlen', KEYS[1])" 1 key:0"#;
     check(&mut other, &[(script, "20000"), ("MULTI", "OK"), ("STRLEN key:0", "QUEUED")]);
     check(&mut other, &[("EXEC", "[20000]")]);
     std::fs::remove_file(&filler).unwrap();

@@ -6,7 +6,8 @@
 //! once parked   resume · arrived · takes · milliseconds · word …
 //! its reply     [served, reply] or [ready] or [timeout, word …]
 //! relayed       park · session · token · resume · …    leave · session · token …
-//!               poll · session · number                with the reply [[token, its reply or nil] …]
+//!               poll · session · number
+//! its reply     [[token, its reply or nil] …]
 //! ```
 //!
 //! They are sent only from the format level on at which every store knows them.
