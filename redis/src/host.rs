@@ -57,6 +57,11 @@ pub trait Host: Send + Sync {
         &DETACHED
     }
 
+    /// Whether commands are forwarded to the stores that lead their Regions.
+    fn is_proxy(&self) -> bool {
+        false
+    }
+
     /// Bytes that one reply may take.
     fn max_reply_bytes(&self) -> u64;
 }

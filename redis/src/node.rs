@@ -13,10 +13,10 @@
 //! lose; it only spares the next start some work.
 //!
 //! Threads are kept apart by what they may wait for. The `front` threads serve sockets
-//! ([`crate::server::connection::threads`]); the Raft store has its own runtime and its own threads for log and
-//! apply; the disk guard has one thread. A slow client, a big reply or a stalled disk therefore
-//! never delays a heartbeat. A node that stands alone sends none, and lets Raft's thread do short
-//! work that may wait for the disk.
+//! ([`crate::server::connection::threads`]); the Raft store has its own runtime and its own threads
+//! for log and apply; the disk guard has one thread. A slow client, a big reply or a stalled disk
+//! therefore never delays a heartbeat. A node that stands alone sends none, and lets Raft's thread
+//! do short work that may wait for the disk.
 
 pub mod deployment;
 mod deprecated;
@@ -190,7 +190,7 @@ impl Node {
         self.tasks.push(tokio::spawn(cleaner::run_touched(Arc::clone(context), stop())));
         self.tasks.push(tokio::spawn(park::watch_leaders(Arc::clone(context), stop())));
         self.tasks.push(tokio::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
-        if config.proxy {
+        if context.proxy {
             let announcing = switch_master::announce(Arc::clone(context), self.stop.subscribe());
             self.tasks.push(tokio::spawn(announcing));
         }

@@ -5,7 +5,7 @@
 //! | --- | --- |
 //! | [`connection`], [`info`], [`cluster`], [`introspection`] | the connection and the process |
 //! | [`transaction`], [`script`], [`pubsub`] | MULTI, EVAL, PUBLISH and their relatives |
-//! | [`replication`] | ROLE, WAIT, REPLCONF and SYNC |
+//! | [`replication`], `sentinel` | ROLE, WAIT, REPLCONF and SYNC; SENTINEL |
 //! | [`admin`] | SLOWLOG, MONITOR, SHUTDOWN, SWAPDB and ACL |
 //!
 //! Each file holds the declarations ([`declare`]) of its commands beside their code, which gets a
@@ -20,11 +20,13 @@ pub mod declare;
 mod deprecated;
 pub mod info;
 pub mod introspection;
+pub(crate) mod nested;
 pub mod pubsub;
 #[cfg(test)]
 mod reference;
 pub mod replication;
 pub mod script;
+pub(crate) mod sentinel;
 pub mod table;
 pub mod transaction;
 

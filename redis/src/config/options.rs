@@ -264,6 +264,8 @@ options! {
     cluster_mode: bool = "cluster-mode", Network, Flag, "no", "cluster-enabled",
         "Use the Redis Cluster protocol. A command whose keys are in different slots fails with \
          CROSSSLOT.";
+    sentinel_name: String = "sentinel-name", Network, Text, "mymaster", "sentinel-name",
+        "Name of the master that clients of Redis Sentinel ask for.";
     redis_tls_port: Option<u16> = "redis-tls-port", Network, Port, "off", "tls-port",
         "TLS port for Redis clients, on the --bind addresses. 0 picks a free port. Requires \
          --redis-tls-cert and --redis-tls-key.";
@@ -293,8 +295,6 @@ options! {
     proxy: bool = "proxy", Cluster, Flag, "no", "proxy",
         "Forward commands to the store that leads the key's Region, for clients without cluster \
          support. By default clients are redirected, which is faster.";
-    sentinel_name: String = "sentinel-name", Cluster, Text, "mymaster", "sentinel-name",
-        "Name of the master that clients of Redis Sentinel ask for.";
     whole_keyspace: bool = "whole-keyspace", Cluster, Flag, "no", "whole-keyspace",
         "Make DBSIZE, KEYS, SCAN, RANDOMKEY, FLUSHALL and INFO cover the whole cluster, as --proxy \
          does. By default they cover the slots that this store leads, as in Redis Cluster.";

@@ -59,6 +59,10 @@ impl Host for Context {
         &self.services
     }
 
+    fn is_proxy(&self) -> bool {
+        self.proxy
+    }
+
     fn max_reply_bytes(&self) -> u64 {
         // A client that has more than this waiting is disconnected.
         u64::try_from(self.limits.output).unwrap_or(u64::MAX)
