@@ -21,6 +21,8 @@ pub struct Api {
     pub members: BTreeSet<String>,
     /// For each exhaustive enum or struct, its lines in `members`: one per public path.
     pub exhaustive_types: Vec<Vec<String>>,
+    /// For each enum or struct, its public paths.
+    type_paths: Vec<Vec<String>>,
 }
 
 impl Api {
@@ -37,6 +39,7 @@ impl Api {
             .map(|item| item.id().0)
             .collect();
         let mut types: BTreeMap<u32, Vec<String>> = BTreeMap::new();
+        let mut paths: BTreeMap<u32, Vec<String>> = BTreeMap::new();
         for item in api.items() {
             let tokens: Vec<&Token> = item.tokens().collect();
             let is_impl = item.to_string().starts_with("impl");
@@ -56,9 +59,27 @@ impl Api {
                 }
                 self.members.insert(format!("{line} {list}"));
             }
+            if let Some((_, rest)) = line.split_once("pub struct ").or(line.split_once("pub enum "))
+            {
+                let path = rest.split(['<', '(', ' ']).next().unwrap();
+                paths.entry(item.id().0).or_default().push(format!(" {path}::"));
+            }
             self.items.insert(line);
         }
         self.exhaustive_types.extend(types.into_values());
+        self.type_paths.extend(paths.into_values());
+    }
+
+    /// A method's line under each public path of its type. rustdoc lists a method only where the
+    /// type is defined.
+    pub fn spellings(&self, line: &str) -> Vec<String> {
+        let own_path = line.split('(').next().unwrap();
+        let found = self
+            .type_paths
+            .iter()
+            .find_map(|paths| Some((paths.iter().find(|path| own_path.contains(*path))?, paths)));
+        let Some((used, paths)) = found else { return Vec::new() };
+        paths.iter().map(|path| line.replacen(used, path, 1)).collect()
     }
 
     /// The exhaustive types that were not released under any path.
