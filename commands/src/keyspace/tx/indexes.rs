@@ -8,7 +8,8 @@ use super::Tx;
 use crate::error::CommandError;
 use crate::keyspace::Collection;
 
-impl Tx<'_> {
+#[allow(clippy::needless_lifetimes, reason = "the released signatures name it")]
+impl<'a> Tx<'a> {
     /// Stores a row of the score index, which must not be there yet: a rank index counts it.
     pub fn put_score(
         &mut self,
