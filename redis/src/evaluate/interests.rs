@@ -136,6 +136,12 @@ impl Interests {
         self.with_queue(region, key, |_| ()).is_some()
     }
 
+    /// Whether no client watches or waits.
+    #[cfg(test)]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.regions.lock().is_empty()
+    }
+
     /// The ids of the parked waiters, in order.
     #[cfg(test)]
     pub(crate) fn parked(&self) -> std::collections::BTreeSet<u64> {
@@ -210,20 +216,25 @@ impl Interests {
         });
     }
 
-    /// Uses watches up. True if they are of this tenure, and none of their keys has changed or
-    /// expired.
-    pub(super) fn redeem(
+    /// Whether watches are of this tenure, and none of their keys has changed or expired.
+    pub(super) fn hold(
         &self,
         (region, tenure): (u64, Tenure),
         tokens: &[u64],
         now_ms: u64,
     ) -> bool {
-        let holds = |watch: Watch| watch.expire_ms.is_none_or(|at| at > now_ms);
-        let count = |of: &mut OfRegion| {
-            let valid = tokens.iter().filter(|it| of.watches.remove(**it).is_some_and(holds));
-            (valid.count(), of.tenure)
+        let holds = |watch: &Watch| watch.expire_ms.is_none_or(|at| at > now_ms);
+        let all_hold = |of: &OfRegion| {
+            of.tenure == tenure && tokens.iter().all(|it| of.watches.get(*it).is_some_and(holds))
         };
-        tokens.is_empty() || self.change(region, count) == Some((tokens.len(), tenure))
+        tokens.is_empty() || self.regions.lock().get(&region).is_some_and(all_hold)
+    }
+
+    /// Forgets the watches of a transaction that has run.
+    pub(crate) fn use_up(&self, region: u64, tokens: &[u64]) {
+        if !tokens.is_empty() {
+            self.change(region, |of| tokens.iter().for_each(|it| drop(of.watches.remove(*it))));
+        }
     }
 
     /// Breaks the watches of keys that have changed. Returns those of the `wakeups` that have

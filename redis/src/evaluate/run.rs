@@ -211,7 +211,12 @@ impl<'e> Run<'e> {
     fn transaction(&mut self, transaction: &Transaction) -> CommandResult {
         let Transaction { statements, watches } = transaction;
         let RedisEvaluator { interests, services, .. } = self.evaluator;
-        if !interests.redeem((self.region(), self.tenure()), watches, self.draft.now_ms()) {
+        let holds = interests.hold((self.region(), self.tenure()), watches, self.draft.now_ms());
+        // A run on a snapshot may be repeated, so its caller does this.
+        if self.holds_writes {
+            interests.use_up(self.region(), watches);
+        }
+        if !holds {
             return Ok(Reply::NilArray);
         }
         let quota = statements.first().and_then(|it| services.tenants().time_limit(it.namespace));

@@ -39,8 +39,9 @@ impl Run<'_> {
     /// Runs a blocking command that was submitted, and parks it if there is nothing.
     pub(super) fn block(&mut self, id: u64, submitted: &Statement) -> CommandResult {
         let waiter = self.evaluator.waiters.lock().get(&id).cloned();
-        let Some(waiter) = waiter else {
-            // Its client has gone, perhaps after it was promised an element. Others get their turn.
+        let Some(waiter) = waiter.filter(|it| matches!(it.lock().phase, Phase::Submitted)) else {
+            // Its client has gone, perhaps after it was promised an element. Or this evaluation is
+            // a repetition, and may leave data where the first run has parked it.
             for (key, ..) in awaited(submitted.command, &submitted.args) {
                 self.serve_queue(&UserKey::new(submitted.namespace, key.clone()));
             }

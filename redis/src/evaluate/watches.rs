@@ -92,6 +92,10 @@ impl Watches {
         }
     }
 
+    pub(super) fn get(&self, token: u64) -> Option<&Watch> {
+        self.by_token.get(&token)
+    }
+
     pub(super) fn remove(&mut self, token: u64) -> Option<Watch> {
         let watch = self.by_token.remove(&token)?;
         if let Some(held) = self.by_owner.get_mut(&watch.owner()) {

@@ -118,6 +118,11 @@ async fn read(
         let Ok(ran) = ran.await else { return Ok(vec![Reply::error(CRASHED)]) };
         let (replies, expired_ms) = ran?;
         if region.check_expiry(&point, expired_ms).is_ok() {
+            for request in requests.iter().take(replies.len()) {
+                if let LogCommand::Transaction(transaction) = request {
+                    context.evaluator.interests().use_up(region.id(), &transaction.watches);
+                }
+            }
             return Ok(replies);
         }
         // The next run keeps its instant. Otherwise a request that reads many keys could always

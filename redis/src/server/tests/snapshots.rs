@@ -201,6 +201,47 @@ async fn every_read_is_answered_during_a_script() {
     cluster.stop().await;
 }
 
+/// The transaction runs twice, because the script might have extended `k`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_holds_when_a_read_only_transaction_is_run_again() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let (mut client, mut reader) = (Client::connect(port).await, Client::connect(port).await);
+    reader.check(&[("WATCH other", "OK"), ("SET k v PX 300", "OK")]).await;
+    start(&mut client, &format!("EVAL '{FOREVER}' 0"), node.context()).await;
+    tokio::time::sleep(Duration::from_millis(310)).await;
+    reader.check(&[("MULTI", "OK"), ("GET k", "QUEUED"), ("EXEC", "[nil]")]).await;
+    assert!(node.context().evaluator.interests().is_empty(), "the watch was kept");
+    reader.check(&[("SCRIPT KILL", "OK")]).await;
+    node.stop().await;
+}
+
+/// Three requests share an entry. The first takes the element only while `k` is alive, so the
+/// second is parked. The third is overtaken, and in the repetition the element stays.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_gets_what_a_repeated_script_has_left() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let connect = async || Client::connect(port).await;
+    let (mut gate, mut taker, mut waiter) = (connect().await, connect().await, connect().await);
+    let (mut slow, mut reader) = (connect().await, connect().await);
+    reader.check(&[("RPUSH q job", "1"), ("SET k v PX 1000", "OK")]).await;
+    start(&mut gate, &format!("EVAL '{FOREVER}' 0"), node.context()).await;
+    let take = r#"EVAL "return redis.call('get', 'k') and redis.call('lpop', 'q')" 0"#;
+    let until_go = format!(r#"EVAL "{UNTIL_GO}" 0"#);
+    for (client, line) in [(&mut taker, take), (&mut waiter, "BLPOP q 0"), (&mut slow, &until_go)] {
+        client.send(line).await;
+        tokio::time::sleep(Duration::from_millis(30)).await;
+    }
+    reader.check(&[("SCRIPT KILL", "OK")]).await;
+    await_expiry(&mut reader).await;
+    reader.ask("SUBSCRIBE go").await;
+    // On a busy machine the first request may get an entry of its own.
+    if taker.receive().await == "job" {
+        taker.ask("RPUSH q job").await;
+    }
+    assert_eq!(waiter.receive().await, "[q job]");
+    node.stop().await;
+}
+
 /// The script sees `k` alive and makes it last. A read has found it expired meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_does_not_revive_a_key_that_a_read_has_found_expired() {
