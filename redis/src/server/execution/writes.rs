@@ -115,6 +115,8 @@ async fn round(
     let tenants = exchange.context.services.tenants();
     let _share = match tenants.reserve_writes(exchange.session.namespace(), writes.open()) {
         Ok(share) => share,
+        // The namespace's other writes usually end within milliseconds.
+        Err(_) if !is_last => return Ok(Some(began.elapsed())),
         Err(error) => {
             for (place, _) in writes.take_open() {
                 writes.answer(place, WriteAnswer::Rejected(error.reply()));

@@ -309,7 +309,11 @@ async fn a_tenant_gets_its_share_of_the_blocking_pool_and_the_write_queue() {
     let mut shop = client(port, SHOP).await;
     shop.check(&[(&set, "BUSY the namespace has too many writes…")]).await;
     client(port, BLOG).await.check(&[(&set, "OK"), ("KEYS *", "[k]")]).await;
+    // A write waits for the share before it is refused.
+    shop.send(&set).await;
+    tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     drop((share, turns));
-    shop.check(&[(&set, "OK"), ("KEYS *", "[k]")]).await;
+    assert_eq!(shop.receive().await, "OK");
+    shop.check(&[("KEYS *", "[k]")]).await;
     node.stop().await;
 }
