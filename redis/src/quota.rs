@@ -32,8 +32,8 @@ use arc_swap::ArcSwap;
 /// of its Region meanwhile, so this is far below their timeout.
 pub(crate) const LONGEST_RUN: Duration = Duration::from_millis(250);
 
-/// Microseconds of run time per second.
-const RUN_TIME: u64 = 100_000;
+/// Microseconds of run time per second that the smallest quota has.
+const LEAST_RUN_TIME: u64 = 100_000;
 
 /// Microseconds that an ordinary command takes. The limit on commands covers them.
 const ORDINARY: u64 = 20;
@@ -61,6 +61,12 @@ impl Limits {
     #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Limits::default()
+    }
+
+    /// Microseconds of run time per second. They grow with the limits, so that a generous quota
+    /// does not throttle ordinary work.
+    fn run_time(&self) -> u64 {
+        LEAST_RUN_TIME.max(self.commands.saturating_mul(100)).max(self.bytes / 10)
     }
 }
 
@@ -160,7 +166,8 @@ impl Quota {
     /// Takes the run time of a command out of the quota.
     pub(crate) fn ran(&self, now: Instant, time: Duration) {
         let micros = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
-        self.time.take(self.since_began(now), RUN_TIME, micros.saturating_sub(ORDINARY));
+        let rate = self.limits.run_time();
+        self.time.take(self.since_began(now), rate, micros.saturating_sub(ORDINARY));
     }
 
     /// Counts a request of this many bytes that [`Quota::begin`] has not taken out.
@@ -175,7 +182,7 @@ impl Quota {
     }
 
     fn check_time_at(&self, now: u64) -> Result<(), OverQuota> {
-        self.check(self.time.wait(now), RUN_TIME / 1000, "ms of run time")
+        self.check(self.time.wait(now), self.limits.run_time() / 1000, "ms of run time")
     }
 
     fn check(&self, wait: Duration, limit: u64, unit: &'static str) -> Result<(), OverQuota> {
@@ -306,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_long_run_is_a_debt_and_ordinary_ones_are_free() {
-        let quota = Quota::new("shop", Limits { commands: 1_000_000, bytes: 0 });
+        let quota = Quota::new("shop", Limits { commands: 1000, bytes: 0 });
         let at = |ms| quota.began + Duration::from_millis(ms);
         (0..100_000).for_each(|_| quota.ran(at(0), Duration::from_micros(ORDINARY)));
         quota.begin(at(0), 1).unwrap();
@@ -317,6 +324,13 @@ mod tests {
              retry in 1500 ms"
         );
         quota.begin(at(1500), 1).unwrap();
+    }
+
+    #[test]
+    fn run_time_grows_with_either_limit() {
+        let ms = |commands, bytes| Limits { commands, bytes }.run_time() / 1000;
+        assert_eq!([ms(1, 0), ms(0, 1), ms(1000, 1_000_000)], [100; 3]);
+        assert_eq!([ms(5000, 1000), ms(1, 5_000_000)], [500; 2]);
     }
 
     #[test]
