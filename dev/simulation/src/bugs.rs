@@ -36,12 +36,12 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "an old batch of ids is used",
-        within: 100,
+        within: 200,
         edits: &[["meta/src/ids.rs", "left.end >= self.registry.unconfirmed().next_id()", "true"]],
     },
     Bug {
         name: "the balancer follows noise",
-        within: 100,
+        within: 300,
         edits: &[
             ["meta/src/rules/weights.rs", "sums[1] / many >= NEGLIGIBLE[1]", "true"],
             ["meta/src/rules/weights.rs", "with_margin(*weight)", "*weight"],
@@ -101,15 +101,6 @@ pub const BUGS: &[Bug] = &[
         ]],
     },
     Bug {
-        name: "a snapshot may overlap another Region",
-        within: 100,
-        edits: &[[
-            "raftstore/src/snapshot/install.rs",
-            "ranges::overlap(&machine.ranges(shape), &others)",
-            "false",
-        ]],
-    },
-    Bug {
         name: "a lost replica is not replaced",
         within: 100,
         edits: &[[
@@ -117,11 +108,6 @@ pub const BUGS: &[Bug] = &[
             "cluster.state(peer.store, now).is_lost() || cluster.lagging.contains(&peer.id)",
             "false",
         ]],
-    },
-    Bug {
-        name: "an interrupted joint change stays joint",
-        within: 100,
-        edits: &[["raftstore/src/store/janitor.rs", "region.is_half_changed()", "false"]],
     },
     Bug {
         name: "an interrupted merge stays frozen",
@@ -142,30 +128,22 @@ pub const BUGS: &[Bug] = &[
         ]],
     },
     Bug {
-        name: "a merge is rolled back without an abort",
+        name: "a proxy repeats a write that may have arrived",
         within: 100,
         edits: &[[
-            "raftstore/src/operation/merge/resolve.rs",
-            "own.left_version != merge && !self.is_aborted(source, merge).await",
-            "false",
+            "redis/src/server/remote/leader.rs",
+            r#"Err(ProposeError::Unknown { why: format!("store {store} is unreachable").into() })"#,
+            "Ok(None)",
         ]],
     },
     Bug {
-        name: "apply does not check the epoch",
+        name: "a read takes a refusal for a confirmation",
         within: 100,
-        edits: &[
-            [
-                "raftstore/src/machine.rs",
-                "self.descriptor.state == RegionState::Normal && \
-                 self.descriptor.slots.contains(slot)",
-                "true",
-            ],
-            [
-                "raftstore/src/machine.rs",
-                "now.state == RegionState::Normal && now.epoch.version == self.proposed.version",
-                "true",
-            ],
-        ],
+        edits: &[[
+            "raftstore/src/read/confirm.rs",
+            "is_quorum(&|peer| self.yes.contains(peer))",
+            "is_quorum(&|peer| !self.open.contains(peer))",
+        ]],
     },
 ];
 

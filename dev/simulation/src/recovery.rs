@@ -18,8 +18,10 @@ use crate::{clock, trace};
 /// How long the cluster may take to come to rest.
 const BOUND_MS: u64 = 240_000;
 
-/// How long nothing must happen.
-const REST_MS: u64 = 15_000;
+/// How long nothing must happen. A balancer that follows the noise of a load pauses too.
+fn rest_ms(scenario: &Scenario) -> u64 {
+    if scenario.rest_ms < 1000 { 60_000 } else { 15_000 }
+}
 
 /// Waits for the cluster, and checks it. Returns the zone of every store.
 ///
@@ -63,7 +65,7 @@ async fn wait_for_rest(
             (*last, troubled_ms) = (trouble, clock::now_ms());
         } else if let Some((at_ms, what)) = last_activity().filter(|(at, _)| *at > troubled_ms) {
             (*last, troubled_ms) = (what, at_ms);
-        } else if clock::now_ms() >= troubled_ms + REST_MS {
+        } else if clock::now_ms() >= troubled_ms + rest_ms(scenario) {
             return known;
         }
         sleep(Duration::from_secs(1)).await;
