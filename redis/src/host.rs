@@ -62,6 +62,12 @@ pub trait Host: Send + Sync {
         false
     }
 
+    /// Whether the last probe of another store has failed.
+    #[doc(hidden)]
+    fn is_unreachable(&self, _store: u64) -> bool {
+        false
+    }
+
     /// Bytes that one reply may take.
     fn max_reply_bytes(&self) -> u64;
 }

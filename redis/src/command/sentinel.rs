@@ -60,6 +60,15 @@ pub(crate) fn leader(topology: &dyn Topology) -> Option<NodeInfo> {
     topology.nodes().into_iter().find(|node| node.store == store)
 }
 
+/// The same, unless this store is cut off from a quorum of the voters. It would not hear of their
+/// next leader, and clients, which believe the first sentinel that names one, would never find it.
+fn trusted_leader(cx: &SessionCx<'_>) -> Option<NodeInfo> {
+    let region = cx.host.topology().region_of_slot(0)?;
+    let voters = region.followers.iter().chain(&region.leader);
+    let reached = voters.clone().filter(|store| !cx.host.is_unreachable(**store));
+    leader(cx.host.topology()).filter(|_| reached.count() > voters.count() / 2)
+}
+
 /// The reply to ROLE on a proxy that knows another store to lead.
 pub(super) fn follower_role(cx: &SessionCx<'_>, applied: u64) -> Option<Reply> {
     let leader = leader(cx.host.topology()).filter(|it| cx.host.is_proxy() && !is_here(cx, it))?;
@@ -75,7 +84,7 @@ pub(super) fn follower_role(cx: &SessionCx<'_>, applied: u64) -> Option<Reply> {
 
 fn address(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     stores(cx)?;
-    let leader = leader(cx.host.topology()).filter(|_| check_name(cx, args).is_ok());
+    let leader = trusted_leader(cx).filter(|_| check_name(cx, args).is_ok());
     Ok(leader.map_or(Reply::NilArray, |leader| {
         let (host, port) = host_and_port(cx, &leader);
         Reply::Array(vec![Reply::bulk(host), Reply::bulk(port.to_string())])
@@ -95,7 +104,7 @@ fn describe_master(cx: &SessionCx<'_>) -> CommandResult {
     let stores = stores(cx)?;
     let others = stores.len().saturating_sub(1).to_string();
     // A client skips a master that is down, and asks the next sentinel.
-    let (node, flags) = match leader(cx.host.topology()) {
+    let (node, flags) = match trusted_leader(cx) {
         Some(leader) => (Some(leader), "master"),
         None => (stores.into_iter().find(|it| is_here(cx, it)), "master,s_down,o_down"),
     };
@@ -107,7 +116,7 @@ fn describe_master(cx: &SessionCx<'_>) -> CommandResult {
 
 fn replicas(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     check_name(cx, args)?;
-    let leader = leader(cx.host.topology()).map(|leader| leader.store);
+    let leader = trusted_leader(cx).map(|leader| leader.store);
     let link = if leader.is_some() { "ok" } else { "err" };
     let followers = stores(cx)?.into_iter().filter(|node| Some(node.store) != leader);
     let described = followers.map(|node| {

@@ -63,6 +63,10 @@ impl Host for Context {
         self.proxy
     }
 
+    fn is_unreachable(&self, store: u64) -> bool {
+        self.store.config().monitor.as_ref().is_some_and(|monitor| monitor.is_unreachable(store))
+    }
+
     fn max_reply_bytes(&self) -> u64 {
         // A client that has more than this waiting is disconnected.
         u64::try_from(self.limits.output).unwrap_or(u64::MAX)

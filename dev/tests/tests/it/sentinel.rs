@@ -6,6 +6,7 @@ use neokv_resp::client::Value;
 
 use crate::clients::{assert_success, installed, source};
 use crate::scenario::Scenario;
+use crate::support::until;
 
 #[test]
 fn sentinel_clients_write_on_through_the_death_of_the_leader() {
@@ -31,6 +32,22 @@ fn sentinel_clients_write_on_through_the_death_of_the_leader() {
     for mut client in clients {
         drop(client.stdin.take());
         assert_eq!(assert_success(&client.wait_with_output().unwrap()), format!("{port}\n"));
+    }
+}
+
+#[test]
+fn a_store_that_is_cut_off_names_no_master() {
+    let cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+    let is_down = |store| cluster.reply(store, "SENTINEL masters").contains("s_down");
+    for is_leader in [true, false] {
+        let leader = cluster.busiest().unwrap();
+        let store = if is_leader { leader } else { cluster.others(leader)[0] };
+        until("it names a master", || !is_down(store));
+        cluster.others(store).into_iter().for_each(|other| cluster.pause(other).unwrap());
+        until("it names none", || is_down(store));
+        assert_eq!(cluster.reply(store, "SENTINEL get-master-addr-by-name mymaster"), "nil array");
+        cluster.others(store).into_iter().for_each(|other| cluster.resume(other).unwrap());
+        until("it names one again", || !is_down(store));
     }
 }
 
