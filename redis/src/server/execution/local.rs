@@ -21,7 +21,13 @@ use crate::server::routing::scope;
 pub(crate) async fn run_session(exchange: &mut Exchange, call: Call) -> Result<(), CloseReason> {
     // The command may change the namespace.
     admission::charge_replies(exchange);
+    let subscribed_in = exchange.session.subscriber.as_ref().map(|it| it.namespace());
     let outcome = session_outcome(exchange, call, true).await?;
+    if let Some(namespace) = subscribed_in.filter(|_| exchange.session.subscriber.is_none()) {
+        // RESET or AUTH has ended the subscriptions, so the other stores must stop counting them.
+        let peers = &exchange.context.services.peers;
+        Box::pin(exchange.link.while_open(peers.acknowledged(namespace))).await?;
+    }
     if exchange.has_messages() {
         // SWAPDB must not wait for a subscriber that does not read.
         exchange.link.client.end_work();

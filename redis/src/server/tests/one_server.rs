@@ -93,6 +93,16 @@ async fn publish_counts_the_subscribers_of_all_stores() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_subscriber_does_not_count_after_reset() {
+    let cluster = one_server().await;
+    let _delayed = delay(&cluster, 2, Duration::from_millis(50));
+    let mut client = cluster.client(3).await;
+    after(&cluster, 2, "SUBSCRIBE c").await.check(&[("RESET", "RESET")]).await;
+    client.check(&[("PUBLISH c m", "0")]).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn pubsub_covers_all_stores() {
     let (cluster, mut listeners) = (one_server().await, Vec::new());
     for store in 1..=3 {
