@@ -15,7 +15,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use neokv_encoding::catalog::{Catalog, FILE};
+use neokv_encoding::catalog::Catalog;
+pub(crate) use neokv_encoding::catalog::FILE;
 use neokv_raftstore::state_file::StateFile;
 use parking_lot::Mutex;
 

@@ -123,9 +123,9 @@ impl Node {
         if stands_alone && !config.trust_clock {
             last_run::check(&engine, &store_config.clock)?;
         }
-        let order = Order::read(engine.dir()).map_err(|error| unreadable(&engine, &error))?;
+        let order = Order::read(engine.dir()).map_err(|error| unreadable(&engine, None, &error))?;
         let catalog = stands_alone.then(|| catalog::read(engine.dir())).transpose();
-        let catalog = catalog.map_err(|error| unreadable(&engine, &error))?;
+        let catalog = catalog.map_err(|error| unreadable(&engine, Some(catalog::FILE), &error))?;
         // The Raft store starts the groups of the Regions that are there.
         let machine = Arc::new(RedisMachine::new(bounds(config, &resources)));
         let ways = Arc::clone(&transport);
@@ -299,10 +299,10 @@ impl Node {
 }
 
 /// The error for a state file of the directory that cannot be read.
-fn unreadable(engine: &Engine, error: &std::io::Error) -> NodeError {
-    let detail = error.to_string();
+fn unreadable(engine: &Engine, file: Option<&str>, error: &std::io::Error) -> NodeError {
+    let (file, detail) = (file.map(|name| engine.dir().join(name)), error.to_string());
     let source = match error.kind() {
-        std::io::ErrorKind::InvalidData => EngineError::Corruption { file: None, detail },
+        std::io::ErrorKind::InvalidData => EngineError::Corruption { file, detail },
         _ => EngineError::Io { detail },
     };
     NodeError::Directory { dir: engine.dir().to_path_buf(), source }

@@ -11,6 +11,7 @@ use neokv_engine::EngineError;
 use neokv_raftstore::StoreError;
 use neokv_raftstore::transport::grpc::GrpcError;
 
+use crate::catalog;
 use crate::config::Program;
 use crate::metrics::MetricsError;
 use crate::server::ListenError;
@@ -22,6 +23,10 @@ const FREE_SPACE: &str = "free up space on that disk and restart; no data is los
 
 /// The advice for a standalone server with corrupt data.
 const RESTORE_BACKUP: &str = "keep a copy of the directory, then restore a backup (docs/backup.md)";
+
+/// The advice for a corrupt catalog: restoring a backup would lose writes for no reason.
+const REMOVE_CATALOG: &str = "remove the file catalog, which holds only the values of CONFIG SET; \
+    then start the server and set them again";
 
 /// The advice for a store of a cluster with corrupt data: a backup would be stale.
 const CORRUPT_REPLICAS: &str = "move the directory aside and start with an empty one to join as a \
@@ -136,6 +141,12 @@ impl NodeError {
             NodeError::Directory { dir, source: EngineError::NoSpace { detail } } => {
                 (format!("data directory {}", dir.display()), detail.clone())
             }
+            NodeError::Directory {
+                dir,
+                source: EngineError::Corruption { file: Some(file), detail },
+            } if file.ends_with(catalog::FILE) => {
+                (format!("data directory {}", dir.display()), detail.clone())
+            }
             NodeError::Store(StoreError::Engine(EngineError::NoSpace { detail })) => {
                 ("the data directory".to_owned(), detail.clone())
             }
@@ -191,6 +202,9 @@ impl NodeError {
                 EngineError::Corruption { file: Some(file), .. } if is_log(file) => {
                     "keep a copy of the directory, then restore a backup (docs/backup.md); or \
                      start with --damaged-log accept to keep the writes before the corrupt record"
+                }
+                EngineError::Corruption { file: Some(it), .. } if it.ends_with(catalog::FILE) => {
+                    REMOVE_CATALOG
                 }
                 EngineError::Corruption { .. } => RESTORE_BACKUP,
                 _ => "check that the path is a directory and is writable by this user",

@@ -39,7 +39,12 @@ fn a_standalone_server_keeps_them_from_level_5() {
     server.kill().unwrap();
     std::fs::write(server.data().join("catalog"), "torn").unwrap();
     assert!(server.restart().is_err());
-    assert!(server.log().contains("catalog: the file's checksum is wrong"), "{}", server.log());
+    let log = server.log();
+    assert!(log.contains("catalog: the file's checksum is wrong"), "{log}");
+    assert!(log.contains("try: remove the file catalog") && !log.contains("backup"), "{log}");
+    std::fs::remove_file(server.data().join("catalog")).unwrap();
+    server.restart().unwrap();
+    assert!(!is_set(&ask(&mut server.connect().unwrap(), GET)));
 }
 
 #[test]
