@@ -2,6 +2,7 @@
 //!
 //! It always answers: a source that cannot be opened or reached is a finding like any other.
 
+use std::io;
 use std::path::Path;
 
 use neokv_encoding::lineage;
@@ -9,6 +10,7 @@ use neokv_encoding::meta::proto::LineageFile;
 use neokv_inspect::Source;
 use neokv_inspect::doctor::{self, Finding, Severity};
 use neokv_redis::cluster::kept::KeptFile;
+use neokv_redis::{catalog, databases};
 use serde::Serialize;
 
 use crate::error::CliError;
@@ -35,7 +37,8 @@ struct FindingView {
 /// Examines the directory of a store.
 #[must_use]
 pub fn of(source: &Source) -> Findings {
-    let findings = doctor::examine(source).into_iter().chain(stale(source)).collect();
+    let findings = doctor::examine(source).into_iter().chain(stale(source));
+    let findings = findings.chain(unreadable_files(source)).collect();
     Findings::new(findings, &["Keys were not checked; run neoctl verify to check them."])
 }
 
@@ -46,6 +49,21 @@ fn stale(source: &Source) -> Option<Finding> {
     let next = "restart the store with its latest data directory, or with an empty directory to \
                 join as a new store";
     (!why.is_empty()).then(|| Severity::Error.finding(why, next))
+}
+
+/// The files beside RocksDB's that keep a standalone server from starting if they are corrupt.
+fn unreadable_files(source: &Source) -> Vec<Finding> {
+    let Some(dir) = source.session.is_none().then(|| Path::new(&source.place)) else {
+        return Vec::new();
+    };
+    let files = [
+        (catalog::read(dir).err(), "remove the file, and repeat the CONFIG SET commands"),
+        (databases::swapped_order(dir).err(), "restore the file or a backup (docs/backup.md)"),
+    ];
+    let finding = |(error, next): (Option<io::Error>, &str)| {
+        Some(Severity::Error.finding(format!("failed to read the file {}", error?), next))
+    };
+    files.into_iter().filter_map(finding).collect()
 }
 
 /// Tells why there is nothing to examine.

@@ -194,3 +194,17 @@ fn get_prints_what_redis_cli_has_printed_and_all_rows_agree() {
     assert_eq!(exit, Some(0), "{verified}");
     assert_eq!(verified["answer"]["counts"][1], serde_json::json!({"kind": "keys", "rows": 6}));
 }
+
+#[test]
+fn doctor_finds_the_corrupt_files_that_keep_a_server_from_starting() {
+    let mut server = neokv(&[]);
+    server.kill().unwrap();
+    for name in ["catalog", "database-order"] {
+        let (_, before) = neoctl(&server, &["doctor"]);
+        assert!(!before.to_string().contains(name), "{before}");
+        std::fs::write(server.data().join(name), "not what was written").unwrap();
+        let (exit, after) = neoctl(&server, &["doctor"]);
+        assert_eq!(exit, Some(1));
+        assert!(after.to_string().contains(&format!("failed to read the file {name}")), "{after}");
+    }
+}
