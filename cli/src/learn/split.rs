@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
+use neokv_encoding::proto::admin_command::Kind;
 use neokv_encoding::raft::Payload;
 use neokv_inspect::key_diff;
 use neokv_inspect::online::EventKind;
@@ -115,7 +116,9 @@ fn change(class: &mut Class<'_>, writers: &[Writer], line: &str, regions: usize)
 fn show_admin_entry(class: &mut Class<'_>, store: u64, region: u64) -> Result {
     let query = LogQuery { region: Some(region), from: None, to: None, limit: 1 };
     let log = raft::search(&class.store(store)?, &query, &|entry| {
-        matches!(entry.payload, Some(Payload::Admin { .. }))
+        // A new leader of the source may ask for an abort that comes too late and does nothing.
+        matches!(&entry.payload, Some(Payload::Admin { command, .. })
+            if !matches!(command.kind, Some(Kind::AbortMerge(_))))
     })?;
     let Some(entry) = log.entries.first() else { return Ok(()) };
     let (from, to) = (entry.index.saturating_sub(2), entry.index + 2);
