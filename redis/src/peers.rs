@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use neokv_encoding::level;
 use neokv_raftstore::transport::{Message, Transport};
 use neokv_raftstore::{ActiveLevel, Config};
 use parking_lot::Mutex;

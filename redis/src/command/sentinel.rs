@@ -47,7 +47,6 @@ pub(super) const COMMANDS: &[Command] = commands! { Server;
             "sentinel|slaves", 3, session!(replicas), [NoScript Loading Stale], "2.8.0",
                 "O(N) for N stores", "Do what SENTINEL REPLICAS does, for older clients.",
                 arguments: &[string("name")],
-                help: &["SLAVES <name>", "    An older name of REPLICAS."],
                 +roles: &[Essential];
         };
 };

@@ -13,6 +13,7 @@ use super::reroute::Reroute;
 use super::run::{Run, failure};
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Blocks, Flag, Role};
+use crate::command::nested::{self, NOT_IN_SCRIPT};
 use crate::command::script::keys_and_args;
 use crate::command::{Args, Command, CommandResult, Handler, args, pubsub};
 use crate::error::CommandError;

@@ -109,7 +109,7 @@ async fn slow_reads_writes_and_read_only_scripts_count_as_run_time() {
     let members: Vec<String> = (0..5000).map(|it| it.to_string()).collect();
     shop.check(&[(&format!("SADD s {}", members.join(" ")), "5000")]).await;
     let slow = ["SINTERCARD 2 s s", "SUNIONSTORE t s s", "EVAL_RO repeat\tuntil\tfalse 1 s"];
-    for (commands, line) in (1_000_000..).zip(slow) {
+    for (commands, line) in (998..).zip(slow) {
         // A changed limit is a new quota, of which nothing is used.
         node.context().schema.learn(both(limited(commands, 0)));
         let refused = count(&mut shop, &[line; 500], OUT_OF_TIME).await;
