@@ -264,8 +264,6 @@ options! {
     cluster_mode: bool = "cluster-mode", Network, Flag, "no", "cluster-enabled",
         "Use the Redis Cluster protocol. A command whose keys are in different slots fails with \
          CROSSSLOT.";
-    sentinel_name: String = "sentinel-name", Network, Text, "mymaster", "sentinel-name",
-        "Name of the master that clients of Redis Sentinel ask for.";
     redis_tls_port: Option<u16> = "redis-tls-port", Network, Port, "off", "tls-port",
         "TLS port for Redis clients, on the --bind addresses. 0 picks a free port. Requires \
          --redis-tls-cert and --redis-tls-key.";

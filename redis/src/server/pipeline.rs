@@ -8,13 +8,12 @@
 //!
 //! Writes are gathered until something that is not a write comes, the batch ends, or enough of them
 //! have come together; then they are *settled*: proposed together, and their replies appended
-//! ([`writes`](super::execution::writes)). Everything else settles first, so that it sees the
-//! writes before it and its reply comes after theirs. Reads are in
-//! [`reads`](super::execution::reads); those that have to wait do so together
-//! ([`waiting`](super::execution::waiting)).
+//! ([`writes`]). Everything else settles first, so that it sees the writes before it and its reply
+//! comes after theirs. Reads are in [`reads`]; those that have to wait do so together
+//! ([`waiting`]).
 //!
-//! Scripts are gathered like writes. A transaction ([`transaction`](super::execution::transaction))
-//! and a blocking command ([`blocking`](super::execution::blocking)) run alone.
+//! Scripts are gathered like writes. A transaction ([`transaction`]) and a blocking command
+//! ([`blocking`]) run alone.
 //!
 //! While writes are in the log, the connection reads nothing from its socket: the client's own send
 //! buffer is the backpressure.

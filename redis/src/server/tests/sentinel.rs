@@ -54,13 +54,13 @@ async fn every_store_names_the_leader_and_announces_the_next() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_standalone_server_names_itself_under_its_own_name_only() {
-    let (node, port, _dir) = standalone(1, &["--sentinel-name", "jobs"]).await;
-    let unknown = "ERR No such master with that name: 'mymaster' is not --sentinel-name";
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let unknown = "ERR No such master with that name: 'jobs'; use mymaster";
     let lines = [
-        ("SENTINEL get-master-addr-by-name jobs", &*format!("[127.0.0.1 {port}]")),
-        ("SENTINEL replicas jobs", "[]"),
-        (ADDRESS, "nil"),
-        ("SENTINEL sentinels mymaster", unknown),
+        (ADDRESS, &*format!("[127.0.0.1 {port}]")),
+        ("SENTINEL replicas mymaster", "[]"),
+        ("SENTINEL get-master-addr-by-name jobs", "nil"),
+        ("SENTINEL sentinels jobs", unknown),
     ];
     Client::connect(port).await.check(&lines).await;
     node.stop().await;
