@@ -117,7 +117,7 @@ lint: ## Check formatting, lints, documentation and shell scripts
 fix: ## Format the sources
 	$(CARGO) fmt --all
 
-record-release: setup ## At a release: add today's interfaces to dev/release/promised
+record-release: setup ## At a release: add today's interfaces to release/promised
 	NEOKV_RECORD_RELEASE=1 $(CARGO) test $(WORKSPACE) --test it --test rust_api -- released_
 
 previous-release: ## Build the previous release from git history, for the tests of upgrades

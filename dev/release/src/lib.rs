@@ -1,7 +1,7 @@
 //! The command lines of the five programs, and the man pages and completions made from them.
 //!
 //! This crate's tests guard a release: the installed files work as shipped, data that earlier
-//! releases wrote opens whole, and no released name disappears (`promised/`).
+//! releases wrote opens whole, and no released name disappears (`release/promised`).
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

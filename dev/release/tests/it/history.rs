@@ -1,11 +1,11 @@
-//! No line has ever left `dev/release/promised`: a list cannot be edited to match a break.
+//! No line has ever left `release/promised`: a list cannot be edited to match a break.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
 /// The folder of the lists, and where it was before. Moving it must not erase its history.
-const FOLDERS: [&str; 2] = ["dev/release/promised", "release/promised"];
+const FOLDERS: [&str; 2] = ["release/promised", "dev/release/promised"];
 
 /// Lines that were removed before this test existed. Release 0.1.2 changed the type in
 /// `Handler::Session` (`docs/rust-api.md`), and no release had the longer array.
@@ -49,7 +49,7 @@ fn no_promised_line_was_removed() {
     let removed = Vec::from_iter(removed).join("\n");
     assert!(
         removed.is_empty(),
-        "restore these lines of dev/release/promised and their items:\n{removed}"
+        "restore these lines of release/promised and their items:\n{removed}"
     );
 }
 
@@ -69,8 +69,7 @@ fn a_removal_is_found_before_and_after_its_commit_and_across_a_move() {
     std::fs::write(dir.join("list"), "a\nb\nc\n").unwrap();
     commit();
     // The commit that moves the folder is also the one that removes a line.
-    std::fs::create_dir(root.join("dev")).unwrap();
-    std::fs::rename(root.join("release"), root.join("dev/release")).unwrap();
+    std::fs::rename(root.join("dev/release"), root.join("release")).unwrap();
     let dir = &root.join(FOLDERS[0]);
     assert_eq!(removed_lines(root), BTreeSet::new());
     std::fs::write(dir.join("list"), "a\nB\nc\n").unwrap();

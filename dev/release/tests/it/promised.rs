@@ -1,4 +1,4 @@
-//! The lists in `dev/release/promised`: one released name per line. A list only grows.
+//! The lists in `release/promised`: one released name per line. A list only grows.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 fn path(list: &str) -> PathBuf {
     // Crates at different depths include this file.
     let folders = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
-    folders.map(|it| it.join("dev/release/promised")).find(|it| it.is_dir()).unwrap().join(list)
+    folders.map(|it| it.join("release/promised")).find(|it| it.is_dir()).unwrap().join(list)
 }
 
 /// The lines of a list.
