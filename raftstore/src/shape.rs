@@ -76,6 +76,7 @@ pub(crate) struct Reshaped {
 impl Shape {
     /// The shape as it is recorded.
     pub(crate) fn new(descriptor: Descriptor, replica: Replica, routes: Arc<dyn Routes>) -> Shape {
+        trace(&descriptor, replica.peer);
         Shape {
             descriptor: ArcSwap::from_pointee(descriptor),
             replica: Mutex::new(replica),
@@ -139,11 +140,32 @@ impl Shape {
 impl Reshaped {
     /// The batch is written: everybody may see the new shape. Returns the state of the replica.
     pub(crate) fn publish(self, shape: &Shape) -> ReplicaState {
+        trace(&self.descriptor, self.replica.peer);
         *shape.replica.lock() = self.replica;
         let old = shape.descriptor.swap(Arc::clone(&self.descriptor));
         shape.routes.reshaped(&old, &self.descriptor);
         self.replica.state
     }
+}
+
+/// Logs the descriptor that a replica has from now on.
+fn trace(descriptor: &Descriptor, peer: u64) {
+    let peers = || {
+        let peers = descriptor.peers.iter();
+        Vec::from_iter(peers.map(|it| format!("{}@{}:{}", it.id, it.store, it.role.name())))
+    };
+    tracing::trace!(
+        region = descriptor.id,
+        step = "DESCRIPTOR",
+        peer,
+        start = descriptor.slots.start,
+        end = descriptor.slots.end,
+        version = descriptor.epoch.version,
+        conf_ver = descriptor.epoch.conf_ver,
+        state = descriptor.state.name(),
+        peers = %peers().join(" "),
+        "replica step"
+    );
 }
 
 /// Puts both records into a batch: also for a replica that has just come into being.

@@ -336,6 +336,16 @@ pub(crate) fn entry_weight(entry: &Entry) -> usize {
     }
 }
 
+/// The kind of an entry, as tools name it.
+pub(crate) fn entry_kind(entry: &Entry) -> &'static str {
+    match &entry.payload {
+        EntryPayload::Blank => "blank",
+        EntryPayload::Normal(Data::Command { .. }) => "command",
+        EntryPayload::Normal(Data::Admin { .. }) => "admin",
+        EntryPayload::Membership(_) => "membership",
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -22,6 +22,8 @@ pub struct Runner {
     pub stores: Option<usize>,
     /// The name of the active seeded bug.
     pub bug: Option<&'static str>,
+    /// Whether the trace also has every entry and message, for the web console.
+    pub has_steps: bool,
 }
 
 impl Runner {
@@ -47,7 +49,8 @@ impl Runner {
         let only = only.map(|only| {
             if only.is_empty() { "--faults".into() } else { format!("--faults={}", list(only)) }
         });
-        [Some(format!("--seed={seed}")), stores, only].into_iter().flatten().collect()
+        let steps = self.has_steps.then(|| "--json".into());
+        [Some(format!("--seed={seed}")), stores, steps, only].into_iter().flatten().collect()
     }
 
     /// Runs seeds on all cores, and prints each failure and a summary. Returns whether all passed.
@@ -122,7 +125,7 @@ impl Runner {
 pub fn find_bugs(part: &str) -> io::Result<bool> {
     let mut found = Vec::new();
     for bug in BUGS.iter().filter(|bug| bug.name.contains(part)) {
-        let runner = Runner { stores: None, bug: Some(bug.name) };
+        let runner = Runner { stores: None, bug: Some(bug.name), has_steps: false };
         let outcomes = runner.outcomes(0..bug.within, false, |_, _| ())?;
         let first = outcomes.into_iter().filter_map(|it| Some((it.seed, it.violation?))).min();
         let (is_found, verdict) = match first {

@@ -139,6 +139,9 @@ impl<'a> Cluster<'a> {
             if !is_down && !links.off.contains(&host) && !machine.is_running() {
                 machine.start(self.scenario)?;
             }
+            let faults = self.active.iter().filter(|fault| fault.hosts.contains(&host));
+            let faults = Vec::from_iter(faults.map(|fault| format!("{:?}", fault.kind)));
+            trace::machine(host, machine.is_running(), &faults);
         }
         let harmful = self.active.iter().filter(|fault| !fault.kind.is_command());
         liveness::set_faulty(harmful.flat_map(|fault| fault.hosts.clone()).collect());

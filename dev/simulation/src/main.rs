@@ -73,7 +73,7 @@ struct Options {
     /// Print faults, elections, operators and warnings, instead of shrinking
     #[arg(long, requires = "seed")]
     trace: bool,
-    /// Print the outcome and the whole trace as JSON, instead of shrinking
+    /// Print the outcome and the whole trace as JSON, which the web console can replay
     #[arg(long, requires = "seed", conflicts_with = "trace")]
     json: bool,
     /// Be the process of one run, with its directories here
@@ -95,7 +95,8 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 
 fn main() -> ExitCode {
     let options = Options::parse();
-    let runner = Runner { stores: options.stores.map(usize::from), bug: None };
+    let stores = options.stores.map(usize::from);
+    let runner = Runner { stores, bug: None, has_steps: options.json };
     let passed = match (options.seed, &options.root) {
         _ if let Some(copy) = &options.plant => bugs::plant(copy).map(|()| true),
         _ if let Some(name) = &options.bugs => campaign::find_bugs(name),
@@ -118,7 +119,8 @@ fn be_one_run(seed: u64, runner: Runner, only: Option<&[usize]>, root: &Path) ->
         eprintln!("it has not ended within {HUNG:?}");
         system::exit(1);
     });
-    let outcome = run::run(seed, Scenario::draw(seed, runner.stores), only, root)?;
+    let scenario = Scenario::draw(seed, runner.stores);
+    let outcome = run::run(seed, scenario, only, root, runner.has_steps)?;
     writeln!(io::stdout(), "{}", serde_json::to_string(&outcome)?)?;
     system::exit(0)
 }

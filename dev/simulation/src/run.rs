@@ -71,15 +71,17 @@ pub struct Outcome {
 /// The zones of the stores, once the cluster has recovered.
 type Zones = Arc<OnceLock<BTreeMap<u64, String>>>;
 
-/// Runs a scenario with its directories below `root`, and checks it.
+/// Runs a scenario with its directories below `root`, and checks it. `has_steps` adds entries and
+/// messages to the trace.
 pub fn run(
     seed: u64,
     scenario: Scenario,
     only: Option<&[usize]>,
     root: &Path,
+    has_steps: bool,
 ) -> io::Result<Outcome> {
     clock::start(seed);
-    trace::start(root);
+    trace::start(root, has_steps);
     let (scenario, history, zones) = (Arc::new(scenario), History::default(), Zones::default());
     let exit = drive(&scenario, only, root, (&history, &zones))?;
     let (history, events) = (history.lock(), trace::with(<[Event]>::to_vec));
@@ -102,7 +104,7 @@ pub fn run(
         commands: history.iter().filter(|operation| operation.answer.is_some()).count(),
         digest: format!("{:016x}", digest.finish()),
         rare: RARE.iter().map(|(name, matcher)| ((*name).into(), count(*matcher))).collect(),
-        events,
+        events: trace::with_steps(events),
     })
 }
 

@@ -34,13 +34,27 @@ pub struct Event {
 
 static EVENTS: Mutex<Vec<Event>> = Mutex::new(Vec::new());
 
+/// The level of a step: an entry, a message, a descriptor, or the state of a machine.
+const STEP: &str = "trace";
+
+/// The steps, if they are wanted, each with the number of events before it. Checks and the digest
+/// do not see them, so they do not change a run.
+static STEPS: Mutex<Option<Vec<(usize, Event)>>> = Mutex::new(None);
+
 /// Collects the servers' log and panics from now on. `root` is left out of paths.
-pub fn start(root: &Path) {
-    let is_wanted = |line: &Metadata<'_>| {
-        let is_event = ["kind", "conf_ver"].iter().any(|name| line.fields().field(name).is_some());
+pub fn start(root: &Path, has_steps: bool) {
+    *STEPS.lock() = has_steps.then(Vec::new);
+    let is_wanted = move |line: &Metadata<'_>| {
+        let names: &[&str] = match *line.level() {
+            Level::TRACE if has_steps => &["step"],
+            Level::TRACE => &[],
+            _ => &["kind", "conf_ver"],
+        };
+        let is_event = names.iter().any(|name| line.fields().field(name).is_some());
         line.target().starts_with("neokv") && (*line.level() <= Level::INFO || is_event)
     };
-    let filter = filter_fn(is_wanted).with_max_level_hint(Level::DEBUG);
+    let level = if has_steps { Level::TRACE } else { Level::DEBUG };
+    let filter = filter_fn(is_wanted).with_max_level_hint(level);
     tracing_subscriber::registry().with(Recorder(root.into()).with_filter(filter)).init();
     std::panic::set_hook(Box::new(|panic| {
         eprintln!("{panic}");
@@ -55,7 +69,38 @@ pub fn note(level: &str, message: String) {
 
 fn push(level: &str, message: String, fields: BTreeMap<String, String>) {
     let (at_ms, host) = (clock::now_ms(), host_name(clock::context().host));
-    EVENTS.lock().push(Event { at_ms, host, level: level.into(), message, fields });
+    let (event, mut events) =
+        (Event { at_ms, host, level: level.into(), message, fields }, EVENTS.lock());
+    if level != STEP {
+        events.push(event);
+    } else if let Some(steps) = STEPS.lock().as_mut() {
+        steps.push((events.len(), event));
+    }
+}
+
+/// Adds a step that says whether a host's server runs, and which faults it is under.
+pub fn machine(host: usize, is_running: bool, faults: &[String]) {
+    let fields = [
+        ("step", "MACHINE".to_owned()),
+        ("machine", host_name(host)),
+        ("running", is_running.to_string()),
+        ("faults", faults.join(" ")),
+    ];
+    push(STEP, "machine".into(), fields.map(|(name, value)| (name.to_owned(), value)).into());
+}
+
+/// Puts the steps between the events.
+pub fn with_steps(events: Vec<Event>) -> Vec<Event> {
+    let mut steps = STEPS.lock().take().unwrap_or_default().into_iter().peekable();
+    let mut all = Vec::new();
+    for (number, event) in events.into_iter().enumerate() {
+        while let Some((_, step)) = steps.next_if(|(before, _)| *before <= number) {
+            all.push(step);
+        }
+        all.push(event);
+    }
+    all.extend(steps.map(|(_, step)| step));
+    all
 }
 
 /// Reads the lines so far.
@@ -65,8 +110,9 @@ pub fn with<T>(read: impl FnOnce(&[Event]) -> T) -> T {
 
 /// Runs `work`, and forgets what it logs.
 pub fn silently(work: impl FnOnce()) {
-    let length = EVENTS.lock().len();
+    let (length, steps) = (EVENTS.lock().len(), STEPS.lock().take());
     work();
+    *STEPS.lock() = steps;
     EVENTS.lock().truncate(length);
 }
 

@@ -62,7 +62,7 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// For a replica on the store with these events.
     pub(crate) fn new(region: u64, of_store: Arc<Events>) -> Recorder {
-        Recorder { region, of_store, ..Recorder::default() }
+        Recorder { exchanges: Exchanges::new(region), region, of_store, ..Recorder::default() }
     }
 
     /// Something rare has happened. The kind tells what the numbers mean.
@@ -79,6 +79,9 @@ impl Recorder {
 
     /// The entries up to this index have made a step.
     pub(crate) fn step(&self, kind: EventKind, index: u64, peer: Option<u64>) {
+        if matches!(kind, EventKind::Committed | EventKind::Applied) {
+            tracing::trace!(region = self.region, step = kind.as_str_name(), index, "replica step");
+        }
         if self.traces.load(Ordering::Acquire) > 0 {
             self.steps.push(self.region, kind, index, peer.unwrap_or(0), "");
         }

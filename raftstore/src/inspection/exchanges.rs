@@ -23,9 +23,16 @@ const CONFIRMATION: i32 = 7;
 
 /// See the module. The oldest is first.
 #[derive(Debug, Default)]
-pub(crate) struct Exchanges(Mutex<VecDeque<Exchange>>);
+pub(crate) struct Exchanges {
+    region: u64,
+    kept: Mutex<VecDeque<Exchange>>,
+}
 
 impl Exchanges {
+    pub(super) fn new(region: u64) -> Exchanges {
+        Exchanges { region, kept: Mutex::default() }
+    }
+
     /// A message leaves for a peer. `after` and `last` are the indexes that [`Exchange`] describes.
     pub(crate) fn begin(
         &self,
@@ -58,11 +65,23 @@ impl Exchanges {
     }
 
     pub(super) fn all(&self) -> Vec<Exchange> {
-        self.0.lock().iter().copied().collect()
+        self.kept.lock().iter().copied().collect()
     }
 
     fn add(&self, new: Exchange) {
-        let mut kept = self.0.lock();
+        tracing::trace!(
+            region = self.region,
+            step = "MESSAGE",
+            to = new.to,
+            request = new.request().as_str_name(),
+            term = new.term,
+            after = new.after,
+            last = new.last,
+            outcome = new.outcome().as_str_name(),
+            took_us = now_us().saturating_sub(new.sent_us),
+            "replica step"
+        );
+        let mut kept = self.kept.lock();
         // Appends before and after a snapshot are two runs: the entries between were not sent.
         let is_append = new.request() == Request::Append;
         let is_install =

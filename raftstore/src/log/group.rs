@@ -38,7 +38,7 @@ use crate::error::StoreError;
 use crate::inspection::EventKind;
 use crate::published::Published;
 use crate::types::Origin::Disk;
-use crate::types::{Entry, LogId, Vote, entry_in, entry_weight, log_id_in, vote_in};
+use crate::types::{Entry, LogId, Vote, entry_in, entry_kind, entry_weight, log_id_in, vote_in};
 
 /// Entries read from the engine in one go, in bytes: bounds what a lagging follower or a restart
 /// costs in memory.
@@ -129,6 +129,8 @@ impl GroupLog {
         }
         state.committed = trusted(engine, region, committed, state.first)?;
         state.validate();
+        let [purged, last] = [state.purged, state.last].map(|id| id.map_or(0, |id| id.index));
+        tracing::trace!(region, step = "OPENED", purged, last, "replica step");
         let engine = engine.clone();
         let (appended, state) = (watch::Sender::default(), Mutex::new(state));
         Ok(GroupLog { region, peer, engine, limits, published, state, appended })
@@ -231,6 +233,14 @@ impl GroupLog {
         }
         for entry in entries {
             state.meter.add(entry.log_id.index, entry_weight(entry) as u64);
+            tracing::trace!(
+                region = self.region,
+                step = "APPENDED",
+                index = entry.log_id.index,
+                term = entry.log_id.leader_id.term,
+                entry = entry_kind(entry),
+                "replica step"
+            );
             state.tail.push(entry.clone());
             state.last = Some(entry.log_id);
         }
@@ -300,6 +310,7 @@ impl GroupLog {
         let mut state = self.state.lock();
         let first = state.first;
         state.first = first.max(upto.index + 1);
+        tracing::trace!(region = self.region, step = "PURGED", index = upto.index, "replica step");
         state.tail.purge(upto.index);
         state.meter.purge(upto.index);
         state.purged = state.purged.max(Some(upto));
