@@ -6,9 +6,10 @@ export CARGO_TARGET_DIR := $(shell CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" dev/sc
 CARGO ?= cargo
 ARGS ?=
 PREFIX ?= /usr/local
+LABS ?= ../neokv-labs
 BIN_DIR := $(CARGO_TARGET_DIR)/release
 PROGRAMS := neokv neostore neometa neoctl neotui
-UNPUBLISHED := neokv-tests neokv-simulation neokv-release neokv-book
+UNPUBLISHED := neokv-tests neokv-simulation neokv-release neokv-book neokv-labs
 
 # Always the whole workspace: another selection of packages changes the features of dependencies,
 # and compiles them again.
@@ -33,7 +34,7 @@ SKIP := $$(dev/scripts/skipped-tests)
 
 .PHONY: help setup rocksdb build run cluster install dist test test-one test-long test-package lint fix \
 	record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
-	migration simulate seeded-bugs book screenshot ci
+	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab grade simulate-lab test-labs
 
 help: ## Show this list
 	@awk -F ':[a-z -]*## ' '/^[a-z-]+:[a-z -]*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -72,7 +73,32 @@ dist: ## Build a tarball and a .deb into dist/, with link-time optimisation
 book: ## Build the book into target/book; make book ARGS=--open also shows it in a browser
 	@dev/scripts/setup book
 	$(CARGO) run --quiet --locked --package neokv-book -- update
+	$(CARGO) run --quiet --locked --package neokv-book -- draw
 	"$(HOME)/.cache/neokv/mdbook/bin/mdbook" build docs/book --dest-dir "$(CARGO_TARGET_DIR)/book" $(ARGS)
+
+# The tool is not started by `cargo run`, whose variables would make its builds compile ring again.
+LAB_TOOL := "$(CARGO_TARGET_DIR)/debug/neokv-labs"
+
+lab-tool:
+	@dev/scripts/setup build >/dev/null
+	@dev/scripts/target-dir prepare debug
+	@$(CARGO) build --quiet --locked --package neokv-labs
+
+lab-build: lab-tool
+	@dev/scripts/target-dir copy debug "$(CARGO_TARGET_DIR)/labs/target"
+
+lab: lab-tool ## Start a lab in ../neokv-labs, or in LABS: make lab N=3
+	@$(LAB_TOOL) new "$(N)" "$(LABS)"
+
+grade: lab-build ## Grade a lab: make grade N=3, or make grade in its work tree
+	@$(LAB_TOOL) grade "$(N)" "$(LABS)" $(if $(TREE),"$(TREE)")
+
+# What `make simulate` calls in a work tree.
+simulate-lab: lab-build
+	@$(LAB_TOOL) simulate "$(N)" "$(TREE)" $(or $(ARGS),0..4)
+
+test-labs: lab-build ## Check that the labs compile, fail untouched and pass when solved: make test-labs ARGS='1 4'
+	@$(LAB_TOOL) works $(ARGS)
 
 screenshot: build ## Export docs/neotui.svg from a local cluster under load
 	@dev/scripts/screenshot "$(BIN_DIR)" $(ARGS)
@@ -97,18 +123,19 @@ test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 test-long: setup build previous-release ## Run the suite at full length in the release profile, then the long fault runs
 	@dev/scripts/setup long
 	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast -- $(SKIP)
-	$(MAKE) book test-package oracle crash histories simulate seeded-bugs chaos fuzz ARGS=
+	$(MAKE) book test-package test-labs oracle crash histories simulate seeded-bugs chaos fuzz ARGS=
 
 test-package: ## Check that every crate builds from its .crate file alone
 	@dev/scripts/setup build
 	@dev/scripts/target-dir prepare debug
 	$(CARGO) package $(WORKSPACE) $(UNPUBLISHED:%=--exclude %) --allow-dirty
 
-lint: ## Check formatting, lints, documentation and shell scripts
+lint: ## Check formatting, lints, documentation, shell scripts and the web console
 	@dev/scripts/setup lint
 	@dev/scripts/target-dir prepare debug
 	shellcheck dev/scripts/* dev/fuzz/run .ci/run dev/packaging/deb/p* conf/helm/neokv/files/* \
 		dev/release/tests/it/systemctl
+	dev/scripts/lint-web
 	$(CARGO) fmt --all --check
 	$(CARGO) build --locked --package rust-librocksdb-sys
 	$(CARGO) clippy $(WORKSPACE) --all-targets --test rust_api -- -D warnings
@@ -117,6 +144,8 @@ lint: ## Check formatting, lints, documentation and shell scripts
 
 fix: ## Format the sources
 	$(CARGO) fmt --all
+	@dev/scripts/setup lint >/dev/null
+	dev/scripts/lint-web fix
 
 record-release: setup ## At a release: add today's interfaces to release/promised
 	NEOKV_RECORD_RELEASE=1 $(CARGO) test $(WORKSPACE) --test it --test rust_api -- released_

@@ -6,23 +6,27 @@ use std::process::ExitCode;
 use std::thread::sleep;
 use std::time::Duration;
 
+use neokv_book::figure::Figure;
 use neokv_book::page::Page;
 use neokv_book::shell::Outcome;
 use neokv_book::transcript::Step;
-use neokv_book::{check, quote, root, site, transcript};
+use neokv_book::{bytes, check, figure, quote, root, site, transcript};
 use serde_json::Value;
 
 const USAGE: &str = "\
-Usage: neokv-book COMMAND [PAGE...]
+Usage: neokv-book COMMAND [PAGE...|FIGURE...]
 
   update      Copy the quoted code from the source again
-  check       Check links, quotes, patches and the chapter template
+  draw        Draw the figures that are stale
+  record      Record the fields of .bytes figures with the neoctl beside this program, and draw
+  check       Check links, images, quotes, patches and the chapter template
   run         Run the transcripts, with the programs beside this one
   show        Run them and print their output
   read        Run them as a slow reader would, with 25 s between commands
   preprocess  Act as an mdBook preprocessor
 
-Pages are relative to the repository's root. The default is the whole book.";
+Pages are relative to the repository's root, and figures are named without an extension. The
+default is the whole book.";
 
 /// Longer than the playground takes to restart a killed server.
 const READING: Duration = Duration::from_secs(25);
@@ -34,6 +38,8 @@ fn main() -> ExitCode {
     let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
     let result = match arguments.as_slice() {
         ["update", pages @ ..] => for_each(pages, update),
+        ["draw", names @ ..] => for_each_figure(names, draw),
+        ["record", names @ ..] => for_each_figure(names, record),
         ["check", pages @ ..] => for_each(pages, check),
         ["run", pages @ ..] => for_each(pages, |page| run(page, |_, _| {})),
         ["show", pages @ ..] => for_each(pages, |page| run(page, show)),
@@ -55,13 +61,41 @@ fn for_each(paths: &[&str], action: impl Fn(&Page) -> Result<()>) -> Result<()> 
         [] => check::contents(root())?,
         _ => paths.iter().map(|path| (*path).to_owned()).collect(),
     };
-    let results = paths.iter().map(|path| action(&Page::read(root(), path)?));
-    let failed = results.filter_map(Result::err).inspect(|error| eprintln!("{error}")).count();
-    if failed == 0 {
-        Ok(())
-    } else {
-        Err(format!("{failed} of {} pages failed", paths.len()).into())
+    report(paths.iter().map(|path| action(&Page::read(root(), path)?)), "pages")
+}
+
+/// Applies `action` to all figures, even after one has failed.
+fn for_each_figure(names: &[&str], action: impl Fn(Figure) -> Result<()>) -> Result<()> {
+    let mut figures = figure::all(root())?;
+    if let Some(name) = names.iter().find(|name| !figures.iter().any(|it| it.name == **name)) {
+        return Err(format!("{} has no source named {name}", figure::FIGURES).into());
     }
+    figures.retain(|figure| names.is_empty() || names.contains(&figure.name.as_str()));
+    report(figures.into_iter().map(action), "figures")
+}
+
+/// Prints each error, and fails if there was one.
+fn report(results: impl ExactSizeIterator<Item = Result<()>>, what: &str) -> Result<()> {
+    let all = results.len();
+    let failed = results.filter_map(Result::err).inspect(|error| eprintln!("{error}")).count();
+    if failed == 0 { Ok(()) } else { Err(format!("{failed} of {all} {what} failed").into()) }
+}
+
+fn draw(figure: Figure) -> Result<()> {
+    if figure.refresh(root())? {
+        println!("{}: drawn", figure.svg_path());
+    }
+    Ok(())
+}
+
+fn record(mut figure: Figure) -> Result<()> {
+    if figure.kind != "bytes" {
+        return Ok(());
+    }
+    let neoctl = std::env::current_exe()?.with_file_name("neoctl");
+    figure.source = bytes::record(&figure.source, &neoctl).map_err(|why| figure.fault(why))?;
+    std::fs::write(root().join(figure.path()), &figure.source)?;
+    draw(figure)
 }
 
 fn update(page: &Page) -> Result<()> {

@@ -33,6 +33,8 @@ pub struct Block {
 pub struct Link {
     /// The destination as written.
     pub target: String,
+    /// The alternative text, if it is an image.
+    pub alt: Option<String>,
     /// The bytes of the whole link in the page.
     pub span: Range<usize>,
 }
@@ -71,6 +73,8 @@ impl Page {
         // The text since the last heading or code block began.
         let mut inner = String::new();
         let mut language = None;
+        // The place of the open image among the links, and of its text in `inner`.
+        let mut image = None;
         for (event, span) in Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter() {
             match event {
                 Event::Start(Tag::Heading { .. }) => inner.clear(),
@@ -78,9 +82,21 @@ impl Page {
                     language = Some(name.to_string());
                     inner.clear();
                 }
-                Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => {
-                    page.links.push(Link { target: dest_url.to_string(), span });
+                Event::Start(Tag::Link { dest_url, .. }) => {
+                    page.links.push(Link { target: dest_url.to_string(), alt: None, span });
                 }
+                Event::Start(Tag::Image { dest_url, .. }) => {
+                    image = Some((page.links.len(), inner.len()));
+                    page.links.push(Link { target: dest_url.to_string(), alt: None, span });
+                }
+                Event::End(TagEnd::Image) => {
+                    if let Some((at, start)) = image.take()
+                        && let Some(link) = page.links.get_mut(at)
+                    {
+                        link.alt = inner.get(start..).map(str::to_owned);
+                    }
+                }
+                Event::SoftBreak => inner.push(' '),
                 Event::Text(text) | Event::Code(text) => inner.push_str(&text),
                 Event::End(TagEnd::Heading(level)) => {
                     page.headings.push((level as usize, inner.clone()));

@@ -11,6 +11,9 @@ use serde_json::{Value, json};
 use crate::page::{Fault, Page};
 use crate::{BOOK, links};
 
+/// The file endings and media types of images.
+const IMAGES: [(&str, &str); 2] = [(".svg", "image/svg+xml"), (".png", "image/png")];
+
 /// The title and text of added pages, by the path of their file.
 type Pages = BTreeMap<String, (String, String)>;
 
@@ -69,8 +72,11 @@ fn relink(root: &Path, page: &Page, linked: &mut BTreeSet<String>) -> Result<Str
     // Backwards, so that the spans of the remaining links stay valid.
     for link in page.links.iter().rev() {
         let Some(target) = links::resolve(root, page, link)? else { continue };
-        let new = if target.path.ends_with(".svg") {
-            data_url(&Page::read(root, &target.path)?.text)
+        let image = IMAGES.iter().find(|(ending, _)| target.path.ends_with(ending));
+        // mdBook copies the figures in its own folder.
+        let new = if let Some((_, media)) = image.filter(|_| !target.path.starts_with(BOOK)) {
+            let failed = |error| page.fault(link.span.start, format!("failed to read: {error}"));
+            data_url(media, &std::fs::read(root.join(&target.path)).map_err(failed)?)
         } else {
             let anchor = target.anchor.map(|anchor| format!("#{anchor}")).unwrap_or_default();
             let new = format!("{up}{}{anchor}", location(&target.path));
@@ -85,13 +91,13 @@ fn relink(root: &Path, page: &Page, linked: &mut BTreeSet<String>) -> Result<Str
     Ok(text)
 }
 
-/// An SVG as a URL, since a preprocessor cannot add files other than pages.
-fn data_url(svg: &str) -> String {
-    let encoded = svg.bytes().map(|byte| match byte.is_ascii_alphanumeric() {
+/// An image as a URL, since a preprocessor cannot add files other than pages.
+fn data_url(media: &str, image: &[u8]) -> String {
+    let encoded = image.iter().map(|&byte| match byte.is_ascii_alphanumeric() {
         true => char::from(byte).to_string(),
         false => format!("%{byte:02X}"),
     });
-    format!("data:image/svg+xml,{}", encoded.collect::<String>())
+    format!("data:{media},{}", encoded.collect::<String>())
 }
 
 /// A source file as a page. The fence is longer than those in doc comments.

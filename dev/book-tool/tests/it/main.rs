@@ -3,6 +3,10 @@
 #[cfg(test)]
 mod chapters;
 #[cfg(test)]
+mod diagrams;
+#[cfg(test)]
+mod figures;
+#[cfg(test)]
 mod mistakes;
 #[cfg(test)]
 mod pages;

@@ -9,10 +9,11 @@ use serde_json::json;
 
 fn repository() -> tempfile::TempDir {
     let root = tempfile::tempdir().unwrap();
-    std::fs::create_dir_all(root.path().join("docs/book")).unwrap();
+    std::fs::create_dir_all(root.path().join("docs/book/figures")).unwrap();
     for (path, text) in [
         ("docs/manual.md", "# Manual\n\n## The `--dir` flag\n\n[code](../a.rs) ![](a.svg)\n"),
         ("docs/a.svg", "<svg/>"),
+        ("docs/book/figures/a.svg", "<svg/>"),
         ("a.rs", "fn a() {\n    1\n}\n"),
     ] {
         std::fs::write(root.path().join(path), text).unwrap();
@@ -60,7 +61,22 @@ fn a_patch_that_no_longer_applies_is_found() {
 
 #[test]
 fn a_chapter_follows_the_template() {
-    assert_eq!(faults("a.md", "# A\n\n## Predict\n\n```text\n```\n").len(), 2);
+    assert_eq!(faults("a.md", "# A\n\n## Predict\n\n```text\n```\n").len(), 4);
+    let (alt, source) = ("One two three four\nfive six `seven` eight", "[B](https://example.org)");
+    let chapter = format!(
+        "# A\n![{alt}](figures/a.svg)\n## Invariants\n## Predict\n## Try it\n```console\n```\n\
+         ## Break it\n## Check yourself\n## Files to read\n## Further reading\n{source}\n"
+    );
+    assert_eq!(faults("a.md", &chapter), [""; 0]);
+    for (right, wrong, needs) in [
+        (alt, "A figure", "2: an image needs alt text"),
+        ("figures/a.svg", "../a.svg", "1: a chapter needs a figure"),
+        (source, "Nothing.", "1: a chapter needs \"Further reading\""),
+        (source, &format!("{source}\n## Lab"), "1: a chapter needs \"Further reading\""),
+    ] {
+        let faults = faults("a.md", &chapter.replace(right, wrong));
+        assert!(matches!(faults.as_slice(), [only] if only.starts_with(needs)), "{faults:?}");
+    }
 }
 
 #[test]
@@ -83,13 +99,19 @@ fn a_transcript_fails_at_the_command_that_differs() {
 #[test]
 fn linked_files_become_pages_of_the_site() {
     let chapter = |content| json!({ "Chapter": { "source_path": "a.md", "content": content } });
-    let mut items = vec![chapter("[`../manual.md`](../manual.md#manual)")];
+    let mut items = vec![chapter("[`../manual.md`](../manual.md#manual) ![](figures/a.svg)")];
     site::preprocess(repository().path(), &mut items).unwrap();
-    assert_eq!(items[0], chapter("[`../manual.md`](manual/docs/manual.md#manual)"));
+    let relinked = "[`../manual.md`](manual/docs/manual.md#manual) ![](figures/a.svg)";
+    assert_eq!(items[0], chapter(relinked));
     let (manual, source) = (&items[2]["Chapter"]["sub_items"], &items[3]["Chapter"]["sub_items"]);
     assert_eq!(manual[0]["Chapter"]["path"], "manual/docs/manual.md");
     let links = "[code](../../source/a.rs.md) ![](data:image/svg+xml,%3Csvg%2F%3E)\n";
     assert!(manual[0]["Chapter"]["content"].as_str().unwrap().ends_with(links), "{manual}");
     assert_eq!(source[0]["Chapter"]["path"], "source/a.rs.md");
     assert!(site::preprocess(repository().path(), &mut vec![chapter("[a](b.md)")]).is_err());
+
+    let (root, mut items) = (repository(), vec![chapter("![](../a.png)")]);
+    std::fs::write(root.path().join("docs/a.png"), b"\x89PNG").unwrap();
+    site::preprocess(root.path(), &mut items).unwrap();
+    assert_eq!(items[0], chapter("![](data:image/png,%89PNG)"));
 }

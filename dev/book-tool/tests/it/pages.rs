@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use neokv_book::page::Page;
-use neokv_book::{BOOK, check, root, site};
+use neokv_book::{BOOK, check, links, root, site};
 
 use crate::chapters::{RUN, path};
 
@@ -23,6 +23,21 @@ fn links_quotes_and_patches_are_current() {
     let faults = pages.flat_map(|path| check::faults(root(), &Page::read(root(), &path).unwrap()));
     let faults: Vec<String> = faults.map(|fault| fault.to_string()).collect();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
+fn a_chapter_points_to_every_lab() {
+    let mut linked = BTreeSet::new();
+    for name in RUN {
+        let page = Page::read(root(), &path(name)).unwrap();
+        let targets = page.links.iter().filter_map(|it| links::resolve(root(), &page, it).ok()?);
+        linked.extend(targets.map(|target| target.path));
+    }
+    for file in std::fs::read_dir(root().join("docs/labs")).unwrap() {
+        let name = file.unwrap().file_name().into_string().unwrap();
+        let is_lab = name.starts_with(|first: char| first.is_ascii_digit());
+        assert!(!is_lab || linked.contains(&format!("docs/labs/{name}")), "no link to {name}");
+    }
 }
 
 #[test]

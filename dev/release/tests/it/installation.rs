@@ -36,6 +36,7 @@ fn check_notices(path: &Path) {
         ("LZ4", "LZ4 Library"),
         ("Zstandard", "For Zstandard software"),
         ("ring", "Brian Smith"),
+        ("uPlot, in the web console", "Leon Sorokin"),
     ] {
         assert!(notices.contains(words), "{} lacks {component}", path.display());
     }
@@ -91,6 +92,7 @@ fn every_program_is_installed_with_its_manual_and_completions() {
     }
     check_notices(&prefix.path().join("share/doc/neokv/THIRD-PARTY-NOTICES"));
     assert!(read("share/man/man1/neoctl-raft-log.1").contains(".SH EXAMPLES"));
+    assert!(read("share/doc/neokv/docs/book/figures/lsm-tree.svg").contains("memtable"));
     let start = format!("ExecStart=\"{}/bin/neostore\" --config", prefix.path().display());
     assert!(read("lib/systemd/system/neostore.service").contains(&start));
 }
