@@ -258,7 +258,7 @@ fn merged() -> Vec<(String, Vec<Explained>)> {
 fn table(samples: &[Explained]) -> String {
     let mut lines = Vec::new();
     rows(&samples.iter().map(|sample| &sample.root).collect::<Vec<_>>(), 0, &mut lines);
-    let mut out = String::from("| field | bytes | |\n| --- | --- | --- |\n");
+    let mut out = String::from("| Field | Bytes | Meaning |\n| --- | --- | --- |\n");
     for row in lines {
         let indent = "· ".repeat(row.depth);
         let bytes = match row.bytes {
@@ -268,7 +268,7 @@ fn table(samples: &[Explained]) -> String {
         };
         let times = match (row.is_list, row.is_optional) {
             (true, _) => ", repeated",
-            (false, true) => ", not in all",
+            (false, true) => ", optional",
             (false, false) => "",
         };
         writeln!(out, "| {indent}{}{times} | {bytes} | {} |", row.field, row.why).unwrap();
@@ -278,7 +278,7 @@ fn table(samples: &[Explained]) -> String {
 
 /// The overview: what each family's keys consist of, and what stands under them.
 fn families() -> String {
-    let mut out = String::from("| family | key | value |\n| --- | --- | --- |\n");
+    let mut out = String::from("| Column family | Key | Value |\n| --- | --- | --- |\n");
     for family in Family::ALL {
         let Records { family, keys, values } = records(family);
         let explained: Vec<Explained> = keys.iter().map(|key| explain::key(family, key)).collect();
@@ -286,7 +286,7 @@ fn families() -> String {
         rows(&explained.iter().map(|key| &key.root).collect::<Vec<_>>(), 0, &mut lines);
         let fields = lines.iter().map(|row| {
             let bytes = row.bytes.map(|bytes| format!(" {bytes}")).unwrap_or_default();
-            let times = if row.is_optional { " (not in all)" } else { "" };
+            let times = if row.is_optional { " (optional)" } else { "" };
             format!("{}{bytes}{times}", row.field)
         });
         let mut formats: Vec<String> = Vec::new();
