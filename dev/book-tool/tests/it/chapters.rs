@@ -15,9 +15,9 @@ macro_rules! pages {
 }
 
 pages! {
-    setup one_set raft openraft regions reads membership split_merge meta lsm engine encoding
-    format_changes strings hashes_sets lists sorted_sets streams resp expiry transactions testing
-    adding_a_command
+    setup one_set raft openraft regions reads membership split_merge meta tso lsm engine encoding
+    format_changes strings hashes_sets lists sorted_sets streams resp expiry transactions operating
+    tenants latency testing adding_a_command
 }
 
 pub fn path(name: &str) -> String {
