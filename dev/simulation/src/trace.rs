@@ -13,6 +13,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 
 use crate::clock;
+use crate::network::address;
 use crate::scenario::host_name;
 
 /// The message of a replica's event, whose field `kind` says which.
@@ -83,6 +84,7 @@ pub fn machine(host: usize, is_running: bool, faults: &[String]) {
     let fields = [
         ("step", "MACHINE".to_owned()),
         ("machine", host_name(host)),
+        ("ip", address(host, 0).ip().to_string()),
         ("running", is_running.to_string()),
         ("faults", faults.join(" ")),
     ];
