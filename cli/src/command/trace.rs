@@ -25,6 +25,7 @@ use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::timeline::Timeline;
 use neokv_inspect::{InspectError, Source, storage};
 use neokv_redis::command::connection::IDENTIFY_USER;
+use neokv_redis::command::declare::Flag;
 use neokv_redis::command::table;
 use serde::Serialize;
 
@@ -54,6 +55,9 @@ const REDIRECTS: usize = 5;
 struct Traced {
     request: UserBytes,
     is_write: bool,
+    /// False also for a script, which may write.
+    #[serde(skip)]
+    is_read: bool,
     key: UserBytes,
     slot: u16,
     /// Null if the store has no replica of it.
@@ -126,8 +130,11 @@ pub(super) fn run(
         let why = format!("{} is not a known command that takes a key", typed(&words));
         CliError::usage("cannot trace this command", why, "neoctl trace -w SET greeting hello")
     })?;
-    let is_write = table::find(&words).is_ok_and(|(_, it)| it.is_write());
-    let plan = is_write.then(|| Plan::new(format!("send {}", typed(&words))));
+    let declared = table::find(&words).ok().map(|(_, it)| it);
+    let is_write = declared.is_some_and(|it| it.is_write());
+    // A script is no write command, but it may call some.
+    let may_write = !declared.is_some_and(|it| it.has(Flag::ReadOnly));
+    let plan = may_write.then(|| Plan::new(format!("send {}", typed(&words))));
     let token = plan.map(|plan| plan.allow(args.guard, environment)).transpose()?.flatten();
     let about = About::Slot(first.slot);
     let (flush, credentials) = (trace.flush, Credentials::new(&args.target.redis, environment)?);
@@ -213,6 +220,7 @@ impl Request {
         let descriptor = time::region_of(source, self.first.slot).cloned();
         let descriptor = if args.guard.dry_run { Some(descriptor?) } else { descriptor.ok() };
         let mut traced = Traced {
+            is_read: self.token.is_none(),
             request: UserBytes(redis::encode(&self.words).into()),
             is_write: self.is_write,
             key: UserBytes(self.first.key.clone()),
@@ -228,7 +236,7 @@ impl Request {
             return Ok(traced);
         }
         let mut client = connect(session(source)?, &self.credentials, args.target.cluster.timeout)?;
-        let region = traced.descriptor.as_ref().filter(|_| self.token.is_some());
+        let region = traced.descriptor.as_ref().filter(|_| self.is_write && self.token.is_some());
         let tracer = region.map(|it| Tracer::begin(source, it, &self.command)).transpose()?;
         let sent = Instant::now();
         let reply = client

@@ -30,6 +30,10 @@ impl Answer for Traced {
                 part("3. This store has not applied a log entry for this command", page);
                 page.text("A store with --proxy forwards commands; run the trace on the leader.");
             }
+            _ if !self.is_read => {
+                part("3. This command is not logged as it was sent", page);
+                page.text("If it has written anything, neoctl raft log shows the entry.");
+            }
             _ => {
                 part("3. Reads need no log entry", page);
                 page.text("The leader confirms that it is still the leader, then reads locally.");
