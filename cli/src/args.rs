@@ -14,6 +14,7 @@ mod live;
 mod storage;
 mod traffic;
 mod transfer;
+mod web;
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -42,6 +43,8 @@ pub use self::live::{
 pub use self::storage::{Cf, Sst, Storage};
 pub use self::traffic::{Bench, RedisCommand, Top, Trace};
 pub use self::transfer::{Export, Import, ImportUsers, Transfer};
+#[doc(hidden)]
+pub use self::web::Web;
 use crate::bytes_input::BytesArg;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -63,6 +66,7 @@ Examples:
   neoctl --dir /var/lib/neokv raft log    show another directory's Raft log
   neoctl --meta 10.0.0.1:8010 store list  list the stores of a live cluster
   neoctl tui                              open the live dashboard
+  neoctl web                              serve the web console
   neoctl learn                            take interactive lessons";
 
 const AFTER: &str = "\

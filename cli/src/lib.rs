@@ -51,6 +51,7 @@
 //! | [`command`] | the commands: each makes one typed answer |
 //! | [`watch`] | the same command again and again |
 //! | [`capture`] | the page of a command as a text, for lessons and `neotui` |
+//! | `web` | the web console's server |
 //! | [`playground`] | servers on this machine |
 //! | [`learn`] | lessons and the quiz |
 //! | `deprecated` | names of earlier releases |
@@ -122,12 +123,13 @@ pub mod target;
 pub mod variables;
 #[doc(hidden)]
 pub mod watch;
+mod web;
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
-use args::{Args, Command, Interactive, Raft};
+use args::{Args, Command, Interactive, Raft, Transfer};
 use clap::CommandFactory as _;
 #[doc(inline)]
 pub use code::Exit;
@@ -210,6 +212,7 @@ fn answer(
             Interactive::Quiz { seed } => learn::console::quiz(args, *seed, environment),
             Interactive::Playground { port } => playground::run(args, *port, environment),
         },
+        (Command::Transfer(Transfer::Web(options)), _) => web::run(args, *options, environment),
         _ => command::run(args, environment),
     }
 }

@@ -7,7 +7,10 @@
 //!                                   meta N     port + N-1 + 200   port + N-1 + 300
 //! ```
 
+mod faults;
+pub(crate) mod network;
 mod process;
+mod traffic;
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, TcpStream};
@@ -16,7 +19,9 @@ use std::time::{Duration, Instant};
 
 use neokv_redis::process::StopSignals;
 use serde::Serialize;
+use tokio::sync::{mpsc, watch};
 
+use self::faults::Faults;
 use self::process::Scratch;
 pub use self::process::{Process, program};
 use crate::args::Args;
@@ -29,6 +34,8 @@ use crate::output::table::Page;
 use crate::output::{self, Answer};
 use crate::redis::{Connection, Credentials};
 use crate::target::Target;
+use crate::web::Console;
+use crate::web::controls::Controls;
 
 /// How long anything may take that must happen, on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -211,24 +218,62 @@ impl Playground {
 
     /// Starts again what somebody has killed, to show that the others go on. What ends by itself is
     /// a failure.
-    async fn look_after(&mut self, environment: &mut Environment<'_>) -> Result<(), CliError> {
-        let mut ended: BTreeMap<String, Instant> = BTreeMap::new();
-        loop {
-            tokio::time::sleep(PAUSE / 100).await;
-            for (name, process) in &mut self.processes {
-                if process.was_ended()? {
-                    environment.note(&format!(
-                        "{name} was stopped; the other servers keep running. Restarting it in \
-                         {PAUSE:?}"
-                    ));
-                    ended.insert(name.clone(), Instant::now());
-                } else if ended.get(name).is_some_and(|since| since.elapsed() > PAUSE) {
-                    environment.note(&format!("restarting {name}"));
-                    ended.remove(name);
-                    process.spawn()?;
-                }
+    fn look_after(
+        &mut self,
+        ended: &mut BTreeMap<String, Instant>,
+        environment: &mut Environment<'_>,
+    ) -> Result<(), CliError> {
+        for (name, process) in &mut self.processes {
+            if process.was_ended()? {
+                environment.note(&format!(
+                    "{name} was stopped; the other servers keep running. Restarting it in {PAUSE:?}"
+                ));
+                ended.insert(name.clone(), Instant::now());
+            } else if process.is_running() {
+                ended.remove(name);
+            } else if ended.get(name).is_some_and(|since| since.elapsed() > PAUSE) {
+                environment.note(&format!("restarting {name}"));
+                process.spawn()?;
             }
         }
+        Ok(())
+    }
+
+    /// Prints how to use the cluster, and then supervises it and serves its console until a signal.
+    fn serve(
+        &mut self,
+        faults: &mut Faults,
+        args: &Args,
+        environment: &mut Environment<'_>,
+    ) -> Result<(), CliError> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(CliError::Runtime)?;
+        let signals = runtime.block_on(async { StopSignals::install() });
+        let mut signals = signals.map_err(CliError::Runtime)?;
+        let (requests, mut requested) = mpsc::channel(1);
+        let (published, status) = watch::channel(faults.status(self));
+        let console = Console::of_playground(&self.target(), Controls { requests, status })?;
+        let (dir, meta) = (self.dir.display().to_string(), self.meta.join(","));
+        let ready = Ready { dir, port: self.port, meta, console: console.url.clone() };
+        Stream::new(args.output).print(&ready, None, environment)?;
+        let mut ended = BTreeMap::new();
+        // `None` after a signal. Requests run outside the runtime, because relays start their own.
+        while let Some(request) = runtime.block_on(async {
+            tokio::select! {
+                biased;
+                _ = signals.next() => None,
+                Some(request) = requested.recv() => Some(Some(request)),
+                () = tokio::time::sleep(PAUSE / 100) => Some(None),
+            }
+        }) {
+            self.look_after(&mut ended, environment)?;
+            let done = request.map(|(control, reply)| (faults.apply(control, self), reply));
+            published.send_replace(faults.status(self));
+            if let Some((outcome, reply)) = done {
+                let _disconnected = reply.send(outcome.map(|()| faults.status(self)));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -240,6 +285,8 @@ struct Ready {
     port: u16,
     /// As `--meta` takes it.
     meta: String,
+    /// The address of the web console, with its token.
+    console: String,
 }
 
 impl Answer for Ready {
@@ -247,11 +294,13 @@ impl Answer for Ready {
 
     /// What to try, and a last line for scripts.
     fn page(&self, page: &mut Page) {
-        let Ready { dir, port, meta } = self;
+        let Ready { dir, port, meta, console } = self;
         let programs = program("neoctl");
         let programs = programs.parent().unwrap_or(&programs).display();
         page.verbatim(&format!(
             "The cluster is serving on ports {port} to {}. Data and logs are in {dir}.
+
+Web console: {console}
 
 In another terminal:
 
@@ -290,20 +339,9 @@ pub fn run(args: &Args, port: u16, environment: &mut Environment<'_>) -> Result<
     for name in &playground.restarted {
         environment.note(&format!("{name} was stopped during startup and has been restarted"));
     }
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(CliError::Runtime)?;
-    let outcome = runtime.block_on(async {
-        let mut signals = StopSignals::install().map_err(CliError::Runtime)?;
-        let (dir, meta) = (playground.dir.display().to_string(), playground.meta.join(","));
-        Stream::new(args.output).print(&Ready { dir, port, meta }, None, environment)?;
-        tokio::select! {
-            biased;
-            _ = signals.next() => Ok(()),
-            failed = playground.look_after(environment) => failed,
-        }
-    });
+    // Its relays must outlive the stores, which transfer their leaders when they stop.
+    let mut faults = Faults::default();
+    let outcome = playground.serve(&mut faults, args, environment);
     environment.note("stopping the cluster");
     playground.processes.values().for_each(Process::ask_to_stop);
     playground.processes.values_mut().for_each(Process::wait_or_kill);

@@ -37,7 +37,7 @@ Examples:
     /// Run a local cluster of three meta servers and three stores, until Ctrl-C
     ///
     /// Data and logs are kept in ./neokv-cluster (or --dir) and reused by the next run. If you kill
-    /// a server, it is restarted after 20 seconds.
+    /// a server, it is restarted after 20 seconds. It also serves the web console, on a free port.
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl playground --port 9001 --dry-run")]

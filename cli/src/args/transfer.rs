@@ -43,6 +43,15 @@ Examples:
     #[doc(hidden)]
     #[command(flatten)]
     Health(super::Health),
+    /// Serve a web console for a cluster, server or data directory, until Ctrl-C
+    ///
+    /// It listens on 127.0.0.1 and prints an address with a random token. It is read-only unless
+    /// --write is given.
+    #[doc(hidden)]
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl web --port 8080 --dry-run")]
+    Web(super::Web),
 }
 
 /// Arguments of `import`.

@@ -57,7 +57,7 @@ struct Message {
 }
 
 /// Asks each replica of a Region, or of the only one.
-pub(super) fn ask(
+pub(crate) fn ask(
     target: &Target,
     survey: &Survey,
     id: Option<u64>,

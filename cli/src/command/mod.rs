@@ -107,11 +107,7 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
         Command::Restore(restore) => restore::run(args, restore, environment),
         Command::Transfer(transfer) => transfer::run(args, transfer, environment),
         Command::Recover(recover) => recover::run(args, recover, environment),
-        Command::Interactive(_) => Err(CliError::usage(
-            "this command cannot be run from within another command",
-            "the command is interactive or long-running",
-            "run it directly from a shell",
-        )),
+        Command::Interactive(_) => Err(not_nested()),
         Command::Store(Store::Show { id: None }) if !args.target.asks_cluster()? => {
             answer(args, About::Store, environment, |source| Ok(store::store(source)))
         }
@@ -127,6 +123,15 @@ pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliEr
         Command::Completions { shell } => crate::completion::script(*shell, environment),
         Command::Man { words } => manual::page(words, environment),
     }
+}
+
+/// The error for a command that goes on until the user ends it.
+fn not_nested() -> CliError {
+    CliError::usage(
+        "this command cannot be run from within another command",
+        "the command is interactive or long-running",
+        "run it directly from a shell",
+    )
 }
 
 /// Whether large values are shown whole. Only a table is truncated: scripts get exact data.

@@ -37,6 +37,7 @@ pub(super) fn run(
         Transfer::ImportUsers(options) => users::run(args, options, environment),
         Transfer::Health(command) => super::live::health::run(args, *command, environment),
         Transfer::Diagnose(command) => super::diagnose::run(args, command, environment),
+        Transfer::Web(_) => Err(super::not_nested()),
         Transfer::Export(options) => export::run(args, options, environment),
     }
 }

@@ -1,8 +1,8 @@
 //! What the lessons on a cluster share: starting it, and waiting for its state.
 
 use super::class::{Class, Result};
-use super::network::Network;
 use crate::environment::now_ms;
+use crate::playground::network::Network;
 use crate::playground::{Playground, until};
 use crate::survey::{Region, Survey, Surveyor};
 

@@ -7,10 +7,10 @@ use neokv_inspect::raft::{self, LogQuery};
 
 use super::class::{Class, Result};
 use super::cluster::{heal, next_store, settled, start_cluster};
-use super::network::Network;
 use crate::environment::now_ms;
 use crate::output::json::Timestamp;
 use crate::output::table::{Overflow, Row, Table};
+use crate::playground::network::Network;
 use crate::playground::{Playground, until};
 
 const KEY: &str = "session";

@@ -11,7 +11,6 @@
 //! | --- | --- |
 //! | `class` | what a lesson can do |
 //! | `rows` | lessons on one server |
-//! | `network` | relays between stores, for partitions |
 //! | `cluster` | what the lessons on a cluster share |
 //! | `raft` | lessons on stores that come and go |
 //! | `partition` | lessons on a leader that is cut off |
@@ -26,7 +25,6 @@ mod class;
 mod cluster;
 pub mod console;
 mod expiry;
-mod network;
 mod partition;
 mod quiz;
 mod raft;

@@ -8,8 +8,8 @@ use neokv_resp::client::Value;
 
 use super::class::{Class, Result};
 use super::cluster::{address, begin, heal, observe, settled, term};
-use super::network::Network;
 use crate::environment::now_ms;
+use crate::playground::network::Network;
 use crate::playground::{Playground, until};
 use crate::redis;
 use crate::survey::Region;

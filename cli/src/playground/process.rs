@@ -32,11 +32,12 @@ pub struct Process {
     program: &'static str,
     pub(super) options: Vec<String>,
     child: Option<Child>,
+    pub(super) is_paused: bool,
 }
 
 impl Process {
     pub(super) fn new(folder: PathBuf, program: &'static str, options: Vec<String>) -> Process {
-        Process { folder, program, options, child: None }
+        Process { folder, program, options, child: None, is_paused: false }
     }
 
     /// Its data directory.
@@ -111,15 +112,32 @@ impl Process {
 
     /// Ends it at once, as `kill -9` does.
     pub fn kill(&mut self) {
+        self.is_paused = false;
         if let Some(mut child) = self.child.take() {
             let _gone_already =
                 (child.kill(), child.wait(), fs::remove_file(self.folder.join("pid")));
         }
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.child.is_some()
+    }
+
+    /// Freezes it, as `kill -STOP` does, or lets it continue.
+    pub(super) fn set_paused(&mut self, is_paused: bool) {
+        self.signal(if is_paused { Signal::STOP } else { Signal::CONT });
+        self.is_paused = is_paused && self.is_running();
+    }
+
     pub(super) fn ask_to_stop(&self) {
+        self.signal(Signal::TERM);
+        // A paused process handles no signal.
+        self.signal(Signal::CONT);
+    }
+
+    fn signal(&self, signal: Signal) {
         let _gone_already =
-            self.child.as_ref().map(|child| kill_process(Pid::from_child(child), Signal::TERM));
+            self.child.as_ref().map(|child| kill_process(Pid::from_child(child), signal));
     }
 
     pub(super) fn wait_or_kill(&mut self) {

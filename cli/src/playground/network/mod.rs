@@ -1,4 +1,4 @@
-//! A network between three stores that a lesson can partition, without privileges.
+//! A network between three stores that can be partitioned, without privileges.
 //!
 //! ```text
 //!   store 1 ─┐
@@ -31,15 +31,14 @@ use tokio::time::Instant;
 
 use self::tie::Tie;
 use self::wire::{Decoder, PRE_VOTE, Request, Response, VOTE};
-use super::class::Result;
+use super::Playground;
 use crate::error::CliError;
-use crate::playground::Playground;
 
 /// Size of a relay's read buffer.
 const BUFFER_BYTES: usize = 16 << 10;
 
 /// The relays. Dropping this closes them.
-pub(super) struct Network {
+pub(crate) struct Network {
     faults: watch::Sender<Faults>,
     _runtime: Runtime,
 }
@@ -52,8 +51,8 @@ struct Faults {
 }
 
 impl Network {
-    /// Puts a relay in front of each store of a cluster that has not started yet.
-    pub(super) fn new(playground: &mut Playground) -> Result<Network> {
+    /// Puts a relay in front of each store, from when the playground next gives it its options.
+    pub(crate) fn new(playground: &mut Playground) -> Result<Network, CliError> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(CliError::Runtime)?;
         let faults = watch::Sender::new(Faults::default());
@@ -71,17 +70,17 @@ impl Network {
     }
 
     /// Cuts a store off from the other two, in both directions.
-    pub(super) fn isolate(&self, store: u64) {
+    pub(crate) fn isolate(&self, store: u64) {
         self.faults.send_replace(Faults { isolated: Some(store), tie: None });
     }
 
     /// Cuts the leader off, and delays the next election's messages so that it ends in a tie.
-    pub(super) fn isolate_and_split_vote(&self, leader: u64) {
+    pub(crate) fn isolate_and_split_vote(&self, leader: u64) {
         self.faults.send_replace(Faults { isolated: Some(leader), tie: Some(Arc::default()) });
     }
 
     /// Ends the partition.
-    pub(super) fn heal(&self) {
+    pub(crate) fn heal(&self) {
         self.faults.send_replace(Faults::default());
     }
 }

@@ -1,0 +1,295 @@
+//! Stores, Regions, operators and load at one moment: what the Cluster view draws.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use neokv_encoding::region::Descriptor;
+use neokv_encoding::slot::{SLOTS, SlotRange};
+use neokv_inspect::online::ReplicaStatus;
+use neokv_meta::api::{DescribeReply, DescribedRegion};
+use neokv_meta::decide::operators::read_step;
+use serde::Serialize;
+
+use super::controls;
+use crate::environment::now_ms;
+use crate::error::CliError;
+use crate::load::{Commands, Load};
+use crate::output::json::{EpochView, Number};
+use crate::survey::{self, SourceKind, Survey, Surveyor};
+use crate::target::Target;
+
+/// Slots per bucket of the heat map.
+const BUCKET_SLOTS: u16 = 64;
+
+/// Number of ended operators that are kept.
+const ENDED_OPERATORS: usize = 100;
+
+/// A rate over a longer time than this is not the current load.
+const MAX_LOAD_INTERVAL_MS: u64 = 15_000;
+
+/// The answer of `/api/state`.
+#[derive(Serialize)]
+pub(super) struct State {
+    at_ms: u64,
+    source: String,
+    kind: &'static str,
+    pub(super) writable: bool,
+    problems: Vec<String>,
+    stores: Vec<Store>,
+    /// In slot order.
+    regions: Vec<Region>,
+    operators: Vec<Operator>,
+    load: Option<Buckets>,
+    pub(super) playground: Option<controls::Status>,
+}
+
+#[derive(Serialize)]
+struct Store {
+    id: Number,
+    reachable: bool,
+    /// As the meta servers see it.
+    state: Option<String>,
+    address: String,
+    labels: BTreeMap<String, String>,
+}
+
+#[derive(Serialize)]
+struct Region {
+    id: Number,
+    slots: Slots,
+    epoch: EpochView,
+    /// The store of the leader.
+    leader: Option<Number>,
+    term: Number,
+    /// How the last leader was elected.
+    why: Option<String>,
+    waiting: Option<String>,
+    bytes: Option<Number>,
+    keys: Option<Number>,
+    reads: u64,
+    writes: u64,
+    peers: Vec<Peer>,
+}
+
+#[derive(Serialize)]
+struct Slots {
+    start: u16,
+    end: u16,
+}
+
+#[derive(Serialize)]
+struct Peer {
+    id: Number,
+    store: Number,
+    role: &'static str,
+    /// Null if its store does not answer.
+    status: Option<Replica>,
+}
+
+#[derive(Serialize)]
+struct Replica {
+    role: String,
+    term: Number,
+    purged: Number,
+    applied: Number,
+    committed: Number,
+    last: Number,
+}
+
+#[derive(Clone, Serialize)]
+struct Operator {
+    region: Number,
+    steps: Vec<String>,
+    reason: String,
+    /// The first poll that saw it.
+    seen_ms: u64,
+    /// The first poll that no longer did.
+    ended_ms: Option<u64>,
+}
+
+/// Commands per second, by bucket of slots.
+#[derive(Serialize)]
+struct Buckets {
+    reads: Vec<u64>,
+    writes: Vec<u64>,
+}
+
+/// Polls one source, and keeps its sessions in between.
+pub(super) struct Poller {
+    target: Target,
+    surveyor: Surveyor,
+    /// The last counters, and when they were read.
+    counted: Option<(u64, Load)>,
+    /// The meta servers forget an operator when it ends.
+    operators: Vec<Operator>,
+}
+
+impl Poller {
+    pub(super) fn new(target: &Target) -> Result<Poller, CliError> {
+        let surveyor = Surveyor::new(target)?;
+        Ok(Poller { target: target.clone(), surveyor, counted: None, operators: Vec::new() })
+    }
+
+    /// Asks every server. The state is that of a read-only console without a playground.
+    pub(super) fn poll(&mut self) -> Result<(Survey, State), CliError> {
+        let survey = self.surveyor.survey(now_ms())?;
+        let known: Arc<DescribeReply> = self.target.surveyed().unwrap_or_default();
+        self.note_operators(&known, survey.at_ms);
+        let load = self.load(&survey);
+        let described: BTreeMap<u64, &DescribedRegion> = (known.regions.iter())
+            .filter_map(|it| Some((Descriptor::decode(&it.descriptor).ok()?.id, it)))
+            .collect();
+        let regions = survey.regions.iter();
+        let mut regions: Vec<Region> =
+            regions.map(|(id, it)| region(it, described.get(id).copied(), load.as_ref())).collect();
+        regions.sort_by_key(|region| region.slots.start);
+        let state = State {
+            at_ms: survey.at_ms,
+            source: survey.asked.clone(),
+            kind: match survey.kind {
+                SourceKind::Files => "directory",
+                SourceKind::Server => "server",
+                SourceKind::Cluster => "cluster",
+            },
+            writable: false,
+            problems: survey.problem.iter().cloned().chain(survey.silent()).collect(),
+            stores: stores(&survey, &known),
+            regions,
+            operators: self.operators.clone(),
+            load: load.as_ref().map(buckets),
+            playground: None,
+        };
+        Ok((survey, state))
+    }
+
+    /// The load since the last poll, if that was recent.
+    fn load(&mut self, survey: &Survey) -> Option<Load> {
+        if survey.kind == SourceKind::Files {
+            return None;
+        }
+        let mut load = Load::ask(&self.target, survey.answering()).ok()?;
+        let (at_ms, earlier) = self.counted.replace((survey.at_ms, load.clone()))?;
+        load.since(&earlier);
+        (survey.at_ms.saturating_sub(at_ms) <= MAX_LOAD_INTERVAL_MS).then_some(load)
+    }
+
+    fn note_operators(&mut self, known: &DescribeReply, at_ms: u64) {
+        let running = known.operators.iter();
+        let mut running: BTreeMap<_, _> =
+            running.filter_map(|it| Some((it.region, it.operator.as_ref()?))).collect();
+        for operator in self.operators.iter_mut().filter(|it| it.ended_ms.is_none()) {
+            let region = operator.region.0;
+            match running.get(&region).is_some_and(|it| it.reason == operator.reason) {
+                true => drop(running.remove(&region)),
+                false => operator.ended_ms = Some(at_ms),
+            }
+        }
+        self.operators.extend(running.into_iter().map(|(region, operator)| Operator {
+            region: Number(region),
+            steps: operator.steps.iter().filter_map(read_step).map(|it| it.to_string()).collect(),
+            reason: operator.reason.clone(),
+            seen_ms: at_ms,
+            ended_ms: None,
+        }));
+        let ended = self.operators.iter().filter(|it| it.ended_ms.is_some()).count();
+        let mut excess = ENDED_OPERATORS..ended;
+        self.operators.retain(|it| it.ended_ms.is_none() || excess.next().is_none());
+    }
+}
+
+fn stores(survey: &Survey, known: &DescribeReply) -> Vec<Store> {
+    let stores = survey.stores.iter().map(|(&id, clients)| {
+        let described = known.stores.iter().find(|store| store.id == id);
+        let record = described.and_then(|it| it.store.as_ref());
+        let address = record.map(|it| &it.client_address);
+        let labels = record.iter().flat_map(|it| &it.labels);
+        Store {
+            id: Number(id),
+            reachable: clients.is_some(),
+            state: described.map(|it| it.state.clone()),
+            address: address
+                .or(clients.as_ref().map(|it| &it.address))
+                .cloned()
+                .unwrap_or_default(),
+            labels: labels.map(|it| (it.name.clone(), it.value.clone())).collect(),
+        }
+    });
+    stores.collect()
+}
+
+fn region(
+    region: &survey::Region,
+    described: Option<&DescribedRegion>,
+    load: Option<&Load>,
+) -> Region {
+    let descriptor = &region.descriptor;
+    let usage = described.and_then(|it| it.usage.as_ref());
+    let rate = |commands| load.map_or(0, |load| load.per_second(descriptor.slots, commands));
+    let peers = descriptor.peers.iter().map(|peer| Peer {
+        id: Number(peer.id),
+        store: Number(peer.store),
+        role: peer.role.name(),
+        status: region.replicas.get(&peer.store).map(replica),
+    });
+    Region {
+        id: Number(descriptor.id),
+        slots: Slots { start: descriptor.slots.start, end: descriptor.slots.end },
+        epoch: descriptor.epoch.into(),
+        leader: region.leader().map(Number),
+        term: Number(region.most(|it| it.term)),
+        why: region.timeline.why(u64::MAX),
+        waiting: described.map(|it| it.waiting.clone()).filter(|why| !why.is_empty()),
+        bytes: usage.map(|it| Number(it.size)),
+        keys: usage.map(|it| Number(it.keys)),
+        reads: rate(Commands::Reads),
+        writes: rate(Commands::Writes),
+        peers: peers.collect(),
+    }
+}
+
+fn replica(status: &ReplicaStatus) -> Replica {
+    Replica {
+        role: status.role.clone(),
+        term: Number(status.term),
+        purged: Number(status.purged),
+        applied: Number(status.applied),
+        committed: Number(status.committed),
+        last: Number(status.last),
+    }
+}
+
+fn buckets(load: &Load) -> Buckets {
+    let rates = |commands| {
+        let starts = (0..SLOTS).step_by(BUCKET_SLOTS.into());
+        let buckets = starts.map(|start| SlotRange { start, end: start + BUCKET_SLOTS });
+        buckets.map(|slots| load.per_second(slots, commands)).collect()
+    };
+    Buckets { reads: rates(Commands::Reads), writes: rates(Commands::Writes) }
+}
+
+#[cfg(test)]
+mod tests {
+    use neokv_encoding::meta::proto;
+    use neokv_meta::api::DescribedOperator;
+
+    use super::*;
+
+    #[test]
+    fn the_reasons_of_the_last_operators_outlive_them() {
+        let mut poller = Poller::new(&Target::of_dir("unused".into())).unwrap();
+        let running = |region, reason: String| DescribedOperator {
+            region,
+            operator: Some(proto::Operator { reason, ..Default::default() }),
+        };
+        // One operator of Region 4 runs throughout, and Region 8 has a new one every second poll.
+        for at_ms in 0..300 {
+            let operators = vec![running(4, "slow".into()), running(8, format!("{}", at_ms / 2))];
+            poller.note_operators(&DescribeReply { operators, ..Default::default() }, at_ms);
+        }
+        let seen: Vec<_> =
+            poller.operators.iter().map(|it| (&*it.reason, it.seen_ms, it.ended_ms)).collect();
+        assert_eq!(seen.len(), ENDED_OPERATORS + 2);
+        assert!(seen.starts_with(&[("slow", 0, None), ("49", 98, Some(100))]), "{seen:?}");
+        assert!(seen.ends_with(&[("148", 296, Some(298)), ("149", 298, None)]), "{seen:?}");
+    }
+}
