@@ -6,6 +6,7 @@ use neokv_encoding::slot::{SLOTS, SlotRange};
 use ratatui::layout::Constraint::{Fill, Length};
 use ratatui::layout::{Layout, Margin, Position, Rect};
 
+use crate::header::Header;
 use crate::keymap::Action;
 use crate::model::{Model, Pane};
 use crate::screen::Screen;
@@ -107,8 +108,9 @@ impl Areas {
     /// Of a screen whose list has so many rows.
     pub(crate) fn new(model: &Model, rows: usize) -> Areas {
         let all = Rect::from((Position::ORIGIN, model.size));
+        let header = Header::of(model).height();
         let [tabs, focus, body, footer] =
-            Layout::vertical([Length(1), Length(1), Fill(1), Length(1)]).areas(all);
+            Layout::vertical([Length(1), Length(header), Fill(1), Length(1)]).areas(all);
         let below = |height| Layout::vertical([Length(height), Fill(1)]).areas(body);
         let source = model.survey().filter(|it| !it.asked.is_empty()).map(|it| it.kind);
         let mut dashboard = Dashboard::default();

@@ -32,6 +32,7 @@
 //! | `history` | the result of one poll, with its latency percentiles |
 //! | [`model`] | all state |
 //! | `health` | whether the source is healthy, and why not |
+//! | `header` | the focus, the health and its reason |
 //! | `layout` | where the parts of a screen are |
 //! | `content` | what each screen shows, one file each |
 //! | `menu` | the entries of help and palette |
@@ -47,6 +48,7 @@ mod content;
 pub mod export;
 mod findings;
 mod fuzzy;
+mod header;
 mod health;
 mod history;
 #[doc(hidden)]

@@ -291,9 +291,16 @@ fn choose(model: &mut Model, content: &Content, choice: usize) -> Option<Effect>
             ),
         );
     }
-    let Some(lesson) = model.lesson.as_mut().filter(|lesson| choice < lesson.choices) else {
-        return refuse(model, "that choice is not available");
-    };
+    let choices = model.lesson.as_ref().map_or(0, |lesson| lesson.choices);
+    if choices == 0 {
+        return refuse(model, "no question is waiting for an answer");
+    }
+    if choice >= choices {
+        let keys: Vec<_> = (0..choices).map(|it| model.keymap.key(Action::Choose(it))).collect();
+        let why = format!("this question has {choices} choices; press one of {}", keys.join(", "));
+        return refuse(model, why);
+    }
+    let lesson = model.lesson.as_mut()?;
     // What comes next begins below the question.
     model.scroll = lesson.text.lines().count().saturating_sub(mem::take(&mut lesson.choices) + 3);
     Some(Effect::Choose(choice))

@@ -10,7 +10,6 @@
 
 mod confirm;
 mod dashboard;
-mod header;
 mod map;
 
 use neoctl::output::escape::is_unprintable;
@@ -21,6 +20,7 @@ use ratatui::text::Line;
 use ratatui::widgets::{Block, Clear, Paragraph, Widget as _};
 
 use crate::content::{Content, View};
+use crate::header::Header;
 use crate::keymap::{Action, Prompt};
 use crate::layout::{self, Areas, inside};
 use crate::menu::{self, Entry};
@@ -45,7 +45,7 @@ pub fn view(model: &Model, cells: &mut Buffer) {
         model.theme.span(if screen == model.screen { Look::Selected } else { Look::Plain }, name)
     };
     layout::tabs(model).map(tab).collect::<Line<'_>>().render(areas.tabs, cells);
-    header::draw(model, areas.focus, cells);
+    Header::of(model).draw(areas.focus, cells);
     match model.screen {
         Screen::Slots => map::draw(model, &content, areas.list, cells),
         _ => list(model, &content, &areas, cells),

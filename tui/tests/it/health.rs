@@ -111,6 +111,38 @@ fn without_a_recent_answer_nothing_is_healthy() {
 }
 
 #[test]
+fn at_80_by_24_the_reason_is_whole_and_the_focus_stays() {
+    type Change = fn(&mut Survey, &mut Sample);
+    const LONG: &str = "failed to reach the meta servers at 10.0.0.1:8010, 10.0.0.2:8010 and \
+                        10.0.0.3:8010: connection refused";
+    let header = |program: &Program| {
+        let screen = program.export(Format::Text);
+        let lines = screen.lines().skip(1).take_while(|line| !line.starts_with('┌'));
+        lines.collect::<Vec<_>>().join(" ")
+    };
+    let cases: [(Change, &str); 3] = [
+        (|it, sample| cut_off(it, sample, 1), "Region 3 has a voter that the leader cannot reach"),
+        (|_, it| it.warnings.push(LONG.into()), LONG),
+        (|it, _| it.problem = Some(LONG.into()), LONG),
+    ];
+    for (change, reason) in cases {
+        let mut program = after(change);
+        program.0.send(Message::Resized((80, 24).into()));
+        for screen in 1..=9 {
+            program.0.press(&screen.to_string());
+            let header = header(&program);
+            assert_eq!(header.matches(reason).count(), 1, "{header}");
+            assert!(header.starts_with("slot 0 › Region 1 › store"), "{header}");
+        }
+    }
+    // An endless reason leaves the screen to the panes.
+    let mut program = after(|_, it| it.warnings.push(LONG.repeat(100)));
+    program.0.send(Message::Resized((80, 24).into()));
+    let header = header(&program);
+    assert!(header.ends_with('…') && header.chars().count() < 4 * 81, "{header}");
+}
+
+#[test]
 fn a_pause_hides_no_failure() {
     let mut program = after(|_, _| {});
     program.0.press("space");

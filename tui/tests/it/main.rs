@@ -16,6 +16,8 @@ mod health;
 #[path = "../../../dev/tests/tests/it/length.rs"]
 mod length;
 #[cfg(test)]
+mod lessons;
+#[cfg(test)]
 mod promises;
 #[cfg(test)]
 #[path = "../../../inspect/tests/it/stores.rs"]
