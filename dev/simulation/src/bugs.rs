@@ -15,7 +15,7 @@ pub struct Bug {
     /// One of so many first seeds must fail.
     pub within: u64,
     /// Each is a file, an expression that occurs once in it, and what takes its place.
-    edits: &'static [[&'static str; 3]],
+    pub edits: &'static [[&'static str; 3]],
 }
 
 /// The first five are faults that the product has had.

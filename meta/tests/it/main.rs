@@ -9,6 +9,8 @@ mod configuration;
 #[path = "../../../dev/tests/tests/it/length.rs"]
 mod length;
 #[cfg(test)]
+mod machine;
+#[cfg(test)]
 mod operators;
 #[cfg(test)]
 mod process;

@@ -8,9 +8,9 @@ use neokv_raftstore::{Config, SplitPlan};
 use tokio::task::JoinHandle;
 
 use crate::gate::Gate;
-use crate::node::write;
+use crate::node::{Node, write};
 use crate::threads::{Cluster, until, wait_for};
-use crate::toy::Command;
+use crate::toy::{Command, sum};
 
 /// What waits for so long does not happen in a test.
 const NEVER: Duration = Duration::from_secs(3600);
@@ -78,5 +78,22 @@ async fn a_region_without_a_quorum_is_bounded_and_does_not_stop_its_neighbour() 
     gates.iter().for_each(|gate| gate.open());
     futures_util::future::try_join_all(writes).await.unwrap();
     assert_eq!(leader.add(1, 0).await, 20);
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::await_holding_lock, reason = "the lock holds up the leader's apply thread")]
+async fn a_confirmed_read_waits_until_its_index_is_applied() {
+    let (cluster, _gates) = cluster(|config| config.read_timeout = NEVER).await;
+    let (leader, held) = (cluster.nodes[0].region(), cluster.nodes[0].toy.rows.lock().unwrap());
+    let written = submit(&cluster);
+    let is_shown = |node: &Node| sum(&node.engine, 1) == 1;
+    until("a follower shows the write", || cluster.nodes[1..].iter().any(is_shown)).await;
+    let mut read = Box::pin(leader.read_index(leader.descriptor().epoch));
+    let early = tokio::time::timeout(Duration::from_millis(300), &mut read).await;
+    drop(held);
+    assert!(early.is_err(), "the read is let through before the write is applied");
+    assert_eq!(leader.read_latest(&read.await.unwrap(), |rows, _| sum(rows, 1)), Ok(1));
+    written.await.unwrap();
     cluster.close().await;
 }

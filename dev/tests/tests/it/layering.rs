@@ -39,6 +39,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("neokv-inspect", &["neokv-encoding", "neokv-engine", "neokv-resp"]),
     ("neokv-check", &[]),
     ("neokv-book", &[]),
+    ("neokv-labs", &[]),
     (
         "neokv-simulation",
         &[

@@ -8,6 +8,7 @@
 //! and [`merges`], [`races`] and [`removals`] play the races of merges, splits and removals.
 //! [`late`] delivers messages of former leaders and candidates, and [`reads`] races confirmations.
 
+mod epochs;
 mod histories;
 mod late;
 mod merges;

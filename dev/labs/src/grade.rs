@@ -1,0 +1,171 @@
+//! Runs a lab's seeds and tests in order, and explains the first failure.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use crate::compile::Build;
+use crate::error::{Context, Result};
+use crate::exercise::UNWRITTEN;
+use crate::table::Lab;
+
+/// The time after which a test counts as hung. The simulator has a limit of its own.
+const TEST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The output after which a test counts as looping.
+const MAX_OUTPUT_BYTES: u64 = 8 << 20;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Lines shown from each end of a long output.
+const SHOWN_LINES: usize = 20;
+
+/// Characters shown of a line.
+const SHOWN_COLUMNS: usize = 300;
+
+/// How far a lab has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grade {
+    DoesNotCompile,
+    SeedFails,
+    TestFails,
+    Passed,
+}
+
+/// Grades the sources in `build`, and prints why.
+pub fn grade(lab: &Lab, build: &Build) -> Result<Grade> {
+    let total = lab.seeds.len() + lab.checks.len();
+    let stop = |passed: usize, grade| {
+        println!("\n{passed} of {total} checks passed. {} has hints.", lab.page());
+        Ok(grade)
+    };
+    let reject = |errors: &str| {
+        println!("\n{errors}The code does not compile.");
+        Ok(Grade::DoesNotCompile)
+    };
+    for (passed, seed) in lab.seeds.iter().enumerate() {
+        println!("  compiling the simulator, and running seed {seed}");
+        match build.simulator()? {
+            Err(errors) => return reject(&errors),
+            Ok(program) if !passes_seed(&program, *seed)? => return stop(passed, Grade::SeedFails),
+            Ok(_) => {}
+        }
+    }
+    let mut programs = BTreeMap::new();
+    for (passed, check) in (lab.seeds.len()..).zip(&lab.checks) {
+        let (program, test) = check.test()?;
+        let compiled = programs.entry(program).or_insert_with(|| {
+            println!("  compiling the tests of {} ({program})", lab.tests_in);
+            build.tests(&lab.tests_in, program)
+        });
+        let program = match compiled.clone()? {
+            Ok(program) => program,
+            Err(errors) => return reject(&errors),
+        };
+        let Some(output) = failure(&program, test, lab, build)? else {
+            println!("  ok      {test}");
+            continue;
+        };
+        println!("  FAILED  {test}\n");
+        explain(lab, &check.1, &output, &build.log());
+        return stop(passed, Grade::TestFails);
+    }
+    println!("\nAll {total} checks passed. {} ends with questions to think about.", lab.page());
+    Ok(Grade::Passed)
+}
+
+fn passes_seed(simulator: &Path, seed: u64) -> Result<bool> {
+    let mut command = Command::new(simulator);
+    let output = command.arg(format!("--seed={seed}")).arg("--json").output();
+    let output = output.failed_to("run", simulator.display())?;
+    let outcome = serde_json::from_slice::<serde_json::Value>(&output.stdout);
+    let said = String::from_utf8_lossy(&output.stderr);
+    let outcome = outcome.map_err(|_| format!("the simulator failed: {}", said.trim()))?;
+    let field = |name| outcome.get(name).and_then(serde_json::Value::as_str);
+    let Some(violation) = field("violation") else {
+        println!("  ok      seed {seed}");
+        return Ok(true);
+    };
+    println!("  FAILED  seed {seed}: {}\n", field("scenario").unwrap_or_default());
+    println!("The cluster breaks one of its guarantees:\n\n{}", excerpt(violation));
+    println!("To see what led to it: make simulate ARGS='--seed {seed} --trace'");
+    Ok(false)
+}
+
+/// Runs one test. Returns its output if it fails.
+fn failure(program: &Path, test: &str, lab: &Lab, build: &Build) -> Result<Option<String>> {
+    let (log, directory) = (build.log(), build.source(&lab.tests_in));
+    let run = || -> std::io::Result<_> {
+        // A test that is killed leaves its directories behind.
+        let (temporary, file) = (tempfile::tempdir()?, File::create(&log)?);
+        let mut command = Command::new(program);
+        command.args(["--exact", test, "--nocapture", "--quiet"]).current_dir(&directory);
+        command.env("CARGO_MANIFEST_DIR", &directory).env("TMPDIR", temporary.path());
+        command.env("PROPTEST_RNG_SEED", "1").env_remove("UPDATE_GOLDENFILES");
+        let mut child =
+            command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn()?;
+        let start = Instant::now();
+        loop {
+            let (status, mut bytes) = (child.try_wait()?, Vec::new());
+            let is_full = File::open(&log)?.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes)? as u64
+                == MAX_OUTPUT_BYTES;
+            let output = String::from_utf8_lossy(&bytes).into_owned();
+            let why = match status {
+                Some(status) if status.code().is_some() => return Ok((status.success(), output)),
+                Some(status) => format!("The test ended with {status}."),
+                // After a panic on a server's thread, the test would wait for its own timeout.
+                None if unwritten(&output).is_some() => String::new(),
+                None if is_full => "The test was stopped: it prints without end.".to_owned(),
+                None if start.elapsed() > TEST_TIMEOUT => {
+                    format!("The test was stopped: it has not ended within {TEST_TIMEOUT:?}.")
+                }
+                None => {
+                    std::thread::sleep(POLL_INTERVAL);
+                    continue;
+                }
+            };
+            child.kill()?;
+            child.wait()?;
+            return Ok((false, format!("{output}\n{why}\n")));
+        }
+    };
+    let (passed, output) = run().failed_to("run", program.display())?;
+    if passed && !output.contains("test result: ok. 1 passed") {
+        return Err(format!("the test {test} did not run: it is missing, renamed or ignored"));
+    }
+    Ok((!passed).then_some(output))
+}
+
+/// The name of the first function that was called and is not written yet.
+fn unwritten(output: &str) -> Option<&str> {
+    Some(output.split_once(UNWRITTEN)?.1.split_once('\n')?.0)
+}
+
+fn explain(lab: &Lab, meaning: &str, output: &str, log: &Path) {
+    let name = unwritten(output);
+    if let Some(task) = lab.tasks.iter().find(|task| Some(task.function.as_str()) == name) {
+        return println!("This test needs `{}` in {}. Write it next.", task.function, task.file);
+    }
+    // What the test harness adds says nothing new.
+    let said = output.split("\nfailures:\n").next().unwrap_or_default();
+    println!("{}\n\n{}", meaning.trim(), excerpt(said));
+    println!("The whole output is in {}", log.display());
+}
+
+/// The start and the end of an output, indented.
+fn excerpt(output: &str) -> String {
+    let is_noise = |line: &str| {
+        line.trim().is_empty() || line == "running 1 test" || line.starts_with("note: run with")
+    };
+    let lines: Vec<&str> = output.lines().filter(|line| !is_noise(line)).collect();
+    let skipped = SHOWN_LINES..lines.len().saturating_sub(SHOWN_LINES);
+    let show = |(at, line): (usize, &&str)| match at {
+        _ if !skipped.contains(&at) => format!("    {line:.SHOWN_COLUMNS$}\n"),
+        SHOWN_LINES => format!("    [{} more lines]\n", skipped.len()),
+        _ => String::new(),
+    };
+    lines.iter().enumerate().map(show).collect()
+}
