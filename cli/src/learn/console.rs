@@ -1,5 +1,6 @@
 //! `neoctl learn` and `neoctl quiz`: pages go to stdout, and choices are lines of stdin.
 
+use neokv_encoding::explain::columns::cut;
 use serde::Serialize;
 
 use super::{COURSE, Lesson, Student};
@@ -11,10 +12,13 @@ use crate::output::listing::{Listed, Listing, cells};
 use crate::output::paint::Tone;
 use crate::output::stream::Stream;
 use crate::output::table::Page;
-use crate::output::{self, Answer};
+use crate::output::{self, Answer, escape};
 
 /// Longer lines of prose are hard to read.
 const WIDEST: usize = 100;
+
+/// Maximum columns of an invalid answer that a note repeats.
+const LONGEST_ECHO: usize = 20;
 
 struct Console<'a, 'e> {
     stream: Stream,
@@ -84,11 +88,25 @@ impl Student for Console<'_, '_> {
             let chosen = ('a'..)
                 .take(choices)
                 .position(|letter| line.trim().to_lowercase() == letter.to_string());
-            if chosen.is_some() || line.trim().is_empty() || !self.environment.stdin_is_terminal {
+            if chosen.is_some() || line.trim().is_empty() {
                 return Ok(chosen);
             }
+            let why = not_a_choice(line.trim(), choices);
+            // A pipe has one line per question, so asking again would shift its later answers.
+            if !self.environment.stdin_is_terminal {
+                self.environment.note(&format!("{why}, so the question counts as unanswered"));
+                return Ok(None);
+            }
+            self.environment.note(&why);
         }
     }
+}
+
+/// Says why `typed` does not answer a question with this many choices.
+fn not_a_choice(typed: &str, choices: usize) -> String {
+    let letters: Vec<String> = ('a'..).take(choices).map(String::from).collect();
+    let typed = escape::quoted(cut(typed, LONGEST_ECHO).as_bytes());
+    format!("{typed} is not one of the letters {}", letters.join(", "))
 }
 
 /// One page of a lesson.

@@ -1,6 +1,7 @@
 //! Every lesson is played. Its answers come from real servers, so this holds its text to the facts.
 
 use std::collections::HashMap;
+use std::ffi::OsString;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Lines};
 use std::os::unix::process::CommandExt as _;
@@ -13,6 +14,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
 use crate::golden::neoctl_with;
+use crate::stores;
 
 /// Plays a lesson with the right predictions. It must show these words after the first one.
 fn play(name: &str, letters: &str, shown: &[&str]) {
@@ -36,6 +38,47 @@ fn lessons_on_rows() {
     play("deletion", "c a", &["Nothing is stored for this key."]);
     play("zset", "b b", &["deleted  zset_score"]);
     play("set", "b c", &["RESP, 38 bytes", "$ neoctl sst keys"]);
+}
+
+/// Runs `neoctl` with this input. Returns its stdout and stderr.
+fn answer(line: &str, typed: &str, stdin_is_terminal: bool) -> (String, String) {
+    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let mut environment = neoctl::Environment {
+        stdin: &mut typed.as_bytes(),
+        stdout: &mut stdout,
+        stderr: &mut stderr,
+        columns: None,
+        lines: None,
+        stderr_is_terminal: false,
+        stdin_is_terminal,
+        now_ms: stores::NOW_MS,
+        variable: &|_| None,
+    };
+    let exit = neoctl::run(line.split(' ').map(OsString::from), &mut environment);
+    let [stdout, stderr] = [stdout, stderr].map(|it| String::from_utf8(it).unwrap());
+    assert_eq!(exit.code(), 0, "{stdout}{stderr}");
+    (stdout, stderr)
+}
+
+#[test]
+fn an_invalid_answer_is_explained() {
+    // A terminal is asked again.
+    let typed = format!("d\n\x1b[2J{}\n B \nc\n", "z".repeat(1000));
+    let (stdout, stderr) = answer("neoctl learn keys", &typed, true);
+    assert!(stderr.contains("note: \"d\" is not one of the letters a, b, c\n"), "{stderr}");
+    assert_eq!(stderr.matches("is not one of").count(), 2, "{stderr}");
+    assert!(!stderr.contains('\x1b') && stderr.len() < 500, "{stderr}");
+    assert!(stdout.contains("Finished: 2 of 2"), "{stdout}");
+
+    // A pipe keeps one line per question, and an empty line is no mistake.
+    let dir = tempfile::tempdir().unwrap();
+    drop(stores::small(dir.path()));
+    let quiz = format!("neoctl --dir {} quiz --seed 7", dir.path().display());
+    let (stdout, stderr) = answer(&quiz, "user key\nb\n\n", false);
+    let note = "note: \"user key\" is not one of the letters a, b, c, so the question counts as \
+                unanswered\n";
+    assert_eq!(stderr, note);
+    assert!(stdout.contains("Correct: 7.") && stdout.contains("Finished: 1 of"), "{stdout}");
 }
 
 #[test]
