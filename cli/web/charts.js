@@ -137,9 +137,12 @@ export class HeatMap {
     const rate = (rate) => `${rate < 10 ? rate.toFixed(1) : amount(rate)} ${unit(this.source)}`;
     const when = isPointed ? `${Math.round(-at)} s ago` : "Hottest now";
     const isKnown = values.length > 0 && (isPointed || value > 0);
+    const found = isKnown ? `${when}: slots ${slots}, ${rate(value)}` : "No load";
+    const isSpread = this.source.state.kind === "replay" && !isPointed;
+    const text = isSpread ? "Each Region's entries are spread evenly over its slots" : found;
     patch(
       this.#caption,
-      h("span", { class: "grow" }, isKnown ? `${when}: slots ${slots}, ${rate(value)}` : "No load"),
+      h("span", { class: "grow" }, text),
       this.#peak > 0 && ["0", h("i", { class: "ramp" }), rate(this.#peak)],
     );
   }

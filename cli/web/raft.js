@@ -70,16 +70,12 @@ export class RaftView {
   #shown = null;
   /** The last index to show; null follows the log. @type {number | null} */
   #to = null;
-  /** Whether the diagram scrolls on with new messages. */
-  #isAtEnd = true;
   #isLoading = false;
   #isOutdated = false;
 
   /** @param {Source} source */
   constructor(source) {
     this.source = source;
-    const box = this.#messages;
-    box.onscroll = () => (this.#isAtEnd = box.scrollHeight - box.scrollTop - box.clientHeight < 30);
     const legend = h(
       "div",
       { class: "toolbar" },
@@ -182,7 +178,6 @@ export class RaftView {
     );
     patch(this.#events, eventList(this.source, changes));
 
-    const box = this.#messages;
     const messages = group.messages.filter(
       (it) => this.#heartbeats.checked || !["heartbeat", "confirm"].includes(it.kind),
     );
@@ -193,8 +188,7 @@ export class RaftView {
     );
     const none = "No messages. Only running leaders and candidates with other replicas send any.";
     patch(this.#names, messages.length > 0 && names);
-    patch(box, messages.length > 0 ? arrows : empty(none));
-    if (this.#isAtEnd) box.scrollTop = box.scrollHeight;
+    patch(this.#messages, messages.length > 0 ? arrows : empty(none));
   }
 
   /** @param {Region} region @param {Group} group */

@@ -146,7 +146,8 @@ class Player {
     patch(this.#tabs, tab("Cluster", this.cluster), tab("Raft", this.raft));
     this.#slider.value = String(Math.ceil(trace.state.at_ms / 100) * 100);
     this.#slider.ariaValueText = trace.clock(trace.state.at_ms);
-    patch(this.#now, h("b", {}, trace.clock(trace.state.at_ms)), " ", trace.describe());
+    const text = this.#unit.value === "step" ? trace.describeStep() : trace.describeChanges();
+    patch(this.#now, h("b", {}, trace.clock(trace.state.at_ms)), " ", text);
     if (this.view.root.parentNode !== this.#stage) this.#stage.replaceChildren(this.view.root);
     this.view.render();
   }

@@ -83,7 +83,7 @@ export function sequence(source, replicas, messages) {
   for (const arrow of arrows) {
     // A late reply of an older term starts no section.
     if (arrow.term > term) {
-      [y, term] = [y + ROW * 0.7, arrow.term];
+      [y, term] = [y + ROW * 0.9, arrow.term];
       rows.push(
         svg("line", { class: "divider", x1: 62, x2: WIDTH, y1: y - 4, y2: y - 4 }),
         svg("text", { class: "term", x: 0, y }, `Term ${term}`),

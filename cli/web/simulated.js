@@ -115,7 +115,8 @@ export class Simulated {
       const names = (fields["faults"] ?? "").match(/[A-Za-z]+/g) ?? [];
       const faults = [...new Set(names.flatMap((it) => FAULTS.get(it) ?? []))];
       const state = { ip: fields["ip"], isRunning: fields["running"] === "true", faults };
-      Object.assign(this.#machine(fields["machine"] ?? ""), state);
+      const machine = Object.assign(this.#machine(fields["machine"] ?? ""), state);
+      if (!machine.isRunning) machine.replicas.forEach((it) => (it.role = "follower"));
     } else if (message === "store joined") {
       for (const [name, { ip }] of this.machines) {
         if (fields["address"]?.startsWith(`${ip}:`)) this.#join(name, Number(fields["store"]));
@@ -157,7 +158,8 @@ export class Simulated {
     if (role) Object.assign(replica, { role, term: position });
     switch (kind) {
       case "STARTED":
-        return Object.assign(replica, { role: "follower", applied: position, committed: position });
+        Object.assign(replica, { role: "follower", cause: "" });
+        return Object.assign(replica, { applied: position, committed: position });
       case "LEADS":
         return (replica.led = position);
       case "FOLLOWS":

@@ -159,12 +159,20 @@ export class Trace {
     return this.events.findLastIndex((it) => it.at_ms <= ms) + 1;
   }
 
-  /** Says what has just happened. */
-  describe() {
-    const changes = this.story.filter((it) => it.position === this.position);
-    if (changes.length > 0) return changes.map((it) => it.text).join(" · ");
+  /** Says what the latest changes were. */
+  describeChanges() {
+    const last = this.story.findLast((it) => it.position <= this.position);
+    if (!last) return "Nothing has happened yet.";
+    const changes = this.story.filter((it) => it.position === last.position);
+    const texts = changes.map(({ text, reason }) => (reason ? `${text} (${reason})` : text));
+    const when = last.position < this.position ? `Last, at ${this.clock(last.at_ms)}: ` : "";
+    return when + texts.join(" · ");
+  }
+
+  /** Says what a replica has just done. */
+  describeStep() {
     const event = this.events[this.position - 1];
-    if (!event) return "The run has not started.";
+    if (!event?.fields["region"]) return this.describeChanges();
     const { step, kind, region, index, term, to, outcome = "", ...rest } = event.fields;
     const store = this.#cluster.machines.get(event.host)?.store;
     const other = this.#cluster.peers.get(Number(to));

@@ -1,6 +1,8 @@
 //! One test binary: linking RocksDB is slow.
 
 #[cfg(test)]
+mod browser;
+#[cfg(test)]
 mod clustered;
 #[cfg(test)]
 mod examples;
@@ -40,3 +42,5 @@ mod stores;
 mod text;
 #[cfg(test)]
 mod ways_out;
+#[cfg(test)]
+mod web;

@@ -1,0 +1,254 @@
+// Drives the web console in headless Chromium, as a user would: by roles, names and keys.
+//
+//   node console.mjs playground ADDRESS
+//   node console.mjs regions ADDRESS         a read-only console of a server with 1,000 Regions
+//   node console.mjs replay ADDRESS TRACE
+
+/// <reference types="node" />
+import assert from "node:assert/strict";
+import { execSync } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { setTimeout as sleep } from "node:timers/promises";
+import { chromium } from "playwright-core";
+
+/** @import { Locator } from "playwright-core" */
+
+/** How long one expectation may take on a loaded machine, and one attempt at it. */
+const [DEADLINE_MS, ATTEMPT_MS] = [150_000, 30_000];
+
+const MARKUP = "<img src=x onerror=alert(1)>";
+
+const [scenario = "", address = "", traceFile = ""] = process.argv.slice(2);
+const browser = await chromium.launch({
+  executablePath: execSync("command -v chromium", { encoding: "utf8" }).trim(),
+  args: ["--disable-gpu", "--disable-quic"],
+  timeout: DEADLINE_MS,
+});
+const page = await browser.newPage({ viewport: { width: 1360, height: 900 } });
+page.setDefaultTimeout(DEADLINE_MS);
+
+/** What must never happen. @type {string[]} */
+const violations = [];
+page.on("pageerror", (error) => violations.push(`uncaught: ${error.stack}`));
+page.on("dialog", (dialog) => {
+  violations.push(`a script opened a dialog: ${dialog.message()}`);
+  void dialog.dismiss();
+});
+page.on("console", (line) => {
+  // A cluster under faults refuses requests, and the browser logs each.
+  const isRefusal = line.location().url.includes("/api/");
+  if (line.type() === "error" && !isRefusal) violations.push(line.text());
+});
+page.on("request", (request) => {
+  if (new URL(request.url()).origin !== new URL(address).origin) violations.push(request.url());
+});
+
+/** @param {string | RegExp} name */
+const panel = (name) => page.getByRole("region", { name, exact: true });
+/** @param {string | RegExp} name */
+const button = (name) => page.getByRole("button", { name, exact: true });
+/** @param {string} name */
+const open = (name) => page.getByRole("link", { name }).click();
+const detail = panel(/^Region \d+$/);
+
+/**
+ * Waits until an element has some text, and returns the match.
+ * @param {Locator} element @param {RegExp | string} wanted
+ */
+async function shows(element, wanted, limit = DEADLINE_MS) {
+  const deadline = performance.now() + limit;
+  for (;;) {
+    const text = (await element.allInnerTexts()).join("\n");
+    const found =
+      typeof wanted === "string" ? text.includes(wanted) && [wanted] : wanted.exec(text);
+    if (found) return found;
+    assert.deepEqual(violations, []);
+    assert(performance.now() < deadline, `${element} does not show ${wanted}`);
+    await sleep(200);
+  }
+}
+
+/**
+ * Repeats an action until it has its effect, because a busy cluster may refuse it for now.
+ * @param {() => Promise<unknown>} action @param {Locator} element @param {RegExp | string} wanted
+ */
+async function insist(action, element, wanted) {
+  const deadline = performance.now() + DEADLINE_MS;
+  for (;;) {
+    await action();
+    try {
+      return await shows(element, wanted, ATTEMPT_MS / 3);
+    } catch (error) {
+      if (performance.now() > deadline || violations.length > 0) throw error;
+    }
+  }
+}
+
+/** @param {string} line */
+async function trace(line) {
+  await page.getByRole("textbox", { name: "Command" }).fill(line);
+  await page.keyboard.press("Enter");
+  await page.getByText("Waiting for the answer").waitFor({ state: "detached" });
+}
+
+async function killTheLeader() {
+  await shows(page.locator("main"), "all have a leader");
+  const [, old, term] = await shows(detail, /Leader\s+store (\d), term (\d+)/);
+  await button(`Kill store ${old}`).click();
+  await shows(panel(`Store ${old}`), "unreachable");
+  const [, leader, next] = await shows(
+    detail,
+    new RegExp(`Leader\\s+store ([^${old}]), term (\\d+)`),
+  );
+  assert(Number(next) > Number(term));
+  await shows(panel("Events"), `Store ${leader} leads Region 4 in term ${next}`);
+  await shows(panel("Events"), /requested votes in term \d+ →/);
+  await page.getByTitle(`Region 4 on store ${old}: unreachable`).waitFor();
+  await button(`Start store ${old}`).click();
+  await shows(panel("Events"), `Store ${old} is back`);
+}
+
+async function explainAKey() {
+  await open("Key");
+  const rows = panel("5. Applying the entry changes rows");
+  await insist(() => trace(`SET "${MARKUP}" "<script>alert(2)</script>"`), rows, "metadata");
+  await shows(panel("2. The key selects a Region"), /Slot\s+7388/);
+  await shows(panel(/^3\. The leader appends entry/), "hlc");
+
+  await insist(() => button("List").click(), panel("Keys"), MARKUP);
+  await insist(() => button(MARKUP).click(), panel("Stored key"), MARKUP);
+  // The slot is 7388, and the key follows the namespace.
+  const key = page.getByRole("group", { name: /^metadata key/ });
+  await key.getByText("3c 69 6d 67").hover();
+  await shows(panel("Rows"), `user key "${MARKUP}" · 28 bytes at offset 6`);
+  await page.mouse.move(0, 0);
+  await key.press("ArrowLeft");
+  await key.press("ArrowLeft");
+  await shows(panel("Rows"), "slot 7388 · 2 bytes at offset 0");
+  assert.equal(await page.locator("main img, main script").count(), 0);
+
+  await open("Raft");
+  for (const store of [1, 2, 3]) {
+    const entry = button(new RegExp(`on store ${store}, applied: SET "<img`)).first();
+    await insist(
+      () => entry.click(),
+      panel(new RegExp(`^Entry \\d+ on store ${store}`)),
+      "conf_ver",
+    );
+  }
+  await page
+    .getByRole("group", { name: "Diagram" })
+    .getByText(/granted|appended/)
+    .first()
+    .waitFor();
+  assert.equal(await page.locator("main img, main script").count(), 0);
+}
+
+async function splitUnderLoad() {
+  await open("Cluster");
+  const split = /Region 4 splits at slot \d+, creating Region \d+/;
+  await insist(() => button("Split").click(), panel("Events"), split);
+  await page.getByRole("group", { name: /^Map of Regions/ }).press("End");
+  await shows(detail, /Slots\s+8192–16383/);
+  await button("Add load").click();
+  await shows(panel("Slots"), /Hottest now: slots \d+–\d+, [\d.,]+ commands\/s/);
+  await button("Stop load").click();
+}
+
+async function manyRegions() {
+  await shows(page.locator("main"), "1 store, 1,000 Regions");
+  assert.equal(await page.getByTitle(/^Region \d+: slots/).count(), 1000);
+  assert.equal(await button(/^(Split|Kill.*|Add load)$/).count(), 0);
+  const map = page.getByRole("group", { name: /^Map of Regions/ });
+  for (const key of ["End", "+", "+", "+"]) await map.press(key);
+  await shows(detail, /Slots\s+\d+–16383/);
+  await shows(panel("Slots"), "slots 16128–16383");
+
+  // The focus stays where it is while polls redraw the table.
+  await button("Next").press("Enter");
+  for (let polls = 0; polls < 2; polls++) await page.waitForResponse(/api\/state/);
+  await page.keyboard.press("Enter");
+  await shows(panel("Regions"), "page 3 of 100");
+  await page.getByLabel("Find id or slot").fill("16383");
+  await shows(panel("Regions"), /Region \d+\s+\d+–16383/);
+
+  await open("Key");
+  await trace("SET a 1");
+  await shows(page.locator("main"), /Error: .*--write/);
+  await page.evaluate(() => sessionStorage.clear());
+  await shows(page.getByRole("alert"), /Error: .*token/);
+}
+
+async function replay() {
+  /** @type {import("../web/types").Outcome} */
+  const { seed, events } = JSON.parse(readFileSync(traceFile, "utf8"));
+  await open("Replay");
+  const [file, now] = [page.getByLabel("Trace"), panel("Player").getByRole("status")];
+  await file.setInputFiles({ name: "a.json", mimeType: "", buffer: Buffer.from('{"events":[7]}') });
+  await shows(page.locator("main"), "not a simulator trace: event 1 is malformed");
+  await file.setInputFiles(traceFile);
+  await shows(page.locator("main"), `Seed ${seed}`);
+  await shows(now, /Store \d leads Region \d+ in term/);
+
+  // The Raft view shows each entry as it is appended, and takes it back.
+  await panel("Player").getByRole("button", { name: "Raft" }).click();
+  await page.getByLabel("Step by").selectOption("step");
+  let appended = null;
+  for (let steps = 0; !appended; steps++) {
+    assert(steps < 100, "no entry is appended");
+    await button("Step").click();
+    appended = /store (\d+) appends entry (\d+) of term (\d+)/.exec(await now.innerText());
+  }
+  const entry = page.getByTitle(
+    `Entry ${appended[2]} of term ${appended[3]} on store ${appended[1]},`,
+  );
+  await entry.waitFor();
+  await button("Back").click();
+  await entry.waitFor({ state: "detached" });
+
+  await panel("Player").getByRole("button", { name: "Cluster" }).click();
+  await button("Start").click();
+  await page.getByLabel("Step by").selectOption("fault");
+  for (const { at_ms, message } of events.filter((it) => it.level === "fault").slice(0, 1)) {
+    await button("Step").press("Enter");
+    await shows(now, `${(at_ms / 1000).toFixed(3)} s ${message.split("node-")[0]}`);
+  }
+
+  // The simulator has checked that the Regions cover all slots at the end, and have leaders.
+  await button("End").click();
+  await shows(page.locator("main"), "all have a leader");
+  const heads = await page
+    .getByTitle(/^Region \d+: slots/)
+    .evaluateAll((all) => all.map((it) => it.getAttribute("title")));
+  let slot = 0;
+  for (const title of heads) {
+    const [, first, last] = /slots (\d+)–(\d+)/.exec(title ?? "") ?? [];
+    assert.equal(Number(first), slot, heads.join(", "));
+    slot = Number(last) + 1;
+  }
+  assert.equal(slot, 16384);
+  const [, region] = await shows(detail, /Region (\d+)/);
+  const won = events.filter(
+    ({ host, fields }) =>
+      host.startsWith("node-") && fields["kind"] === "LEADS" && fields["region"] === region,
+  );
+  await shows(detail, `, term ${Math.max(...won.map((it) => Number(it.fields["position"])))}\n`);
+}
+
+const steps = {
+  playground: [killTheLeader, explainAKey, splitUnderLoad],
+  regions: [manyRegions],
+  replay: [replay],
+}[scenario];
+try {
+  assert(steps, `unknown scenario: ${scenario}`);
+  await page.goto(address);
+  await page.waitForURL(/#cluster$/);
+  for (const step of steps) await step();
+  assert.deepEqual(violations, []);
+} catch (error) {
+  console.error(`The page shows:\n${await page.locator("body").innerText()}`);
+  throw error;
+} finally {
+  await browser.close();
+}

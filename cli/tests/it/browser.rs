@@ -1,0 +1,57 @@
+//! The web console's pages in headless Chromium. `tests/browser/console.mjs` has the steps.
+
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use neoctl::playground::Playground;
+
+use crate::stores;
+use crate::web::{Web, neoctl};
+
+/// Runs one scenario of the script against a console.
+fn drive(scenario: &str, web: &Web, arguments: &[&OsStr]) {
+    let modules = std::env::home_dir().unwrap().join(".cache/neokv/web/node_modules");
+    assert!(modules.exists(), "{} is missing: run `make setup`", modules.display());
+    // Node.js looks for packages beside the script.
+    let dir = tempfile::tempdir().unwrap();
+    symlink(modules, dir.path().join("node_modules")).unwrap();
+    let script = dir.path().join("console.mjs");
+    fs::write(&script, include_str!("../browser/console.mjs")).unwrap();
+    let mut node = Command::new("node");
+    let output = node.arg(script).args([scenario, &web.url()]).args(arguments).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+fn a_leader_is_killed_a_key_explained_and_a_region_split_with_chromium() {
+    let reserved = Playground::temporary().unwrap();
+    let (data, address) = (reserved.target().dir, reserved.address(1));
+    let (dir, port) = (data.ancestors().nth(2).unwrap(), address.rsplit(':').next().unwrap());
+    let mut web = Web::start(neoctl(dir, &format!("playground --port {port}")));
+    drive("playground", &web, &[]);
+    assert!(web.stop());
+}
+
+#[test]
+fn a_thousand_regions_are_browsed_by_keyboard_with_chromium() {
+    let mut playground = Playground::temporary().unwrap();
+    playground.start_alone(&["--initial-regions", "1000"]).unwrap();
+    drive("regions", &Web::start(neoctl(&playground.target().dir, "web")), &[]);
+}
+
+#[test]
+fn a_simulation_is_replayed_with_chromium() {
+    let simulate = Path::new(env!("CARGO_BIN_EXE_neoctl")).with_file_name("simulate");
+    assert!(simulate.exists(), "{} is missing: run `cargo build`", simulate.display());
+    let dir = tempfile::tempdir().unwrap();
+    let (data, trace) = (dir.path().join("data"), dir.path().join("trace.json"));
+    let mut run = Command::new(simulate);
+    run.args(["--seed=7", "--stores=3", "--json"]).stdout(File::create(&trace).unwrap());
+    assert!(run.status().unwrap().success(), "the simulation has failed");
+    fs::create_dir(&data).unwrap();
+    drop(stores::small(&data));
+    drive("replay", &Web::start(neoctl(&data, "web")), &[trace.as_os_str()]);
+}
