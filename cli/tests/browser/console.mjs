@@ -174,7 +174,7 @@ async function manyRegions() {
 
   await open("Key");
   await trace("SET a 1");
-  await shows(page.locator("main"), /Error: .*--write/);
+  await shows(page.locator("main"), /Error: .*read-only.*\s+Hint: .*--write/);
   await page.evaluate(() => sessionStorage.clear());
   await shows(page.getByRole("alert"), /Error: .*token/);
 }
