@@ -66,7 +66,6 @@ Examples:
   neoctl --dir /var/lib/neokv raft log    show another directory's Raft log
   neoctl --meta 10.0.0.1:8010 store list  list the stores of a live cluster
   neoctl tui                              open the live dashboard
-  neoctl web                              serve the web console
   neoctl learn                            take interactive lessons";
 
 const AFTER: &str = "\
