@@ -71,7 +71,7 @@ function summary({ kind, stores, regions, operators, playground }) {
 /** @param {Store} store @param {State} state */
 function storeCard(
   { id, reachable, state, address, labels, faults = [] },
-  { regions, playground },
+  { kind, regions, playground },
 ) {
   const own = playground?.stores.find((it) => it.id === id);
   const notes = [
@@ -82,7 +82,9 @@ function storeCard(
   ];
   const replicas = regions.filter((it) => it.peers.some((peer) => peer.store === id)).length;
   const leaders = regions.filter((it) => it.leader === id).length;
-  const place = [address, ...Object.entries(labels).map((it) => it.join("="))].join(" · ");
+  const place = [address, ...Object.entries(labels).map((it) => it.join("="))];
+  const about = [`${count(replicas, "replica")}, ${count(leaders, "leader")}`, ...place];
+  const health = reachable ? badge("✓ up", "good") : badge("✕ unreachable", "bad");
   return h(
     "section",
     { "data-key": id, class: `store${reachable ? "" : " down"}`, "aria-label": `Store ${id}` },
@@ -90,14 +92,10 @@ function storeCard(
       "div",
       { class: "toolbar" },
       h("h2", {}, `Store ${id}`),
-      reachable ? badge("✓ up", "good") : badge("✕ unreachable", "bad"),
+      kind === "directory" ? badge("files only") : health,
       notes.map((it) => badge(it, "warn")),
     ),
-    h(
-      "p",
-      { class: "muted" },
-      `${count(replicas, "replica")}, ${count(leaders, "leader")} · ${place}`,
-    ),
+    h("p", { class: "muted" }, about.filter(Boolean).join(" · ")),
     playground && storeButtons(playground, id),
   );
 }
