@@ -263,6 +263,11 @@ impl Surveyor {
         self.target.remember(known);
     }
 
+    /// Whether a survey is of files only because their running server did not answer.
+    pub(crate) fn is_silent(&self, survey: &Survey) -> bool {
+        survey.kind == SourceKind::Files && self.dead.is_none() && !self.target.offline
+    }
+
     fn of_store(&mut self, at_ms: u64) -> Result<Survey, CliError> {
         if let Some(heard) = hear(self.sessions.remove(&None), &self.target)? {
             let asked = format!("{} (queried the server, pid {})", heard.0.0.place, heard.1.pid);

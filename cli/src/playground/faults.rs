@@ -11,6 +11,9 @@ use crate::web::controls::{Control, Status, StoreStatus};
 /// The numbers of the stores, which are also their ids.
 const STORES: RangeInclusive<u16> = 1..=3;
 
+/// The loopback address at which a store listens once its relay has its port on 127.0.0.1.
+const BEHIND_RELAY: &str = "127.0.0.2";
+
 /// What the console has done to a playground, besides signals to its processes.
 #[derive(Default)]
 pub(super) struct Faults {
@@ -58,13 +61,28 @@ impl Faults {
         Ok(())
     }
 
-    /// Restarts all stores, which then advertise the addresses of their relays.
+    /// Restarts the running stores behind relays. The relays take over the stores' addresses,
+    /// because a store would keep using an old address of another for as long as that answers.
     fn relay(&mut self, playground: &mut Playground) -> Result<(), CliError> {
-        if self.network.is_none() {
-            self.network = Some(Network::new(playground)?);
-            for (store, options) in std::mem::take(&mut playground.store_options) {
-                let process = process(playground, store)?;
-                process.options.extend(options);
+        if self.network.is_some() {
+            return Ok(());
+        }
+        let (network, mut restarts) = (Network::without_relays()?, Vec::new());
+        for store in STORES {
+            let public = playground.store_address(store);
+            let process = process(playground, store)?;
+            let was_running = process.is_running();
+            process.kill();
+            let options =
+                network.relay(store, &public, public.replace("127.0.0.1", BEHIND_RELAY))?;
+            restarts.push((store, options, was_running));
+        }
+        self.network = Some(network);
+        for (store, options, was_running) in restarts {
+            let process = process(playground, store)?;
+            process.options.extend(options);
+            process.options.push(format!("--store-bind={BEHIND_RELAY}"));
+            if was_running {
                 process.spawn()?;
             }
         }

@@ -69,7 +69,7 @@ const HEADERS: [(HeaderName, &str); 5] = [
 struct Server {
     /// The value that `Authorization` must have.
     authorization: String,
-    backend: Backend,
+    backend: Arc<Backend>,
     states: Cache<()>,
     queries: Cache<Query>,
 }
@@ -77,7 +77,7 @@ struct Server {
 type Shared = State<Arc<Server>>;
 
 /// Serves until the runtime shuts down.
-pub(super) async fn serve(listener: TcpListener, token: String, backend: Backend) {
+pub(super) async fn serve(listener: TcpListener, token: String, backend: Arc<Backend>) {
     let (states, queries) = (Cache::new(1, LIFETIME), Cache::new(WORKERS, LIFETIME));
     let authorization = format!("Bearer {token}");
     let server = Arc::new(Server { authorization, backend, states, queries });

@@ -29,6 +29,7 @@ mod state;
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use neokv_redis::process::StopSignals;
@@ -60,6 +61,8 @@ pub(crate) struct Console {
     /// The address to open, with the token.
     pub(crate) url: String,
     runtime: Option<Runtime>,
+    /// Outlives the tasks, because its own runtimes cannot be dropped inside one.
+    _backend: Arc<Backend>,
 }
 
 impl Console {
@@ -81,8 +84,9 @@ impl Console {
         let listener = listener.map_err(failed)?;
         // A browser sends the fragment to no server, not even in a Referer.
         let url = format!("http://{}/#token={token}", listener.local_addr().map_err(failed)?);
-        runtime.spawn(http::serve(listener, token, backend));
-        Ok(Console { url, runtime: Some(runtime) })
+        let backend = Arc::new(backend);
+        runtime.spawn(http::serve(listener, token, Arc::clone(&backend)));
+        Ok(Console { url, runtime: Some(runtime), _backend: backend })
     }
 }
 

@@ -133,6 +133,10 @@ impl Poller {
     /// Asks every server. The state is that of a read-only console without a playground.
     pub(super) fn poll(&mut self) -> Result<(Survey, State), CliError> {
         let survey = self.surveyor.survey(now_ms())?;
+        if self.surveyor.is_silent(&survey) {
+            let why = "the server runs, but does not answer".to_owned();
+            return Err(CliError::Redis { address: self.target.place(), why });
+        }
         let known: Arc<DescribeReply> = self.target.surveyed().unwrap_or_default();
         self.note_operators(&known, survey.at_ms);
         let load = self.load(&survey);

@@ -211,7 +211,8 @@ fn a_dead_directory_gives_the_answers_of_neoctl() {
 #[test]
 fn a_server_is_changed_only_with_write() {
     let real = Real::alone(&[]);
-    let [reader, writer] = ["web", "web -w"].map(|line| Web::start(real.command(line)));
+    let [reader, writer] =
+        ["web --timeout 300s", "web -w --timeout 300s"].map(|line| Web::start(real.command(line)));
     let state = reader.state(|_| true);
     assert_eq!((&state["kind"], &state["writable"]), (&json!("server"), &json!(false)));
     let script = "EVAL \"return redis.call('SET', KEYS[1], 1)\" 1 scripted";
@@ -273,7 +274,7 @@ fn a_playground_is_split_loaded_killed_paused_and_partitioned() {
 
     let split = json!({"action": "split", "region": 4, "at": 8192});
     let mut reader = Command::new(env!("CARGO_BIN_EXE_neoctl"));
-    reader.args(["--meta", &format!("127.0.0.1:{}", port + 200), "web"]);
+    reader.args(["--meta", &format!("127.0.0.1:{}", port + 200), "web", "--timeout=300s"]);
     let reader = Web::start(reader);
     reader.refuses("action", split.clone(), 403, "read-only");
     reader.refuses("playground", json!({"action": "kill", "store": 1}), 404, "not a playground");

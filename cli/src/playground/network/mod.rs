@@ -20,7 +20,6 @@ mod tie;
 mod wire;
 
 use std::io;
-use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, copy_bidirectional, sink};
@@ -40,7 +39,7 @@ const BUFFER_BYTES: usize = 16 << 10;
 /// The relays. Dropping this closes them.
 pub(crate) struct Network {
     faults: watch::Sender<Faults>,
-    _runtime: Runtime,
+    runtime: Runtime,
 }
 
 /// What the relays currently do to the traffic.
@@ -51,22 +50,35 @@ struct Faults {
 }
 
 impl Network {
-    /// Puts a relay in front of each store, from when the playground next gives it its options.
+    /// Puts a relay in front of each store of a cluster that has not started yet.
     pub(crate) fn new(playground: &mut Playground) -> Result<Network, CliError> {
+        let network = Network::without_relays()?;
+        for store in 1..=3 {
+            let options = network.relay(store, "127.0.0.1:0", playground.store_address(store))?;
+            playground.set_store_options(store, options);
+        }
+        Ok(network)
+    }
+
+    pub(super) fn without_relays() -> Result<Network, CliError> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(CliError::Runtime)?;
-        let faults = watch::Sender::new(Faults::default());
+        Ok(Network { faults: watch::Sender::new(Faults::default()), runtime })
+    }
+
+    /// Starts the relay of a store, and returns the options that the store then needs.
+    pub(super) fn relay(
+        &self,
+        store: u16,
+        listen: &str,
+        forward_to: String,
+    ) -> Result<Vec<String>, CliError> {
         let failed = |why: io::Error| CliError::local("start a relay between the stores", why);
-        for store in 1..=3 {
-            let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)));
-            let listener = listener.map_err(failed)?;
-            let advertise = format!("--store-advertise={}", listener.local_addr().map_err(failed)?);
-            // A hibernating Region has no election timers, and a student may think for a while.
-            playground.set_store_options(store, vec![advertise, "--hibernate-after=0".into()]);
-            let address = playground.store_address(store);
-            runtime.spawn(accept(listener, store.into(), address, faults.subscribe()));
-        }
-        Ok(Network { faults, _runtime: runtime })
+        let listener = self.runtime.block_on(TcpListener::bind(listen)).map_err(failed)?;
+        let advertise = format!("--store-advertise={}", listener.local_addr().map_err(failed)?);
+        self.runtime.spawn(accept(listener, store.into(), forward_to, self.faults.subscribe()));
+        // A hibernating Region has no election timers, and a student may think for a while.
+        Ok(vec![advertise, "--hibernate-after=0".into()])
     }
 
     /// Cuts a store off from the other two, in both directions.
