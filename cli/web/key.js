@@ -74,7 +74,7 @@ function writeSteps({ index, entry, commands, steps, rows, more }) {
 }
 
 /** @param {Traced} traced */
-function story({ request, is_write, key, slot, region, store, redirects, reply, write }) {
+function story({ request, is_read, key, slot, region, store, redirects, reply, write }) {
   const route = facts([
     ["Key", h("code", {}, key.escaped)],
     ["Slot", slot],
@@ -96,9 +96,9 @@ function story({ request, is_write, key, slot, region, store, redirects, reply, 
     ...(write ? writeSteps(write) : []),
   ];
   if (reply) {
-    const lesson = is_write
-      ? ""
-      : "A read adds no entry. The leader first confirms that it still leads.";
+    const lesson = is_read
+      ? "A read adds no entry. The leader first confirms that it still leads."
+      : "";
     const text = h("pre", { class: reply.is_error ? "failure" : "" }, reply.text);
     steps.push([`The reply arrives after ${duration(reply.microseconds)}`, lesson, text]);
   }

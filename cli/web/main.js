@@ -36,7 +36,10 @@ function show() {
 async function poll() {
   const state = await readState();
   if (live) {
+    // What the Key view offers depends on whether a server runs.
+    const hasChanged = live.state.kind !== state.kind;
     live.advance(state);
+    if (hasChanged) views.set("#key", new KeyView(live));
   } else {
     live = new Live(state);
     views.set("#cluster", new ClusterView(live, () => (location.hash = "#raft")));

@@ -208,6 +208,7 @@ export interface Write {
 export interface Traced {
   request: Bytes;
   is_write: boolean;
+  is_read: boolean;
   key: Bytes;
   slot: number;
   region: number | null;

@@ -56,7 +56,6 @@ struct Traced {
     request: UserBytes,
     is_write: bool,
     /// False also for a script, which may write.
-    #[serde(skip)]
     is_read: bool,
     key: UserBytes,
     slot: u16,

@@ -39,7 +39,7 @@ fn a_leader_is_killed_a_key_explained_and_a_region_split_with_chromium() {
 fn a_thousand_regions_are_browsed_by_keyboard_with_chromium() {
     let mut playground = Playground::temporary().unwrap();
     playground.start_alone(&["--initial-regions", "1000"]).unwrap();
-    drive("regions", &Web::start(neoctl(&playground.target().dir, "web")), &[]);
+    drive("regions", &Web::start(neoctl(&playground.target().dir, "web --timeout 300s")), &[]);
 }
 
 #[test]
