@@ -9,8 +9,8 @@
 //!
 //! A compaction filter ignores RocksDB's snapshots: a row that it drops is gone for all of them. So
 //! a row is dropped only when no reader, open now or later, can look for it. Each compaction takes
-//! a view of the store when it meets its first orphan, and drops a row of version V only if all of
-//! these hold:
+//! a view of the store at its first row of a collection, and drops a row of version V only if all
+//! of these hold:
 //!
 //! 1. **V is deleted in the view**: the view's metadata does not carry V. A version never comes
 //!    back, so V is deleted for everyone who looks at a state as new as the view, or newer.
