@@ -126,7 +126,7 @@ fn faults(region: &Region, is_cluster: bool) -> Vec<Finding> {
 
 /// Elections and other events.
 #[derive(Serialize)]
-pub(crate) struct Timelines {
+pub(super) struct Timelines {
     leaders: Vec<Leader>,
     events: Vec<Event>,
     /// A sentence for each store whose events are missing.
@@ -153,7 +153,7 @@ struct Event {
     what: String,
 }
 
-pub(crate) fn timeline(survey: &Survey, id: Option<u64>) -> Result<Timelines, CliError> {
+pub(super) fn timeline(survey: &Survey, id: Option<u64>) -> Result<Timelines, CliError> {
     let regions = match id {
         Some(id) => vec![survey.region(id)?],
         None => survey.regions.values().collect(),

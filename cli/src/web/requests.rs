@@ -17,7 +17,7 @@ use super::reply::{Bounded, Reply};
 use super::state::Poller;
 use crate::args::Args;
 use crate::code::Exit;
-use crate::command::{self, messages, replicas};
+use crate::command::{self, messages};
 use crate::environment::{Environment, now_ms};
 use crate::error::CliError;
 use crate::output::paint::Color;
@@ -41,7 +41,6 @@ const JSON: output::Options =
 pub(super) enum Query {
     Logs { region: u64, to: Option<u64> },
     Messages { region: u64 },
-    Timeline { region: u64 },
     Entry { region: u64, store: Option<u64>, index: u64 },
     Keys { prefix: Option<String>, from: Option<String> },
     DumpKey { key: String, namespace: Option<u32> },
@@ -126,9 +125,6 @@ impl Backend {
             Query::Messages { region } => {
                 let messages = messages::ask(&self.polled, &survey, Some(region), None)?;
                 return self.print(&messages, &survey);
-            }
-            Query::Timeline { region } => {
-                return self.print(&replicas::timeline(&survey, Some(region))?, &survey);
             }
             Query::Entry { region, store: on, index } => {
                 store = on.filter(|_| survey.kind == SourceKind::Cluster);

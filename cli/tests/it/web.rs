@@ -185,7 +185,6 @@ fn a_dead_directory_gives_the_answers_of_neoctl() {
     for (query, line) in [
         (json!({"query": "keys", "prefix": "user:"}), "keys list --prefix user:"),
         (json!({"query": "entry", "region": 1, "store": 1, "index": 3}), "raft entry 3"),
-        (json!({"query": "timeline", "region": 1}), "raft timeline --region 1"),
         (
             json!({"query": "dump-key", "key": hex::encode("user:{42}")}),
             "dump-key user:{42} --annotate all",
