@@ -14,15 +14,18 @@
 
 use neokv_encoding::DecodeError;
 use neokv_encoding::family::Family;
-use neokv_encoding::key::{RaftStateKind, raft_state};
+use neokv_encoding::key::{self, RaftStateKind, RegionKind, raft_state};
 use neokv_encoding::raft::{LogId, Vote};
+use neokv_encoding::region::Applied;
 use neokv_engine::Direction;
 
+use crate::backend::Backend as _;
 use crate::entry::{LogEntry, Positions};
 use crate::error::InspectError;
+use crate::online::Session;
 use crate::progress::{self, Progress, span};
 use crate::records::RegionRecords;
-use crate::source::Source;
+use crate::source::{self, Source};
 
 /// Votes and log positions of one Region.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,6 +207,41 @@ pub fn search(
         log.entries.reverse();
     }
     Ok(log)
+}
+
+/// The last entries up to `to` on a running server, for a caller that polls.
+///
+/// It makes five calls and reads one page, so it may return fewer than `limit` large entries.
+/// Opening a [`Source`] makes two calls for each Region of the store.
+///
+/// # Errors
+/// The server gives no answer, or cannot read its log.
+#[doc(hidden)]
+pub fn tail(
+    session: &Session,
+    region: u64,
+    to: Option<u64>,
+    limit: u32,
+) -> Result<Vec<LogEntry>, InspectError> {
+    let get = |family: Family, key: &[u8]| {
+        session.get(family, key).map_err(|error| error.of(family.name(), &session.place))
+    };
+    // A corrupt position counts as unknown, which shows entries in an earlier state.
+    let position = |kind| {
+        let record = get(Family::RaftState, &raft_state(region, kind))?;
+        Ok::<_, InspectError>(record.and_then(|it| Some(LogId::decode(&it).ok()?.index)))
+    };
+    let applied = get(Family::Region, &key::region(region, RegionKind::Applied))?;
+    let positions = Positions {
+        purged: position(RaftStateKind::Purged)?,
+        applied: applied.and_then(|it| Some(Applied::decode(&it).ok()?.log_id?.index)),
+        committed: position(RaftStateKind::Committed)?,
+    };
+    let is_meta = source::has_cluster_record(session);
+    let decode = if is_meta { LogEntry::decode_of_meta } else { LogEntry::decode };
+    let rows = session.last_page(Family::RaftLog, span(region, 0, to.unwrap_or(u64::MAX)), limit);
+    let rows = rows.map_err(|error| error.of(Family::RaftLog.name(), &session.place))?;
+    Ok(rows.iter().rev().map(|row| decode(&row.key, &row.value, &positions)).collect())
 }
 
 impl Log {

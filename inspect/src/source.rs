@@ -216,9 +216,8 @@ impl Source {
     /// user keys.
     #[must_use]
     pub fn is_meta_server(&self) -> bool {
-        let record = self.get(Family::Metadata, &Name::Cluster.key()).ok().flatten();
         // One that was killed in its first seconds has all records in its log only.
-        record.is_some_and(|record| Stored::decode(&record).is_ok())
+        has_cluster_record(&*self.backend)
             || (self.session.is_none() && self.log_changes_records() == Some(true))
     }
 
@@ -263,6 +262,12 @@ impl Source {
     pub(crate) fn failed(&self, family: Family, error: ReadError) -> InspectError {
         error.of(family.name(), &self.place)
     }
+}
+
+/// Whether a store has the record that only meta servers keep.
+pub(crate) fn has_cluster_record(store: &dyn Backend) -> bool {
+    let record = store.get(Family::Metadata, &Name::Cluster.key()).ok().flatten();
+    record.is_some_and(|record| Stored::decode(&record).is_ok())
 }
 
 /// What to say of rows of which RocksDB may have a part.

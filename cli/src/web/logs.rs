@@ -13,7 +13,7 @@ use crate::survey::{SourceKind, Survey};
 use crate::target::{About, Target};
 
 /// Entries per replica.
-const ENTRIES: usize = 30;
+const ENTRIES: u16 = 30;
 
 /// Maximum width of an entry's summary.
 const SUMMARY_COLUMNS: usize = 200;
@@ -54,11 +54,14 @@ pub(super) fn ask(
     region: u64,
     to: Option<u64>,
 ) -> Result<Logs, CliError> {
-    let query = LogQuery { region: Some(region), from: None, to, limit: ENTRIES };
+    let query = LogQuery { region: Some(region), from: None, to, limit: ENTRIES.into() };
     let read = &|store| {
         let target = target.on_store((survey.kind == SourceKind::Cluster).then_some(store));
-        let (source, _) = target.open(About::Store, survey.at_ms)?;
-        let entries = raft::log(&source, &query)?.entries.iter().map(summarize).collect();
+        let entries = match target.session(About::Store)? {
+            Some(session) => raft::tail(&session, region, to, ENTRIES.into())?,
+            None => raft::log(&target.open(About::Store, survey.at_ms)?.0, &query)?.entries,
+        };
+        let entries = entries.iter().map(summarize).collect();
         Ok::<_, CliError>(Replica { store: Number(store), entries })
     };
     let stores = survey.region(region)?.replicas.keys();

@@ -235,6 +235,35 @@ fn a_server_is_changed_only_with_write() {
     real.says(&format!("trace -w {script}"), 0, "not logged as it was sent");
 }
 
+#[test]
+fn a_poll_of_a_log_is_bounded_whatever_the_regions_and_entries() {
+    let real = Real::alone(&["--initial-regions=16"]);
+    let calls = tempfile::NamedTempFile::new().unwrap();
+    let mut command = real.command("-v web --timeout 300s");
+    command.stderr(calls.reopen().unwrap());
+    let web = Web::start(command);
+    // The key is in slot 0.
+    let first = web.state(|_| true)["regions"][0]["id"].clone();
+    let entries = |to: u64| {
+        let logs = web.answer("query", json!({"query": "logs", "region": first, "to": to}));
+        logs["replicas"][0]["entries"].clone()
+    };
+    real.redis("-r 40 INCR {06S}n");
+    let (polled, printed) =
+        (entries(35), real.json(&format!("raft log --region {first} --limit 0")));
+    assert_eq!(column(&polled, "/index"), Vec::from_iter((6..=35).map(|it| it.to_string())));
+    for field in ["/term", "/state"] {
+        assert_eq!(column(&polled, field), column(&printed["entries"], field)[..30], "{field}");
+    }
+    assert_eq!(polled[29]["summary"], "INCR {06S}n");
+    let calls = std::fs::read_to_string(calls.path()).unwrap();
+    assert_eq!(calls.matches(" raft_log from ").count(), 1, "{calls}");
+
+    let (mut client, large) = (real.connect(), "x".repeat(200_000));
+    (0..5).for_each(|_| drop(client.call(&["SET", "{06S}large", &large]).unwrap()));
+    assert_eq!(column(&entries(1000), "/index").len(), 2);
+}
+
 /// Waits until the first Region has a leader other than `not`, and returns its store.
 fn leader(web: &Web, not: u64) -> u64 {
     let leader = |state: &Value| state["regions"][0]["leader"].as_u64().filter(|it| *it != not);

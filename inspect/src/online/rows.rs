@@ -20,6 +20,12 @@ impl Session {
         let get = Get { family: family.name().into(), key: Bytes::copy_from_slice(key), behind };
         Ok(self.ask(Kind::Get(get))?.rows.pop().map(|row| row.value))
     }
+
+    /// The last rows of a range, last first. The server ends the page early if it grows large.
+    pub(crate) fn last_page(&self, family: Family, keys: KeyRange, rows: u32) -> Result<Vec<Row>> {
+        let scan = Scan { range: Some(range(family, keys)), reverse: true, rows };
+        Ok(self.ask(Kind::Scan(scan))?.rows)
+    }
 }
 
 impl Backend for Session {
