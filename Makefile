@@ -168,7 +168,7 @@ bench-cost: setup build ## Count instructions, allocations and system calls per 
 	$(BUILD) --bin $@
 	@TMPDIR=/dev/shm "$(BIN_DIR)/$@" $(ARGS)
 
-bench-tui: setup build ## Measure what neotui costs a busy server and a busy cluster
+bench-tui: setup build ## Measure what neotui and the web console cost a busy server or cluster
 	@dev/scripts/bench-tui "$(BIN_DIR)" $(ARGS)
 
 oracle: setup build ## Compare the replies to millions of random commands with Redis and Valkey: make oracle ARGS='--commands 5000000'
