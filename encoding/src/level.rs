@@ -14,12 +14,13 @@
 //! | | restoring a backup into a cluster, shorter runs of rows for SPOP |
 //! | 5 | corrections to what apply does; `docs/upgrading.md` lists them |
 //! | | side rows, the rank index of sorted sets, and the expiry of hash fields |
+//! | 6 | corrections to what apply does; `docs/upgrading.md` lists them |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
 
 /// The highest level that this release supports.
-pub const MAX: u32 = 5;
+pub const MAX: u32 = 6;
 
 /// From this level on, the clock of a Region can be rewound ([`crate::hlc`]).
 pub const CLOCK_REWIND: u32 = 3;
@@ -66,6 +67,10 @@ pub const READ_CONFIRMATION: u32 = 5;
 /// From this level on, a write-ahead log may end in zeros that later writes overwrite.
 #[doc(hidden)]
 pub const PADDED_WAL: u32 = 5;
+
+/// From this level on, apply takes more of the forms in which Redis and Valkey replicate writes.
+#[doc(hidden)]
+pub const IMPORT_FORMS: u32 = 6;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]
