@@ -107,6 +107,10 @@ pub struct Import {
     /// Copy with SCAN and DUMP, even if the source can send a snapshot
     #[arg(long, requires = "from", help_heading = LIVE)]
     pub(crate) scan: bool,
+    /// Check both sides for --follow and --cut-over, and list what would stop them; changes nothing
+    #[arg(long, requires = "from", group = "checks_cut_over", help_heading = FOLLOW)]
+    #[arg(conflicts_with_all = ["scan", "keep_existing", "allow_stale"])]
+    pub(crate) preflight: bool,
     /// After the snapshot, keep applying the source's writes; resumes where an earlier run stopped
     #[arg(long, requires = "from", help_heading = FOLLOW)]
     #[arg(conflicts_with_all = ["scan", "keep_existing", "allow_stale"])]
@@ -123,7 +127,7 @@ pub struct Import {
     #[arg(help_heading = FOLLOW)]
     pub(crate) max_spool_size: usize,
     /// Compare both sides while --follow runs; if equal, end it and make the source refuse writes
-    #[arg(long, requires = "from", help_heading = FOLLOW)]
+    #[arg(long, requires = "from", group = "checks_cut_over", help_heading = FOLLOW)]
     #[arg(conflicts_with_all = ["follow", "full_copy", "scan", "keep_existing", "allow_stale"])]
     pub(crate) cut_over: bool,
     /// Maximum time for which --cut-over pauses the source's writes
@@ -131,8 +135,11 @@ pub struct Import {
     #[arg(value_parser = crate::cluster::duration, requires = "cut_over", help_heading = FOLLOW)]
     pub(crate) max_pause: Duration,
     /// Let the source take writes after --cut-over; they are not copied, so stop the writers first
-    #[arg(long, requires = "cut_over", help_heading = FOLLOW)]
+    #[arg(long, requires = "checks_cut_over", help_heading = FOLLOW)]
     pub(crate) keep_source_writable: bool,
+    /// Cut over although the source has run commands to which the target would answer CROSSSLOT
+    #[arg(long, requires = "checks_cut_over", help_heading = FOLLOW)]
+    pub(crate) allow_cross_slot: bool,
     /// Whether commands follow the RDB data that is read.
     #[arg(skip)]
     pub(crate) is_aof: bool,

@@ -16,6 +16,7 @@ mod import;
 mod library;
 mod live;
 mod loader;
+mod preflight;
 mod sender;
 mod status;
 mod url;

@@ -19,7 +19,7 @@
 mod answer;
 mod compare;
 mod digest;
-mod listing;
+pub(super) mod listing;
 mod pages;
 mod source;
 mod watch;
@@ -36,6 +36,7 @@ use self::listing::Lister;
 use self::source::{Master, Request, Source, failed};
 use self::watch::Watcher;
 use super::live::Live;
+use super::preflight::Preflight;
 use super::sender::{Sender, Stores};
 use super::status::Status;
 use super::{fence, follow};
@@ -132,6 +133,9 @@ impl Comparison<'_, '_> {
         let options = self.sides.options;
         // Without an import there is no backlog either, and PSYNC would make the source fork.
         self.check_import()?;
+        let sides = (self.live, self.stores);
+        let preflight = Preflight::new(sides, options, &lister.survey()?)?;
+        preflight.enforce(&mut self.status)?;
         let limit = watch::MAX_BYTES / self.sides.source.masters.len().max(1);
         for master in &mut self.sides.source.masters {
             if !options.is_dry_run && !options.keep_source_writable {
@@ -148,6 +152,8 @@ impl Comparison<'_, '_> {
         if options.is_dry_run || !self.differences.is_empty() {
             return Ok(None);
         }
+        // The target may have split during the scan.
+        let preflight = Preflight::new(sides, options, &lister.survey()?)?;
         self.converge()?;
         if !self.differences.is_empty() {
             return Ok(None);
@@ -155,7 +161,7 @@ impl Comparison<'_, '_> {
         self.sides.source.check_slots(self.live)?;
         let start = Instant::now();
         self.deadline = Some(start + options.max_pause);
-        let switched = self.switch();
+        let switched = self.switch(&preflight);
         // The pause ends by itself if this fails.
         self.sides.source.masters.iter_mut().for_each(|master| drop(master.unpause()));
         Ok(Some((start.elapsed(), switched?)))
@@ -390,7 +396,7 @@ impl Comparison<'_, '_> {
 
     /// Everything during the pause. Returns how many keys it has compared. Unless it succeeds
     /// without a difference, the source keeps taking writes.
-    fn switch(&mut self) -> Result<usize, CliError> {
+    fn switch(&mut self, preflight: &Preflight<'_>) -> Result<usize, CliError> {
         let limit = self.sides.options.max_pause;
         self.sides.source.masters.iter_mut().try_for_each(|master| master.pause(limit))?;
         let keys = self.round()?;
@@ -398,6 +404,7 @@ impl Comparison<'_, '_> {
             self.round()?;
         }
         self.compare_libraries()?;
+        preflight.check_spans()?;
         self.check_deadline()?;
         if !self.differences.is_empty() {
             return Ok(keys);

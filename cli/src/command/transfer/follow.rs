@@ -11,9 +11,12 @@
 //! what it has. Meanwhile the target is in import mode, so only the source expires keys.
 
 mod applier;
+pub(super) mod checks;
+mod history;
 mod link;
 mod record;
 mod replica;
+mod spans;
 mod spool;
 mod target;
 
@@ -24,13 +27,15 @@ use std::time::{Duration, Instant};
 
 use neokv_encoding::slot::SLOTS;
 pub(super) use neokv_redis::command::import::KEY_PREFIX;
-use neokv_resp::client::Value;
 use sha2::{Digest as _, Sha256};
 
 pub(super) use self::applier::{Applier, check};
-use self::link::Gauges;
+pub(super) use self::history::MasterInfo;
+pub(super) use self::link::NEEDS_PSYNC;
+use self::link::{Gauges, Link};
 use self::record::{LOADING, Mark, Record};
 use self::replica::{Notes, Replica, Shared};
+pub(super) use self::spans::Placement;
 use self::spool::Spool;
 use self::target::Target;
 use super::fence;
@@ -104,23 +109,32 @@ fn remove_all(stores: &Stores) -> Result<(), CliError> {
 pub(super) fn run(
     (live, stores): (&Live, &Stores),
     options: &Import,
+    placement: &Placement,
     environment: &mut Environment<'_>,
 ) -> Result<Counts, CliError> {
     // Whatever can be checked is, before anything is deleted.
     spool(options)?;
     let masters = live.masters()?;
-    masters.iter().try_for_each(|it| replica::master_info(live, &it.address).map(drop))?;
     let mut appliers = appliers(stores, options, &masters);
     let is_new = options.full_copy || !resume(&mut appliers, options, &masters)?;
+    let (stops, has_begun) = (AtomicBool::new(false), AtomicBool::new(false));
+    let (patience, counts) = (stores.timeout().max(MIN_REPLY_TIMEOUT), Mutex::default());
+    let shared =
+        Shared { live, options, masters: &masters, placement, patience, stops, has_begun, counts };
+    let gauges: Vec<Arc<Gauges>> = masters.iter().map(|_| Arc::default()).collect();
+    let mut offered = None;
     if is_new {
         // After a cut-over the target has the only copy of the newest writes.
         masters.iter().try_for_each(|it| fence::expect_none(live, &it.address))?;
+        // Only a snapshot that arrives proves that the source can make one.
+        if let Some((first, gauges)) = masters.iter().zip(&gauges).next()
+            && options.full_copy
+        {
+            let link = Link::open((live, &first.address), None, options, (gauges, &shared.stops))?;
+            offered = Some(link.await_snapshot()?);
+        }
         begin(stores, &mut appliers, options, &masters)?;
     }
-    let (stops, has_begun) = (AtomicBool::new(false), AtomicBool::new(false));
-    let (patience, counts) = (stores.timeout().max(MIN_REPLY_TIMEOUT), Mutex::default());
-    let shared = Shared { live, options, masters: &masters, patience, stops, has_begun, counts };
-    let gauges: Vec<Arc<Gauges>> = masters.iter().map(|_| Arc::default()).collect();
     let outcome = std::thread::scope(|scope| {
         let ((lines, notes), mut threads) = (mpsc::sync_channel(64), Vec::new());
         let sources = appliers.into_iter().zip(&masters).zip(gauges.iter().cloned());
@@ -128,7 +142,8 @@ pub(super) fn run(
             let notes = Notes { lines: lines.clone(), line: Vec::new() };
             let (shared, address) = (&shared, master.address.clone());
             let replica = Replica { shared, index, address, applier, gauges, notes };
-            threads.push(scope.spawn(move || replica.run()));
+            let offered = offered.take();
+            threads.push(scope.spawn(move || replica.run(offered)));
         }
         drop(lines);
         show(&notes, &gauges, environment);
@@ -226,14 +241,14 @@ fn begin(
         mark: Mark::default(),
     };
     appliers.iter_mut().try_for_each(|applier| applier.target.create(record.clone()))?;
+    if options.full_copy && options.database.is_none() {
+        target.require(0, &[b"FUNCTION", b"FLUSH"])?;
+    }
     if let Err(error) = appliers.iter_mut().try_for_each(Applier::clear) {
         if !options.full_copy {
             remove_all(stores)?;
         }
         return Err(error);
-    }
-    if options.full_copy && options.database.is_none() {
-        target.require(0, &[b"FUNCTION", b"FLUSH"])?;
     }
     target.require(0, &[b"IMPORTMODE", b"ON"]).map(drop)
 }
@@ -249,23 +264,16 @@ fn resume(
         let target = &mut applier.target;
         for attempt in 1.. {
             target.read()?;
-            let why = if index == 0 && target.parts.is_empty() {
+            if index == 0 && target.parts.is_empty() {
                 return Ok(false);
-            } else if target.parts.iter().any(|part| part.record.layout != layout) {
-                "the last run had another --database, or the source's masters had other slots"
-            } else if !target.is_loaded() {
-                "an earlier import has not loaded its whole snapshot"
-            } else if target.require(0, &[b"IMPORTMODE"])? != Value::Integer(1) {
-                "the target has left import mode, and may have expired keys that the source kept"
-            } else if target.claim(run)? {
+            }
+            checks::usable(target, &layout, address)?;
+            if target.claim(run)? {
                 break;
-            } else if attempt < CLAIM_ATTEMPTS {
-                continue;
-            } else {
+            } else if attempt >= CLAIM_ATTEMPTS {
                 let hint = "stop that import first";
                 return Err(CliError::usage("another import is running", address, hint));
-            };
-            return Err(needs_full_copy(address, why));
+            }
         }
     }
     Ok(true)
@@ -314,6 +322,17 @@ fn show(notes: &Receiver<Vec<u8>>, gauges: &[Arc<Gauges>], environment: &mut Env
             logged = Instant::now();
             environment.note(&text);
         }
+    }
+}
+
+/// The error for a first copy into a database that has keys.
+pub(super) fn not_empty(database: u64) -> CliError {
+    CliError::Transfer {
+        code: &Code::REDIS,
+        what: "the target is not empty",
+        place: "the target".to_owned(),
+        why: format!("database {database} has keys, which the source's writes would alter"),
+        hint: "add --full-copy to DELETE them first, or import into an empty namespace",
     }
 }
 

@@ -12,6 +12,7 @@ use super::aof::Aof;
 use super::file;
 use super::live::Live;
 use super::loader::{Counts, Loader, Output};
+use super::preflight::Preflight;
 use super::sender::{Batch, Sender, Stores};
 use super::status::Status;
 use super::url::Url;
@@ -78,6 +79,9 @@ pub(super) fn run(
     if let (Input::Live(live), true) = (&job.input, options.cut_over) {
         return super::cutover::run(args, &job.options, live, environment);
     }
+    if let (Input::Live(live), true) = (&job.input, options.preflight) {
+        return super::preflight::run(args, &job.options, live, environment);
+    }
     let existing = if options.keep_existing { "keep" } else { "replace" };
     let plan = Plan::new(match (options.full_copy, options.follow) {
         (true, _) => format!("delete the target's keys, and write those of {}", job.place),
@@ -101,7 +105,9 @@ pub(super) fn run(
     }
     let counts = match &job.input {
         Input::Live(live) if options.follow => {
-            super::follow::run((live, &stores), &job.options, environment)?
+            let preflight = Preflight::new((live, &stores), &job.options, &survey)?;
+            preflight.enforce(&mut Status::new(environment.stderr, false))?;
+            super::follow::run((live, &stores), &job.options, &preflight.placement, environment)?
         }
         Input::Aof(aof) => aof.replay(&stores, &job.options, environment)?,
         _ if options.full_copy => {

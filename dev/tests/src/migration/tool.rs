@@ -6,7 +6,11 @@ use std::io;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::caretaker::Caretaker;
+use crate::cluster::Cluster;
+use crate::process::built_binary;
 
 /// A process that is killed when this is dropped.
 pub struct Tool {
@@ -25,6 +29,23 @@ impl Tool {
         let child = command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn()?;
         caretaker.runs(child.id())?;
         Ok(Tool { child, output, peak: Cell::new(0), caretaker })
+    }
+
+    /// Starts `import --follow` from this URL into a cluster.
+    pub fn follow(cluster: &Cluster, from: &str) -> io::Result<Tool> {
+        let mut command = Command::new(built_binary("neoctl")?);
+        command.args(["--meta", &cluster.meta_addresses(), "--timeout=60s"]);
+        Tool::start(command.args(["import", "--follow", "-w", "--from", from]))
+    }
+
+    /// Stops the process until [`Tool::resume`].
+    pub fn pause(&self) -> io::Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), Signal::STOP)?)
+    }
+
+    /// Lets a paused process go on.
+    pub fn resume(&self) -> io::Result<()> {
+        Ok(kill_process(Pid::from_child(&self.child), Signal::CONT)?)
     }
 
     /// Its stdout and stderr so far.

@@ -12,6 +12,8 @@
 //!
 //! At the end of its input a program makes its last checks, such as waiting for a job's result.
 
+mod takeover;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::Write;

@@ -18,14 +18,14 @@ use crate::survey::{Survey, Surveyor};
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Finds the stores of the target.
-pub(super) struct Lister {
+pub(in super::super) struct Lister {
     pub surveyor: Surveyor,
     pub credentials: Credentials,
     pub timeout: Duration,
 }
 
 /// A SCAN of the slots that one store led when it began.
-pub(super) struct Scan {
+pub(in super::super) struct Scan {
     address: String,
     connection: Connection,
     timeout: Duration,
@@ -34,14 +34,18 @@ pub(super) struct Scan {
 }
 
 impl Lister {
+    pub(in super::super) fn survey(&mut self) -> Result<Survey, CliError> {
+        self.surveyor.survey(environment::now_ms())
+    }
+
     /// The databases that have keys.
-    pub(super) fn databases(&mut self) -> Result<BTreeSet<u64>, CliError> {
+    pub(in super::super) fn databases(&mut self) -> Result<BTreeSet<u64>, CliError> {
         let listed = self.on_each_leader(|scan| scan.call(&["INFO", "keyspace"]))?;
         Ok(listed.iter().flat_map(|(_, info)| databases_in(info)).chain([0]).collect())
     }
 
     /// Scans that together cover a database.
-    pub(super) fn scans(&mut self, database: u64) -> Result<Vec<Scan>, CliError> {
+    pub(in super::super) fn scans(&mut self, database: u64) -> Result<Vec<Scan>, CliError> {
         let begun = self.on_each_leader(|scan| {
             if database != 0 {
                 scan.call(&["SELECT", &database.to_string()])?;
@@ -59,7 +63,7 @@ impl Lister {
     ) -> Result<Vec<(Scan, T)>, CliError> {
         let end = Instant::now() + self.timeout;
         loop {
-            let survey = self.surveyor.survey(environment::now_ms())?;
+            let survey = self.survey()?;
             let stores: BTreeSet<u64> = leaders(&survey).filter_map(|(_, store)| store).collect();
             let answers = stores.iter().filter_map(|store| survey.stores.get(store)?.as_ref());
             let answers = answers.map(|store| {
@@ -72,7 +76,7 @@ impl Lister {
             });
             let answers: Result<Vec<(Scan, T)>, CliError> = answers.collect();
             let is_stable = leaders(&survey).all(|(_, store)| store.is_some())
-                && leaders(&survey).eq(leaders(&self.surveyor.survey(environment::now_ms())?));
+                && leaders(&survey).eq(leaders(&self.survey()?));
             if is_stable {
                 return answers;
             }
@@ -91,7 +95,7 @@ fn leaders(survey: &Survey) -> impl Iterator<Item = (SlotRange, Option<u64>)> {
 
 impl Scan {
     /// The next keys, or `None` at the end.
-    pub(super) fn next(&mut self) -> Result<Option<Vec<Bytes>>, CliError> {
+    pub(in super::super) fn next(&mut self) -> Result<Option<Vec<Bytes>>, CliError> {
         match self.first_page.take() {
             None if self.cursor != "0" => self.page().map(Some),
             page => Ok(page),

@@ -29,7 +29,6 @@ use super::record::Mark;
 use super::target::{Target, Write, encode_words};
 use super::unapplied;
 use crate::args::Import;
-use crate::code::Code;
 use crate::error::CliError;
 use crate::output::escape;
 
@@ -224,9 +223,12 @@ impl<'a> Applier<'a> {
         commands: impl IntoIterator<Item = (Kind, Vec<Bytes>)>,
         end: u64,
     ) -> Result<(), CliError> {
-        let (first, mut mark) = (self.batch.len(), Mark { offset: end, ..self.mark });
+        let (first, mut mark) = (self.batch.len(), self.mark.idle_until(end));
         let mut total = 0;
         for (kind, words) in commands {
+            if !matches!(kind, Kind::Select | Kind::Multi | Kind::Exec | Kind::Ignored) {
+                mark.idle = 0;
+            }
             let before = self.batch.len();
             let outcome = match kind {
                 Kind::Write(command) => self.write_selected(command, &words, mark.database),
@@ -439,13 +441,7 @@ impl<'a> Applier<'a> {
         let Some(database) = self.sweep(None, u64::MAX, self.options.full_copy)? else {
             return Ok(());
         };
-        Err(CliError::Transfer {
-            code: &Code::REDIS,
-            what: "the target is not empty",
-            place: "the target".to_owned(),
-            why: format!("database {database} has keys, which the source's writes would alter"),
-            hint: "add --full-copy to DELETE them first, or import into an empty namespace",
-        })
+        Err(super::not_empty(database))
     }
 }
 

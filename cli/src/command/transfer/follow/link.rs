@@ -10,6 +10,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use neokv_resp::{Parser, ParserLimits, ProtocolError};
 
 use super::super::live::{self, Live};
+use super::super::loader::Failure;
 use super::super::sender::MIN_REPLY_TIMEOUT;
 use super::applier::MAX_WORDS;
 use super::spool::{PIECE_BYTES, Spool};
@@ -28,6 +29,13 @@ const LINE_BYTES: usize = 1024;
 
 /// The length of the mark that ends a snapshot of unknown length.
 const MARK_BYTES: usize = 40;
+
+/// The length of the magic and the version with which an RDB file begins.
+const RDB_HEADER_BYTES: usize = 9;
+
+/// The hint for a source that refuses replicas.
+pub(in super::super) const NEEDS_PSYNC: &str = "the user needs +psync and +replconf; if the source \
+    never allows them, as most hosted services do not, import without --follow";
 
 /// The numbers of one source that other threads read.
 #[derive(Default)]
@@ -66,8 +74,11 @@ pub(super) struct Link<'a> {
 }
 
 /// The bytes of a snapshot.
-pub(super) struct Snapshot<'l, 'a> {
-    link: &'l mut Link<'a>,
+pub(super) struct Snapshot<'a> {
+    /// The stream follows on it.
+    pub link: Link<'a>,
+    pub replication_id: String,
+    pub offset: u64,
     /// What ends it, if its length was not announced.
     mark: Option<Vec<u8>>,
     /// Bytes that are known to belong to it.
@@ -94,6 +105,8 @@ impl<'a> Link<'a> {
         let id = after.map_or("?", |(id, _)| id);
         connection.send(&["PSYNC", id, &next]).map_err(live::of_source)?;
         socket.set_read_timeout(Some(POLL_INTERVAL)).map_err(|why| live::failed(address, why))?;
+        // After a failover the position may have gone back.
+        gauges.applied.store(0, Ordering::Relaxed);
         gauges.received.store(0, Ordering::Relaxed);
         gauges.done.store(0, Ordering::Relaxed);
         let shared = (Arc::clone(&spool), Arc::clone(gauges));
@@ -136,22 +149,32 @@ impl<'a> Link<'a> {
             ["+CONTINUE"] => Ok(Start::Continue(None)),
             _ => {
                 let why = format!("PSYNC was refused: {}", line.trim_start_matches('-'));
-                let hint = "the user needs +psync and +replconf; if the source never allows them, \
-                            as most hosted services do not, import without --follow";
-                Err(live::failed_with(&self.address, &why, hint))
+                Err(live::failed_with(&self.address, &why, NEEDS_PSYNC))
             }
         }
     }
 
-    /// Reads the header of the snapshot.
-    pub(super) fn snapshot(&mut self) -> Result<Snapshot<'_, 'a>, CliError> {
-        let line = self.line()?;
+    /// Waits until a snapshot of a known version begins to arrive.
+    pub(super) fn await_snapshot(mut self) -> Result<Snapshot<'a>, CliError> {
+        let Start::Snapshot(replication_id, offset) = self.start()? else {
+            return Err(live::failed(&self.address, "unexpected reply to PSYNC"));
+        };
+        let hint = "the source's log says why; it may lack the memory to fork, or disk space";
+        let address = self.address.clone();
+        let none = |why| live::failed_with(&address, &format!("no snapshot came: {why}"), hint);
+        let line = self.line().map_err(|error| none(error.why()))?;
         let mark = line.strip_prefix("$EOF:").filter(|mark| mark.len() == MARK_BYTES);
-        match (mark, line.strip_prefix('$').and_then(|length| length.parse().ok())) {
-            (Some(mark), _) => Ok(Snapshot { link: self, mark: Some(mark.into()), left: 0 }),
-            (_, Some(left)) => Ok(Snapshot { link: self, mark: None, left }),
-            _ => Err(live::failed(&self.address, format!("no snapshot came, but: {line}"))),
+        let (mark, left) = match (mark, line.strip_prefix('$').and_then(|it| it.parse().ok())) {
+            (Some(mark), _) => (Some(mark.into()), 0),
+            (_, Some(left)) => (None, left),
+            _ => return Err(none(line)),
+        };
+        while self.buffer.len() < RDB_HEADER_BYTES {
+            self.fill(POLL_INTERVAL).map_err(|why| none(why.to_string()))?;
         }
+        let header = neokv_rdb::Reader::new(&*self.buffer, RDB_HEADER_BYTES).map(drop);
+        header.map_err(|error| Failure::Input(error).locate(&address, "byte 0"))?;
+        Ok(Snapshot { link: self, replication_id, offset, mark, left })
     }
 
     /// The next line that is not empty. A source sends empty ones while it prepares the snapshot.
@@ -213,13 +236,22 @@ impl Drop for Link<'_> {
     }
 }
 
+/// The offset that the source is told. It must never be the source's own, because FAILOVER hands
+/// over to the first replica that reports that, and this one cannot become a master.
+///
+/// One byte less is enough for WAIT, which appends a GETACK to the stream. While the stream is
+/// empty, it is one byte more.
+fn reported(applied: u64) -> u64 {
+    applied.checked_sub(1).unwrap_or(1)
+}
+
 /// Moves the input to the spool, and sends acknowledgements, until either is closed.
 fn receive(connection: &mut Connection, spool: &Spool, gauges: &Gauges) -> Result<(), String> {
     use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
     let (mut piece, mut heard) = (vec![0; PIECE_BYTES], Instant::now());
     let mut acknowledged = (0, Instant::now());
     while !spool.is_closed() {
-        let applied = gauges.applied.load(Ordering::Relaxed);
+        let applied = reported(gauges.applied.load(Ordering::Relaxed));
         if applied != acknowledged.0 || acknowledged.1.elapsed() >= ACK_INTERVAL {
             // After a failure, what the source has sent before can still be read.
             let _closed = connection.send(&["REPLCONF", "ACK", &applied.to_string()]);
@@ -247,7 +279,7 @@ fn receive(connection: &mut Connection, spool: &Spool, gauges: &Gauges) -> Resul
     Ok(())
 }
 
-impl Read for Snapshot<'_, '_> {
+impl Read for Snapshot<'_> {
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         loop {
             let buffer = &mut self.link.buffer;

@@ -1,18 +1,21 @@
 //! Following one master: its snapshot, its stream, and a new link whenever the last one is lost.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+
 use super::super::live::{self, Live, Master};
 use super::super::loader::Counts;
 use super::super::status::Status;
 use super::applier::Applier;
-use super::link::{Gauges, Link, POLL_INTERVAL, Start};
-use super::record::{Mark, Record};
+use super::history::{MasterInfo, NO_BACKLOG};
+use super::link::{Gauges, Link, POLL_INTERVAL, Snapshot, Start};
+use super::record::Mark;
+use super::spans::{Placement, Spans};
 use super::{needs_full_copy, unapplied};
 use crate::args::Import;
 use crate::error::CliError;
@@ -22,11 +25,14 @@ const VERIFY_INTERVAL: Duration = Duration::from_millis(500);
 
 const RECONNECT_INTERVAL: Duration = Duration::from_millis(250);
 
+const SHUTS_DOWN: &str = "the source is shutting down";
+
 /// What the threads of all masters share.
 pub(super) struct Shared<'a> {
     pub live: &'a Live,
     pub options: &'a Import,
     pub masters: &'a [Master],
+    pub placement: &'a Placement,
     /// How long a source may be unavailable.
     pub patience: Duration,
     pub stops: AtomicBool,
@@ -73,25 +79,11 @@ enum Refusal {
     Lasting(CliError),
 }
 
-/// The fields of INFO REPLICATION of a server that must be a master.
-pub(super) fn master_info(
-    live: &Live,
-    address: &str,
-) -> Result<BTreeMap<String, String>, CliError> {
-    let info = live.open(address)?.info("replication")?;
-    let fields = info.lines().filter_map(|line| line.split_once(':'));
-    let fields: BTreeMap<_, _> = fields.map(|(name, it)| (name.into(), it.to_owned())).collect();
-    if fields.get("role").is_none_or(|role| role != "master") {
-        let hint = "name the master in --from, or import without --follow";
-        return Err(live::failed_with(address, "only a master can be followed", hint));
-    }
-    Ok(fields)
-}
-
 impl<'s> Replica<'s, '_> {
     /// Follows until the position is removed, another master's thread stops, or an error occurs.
-    pub(super) fn run(mut self) -> Result<(), CliError> {
-        let outcome = self.follow();
+    /// `offered` is the snapshot, if that has been requested already.
+    pub(super) fn run(mut self, offered: Option<Snapshot<'s>>) -> Result<(), CliError> {
+        let outcome = self.follow(offered);
         // Only the first to stop knows why.
         let is_first = !self.shared.stops.swap(true, Ordering::Relaxed);
         let has_ended = self.applier.target.has_ended && self.applier.target.is_loaded();
@@ -102,10 +94,10 @@ impl<'s> Replica<'s, '_> {
         Status::new(&mut self.notes, false).note(text);
     }
 
-    fn follow(&mut self) -> Result<(), CliError> {
+    fn follow(&mut self, offered: Option<Snapshot<'s>>) -> Result<(), CliError> {
         let mut link = match self.applier.target.is_loaded() {
             true => self.resume().map_err(|(Refusal::Temporary(it) | Refusal::Lasting(it))| it)?,
-            false => self.copy()?,
+            false => self.copy(offered)?,
         };
         loop {
             let offset = self.applier.rewind();
@@ -130,25 +122,28 @@ impl<'s> Replica<'s, '_> {
     }
 
     /// Loads a snapshot, and returns the link at the beginning of the stream.
-    fn copy(&mut self) -> Result<Link<'s>, CliError> {
+    fn copy(&mut self, offered: Option<Snapshot<'s>>) -> Result<Link<'s>, CliError> {
         let shared = self.shared;
+        // The first master goes first, because its snapshot may be arriving already.
+        let is_set = |flag: &AtomicBool| flag.load(Ordering::Relaxed);
+        while self.index > 0 && !is_set(&shared.has_begun) && !is_set(&shared.stops) {
+            std::thread::sleep(POLL_INTERVAL);
+        }
         let mut total = shared.counts.lock().unwrap_or_else(PoisonError::into_inner);
         if shared.stops.load(Ordering::Relaxed) {
             return Err(live::failed(&self.address, "the import is stopping"));
         }
-        let mut link = self.open(None)?;
-        let Start::Snapshot(id, offset) = link.start()? else {
-            return Err(live::failed(&self.address, "unexpected reply to PSYNC"));
-        };
+        let mut snapshot = offered.map_or_else(|| self.open(None)?.await_snapshot(), Ok)?;
         self.note(&format!("copying the snapshot of {}", self.address));
-        let (mut snapshot, address) = (link.snapshot()?, self.address.as_str());
+        let address = self.address.as_str();
         shared.has_begun.store(true, Ordering::Relaxed);
         let counts = self.applier.load(Status::new(&mut self.notes, false), |loader| {
             let ended = loader.file(&mut snapshot, address, None)?.expect_end();
             ended.map_err(|why| live::failed(address, why))
         })?;
+        let Snapshot { link, replication_id: id, offset, .. } = snapshot;
         self.applier.target.rewrite(|record| {
-            (record.replication_id, record.mark) = (id.clone(), Mark { offset, database: 0 });
+            (record.replication_id, record.mark) = (id.clone(), Mark { offset, ..Mark::default() });
         })?;
         total.keys += counts.keys;
         total.unsupported += counts.unsupported;
@@ -161,10 +156,15 @@ impl<'s> Replica<'s, '_> {
     /// Applies the stream until the link is lost, and returns why it was.
     fn stream(&mut self, link: &mut Link<'_>) -> Result<io::Error, CliError> {
         let (mut verified, mut wait) = (Instant::now(), Duration::ZERO);
+        let (mut spans, mut is_awaited) = (Spans::read(&mut self.applier.target)?, false);
         loop {
             loop {
                 match link.command() {
-                    Ok(Some((words, end))) => self.applier.push_at(words, end)?,
+                    Ok(Some((words, end))) => {
+                        is_awaited |= words.first().is_some_and(|name| **name == *b"REPLCONF");
+                        self.note_spans(&mut spans, &words)?;
+                        self.applier.push_at(words, end)?;
+                    }
                     Ok(None) => break,
                     Err(why) => {
                         self.applier.flush()?;
@@ -188,8 +188,32 @@ impl<'s> Replica<'s, '_> {
             if verified.elapsed() >= VERIFY_INTERVAL {
                 self.applier.target.verify()?;
                 verified = Instant::now();
+                if !has_more && std::mem::take(&mut is_awaited) && self.delays_shutdown() {
+                    return Ok(io::Error::other(SHUTS_DOWN));
+                }
             }
         }
+    }
+
+    /// A master that shuts down sends a GETACK, and holds back writes until every replica reports
+    /// its exact offset. This one never does, so it must disconnect once it has everything.
+    fn delays_shutdown(&self) -> bool {
+        let info = MasterInfo::read(self.shared.live, &self.address);
+        info.is_ok_and(|info| info.shuts_down_at(self.applier.applied()))
+    }
+
+    /// Stores a new example before its command is applied, so that no cut-over can miss it.
+    fn note_spans(&mut self, spans: &mut Spans, words: &[Bytes]) -> Result<(), CliError> {
+        let Shared { options, placement, .. } = self.shared;
+        if !spans.note(words, options.database) {
+            return Ok(());
+        }
+        let refusal = |spans: &Spans| spans.examples.iter().find_map(|it| placement.refusal(it));
+        let was_refused = refusal(&Spans::read(&mut self.applier.target)?).is_some();
+        if let Some(why) = refusal(spans).filter(|_| !was_refused) {
+            self.note(&format!("a cut-over will be refused: {why}"));
+        }
+        spans.store(&mut self.applier.target)
     }
 
     fn reconnect(&mut self) -> Result<Link<'s>, CliError> {
@@ -226,29 +250,19 @@ impl<'s> Replica<'s, '_> {
     /// Asks for the stream from the position that is furthest behind.
     fn resume(&mut self) -> Result<Link<'s>, Refusal> {
         let lasting = |why| Refusal::Lasting(needs_full_copy(&self.address, why));
-        let info = master_info(self.shared.live, &self.address).map_err(Refusal::Temporary)?;
-        let field = |name: &str| info.get(name).map(String::as_str).unwrap_or_default();
-        // After a failover, the old history counts only as far as the new master had it. PSYNC
-        // checks that for one position, and other Regions may be ahead of it.
-        let shared_until = field("second_repl_offset").parse::<u64>().unwrap_or(0);
-        let is_in_history = |Record { replication_id: id, mark, .. }: &Record| {
-            id == field("master_replid")
-                || (id == field("master_replid2") && mark.offset < shared_until)
-        };
-        let target = &self.applier.target;
-        let is_known = target.parts.iter().all(|part| is_in_history(&part.record));
-        let Some(oldest) = target.oldest().filter(|_| is_known) else {
-            return Err(lasting(
-                "the source lacks writes that were applied: it has restarted, has failed over, \
-                 or is another server",
-            ));
-        };
+        let info = MasterInfo::read(self.shared.live, &self.address).map_err(Refusal::Temporary)?;
+        if info.shuts_down_at(self.applier.applied()) {
+            return Err(Refusal::Temporary(live::failed(&self.address, SHUTS_DOWN)));
+        }
+        let target = &mut self.applier.target;
+        info.check_resumable(target).map_err(lasting)?;
+        let rewound = target.rewrite(|it| it.mark = info.place_of(it).unwrap_or(it.mark));
+        rewound.map_err(Refusal::Lasting)?;
+        let oldest = self.applier.target.oldest().ok_or_else(|| lasting("it has no position"))?;
         let after = (oldest.replication_id.as_str(), oldest.mark.offset);
         let mut link = self.open(Some(after)).map_err(Refusal::Temporary)?;
         let Start::Continue(id) = link.start().map_err(Refusal::Temporary)? else {
-            return Err(lasting(
-                "the source's backlog no longer has the next write; see its repl-backlog-size",
-            ));
+            return Err(lasting(NO_BACKLOG));
         };
         if let Some(id) = id {
             let renamed = self.applier.target.rewrite(|it| it.replication_id.clone_from(&id));

@@ -2,7 +2,9 @@
 //!
 //! Each range of slots lies in one Region and has its own position key. There is one range at
 //! first. It is cut whenever the target replies that its Region ends earlier, so the tool needs no
-//! map of the Regions, and follows their splits.
+//! map of the Regions, and follows their splits. Ranges are joined when a write spans them.
+
+mod bookkeeping;
 
 use std::ops::Range;
 use std::time::Duration;
@@ -104,6 +106,18 @@ impl<'a> Target<'a> {
 
     /// Reads the position keys, up to the first that is missing.
     pub(super) fn read(&mut self) -> Result<(), CliError> {
+        // A running import may join two ranges meanwhile, so a key must be missing twice.
+        let mut missing = 0;
+        loop {
+            let end = self.read_once()?;
+            if end == SLOTS || end == std::mem::replace(&mut missing, end) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns the end of the last range.
+    fn read_once(&mut self) -> Result<u16, CliError> {
         self.parts.clear();
         let mut start = 0;
         while start < SLOTS {
@@ -115,7 +129,7 @@ impl<'a> Target<'a> {
             self.parts.push(Part { start, record });
             start = end;
         }
-        Ok(())
+        Ok(start)
     }
 
     /// Whether every slot has a position in the stream.
@@ -138,7 +152,10 @@ impl<'a> Target<'a> {
                 return Ok(());
             }
             while let Some(Part { start, .. }) = self.parts.pop() {
-                self.require(start, &[b"DEL", record::key(start, self.source).as_bytes()])?;
+                let keys = (record::key(start, self.source), record::spans_key(self.source));
+                let mut words = vec![b"DEL".as_slice(), keys.0.as_bytes()];
+                words.extend((start == 0).then_some(keys.1.as_bytes()));
+                self.require(start, &words)?;
             }
         }
     }
@@ -206,6 +223,7 @@ impl<'a> Target<'a> {
         let why = loop {
             let plan = match self.plan(writes, buffer, goal) {
                 Ok(plan) => plan,
+                Err(_) if self.join_for(writes)? => continue,
                 Err(why) => break why,
             };
             match self.round(plan)? {
@@ -246,7 +264,10 @@ impl<'a> Target<'a> {
                 continue;
             }
             if *high >= part.record.end {
-                return Err(format!("the keys of '{name}' are in different Regions of the target"));
+                return Err(format!(
+                    "the keys of '{name}' are in different Regions of the target; merge those of \
+                     slots {low} to {high}"
+                ));
             }
             body.0 += words;
             body.1.extend_from_slice(buffer.get(bytes.clone()).unwrap_or_default());

@@ -6,6 +6,7 @@ use neokv_tests::migration::{Plan, Tool, run};
 use neokv_tests::oracle::Oracle;
 
 use super::*;
+use crate::support::info;
 
 /// With [`LARGE`], a value of every type that is compared in pages.
 const LARGE_SETS: &str = "EVAL \"for i = 1, 200 do local v = i .. ('x'):rep(25000) \
@@ -145,10 +146,22 @@ fn a_cut_over_loses_no_acknowledged_write() {
 fn a_cut_over_that_fails_at_its_end_is_completed_and_never_undone() {
     let redis = redis_with(&[], &[]);
     let (server, from) = (neokv(&[]), format!("--from=redis://127.0.0.1:{}", redis.port()));
-    let _import = follow(&server, &redis, &from);
+    let import = follow(&server, &redis, &from);
     let (mut source, mut target) = (redis.connect().unwrap(), server.connect().unwrap());
     run_all(&mut target, &["ACL SETUSER default -importmode"]);
-    assert!(fail(&server, &patient(&from), 3).contains("both sides are equal"));
+    assert!(fail(&server, &patient(&from), 3).contains("NOPERM"));
+    import.pause().unwrap();
+    check(&mut source, &[("SET c 1", "OK")]);
+
+    // This time the right is lost after the preflight, while the cut-over waits for that write.
+    run_all(&mut target, &["ACL SETUSER default +importmode"]);
+    std::thread::scope(|scope| {
+        let cut_over = scope.spawn(|| fail(&server, &patient(&from), 3));
+        until("the comparison", || info(&mut source, "replication", "connected_slaves") == 2);
+        run_all(&mut target, &["ACL SETUSER default -importmode"]);
+        import.resume().unwrap();
+        assert!(cut_over.join().unwrap().contains("both sides are equal"));
+    });
     assert!(ask(&mut source, "SET b 3").starts_with("-NOREPLICAS"));
 
     run_all(&mut target, &["ACL SETUSER default +importmode", "SET b newer"]);

@@ -1,5 +1,8 @@
 //! `import --follow`: the stream of writes, kills on either side, expiry, and what stops it.
 
+mod preflight;
+mod resume;
+
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use neokv_tests::migration::Tool;

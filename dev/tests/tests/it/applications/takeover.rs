@@ -1,0 +1,79 @@
+//! A cluster takes over from a Redis while BullMQ works, and then loses its leader.
+
+use std::io;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use neokv_tests::migration::Tool;
+use neokv_tests::process::Server;
+
+use super::*;
+
+/// A TCP load balancer with one server, so that the application can move without a restart.
+struct Balancer {
+    server: String,
+    clients: Vec<TcpStream>,
+}
+
+impl Balancer {
+    /// Returns its URL too.
+    fn start(server: String) -> (Arc<Mutex<Balancer>>, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("redis://{}", listener.local_addr().unwrap());
+        let balancer = Arc::new(Mutex::new(Balancer { server, clients: Vec::new() }));
+        let shared = Arc::clone(&balancer);
+        std::thread::spawn(move || {
+            listener.incoming().for_each(|it| shared.lock().unwrap().serve(it.unwrap()));
+        });
+        (balancer, url)
+    }
+
+    fn serve(&mut self, client: TcpStream) {
+        let server = TcpStream::connect(&self.server).unwrap();
+        for ends in [[&client, &server], [&server, &client]] {
+            let [mut from, mut to] = ends.map(|it| it.try_clone().unwrap());
+            to.set_nodelay(true).unwrap();
+            std::thread::spawn(move || {
+                let _closed = io::copy(&mut from, &mut to);
+                let _closed = to.shutdown(Shutdown::Both);
+            });
+        }
+        self.clients.push(client);
+    }
+
+    fn switch_to(&mut self, server: String) {
+        self.server = server;
+        self.clients.drain(..).for_each(|client| drop(client.shutdown(Shutdown::Both)));
+    }
+}
+
+#[test]
+fn a_cluster_takes_over_from_redis_under_bullmq_and_finishes_every_job() {
+    let mut cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+    let mut redis = Server::redis(&["--repl-diskless-sync-delay", "0"]).unwrap();
+    let from = format!("redis://127.0.0.1:{}", redis.port());
+    let (balancer, url) = Balancer::start(format!("127.0.0.1:{}", redis.port()));
+    let folder = Folder::new(url);
+    let work = || {
+        let before = folder.jobs("done").len();
+        wait_until("more jobs are done", || folder.jobs("done").len() >= before + JOBS);
+    };
+    BULLMQ.run(&folder, 0, || {
+        cluster.neoctl(&format!("import --from={from} --preflight")).unwrap();
+        let mut import = Tool::follow(&cluster, &from).unwrap();
+        wait_until("the snapshot is loaded", || {
+            !import.has_succeeded().unwrap() && import.output().contains("following")
+        });
+        work();
+        cluster.neoctl(&format!("import --from={from} --cut-over --max-pause=60s")).unwrap();
+        let proxy = cluster.others(cluster.busiest().unwrap())[0];
+        balancer.lock().unwrap().switch_to(cluster.address(proxy).unwrap().to_string());
+        wait_until("the import ends", || import.has_succeeded().unwrap());
+        redis.kill().unwrap();
+        work();
+        kill_leader(&mut cluster, proxy);
+    });
+    assert_eq!(cluster.call("ZCARD bull:jobs:failed"), "0");
+    // The first job was finished on the source.
+    assert_eq!(cluster.call("HGET bull:jobs:1 returnvalue"), r#""2""#);
+}
