@@ -72,6 +72,13 @@ fn a_cluster_takes_over_from_redis_under_bullmq_and_finishes_every_job() {
         redis.kill().unwrap();
         work();
         kill_leader(&mut cluster, proxy);
+
+        // The journal shows that a job has run. BullMQ must have its result too.
+        let last: u64 = cluster.call("GET bull:jobs:id").trim_matches('"').parse().unwrap();
+        for id in 1..=last {
+            let completed = format!("ZSCORE bull:jobs:completed {id}");
+            wait_until("every job is completed", || cluster.call(&completed).starts_with('"'));
+        }
     });
     assert_eq!(cluster.call("ZCARD bull:jobs:failed"), "0");
     // The first job was finished on the source.
