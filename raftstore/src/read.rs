@@ -92,8 +92,6 @@ pub struct ReadPoint {
     /// Up to this time expiry is final. An entry in flight has an earlier stamp than `now_ms`, and
     /// may still extend a later deadline.
     pub(crate) settled_ms: u64,
-    /// Whether these are the leader's times, and this replica follows.
-    pub(crate) follows: bool,
     /// How often the data here had been replaced before leadership was looked at.
     pub(crate) replaced: u64,
 }

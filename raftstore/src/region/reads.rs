@@ -15,6 +15,16 @@ use crate::transport::confirmation::Verdict;
 use crate::transport::wire::Confirmed;
 use crate::types::Vote;
 
+/// The moment at which a read has begun.
+#[derive(Clone, Copy)]
+struct Start {
+    /// How often the data here had been replaced.
+    replaced: u64,
+    /// The time by which it decides expiry. A confirmation vouches only for the time before it:
+    /// afterwards, another leader may have extended a deadline.
+    now_ms: u64,
+}
+
 impl<M: StateMachine> Region<M> {
     /// Permission to read now, without asking anybody: only where this replica is the one voter.
     /// `epoch` is that of the descriptor by which the caller routed.
@@ -24,9 +34,17 @@ impl<M: StateMachine> Region<M> {
     /// [`ReadError::NeedsQuorum`] where there are more voters: call
     /// [`read_index`](Self::read_index). [`ReadError::StaleEpoch`]: route again.
     pub fn read_now(&self, epoch: Epoch) -> Result<ReadPoint, ReadError> {
-        let replaced = self.shape.replaced();
+        self.read_alone(epoch, self.begin_read())
+    }
+
+    /// What a read must note before leadership is confirmed.
+    fn begin_read(&self) -> Start {
+        Start { replaced: self.shape.replaced(), now_ms: self.read_ms() }
+    }
+
+    fn read_alone(&self, epoch: Epoch, start: Start) -> Result<ReadPoint, ReadError> {
         if self.published.may_read_alone() {
-            return self.point(epoch, replaced);
+            return self.point(epoch, start, start.now_ms);
         }
         if self.published.serving() {
             return Err(ReadError::NeedsQuorum { region: self.id });
@@ -41,15 +59,15 @@ impl<M: StateMachine> Region<M> {
     ///
     /// [`ReadError`]; all of them are harmless to retry.
     pub async fn read_index(&self, epoch: Epoch) -> Result<ReadPoint, ReadError> {
-        let replaced = self.shape.replaced();
-        match self.read_now(epoch) {
+        let start = self.begin_read();
+        match self.read_alone(epoch, start) {
             Err(ReadError::NeedsQuorum { .. }) => {}
             settled => return settled,
         }
         self.reads.join().await.map_err(|error| self.cause(error))?;
         // Compared after the wait: what was committed before the read began is applied now, a split
         // or a merge included.
-        self.point(epoch, replaced)
+        self.point(epoch, start, self.read_ms())
     }
 
     /// Permission to read on any replica. A follower asks the leader how much it must have applied,
@@ -71,10 +89,8 @@ impl<M: StateMachine> Region<M> {
         }
         let confirmed = self.reads.join_followers().await;
         let Confirmed { now_ms, .. } = confirmed.map_err(|error| self.cause(error))?;
-        let point = self.point(epoch, replaced)?;
-        let settled_ms = now_ms.max(hlc::ms(self.published.clock()));
-        let now_ms = now_ms.max(self.clock.stamped_ms());
-        Ok(ReadPoint { now_ms, settled_ms, follows: true, ..point })
+        let point = self.point(epoch, Start { replaced, now_ms }, now_ms)?;
+        Ok(ReadPoint { settled_ms: point.settled_ms.max(now_ms), ..point })
     }
 
     /// What this replica, as the leader, says to a follower that wants to read.
@@ -90,7 +106,7 @@ impl<M: StateMachine> Region<M> {
         let give_up = Instant::now() + self.config.read_timeout / 2;
         loop {
             self.proposer.overtake(now_ms);
-            if self.proposer.settled_ms(now_ms) >= now_ms {
+            if self.settled_ms(self.read_ms()) >= now_ms {
                 let index = index.max(self.published.applied_index());
                 return Ok(Confirmed { index, now_ms });
             } else if Instant::now() >= give_up {
@@ -134,15 +150,22 @@ impl<M: StateMachine> Region<M> {
         if self.shape.is_removed() { self.not_serving().into() } else { error }
     }
 
-    /// A permission, if the Region still is what the caller saw.
-    fn point(&self, epoch: Epoch, replaced: u64) -> Result<ReadPoint, ReadError> {
+    /// A permission, if the Region still is what the caller saw. `clock_ms` is the current time.
+    fn point(&self, epoch: Epoch, start: Start, clock_ms: u64) -> Result<ReadPoint, ReadError> {
         let descriptor = self.descriptor();
         if descriptor.epoch.version != epoch.version || descriptor.state != RegionState::Normal {
             return Err(ReadError::StaleEpoch { descriptor });
         }
-        let now_ms = self.read_ms();
-        let settled_ms = self.proposer.settled_ms(now_ms);
-        Ok(ReadPoint { descriptor, now_ms, settled_ms, follows: false, replaced })
+        let now_ms = start.now_ms.max(self.clock.stamped_ms());
+        let settled_ms = self.settled_ms(clock_ms);
+        Ok(ReadPoint { descriptor, now_ms, settled_ms, replaced: start.replaced })
+    }
+
+    /// The time up to which no write that is missing here can extend a deadline.
+    fn settled_ms(&self, clock_ms: u64) -> u64 {
+        let settled_ms = self.proposer.settled_ms(clock_ms);
+        // A deposed leader has nothing in flight, but its successor may still commit its entries.
+        if self.published.serving() { settled_ms } else { hlc::ms(self.published.clock()) }
     }
 
     /// The term that this replica leads, while it serves.
@@ -177,14 +200,12 @@ impl<M: StateMachine> Region<M> {
     /// is newer by then, so a key that had expired for a write in it must have expired for the
     /// read.
     pub fn renew(&self, point: &mut ReadPoint) {
-        // A follower has no time of its own, except the stamps of the entries that it has applied.
-        let now = if point.follows { self.clock.stamped_ms() } else { self.read_ms() };
-        point.now_ms = point.now_ms.max(now);
-        let settled_ms = match point.follows {
-            true => hlc::ms(self.published.clock()),
-            false => self.proposer.settled_ms(now),
-        };
-        point.settled_ms = point.settled_ms.max(settled_ms);
+        let clock_ms = self.read_ms();
+        // Only a lone voter knows that it still leads. For any other replica, time advances only
+        // with the entries that it applies.
+        let is_alone = self.published.may_read_alone();
+        point.now_ms = point.now_ms.max(if is_alone { clock_ms } else { self.clock.stamped_ms() });
+        point.settled_ms = point.settled_ms.max(self.settled_ms(clock_ms));
     }
 
     /// Reads the latest state: for a single look-up. `work` gets the instant at which it decides

@@ -36,16 +36,21 @@ use crate::crash::{image, image_after_power_loss};
 use crate::node::{Node, engine_options, region_on};
 use crate::toy::Toy;
 
-/// The clock of every store: it stands still.
+thread_local! {
+    /// How far a test has advanced [`Noon`]. Its stores all run on its thread.
+    static PAST_NOON_MS: std::cell::Cell<u64> = const { std::cell::Cell::new(0) };
+}
+
+/// The clock of every store: it stands still, unless a test advances it.
 struct Noon;
 
 impl TimeSource for Noon {
     fn wall_ms(&self) -> u64 {
-        43_200_000
+        43_200_000 + PAST_NOON_MS.get()
     }
 
     fn monotonic(&self) -> Duration {
-        Duration::ZERO
+        Duration::from_millis(PAST_NOON_MS.get())
     }
 }
 

@@ -16,7 +16,7 @@ use tokio::task::JoinHandle;
 
 use super::merges::{run, says, whole};
 use super::races::is_kind;
-use super::{Cluster, PROMISE};
+use super::{Cluster, PAST_NOON_MS, PROMISE};
 use crate::node::write;
 use crate::toy::{Command, sum};
 
@@ -98,9 +98,8 @@ impl Endpoint for Buffered {
     }
 }
 
-/// Returns what a read gets that a paused leader receives after its successor has written.
-async fn read_at_a_paused_leader(always_yes: bool) -> Result<u64, ReadError> {
-    let cluster = whole().await;
+/// Holds back the answers of stores 2 and 3 until `true` is sent.
+fn buffer(cluster: &Cluster, always_yes: bool) -> (watch::Sender<bool>, [Arc<dyn Endpoint>; 2]) {
     let (resume, is_resumed) = watch::channel(false);
     let buffered = [2, 3].map(|id| {
         let (store, is_resumed) = (cluster.node(id).store.endpoint(), is_resumed.clone());
@@ -108,6 +107,41 @@ async fn read_at_a_paused_leader(always_yes: bool) -> Result<u64, ReadError> {
         cluster.network.join(id, &buffered);
         buffered
     });
+    (resume, buffered)
+}
+
+/// Its successor may have extended any deadline that has passed during the pause.
+#[test]
+fn a_paused_leader_decides_expiry_by_a_time_at_which_it_led() {
+    run(async {
+        let cluster = whole().await;
+        let (resume, buffered) = buffer(&cluster, false);
+        cluster.pass(PROMISE * 2).await;
+        let (old, asked) = (cluster.at(1, 1), cluster.at(1, 1));
+        let led_ms = old.now_ms();
+        let point = tokio::spawn(async move { asked.read_index(asked.descriptor().epoch).await });
+        cluster.settle().await;
+        cluster.confirm(2).await;
+        cluster.confirm(3).await;
+        cluster.replace_store_1().await;
+
+        PAST_NOON_MS.set(10_000);
+        resume.send(true).unwrap();
+        cluster.settle().await;
+        let mut point = done(point).await.unwrap();
+        assert_eq!(old.now_ms(), led_ms + 10_000);
+        assert_eq!(old.read_latest(&point, |_, now_ms| now_ms), Ok(led_ms));
+        old.renew(&mut point);
+        assert_eq!(old.read_latest(&point, |_, now_ms| now_ms), Ok(led_ms));
+        drop((old, buffered));
+        cluster.end().await;
+    });
+}
+
+/// Returns what a read gets that a paused leader receives after its successor has written.
+async fn read_at_a_paused_leader(always_yes: bool) -> Result<u64, ReadError> {
+    let cluster = whole().await;
+    let (resume, buffered) = buffer(&cluster, always_yes);
     cluster.pass(PROMISE * 2).await;
     let early = cluster.read(1, 1).await;
     cluster.confirm(2).await;

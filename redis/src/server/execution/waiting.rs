@@ -136,6 +136,9 @@ pub(crate) async fn answer_in_turn(
             },
         };
         if !is_answered {
+            // It gets a later permission. By the old one, a key that it finds expired could be
+            // alive for the reads after it.
+            granted.remove(&region);
             // It is looked up again, whatever the reason.
             exchange.router.forget();
             let route = reads::route(exchange, call);
