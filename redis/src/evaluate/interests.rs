@@ -227,18 +227,21 @@ impl Interests {
         });
     }
 
-    /// Whether watches are of this tenure, and none of their keys has changed or expired.
-    pub(super) fn hold(
+    /// The first deadline of the watched keys, or `u64::MAX`. `None` if one of them has changed,
+    /// or if the watches are not of this tenure.
+    pub(super) fn hold_until(
         &self,
         (region, tenure): (u64, Tenure),
         tokens: &[u64],
-        now_ms: u64,
-    ) -> bool {
-        let holds = |watch: &Watch| watch.expire_ms.is_none_or(|at| at > now_ms);
-        let all_hold = |of: &OfRegion| {
-            of.tenure == tenure && tokens.iter().all(|it| of.watches.get(*it).is_some_and(holds))
-        };
-        tokens.is_empty() || self.regions.lock().get(&region).is_some_and(all_hold)
+    ) -> Option<u64> {
+        if tokens.is_empty() {
+            return Some(u64::MAX);
+        }
+        let regions = self.regions.lock();
+        let of = regions.get(&region).filter(|of| of.tenure == tenure)?;
+        tokens.iter().try_fold(u64::MAX, |first_ms, token| {
+            Some(first_ms.min(of.watches.get(*token)?.expire_ms.unwrap_or(u64::MAX)))
+        })
     }
 
     /// Forgets the watches of a transaction that has run.

@@ -22,6 +22,7 @@ use crate::error::CommandError;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
 use crate::namespace::{DATABASES, in_database};
 use crate::pubsub::Message;
+use crate::schema::OPEN_NAMESPACE;
 use crate::scripts::TIME_LIMIT;
 use crate::services::Services;
 
@@ -237,7 +238,9 @@ impl<'e> Run<'e> {
     fn transaction(&mut self, transaction: &Transaction) -> CommandResult {
         let Transaction { statements, watches } = transaction;
         let RedisEvaluator { interests, services, .. } = self.evaluator;
-        let holds = interests.hold((self.region(), self.tenure()), watches, self.draft.now_ms());
+        let until_ms = interests.hold_until((self.region(), self.tenure()), watches);
+        // A view notes the deadline, so that a read which overtakes it also breaks the watch.
+        let holds = until_ms.is_some_and(|ms| !self.draft.view(OPEN_NAMESPACE).is_expired(ms));
         // A run on a snapshot may be repeated, so its caller does this.
         if self.holds_writes {
             interests.use_up(self.region(), watches);

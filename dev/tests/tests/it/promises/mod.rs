@@ -24,3 +24,4 @@ mod scan;
 mod space;
 mod types;
 mod wakeups;
+mod watches;
