@@ -111,6 +111,14 @@ pub enum CommandError {
     /// than the connection may have waiting.
     #[error("ERR the command would write or return too much data; split it into smaller commands")]
     LimitExceeded,
+    /// NeoKV refuses what Redis would do. The text has its code.
+    #[doc(hidden)]
+    #[error("{0}")]
+    Unsupported(Cow<'static, str>),
+    /// The command needs keys of another Region or slot. The text has its code.
+    #[doc(hidden)]
+    #[error("{0}")]
+    CrossRegion(Cow<'static, str>),
     /// Any other text, with its code.
     #[error("{0}")]
     Custom(Cow<'static, str>),
@@ -153,6 +161,22 @@ impl CommandError {
     /// instead of replying.
     pub fn is_fault(&self) -> bool {
         matches!(self, CommandError::Engine(_) | CommandError::Damaged(_))
+    }
+
+    /// A refusal of what Redis would do: `text` starts with the code.
+    #[doc(hidden)]
+    pub fn unsupported(text: impl Into<Cow<'static, str>>) -> CommandError {
+        CommandError::Unsupported(text.into())
+    }
+
+    /// Whether Redis could not give this error. No script expects it, so it ends the script and
+    /// discards its writes.
+    #[doc(hidden)]
+    pub fn aborts_script(&self) -> bool {
+        use CommandError::{CrossRegion, LimitExceeded, OutOfRange, Unsupported};
+        // `OutOfRange` is the limit on random elements, which is far higher in Redis.
+        self.is_fault()
+            || matches!(self, LimitExceeded | OutOfRange | Unsupported(_) | CrossRegion(_))
     }
 
     /// The reply that tells the client.

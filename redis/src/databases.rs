@@ -157,7 +157,7 @@ impl Databases {
         if self.is_available(namespace, index) {
             return Ok(());
         }
-        Err(CommandError::custom(format!(
+        Err(CommandError::unsupported(format!(
             "ERR database {index} is unavailable, because it collides with a namespace ID of 2^24 \
              or more; use database 0"
         )))

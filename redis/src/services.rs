@@ -107,7 +107,7 @@ impl Services {
         }
         let index = parse_database(word)?;
         if self.level.get() < level::APPLICATIONS {
-            return Err(CommandError::custom(format!(
+            return Err(CommandError::unsupported(format!(
                 "ERR databases other than 0 need format level {}; finish the upgrade with neoctl \
                  meta level",
                 level::APPLICATIONS

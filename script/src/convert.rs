@@ -6,7 +6,7 @@ use mlua::{IntoLua, Lua, LuaString, Result, Table, Value};
 use neokv_resp::{Reply, Shape, format_double, text};
 
 use crate::native::{line_value, number, refuse, truncate};
-use crate::state::{Budget, check, check_at};
+use crate::state::{Budget, check, check_at, note_limit};
 
 /// Deepest reply of a script. Writing and dropping a reply recurse too, and one that a
 /// store forwards must fit the 64 levels of the decoder.
@@ -117,7 +117,10 @@ impl ToReply<'_> {
             Value::String(text) => Reply::Bulk(self.bytes(text)?),
             Value::Boolean(boolean) if self.resp3 => Reply::Boolean(*boolean),
             Value::Boolean(true) => Reply::Integer(1),
-            Value::Table(_) if depth >= MAX_DEPTH => return refuse("ERR reached lua stack limit"),
+            Value::Table(_) if depth >= MAX_DEPTH => {
+                note_limit(self.budget.lua);
+                return refuse("ERR reached lua stack limit");
+            }
             Value::Table(table) => match self.scalar(table)? {
                 Some(reply) => reply,
                 None => self.aggregate(table, depth + 1)?,

@@ -3,7 +3,7 @@
 use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
 
 use crate::native::{Args, MAX_RESULTS, define, fail, number, size, truncate};
-use crate::state::{Buffer, check, check_at};
+use crate::state::{Buffer, check, check_at, note_limit};
 
 /// Tables below this depth are packed as nil, as in Redis, which also ends cycles.
 const PACK_DEPTH: usize = 16;
@@ -168,6 +168,7 @@ impl<'a> Reader<'a> {
             _ => return self.scalar(tag),
         };
         if depth == UNPACK_DEPTH {
+            note_limit(self.lua);
             return fail("stack overflow (input is nested too deeply)");
         }
         let is_map = matches!(tag, 0x80..=0x8f | 0xde | 0xdf);

@@ -3,7 +3,7 @@
 use mlua::{Lua, MultiValue, Result, Value};
 
 use crate::native::fail;
-use crate::state::check;
+use crate::state::{check, note_limit};
 
 /// Most repetitions and captures that are open at once.
 const MAX_DEPTH: usize = 200;
@@ -70,6 +70,7 @@ impl<'a> Matcher<'a> {
 
     fn sequence(&mut self, mut at: usize, mut rest: &[u8], depth: usize) -> Result<Option<usize>> {
         if depth > MAX_DEPTH {
+            note_limit(self.lua);
             return fail("pattern too complex");
         }
         loop {

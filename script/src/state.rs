@@ -45,6 +45,8 @@ pub(crate) struct Run {
     pub(crate) deadline: Option<Instant>,
     /// Once set it stays, whatever the script catches.
     pub(crate) abort: Option<Abort>,
+    /// See [`note_limit`].
+    pub(crate) has_met_limit: bool,
     pub(crate) resp3: bool,
     pub(crate) random: u64,
     /// Calls of `string.gsub` that have not returned.
@@ -65,6 +67,7 @@ impl Run {
             kill: None,
             deadline: None,
             abort: None,
+            has_met_limit: false,
             resp3: false,
             random: 0,
             substitutions: 0,
@@ -93,6 +96,12 @@ pub(crate) fn arguments(lua: &Lua, own: MultiValue) -> MultiValue {
 /// Ends the script; the first reason counts.
 pub(crate) fn abort(lua: &Lua, reason: Abort) -> Error {
     Error::external(with_run(lua, |run| *run.abort.get_or_insert(reason)))
+}
+
+/// Notes that an error is about to be raised for a limit that is lower than in Redis. The script
+/// may catch it, as it may there, so that bad input cannot keep it from ever finishing.
+pub(crate) fn note_limit(lua: &Lua) {
+    with_run(lua, |run| run.has_met_limit = true);
 }
 
 /// Fails if the script must end.

@@ -4,7 +4,7 @@ use mlua::{IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value};
 
 use crate::native::{Args, call, define, fail, size, type_name};
 use crate::pattern::Matcher;
-use crate::state::{Budget, Buffer, with_run};
+use crate::state::{Budget, Buffer, note_limit, with_run};
 
 /// Most calls of `gsub` inside each other. It is the one function in Rust that calls a script back,
 /// and Lua's own limit assumes the small frames of C.
@@ -17,6 +17,7 @@ pub(crate) fn install(lua: &Lua, string: &Table) -> Result<()> {
     define(lua, string, "gsub", |args| {
         let outer = with_run(args.lua, |run| run.substitutions);
         if outer == MAX_SUBSTITUTIONS {
+            note_limit(args.lua);
             return fail("C stack overflow");
         }
         with_run(args.lua, |run| run.substitutions = outer + 1);

@@ -261,7 +261,7 @@ impl<'e> Draft<'e> {
             _ => {
                 let name = command.name;
                 let text = format!("ERR '{name}' is not allowed in a transaction or script");
-                return Err(CommandError::custom(text));
+                return Err(CommandError::unsupported(text));
             }
         };
         let (mark, entry, position) = (self.mark(), self.entry(), self.position());

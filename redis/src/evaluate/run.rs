@@ -184,10 +184,11 @@ impl<'e> Run<'e> {
             Scope::Keys | Scope::Server => true,
         };
         if !is_here {
-            return Err(CommandError::custom(format!(
+            let text = format!(
                 "ERR '{}' needs other Regions, so it cannot run in a transaction or script",
                 statement.command.name
-            )));
+            );
+            return Err(CommandError::CrossRegion(text.into()));
         }
         // Apply runs a write again, so its time counts twice.
         let (tenants, is_write) = (self.evaluator.services.tenants(), statement.command.is_write());

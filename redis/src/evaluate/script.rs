@@ -1,7 +1,7 @@
 //! Running a script inside an evaluation, and the commands that it calls.
 //!
-//! An error in the script keeps its earlier writes, as in Redis. A script that is killed, or
-//! exceeds a limit, leaves nothing behind.
+//! An error in the script keeps its earlier writes, as in Redis. A script that NeoKV stops for a
+//! reason of its own leaves nothing behind: a kill, a limit, or a call that Redis would have run.
 
 use bytes::Bytes;
 use neokv_encoding::slot::slot_of;
@@ -39,6 +39,14 @@ fn line_bytes(reply: &Reply) -> u64 {
         Reply::Array(items) | Reply::Set(items) => items.iter().map(line_bytes).sum(),
         Reply::Map(pairs) => pairs.iter().map(|(key, it)| line_bytes(key) + line_bytes(it)).sum(),
         _ => 0,
+    }
+}
+
+/// Tells the client that an error has undone its script.
+fn discarded(reply: Reply) -> Reply {
+    match reply {
+        Reply::Error(text) => Reply::error(format!("{text} (the script's writes were discarded)")),
+        other => other,
     }
 }
 
@@ -141,6 +149,7 @@ impl Run<'_> {
             None => interpreter.run(invocation, &mut calls),
         };
         match outcome {
+            Ok(reply) if interpreter.has_failed_at_limit() => Err(discarded(reply)),
             Ok(reply) => {
                 services.scripts.return_interpreter(owner, interpreter);
                 Ok(reply)
@@ -161,8 +170,9 @@ impl Host for Calls<'_, '_> {
     fn call(&mut self, args: Vec<Bytes>) -> Result<Reply, Abort> {
         let reply = match self.dispatch(args) {
             Ok(reply) => reply,
-            Err(error) if error.is_fault() || matches!(error, CommandError::LimitExceeded) => {
-                self.aborted = Some(failure(&error));
+            Err(error) if error.aborts_script() => {
+                // A script that is to be routed again has its reply already.
+                self.aborted.get_or_insert_with(|| discarded(failure(&error)));
                 Reply::Nil
             }
             Err(error) => error.reply(),
@@ -228,9 +238,9 @@ impl Calls<'_, '_> {
                 self.aborted = Some(Reroute(slot).reply());
             }
             if self.run.evaluator.services.cluster_mode && self.slot.is_some_and(|it| it != slot) {
-                return Err(CommandError::custom(OTHER_SLOT));
+                return Err(CommandError::CrossRegion(OTHER_SLOT.into()));
             } else if !is_here {
-                return Err(CommandError::custom(OTHER_REGION));
+                return Err(CommandError::CrossRegion(OTHER_REGION.into()));
             }
             self.slot.get_or_insert(slot);
         }
@@ -246,7 +256,7 @@ impl Calls<'_, '_> {
             None if extras.is(Role::DescribesNode) => {
                 let host = self.run.evaluator.host.get().and_then(|host| host.upgrade());
                 let host =
-                    host.ok_or_else(|| CommandError::custom("LOADING the node is starting"))?;
+                    host.ok_or_else(|| CommandError::unsupported("LOADING the node is starting"))?;
                 Ok(crate::command::info::of_namespace(&*host, self.owner, args))
             }
             None if extras.is(Role::Selects) => {
@@ -263,7 +273,7 @@ impl Calls<'_, '_> {
                 self.run.publish(message);
                 Ok(Reply::count(reached))
             }
-            _ => Err(CommandError::custom(NOT_IN_SCRIPT)),
+            _ => Err(CommandError::unsupported(NOT_IN_SCRIPT)),
         }
     }
 }

@@ -4,7 +4,7 @@ use mlua::{Lua, Result, Table, Value};
 
 use super::MAX_DEPTH;
 use crate::native::fail;
-use crate::state::{Buffer, JsonSettings, check_at};
+use crate::state::{Buffer, JsonSettings, check_at, note_limit};
 
 pub(super) fn decode(lua: &Lua, text: &[u8], settings: JsonSettings) -> Result<Value> {
     if text.len() >= 2 && text.iter().take(2).any(|byte| *byte == 0) {
@@ -56,6 +56,9 @@ impl<'a> Decoder<'a> {
 
     fn open(&mut self, depth: i64) -> Result<Table> {
         if depth > self.settings.decode_depth.min(MAX_DEPTH) {
+            if depth <= self.settings.decode_depth {
+                note_limit(self.lua);
+            }
             let at = self.at;
             return fail(format!(
                 "Found too many nested data structures ({depth}) at character {at}"

@@ -4,7 +4,7 @@ use mlua::{Lua, LuaString, Result, Table, Value};
 
 use super::MAX_DEPTH;
 use crate::native::{fail, number, size, truncate, type_name};
-use crate::state::{Buffer, JsonSettings, check, check_at};
+use crate::state::{Buffer, JsonSettings, check, check_at, note_limit};
 
 pub(super) fn encode(lua: &Lua, value: &Value, settings: JsonSettings) -> Result<LuaString> {
     let mut encoder = Encoder { out: Buffer::new(lua), settings };
@@ -65,6 +65,9 @@ impl Encoder<'_> {
     /// The greatest key of a table that is written as an array, else 0.
     fn array_length(&self, table: &Table, depth: i64) -> Result<i64> {
         if depth > self.settings.encode_depth.min(MAX_DEPTH) {
+            if depth <= self.settings.encode_depth {
+                note_limit(self.out.lua());
+            }
             return fail(format!("Cannot serialise, excessive nesting ({depth})"));
         }
         let (mut greatest, mut count) = (0, 0_i64);

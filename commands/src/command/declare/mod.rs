@@ -274,7 +274,7 @@ impl Command {
         if self.level <= active {
             return Ok(());
         }
-        Err(CommandError::custom(format!(
+        Err(CommandError::unsupported(format!(
             "ERR '{}' needs format level {}, and the active level is {active}; finish the upgrade \
              with neoctl meta level",
             self.name, self.level

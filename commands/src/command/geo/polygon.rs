@@ -25,7 +25,7 @@ impl Polygon {
         }
         if count > MAX_VERTICES {
             let text = format!("ERR GEOSEARCH BYPOLYGON can have at most {MAX_VERTICES} vertices");
-            return Err(CommandError::custom(text));
+            return Err(CommandError::unsupported(text));
         }
         let vertices = args::pairs(words, 1).take(count).map(|(x, y)| words::point(x, y));
         Ok((Polygon(vertices.collect::<Result<_, _>>()?), args::rest(words, 1 + 2 * count)))

@@ -62,7 +62,7 @@ impl<'a> Pattern<'a> {
             Pattern::Key { before, after, field } => {
                 let key = Bytes::from([before, element, after].concat());
                 if !view.slots().contains(slot_of(&key)) {
-                    return Err(CommandError::custom(CROSSSLOT));
+                    return Err(CommandError::CrossRegion(CROSSSLOT.into()));
                 }
                 let value = match stored(view, &key, field) {
                     Err(CommandError::WrongType) => None,

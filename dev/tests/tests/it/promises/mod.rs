@@ -21,6 +21,7 @@ mod flush;
 mod grammar;
 mod instants;
 mod scan;
+mod scripts;
 mod space;
 mod types;
 mod wakeups;
