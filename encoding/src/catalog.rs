@@ -55,6 +55,9 @@ pub const USERS: &str = "user";
 /// A namespace's section of function libraries.
 pub const LIBRARIES: &str = "library";
 
+/// The entry of [`Catalog::has_split_request`].
+const SPLIT_REQUEST: &str = "scheduler/split";
+
 type Entries = BTreeMap<String, Bytes>;
 
 /// All entries. Clones share the values.
@@ -162,6 +165,18 @@ impl Catalog {
         self.global.iter().filter_map(move |(key, value)| {
             Some((key.strip_prefix(section)?.strip_prefix('/')?, &**value))
         })
+    }
+
+    /// Whether an operator has ever switched automatic splits on, as opposed to leaving them on.
+    #[doc(hidden)]
+    pub fn has_split_request(&self) -> bool {
+        self.global.contains_key(SPLIT_REQUEST)
+    }
+
+    /// Records that an operator has switched automatic splits on.
+    #[doc(hidden)]
+    pub fn request_splits(&mut self) {
+        self.global.insert(SPLIT_REQUEST.into(), "on".into());
     }
 
     /// The namespaces that have entries.

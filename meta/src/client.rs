@@ -27,7 +27,7 @@ pub use neokv_raftstore::transport::grpc::{ClusterSecret, TlsFiles};
 use neokv_raftstore::transport::grpc::{Credentials, StoreTools};
 pub use neokv_raftstore::{Consistency, ReplicaDigest};
 use tokio::time::Instant;
-use tonic::metadata::BinaryMetadataValue;
+use tonic::metadata::{AsciiMetadataValue, BinaryMetadataValue};
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
@@ -58,6 +58,8 @@ pub struct Client {
     secret: Option<ClusterSecret>,
     /// Who asks for changes; empty if that is not known.
     caller: String,
+    /// Whether heartbeats have the header [`api::CROSS_SLOT`].
+    is_cross_slot: bool,
 }
 
 impl Client {
@@ -76,7 +78,7 @@ impl Client {
         // An attempt takes a part of the time only, so that a server that hangs is not the end.
         let servers = Servers::new(addresses, tls, deadline / 2)?;
         let (current, caller) = (AtomicUsize::new(0), String::new());
-        Ok(Client { servers, current, deadline, secret: None, caller })
+        Ok(Client { servers, current, deadline, secret: None, caller, is_cross_slot: false })
     }
 
     /// The same client, which presents a cluster secret with every call.
@@ -90,6 +92,13 @@ impl Client {
     #[must_use]
     pub fn with_caller(self, caller: String) -> Client {
         Client { caller, ..self }
+    }
+
+    /// The same client, for a store whose clients may use keys of different slots together.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_cross_slot(self, is_cross_slot: bool) -> Client {
+        Client { is_cross_slot, ..self }
     }
 
     /// Takes these as the meta servers, beside those that the client was made with. It must be
@@ -125,7 +134,10 @@ impl Client {
         request: api::HeartbeatRequest,
     ) -> Result<api::HeartbeatReply, MetaError> {
         let call = |mut server: Api| {
-            let request = request.clone();
+            let mut request = tonic::Request::new(request.clone());
+            if self.is_cross_slot {
+                request.metadata_mut().insert(api::CROSS_SLOT, AsciiMetadataValue::from(1_u16));
+            }
             async move { server.heartbeat(request).await }
         };
         self.ask(Repeat::Always, call).await

@@ -49,6 +49,8 @@ pub struct Activity {
     pub blocking_keys: [usize; 2],
     /// What the clients of the namespace track.
     pub(crate) tracking: crate::tracking::Counts,
+    /// Requests refused because they need several Regions, and the age of the last one.
+    pub(crate) cross_region: Option<(u64, std::time::Duration)>,
     /// Connections with a subscription.
     pub pubsub_clients: usize,
     /// Channels of the client's namespace that have subscribers.

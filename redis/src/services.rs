@@ -48,6 +48,14 @@ pub struct Services {
 }
 
 impl Services {
+    /// Counts a request that would have run in a single Region. In cluster mode a request across
+    /// slots is the client's mistake, as in Redis Cluster.
+    pub(crate) fn count_cross_region(&self) {
+        if !self.cluster_mode {
+            self.admin.cross_region.count();
+        }
+    }
+
     /// The quotas and shares of the namespaces.
     #[inline]
     pub(crate) fn tenants(&self) -> &Tenants {

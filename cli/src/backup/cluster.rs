@@ -13,7 +13,6 @@ use std::collections::btree_map::{BTreeMap, Entry};
 
 use bytes::Bytes;
 use neokv_encoding::backup::file::DataFile;
-use neokv_encoding::backup::proto::BackupManifest;
 use neokv_encoding::backup::rows;
 use neokv_encoding::family::Family;
 use neokv_encoding::meta::proto;
@@ -65,7 +64,7 @@ pub(crate) fn restore(
         }
         change(Change::Restore(state(true))).map_err(unfinished)?;
     }
-    schema_changes(&backup.manifest).into_iter().try_for_each(change).map_err(unfinished)?;
+    schema_changes(backup).into_iter().try_for_each(change).map_err(unfinished)?;
     if !backup.catalog.is_empty() {
         cluster.put_catalog(&backup.catalog, token).map_err(unfinished)?;
     }
@@ -156,11 +155,13 @@ fn all_stores_say(target: &Target, id: &str, is_asked: fn(u64) -> bool) -> Resul
 
 /// The namespaces, and the settings that were changed from their defaults. The replica count and
 /// the labels describe the machines, so the new cluster keeps its own.
-fn schema_changes(manifest: &BackupManifest) -> Vec<Change> {
+fn schema_changes(Backup { manifest, catalog, .. }: &Backup) -> Vec<Change> {
+    // A new cluster outside cluster mode would keep its one Region.
+    let may_split = manifest.regions.len() > 1 || catalog.has_split_request();
     let settings = manifest.cluster.iter().map(|cluster| {
         Change::Settings(ChangeSettings {
             split_size: Some(cluster.split_size).filter(|size| *size != 0),
-            split: cluster.no_split.then_some(false),
+            split: (cluster.no_split || may_split).then_some(!cluster.no_split),
             merge: cluster.no_merge.then_some(false),
             min_regions: Some(cluster.min_regions).filter(|count| *count != 0),
             store_limit: Some(cluster.store_limit).filter(|limit| *limit != 0),

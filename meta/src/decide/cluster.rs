@@ -18,7 +18,7 @@ use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_encoding::slot::{SLOTS, SlotRange};
 
-use super::{Refusal, regions};
+use super::{Refusal, regions, splitting};
 use crate::api::ChangeSettings;
 use crate::records::{Draft, Records};
 
@@ -130,6 +130,9 @@ pub fn configure(draft: &mut Draft<'_>, asked: &ChangeSettings) -> Result<(), Re
     let labels = asked.labels.as_ref().map(|labels| labels.names.as_slice());
     let mut cluster = changed(draft.records(), asked.replicas, labels)?;
     tune(&mut cluster, asked)?;
+    if asked.split == Some(true) {
+        splitting::record_request(draft)?;
+    }
     draft.put(Name::Cluster, Kind::Cluster(cluster));
     Ok(())
 }

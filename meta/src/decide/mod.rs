@@ -8,6 +8,7 @@
 //! | [`operators`] | steps for a Region begin and end |
 //! | [`namespaces`] | a namespace comes, changes, goes |
 //! | `catalog` | the catalog is replaced |
+//! | `splitting` | a cluster that stands in for one Redis server keeps its one Region |
 //! | [`levels`] | the format level is raised |
 //! | [`recovery`] | stores are declared lost, Regions recreated, the records rebuilt |
 //! | [`restore`] | a backup is restored into a new cluster |
@@ -26,6 +27,7 @@ pub mod recovery;
 pub mod regions;
 pub mod restore;
 pub mod servers;
+pub(crate) mod splitting;
 pub mod stores;
 
 #[cfg(test)]

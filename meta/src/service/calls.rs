@@ -18,7 +18,7 @@ use crate::api::{self, meta_server::Meta};
 use crate::cluster::Cluster;
 use crate::decide::stores::Wish as Wished;
 use crate::decide::{
-    catalog, cluster, levels, namespaces, operators, regions, restore, servers, stores,
+    catalog, cluster, levels, namespaces, operators, regions, restore, servers, splitting, stores,
 };
 use crate::records::Records;
 use crate::registry::MetaError;
@@ -44,7 +44,8 @@ impl Meta for Arc<MetaService> {
         &self,
         request: Request<api::HeartbeatRequest>,
     ) -> Result<Response<api::HeartbeatReply>, Status> {
-        answer(self.hear(request.into_inner()).await)
+        let is_cross_slot = request.metadata().contains_key(api::CROSS_SLOT);
+        answer(self.hear(request.into_inner(), is_cross_slot).await)
     }
 
     async fn timestamps(
@@ -113,7 +114,11 @@ pub(super) fn refuse(why: impl Into<String>) -> MetaError {
 
 impl MetaService {
     /// A store reports, and hears what it shall do.
-    async fn hear(&self, request: api::HeartbeatRequest) -> Result<api::HeartbeatReply, MetaError> {
+    async fn hear(
+        &self,
+        request: api::HeartbeatRequest,
+        is_cross_slot: bool,
+    ) -> Result<api::HeartbeatReply, MetaError> {
         let records = self.confirmed().await?;
         let id = request.store;
         if records.cluster().is_none_or(|cluster| cluster.id != request.cluster) {
@@ -136,6 +141,10 @@ impl MetaService {
         let shapes = unrouted.iter().chain(led.iter().map(|(descriptor, _)| descriptor));
         self.note_shapes(&records, shapes).await?;
         let records = self.confirmed().await?;
+        // Before the scheduler sees the sizes in this report.
+        if is_cross_slot && splitting::is_on_by_default(&records) {
+            self.keep_one_region(id).await?;
+        }
         let (now, settings) = (self.now(), self.settings(&records));
         let mut lead = self.lead.lock();
         let api::HeartbeatRequest { capacity, used, is_full, .. } = request;
@@ -157,6 +166,18 @@ impl MetaService {
             notice: Some(self.notice(&records)),
             servers: Some(self.servers()),
         })
+    }
+
+    /// Switches splitting off for the clients of a store that is not in cluster mode.
+    async fn keep_one_region(&self, store: u64) -> Result<(), MetaError> {
+        if self.registry.edit(|draft| Ok(splitting::switch_off(draft))).await?.0 {
+            tracing::info!(
+                store,
+                "switched automatic splits off, because a store runs with --cluster-mode no; to \
+                 allow them, run neoctl meta settings --split on -w"
+            );
+        }
+        Ok(())
     }
 
     /// Reads or replaces the catalog.

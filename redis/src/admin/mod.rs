@@ -8,6 +8,7 @@ mod keyspace;
 mod loopback;
 mod pause;
 mod readiness;
+mod refusals;
 mod slow_log;
 mod spikes;
 pub(crate) mod words;
@@ -39,6 +40,7 @@ pub struct Admin {
     pub(crate) tracking: std::sync::Arc<crate::tracking::Tracking>,
     pub(crate) keyspace: KeyspaceStats,
     pub(crate) readiness: Readiness,
+    pub(crate) cross_region: refusals::Refusals,
     /// Notified by SHUTDOWN. Whoever runs the node stops it then.
     pub shutdown: Notify,
 }

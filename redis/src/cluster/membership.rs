@@ -68,7 +68,7 @@ impl Membership {
         let secret = ClusterSecret::new(&config.cluster_secret);
         let secret = secret.map(|secret| secret.required(!config.cluster_secret_optional));
         let client = Client::new(&config.meta, tls.as_ref(), ANSWER).map_err(refused)?;
-        let client = client.with_secret(secret.clone());
+        let client = client.with_secret(secret.clone()).with_cross_slot(!config.cluster_mode);
         let mut announcement = announcement(config, directory)?;
         let (fence, monitor) = match directory.start_run().await {
             Err(NodeError::Stale { why }) => {

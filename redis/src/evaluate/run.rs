@@ -184,6 +184,7 @@ impl<'e> Run<'e> {
             Scope::Keys | Scope::Server => true,
         };
         if !is_here {
+            self.evaluator.services.count_cross_region();
             let text = format!(
                 "ERR '{}' needs other Regions, so it cannot run in a transaction or script",
                 statement.command.name
@@ -198,6 +199,9 @@ impl<'e> Run<'e> {
         }
         self.note_read(statement);
         let result = self.run_and_notify(statement);
+        if let Err(CommandError::CrossRegion(_)) = result {
+            self.evaluator.services.count_cross_region();
+        }
         if let expired_ms @ 1.. = self.draft.expired_ms() {
             let Statement { namespace, command, args } = statement;
             let read = self.draft.view(*namespace).read();

@@ -236,6 +236,8 @@ impl Calls<'_, '_> {
             let is_here = self.run.cx.descriptor.slots.contains(slot);
             if !is_here && self.slot.is_none() && self.may_move {
                 self.aborted = Some(Reroute(slot).reply());
+            } else if !is_here {
+                self.run.evaluator.services.count_cross_region();
             }
             if self.run.evaluator.services.cluster_mode && self.slot.is_some_and(|it| it != slot) {
                 return Err(CommandError::CrossRegion(OTHER_SLOT.into()));

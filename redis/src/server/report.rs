@@ -59,6 +59,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         pause: services.admin.pause.left(),
         blocking_keys: context.evaluator.interests().awaited_keys(),
         tracking: services.tracking().counts(namespace),
+        cross_region: services.admin.cross_region.seen(),
         pubsub_clients: clients.iter().filter(|client| client.is_subscribed()).count(),
         channels: services.pubsub.names(namespace, ChannelKind::Channel).len(),
         patterns: services.pubsub.names(namespace, ChannelKind::Pattern).len(),

@@ -226,7 +226,7 @@ fn of_shape(region: &Region) -> Option<Finding> {
     (!what.is_empty()).then(|| Severity::Warning.finding(what.clone(), next))
 }
 
-fn is_heard(store: &DescribedStore) -> bool {
+pub(super) fn is_heard(store: &DescribedStore) -> bool {
     store.silent_ms < SILENT_MS && store.store.as_ref().is_some_and(|it| !it.left)
 }
 

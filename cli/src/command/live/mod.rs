@@ -26,6 +26,7 @@
 
 mod consistency;
 mod findings;
+mod growth;
 pub(super) mod health;
 mod level;
 mod namespaces;
@@ -317,7 +318,11 @@ pub fn doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, Cl
     let known = cluster.describe();
     let mut found = findings::of_servers(&cluster.all_statuses());
     match &known {
-        Ok(known) => found.extend(findings::of_cluster(known)),
+        Ok(known) => {
+            found.extend(findings::of_cluster(known));
+            found.extend(growth::of_sizes(known));
+            found.extend(growth::of_stores(&args.target, known));
+        }
         Err(error) => found.push(doctor::failure(error)),
     }
     let unchecked = &[

@@ -29,7 +29,7 @@ pub(super) struct Region {
     /// Whether the store of that peer has missed heartbeats, so that it may no longer lead.
     is_leader_unreachable: bool,
     bytes: u64,
-    usage: Option<Usage>,
+    pub(super) usage: Option<Usage>,
     is_hibernating: bool,
     /// Why it would have to split and cannot; empty if that is not so.
     pub(super) unsplittable: String,

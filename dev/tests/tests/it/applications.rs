@@ -281,7 +281,6 @@ fn applications_run_on_a_standalone_server() {
 #[test]
 fn applications_keep_their_jobs_when_the_leader_is_killed() {
     let mut cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
-    cluster.neoctl("meta settings --split off").unwrap();
     for application in chosen(&[BULLMQ]) {
         let proxy = cluster.others(cluster.busiest().unwrap())[0];
         let folder = Folder::new(format!("redis://{}", cluster.address(proxy).unwrap()));

@@ -2,14 +2,17 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
+use std::process::Command;
 use std::time::Duration;
 
 use neokv_encoding::slot::slot_of;
 use neokv_resp::client::Value;
 use neokv_tests::client::Connection;
 use neokv_tests::cluster::Cluster;
+use neokv_tests::process::built_binary;
 
 use crate::scenario::{Scenario, repeating};
+use crate::support::until;
 
 /// How long nothing must change for a cluster to be at rest.
 const QUIET: Duration = Duration::from_secs(4);
@@ -178,4 +181,35 @@ fn hibernating_regions_serve_and_replace_a_silent_leader() {
     assert_eq!(cluster.call("SET key after"), "OK");
     cluster.wait_until_hibernating().unwrap();
     cluster.compare_replicas().unwrap();
+}
+
+/// The JSON of `neoctl doctor`, whatever it finds.
+fn doctor(cluster: &Cluster) -> String {
+    let mut neoctl = Command::new(built_binary("neoctl").unwrap());
+    neoctl.args(["--meta", &cluster.meta_addresses(), "doctor", "-o", "json"]);
+    String::from_utf8(neoctl.output().unwrap().stdout).unwrap()
+}
+
+#[test]
+fn a_cluster_that_stands_in_for_one_server_splits_only_when_asked() {
+    let cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+    cluster.neoctl("meta settings --split-size 2mb").unwrap();
+    fill(&cluster, "key:", 3);
+    until("doctor reports the size", || {
+        assert_eq!(cluster.regions().unwrap().len(), 1);
+        doctor(&cluster).contains("larger than the split size of 2")
+    });
+    assert_eq!(cluster.reply(0, "MSET a 1 b 2"), "OK");
+
+    cluster.neoctl("meta settings --split on").unwrap();
+    cluster.wait_for_regions(2).unwrap();
+    assert!(!doctor(&cluster).contains("different Regions"));
+    until("a command is refused", || cluster.reply(0, "MSET a 1 b 2").contains("CROSSSLOT"));
+    assert!(doctor(&cluster).contains("different Regions: 1 since"), "{}", doctor(&cluster));
+
+    // The remedy that doctor names.
+    cluster.neoctl("meta settings --split off").unwrap();
+    reshape(&cluster, false);
+    until("the command works again", || cluster.reply(0, "MSET a 1 b 2") == "OK");
+    assert!(!doctor(&cluster).contains("different Regions"));
 }

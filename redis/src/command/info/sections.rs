@@ -115,6 +115,10 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
             }
         }
         "NeoKV" => {
+            out.put("cross_region_refusals", activity.cross_region.map_or(0, |(count, _)| count));
+            if let Some((_, age)) = activity.cross_region {
+                out.put("cross_region_refusal_age_seconds", age.as_secs());
+            }
             out.put("ready", u8::from(activity.not_ready.is_empty()));
             out.put("not_ready_reasons", activity.not_ready.join(","));
         }

@@ -187,7 +187,7 @@ impl Router {
                 let slot = others.next().unwrap_or(0);
                 let destination =
                     self.find(context, command, slot, access.allows_follower(command))?;
-                check_same_place(context.cluster_mode, destination, slot, others)?;
+                check_same_place(context, destination, slot, others)?;
                 Ok(Route::One(Place { destination, slot }))
             }
             Scope::EveryRegion(merge) => {
@@ -229,7 +229,7 @@ impl Router {
             return Ok(Place { destination: self.remember(region), slot });
         };
         let destination = self.find(context, command, slot, allows_follower)?;
-        check_same_place(context.cluster_mode, destination, slot, slots)?;
+        check_same_place(context, destination, slot, slots)?;
         Ok(Place { destination, slot })
     }
 
@@ -396,17 +396,21 @@ pub(crate) fn regions_of(context: &Context, slots: &SlotSet) -> Result<Vec<Desti
 /// Refuses keys that are elsewhere than the first one: in cluster mode in another slot, otherwise
 /// in another Region.
 fn check_same_place(
-    cluster_mode: bool,
+    context: &Context,
     destination: &Destination,
     first: u16,
     mut others: impl Iterator<Item = u16>,
 ) -> Result<(), NoRoute> {
-    let slots = destination.descriptor.slots;
+    let (cluster_mode, slots) = (context.cluster_mode, destination.descriptor.slots);
     if !cluster_mode && slots == SlotRange::ALL {
         return Ok(());
     }
     let fits = |slot: u16| if cluster_mode { slot == first } else { slots.contains(slot) };
-    if others.all(fits) { Ok(()) } else { Err(NoRoute::Refused(Reply::error(CROSSSLOT))) }
+    if others.all(fits) {
+        return Ok(());
+    }
+    context.services.count_cross_region();
+    Err(NoRoute::Refused(Reply::error(CROSSSLOT)))
 }
 
 #[cfg(test)]

@@ -1,0 +1,62 @@
+//! `doctor`: what it costs to keep one Region, and what it costs to have several.
+
+use neokv_inspect::doctor::{Finding, Severity};
+use neokv_inspect::online::AskProcess;
+use neokv_meta::api::DescribeReply;
+use neokv_meta::cluster::Settings;
+use neokv_meta::observe::troubles::name_regions;
+
+use super::findings::is_heard;
+use super::regions;
+use crate::output::amount::{Age, Size};
+use crate::target::Target;
+
+/// Older refusals are not reported: the application has probably been changed.
+const RECENT_SECONDS: u64 = 3600;
+
+/// Regions that exceed the split size while splitting is off.
+pub(super) fn of_sizes(known: &DescribeReply) -> Option<Finding> {
+    let cluster = known.cluster.as_ref().filter(|cluster| cluster.no_split)?;
+    let limit = Settings::default().of(cluster).reshaping.split_size;
+    let (mut large, _) = regions::read(known);
+    large.retain(|region| region.usage.is_some_and(|usage| usage.size > limit));
+    let ids: Vec<u64> = large.iter().map(|region| region.descriptor.id).collect();
+    let what = format!(
+        "{}: larger than the split size of {}, and splitting is off; repairs take longer as a \
+         Region grows",
+        name_regions(&ids),
+        Size(limit)
+    );
+    let next = "if keys that are used together share a {hash tag}, run neoctl meta settings \
+                --split on -w; otherwise accept the size with neoctl meta settings --split-size \
+                SIZE -w";
+    (!ids.is_empty()).then(|| Severity::Warning.finding(what, next))
+}
+
+/// Requests across Regions that the running stores have refused lately.
+pub(super) fn of_stores(target: &Target, known: &DescribeReply) -> Vec<Finding> {
+    // With one Region, the cause of earlier refusals is gone.
+    if known.regions.len() < 2 {
+        return Vec::new();
+    }
+    let of_store = |id| {
+        let asked = AskProcess { log_level: String::new(), with_details: true };
+        of_refusals(id, &target.session_with(known, id).ok()?.process(asked).ok()?.info)
+    };
+    known.stores.iter().filter(|it| is_heard(it)).filter_map(|it| of_store(it.id)).collect()
+}
+
+/// The same for one store, by its reply to INFO.
+fn of_refusals(store: u64, info: &str) -> Option<Finding> {
+    let field = |name| info.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok());
+    let count = field("cross_region_refusals:")?;
+    let age = field("cross_region_refusal_age_seconds:").filter(|age| *age < RECENT_SECONDS)?;
+    let what = format!(
+        "store {store} refuses commands or scripts whose keys are in different Regions: {count} \
+         since its start, the last {} ago",
+        Age(age * 1000)
+    );
+    let next = "give keys that are used together one {hash tag}; or run neoctl meta settings \
+                --split off -w, then neoctl region merge until one Region is left";
+    Some(Severity::Warning.finding(what, next))
+}
