@@ -75,12 +75,18 @@ fn read_key(call: &mut impl FnMut(&[&str]) -> Reply, key: &str) -> Value {
     json!({"type": kind, "value": value, "expires_at_ms": expiry})
 }
 
-/// Compares every key, and writes one more.
+/// Compares every key and every listed reply, and writes one more.
 pub(crate) fn check_keys(mut call: impl FnMut(&[&str]) -> Reply, expected: &Value) {
     let keys = expected["keys"].as_object().unwrap();
     assert!(keys.len() >= 300);
     for (key, stored) in keys {
         assert_eq!(&read_key(&mut call, key), stored, "{key}");
+    }
+    for pair in expected["replies"].as_array().into_iter().flatten() {
+        let word = |word: &Value| word.as_str().map_or_else(|| word.to_string(), str::to_owned);
+        let words: Vec<String> = pair[0].as_array().unwrap().iter().map(word).collect();
+        let words: Vec<&str> = words.iter().map(String::as_str).collect();
+        assert_eq!(nested(&call(&words)), pair[1], "{words:?}");
     }
     assert_eq!(call(&["SADD", "upgraded", "yes"]), Reply::Integer(1));
     assert_eq!(call(&["DEL", "upgraded"]), Reply::Integer(1));
@@ -116,7 +122,22 @@ fn a_standalone_directory_of_format_4_opens_whole() {
 
 #[test]
 fn a_backup_of_format_4_restores_whole() {
-    let (dir, expected) = unpack("format-4-668cd97-backup");
+    check_backup("format-4-668cd97-backup");
+}
+
+#[test]
+fn a_standalone_directory_of_format_5_opens_whole() {
+    let (dir, expected) = unpack("format-5-0903af1-standalone");
+    check_standalone(&dir.path().join("data"), &expected);
+}
+
+#[test]
+fn a_backup_of_format_5_restores_whole() {
+    check_backup("format-5-0903af1-backup");
+}
+
+fn check_backup(sample: &str) {
+    let (dir, expected) = unpack(sample);
     let mut neoctl = Command::new(built_binary("neoctl").unwrap());
     neoctl.args(["--dir", "data", "restore", "backup", "-w"]).current_dir(&dir);
     let output = neoctl.output().unwrap();
@@ -151,6 +172,13 @@ fn a_cluster_of_format_4_opens_whole() {
     }
 }
 
+#[test]
+fn a_cluster_of_format_5_opens_whole() {
+    if sandbox::test("stored_data::a_cluster_of_format_5_opens_whole") {
+        check_cluster("format-5-0903af1-cluster");
+    }
+}
+
 /// The directories name the ports that the cluster had, so it needs a network of its own.
 fn check_cluster(sample: &str) {
     let (dir, expected) = unpack(sample);
@@ -165,10 +193,11 @@ fn check_cluster(sample: &str) {
     let stores = &mut servers[1..];
     let addresses = stores.iter().map(|it| SocketAddr::from((Ipv4Addr::LOCALHOST, it.port())));
     let mut client = Client::new(addresses.collect::<VecDeque<_>>());
-    let call = |words: &[&str]| match client.call(words[1], words) {
-        Outcome::Answered(reply) => reply,
-        failed => panic!("{words:?}: {failed:?}"),
-    };
+    let call =
+        |words: &[&str]| match client.call(words[if words[0] == "FCALL" { 3 } else { 1 }], words) {
+            Outcome::Answered(reply) => reply,
+            failed => panic!("{words:?}: {failed:?}"),
+        };
     check_keys(call, &expected);
     // A deleted key that came back would be one too many.
     let count = i64::try_from(expected["keys"].as_object().unwrap().len()).unwrap();
@@ -194,7 +223,9 @@ fn check_cluster(sample: &str) {
 /// Unlike the tests above, this one needs no namespaces.
 #[test]
 fn every_directory_of_a_released_cluster_is_consistent() {
-    for sample in ["format-2-bd4e984-cluster", "format-4-668cd97-cluster"] {
+    for sample in
+        ["format-2-bd4e984-cluster", "format-4-668cd97-cluster", "format-5-0903af1-cluster"]
+    {
         let (dir, _) = unpack(sample);
         for server in ["meta-1", "store-1", "store-2", "store-3"] {
             inspect(&dir.path().join(server), &["verify"]);
