@@ -32,7 +32,7 @@ SKIP := $$(dev/scripts/skipped-tests)
 # before RocksDB compiles.
 .NOTPARALLEL:
 
-.PHONY: help setup rocksdb build run cluster install dist test test-one test-long test-package lint fix \
+.PHONY: help setup client rocksdb build run cluster install dist test test-one test-long test-package lint fix \
 	record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
 	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab grade simulate-lab test-labs
 
@@ -41,6 +41,9 @@ help: ## Show this list
 
 setup: ## Install what tests and benchmarks need (with apt-get as root; otherwise list what is missing)
 	@dev/scripts/setup
+
+client:
+	@dev/scripts/setup run
 
 # RocksDB is the longest step, and Cargo would start it late.
 rocksdb:
@@ -52,12 +55,12 @@ build: rocksdb ## Set up, and build the five programs into target/release
 	$(BUILD) $(PROGRAMS:%=--bin %)
 	@dev/scripts/target-dir save release
 
-run: rocksdb ## Set up, build and start a server: make run ARGS='--port 7000 --dir /tmp/data'
+run: client rocksdb ## Set up, build and start a server: make run ARGS='--port 7000 --dir /tmp/data'
 	$(BUILD) --bin neokv
 	@dev/scripts/target-dir save release
 	@exec "$(BIN_DIR)/neokv" $(ARGS)
 
-cluster: build ## Run three meta servers and three stores until Ctrl-C: make cluster ARGS='--port 7001'
+cluster: client build ## Run three meta servers and three stores until Ctrl-C: make cluster ARGS='--port 7001'
 	@exec "$(BIN_DIR)/neoctl" playground $(ARGS)
 
 install: build ## Install programs, man pages, completions and systemd units: make install PREFIX=~/.local

@@ -16,8 +16,8 @@
 //! Both zeros become the same bytes: they are equal scores, so their members must sort by name
 //! alone, side by side.
 //!
-//! **In values** ([`encode_value`]) the bits stay as they are, big-endian, so that `-0` is still
-//! `-0` for `ZSCORE`.
+//! **In values** ([`encode_value`]) the bits stay as they are, big-endian. Commands store `-0` as
+//! `0`, so keys and values agree.
 //!
 //! NaN cannot be ordered. Commands refuse it before it gets here, [`encode`] asserts that, and
 //! decoders of stored bytes refuse it.

@@ -210,7 +210,7 @@ pub struct Config {
     pub cluster_secret: Option<String>,
 
     /// Send the cluster secret, but accept peers without it. Use it for the first of the two
-    /// rolling restarts that set or change the secret
+    /// rolling restarts that add a secret to a cluster
     #[arg(
         long,
         env = "NEOMETA_CLUSTER_SECRET_OPTIONAL",

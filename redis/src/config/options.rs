@@ -302,7 +302,7 @@ options! {
     cluster_secret_optional: bool = "cluster-secret-optional", Cluster, Flag, "no",
         "cluster-secret-optional",
         "Send the cluster secret, but accept peers without it. Use it for the first of the two \
-         rolling restarts that set or change the secret.";
+         rolling restarts that add a secret to a cluster.";
     tls_ca: Option<PathBuf> = "tls-ca", Cluster, File, "", "tls-ca",
         "CA certificate for traffic within the cluster, in PEM format. If set, connections between \
          stores and meta servers use mutual TLS.";

@@ -114,3 +114,22 @@ fn mistakes_in_markup_are_found() {
     }
     assert_eq!(faults("| a | b |\n| --- | --- |\n| `x\\|y` | |\n"), [""; 0]);
 }
+
+#[test]
+fn every_source_file_that_a_page_cites_exists() {
+    let sources: Vec<_> = files("", &[".rs"]).iter().map(|(path, _)| format!("/{path}")).collect();
+    let mut missing = Vec::new();
+    for (page, text) in files("", &[".md"]) {
+        for (event, _) in events(&text) {
+            // A page may leave out the start of a path.
+            if let Event::Code(cited) = event
+                && cited.ends_with(".rs")
+                && !cited.contains([' ', '*'])
+                && !sources.iter().any(|path| path.ends_with(&format!("/{cited}")))
+            {
+                missing.push(format!("{page}: {cited}"));
+            }
+        }
+    }
+    assert_eq!(missing, [""; 0]);
+}

@@ -88,13 +88,11 @@ fn a_cluster_does_what_the_readme_says() {
             before += &format!("{command}\n");
             continue;
         }
-        // Somebody who types takes longer than a new leader.
-        until(&command, || {
-            let output = Command::new("bash").arg("-c").arg(format!("{before}{command}")).output();
-            let output = output.unwrap();
-            let said = String::from_utf8(output.stdout).unwrap();
-            output.status.success() && (expected.is_empty() || said == expected)
-        });
+        // Once, as if the whole section were pasted.
+        let output = Command::new("bash").arg("-c").arg(format!("{before}{command}")).output();
+        let output = output.unwrap();
+        let is_expected = expected.is_empty() || output.stdout == expected.as_bytes();
+        assert!(output.status.success() && is_expected, "{command}: {output:?}");
     }
     let redis_cli = |line: &str| {
         let mut command = Command::new("redis-cli");

@@ -187,7 +187,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
          time or memory it is ended and its writes are discarded. \
          [Scripts](applications.md#scripts) lists the differences in Lua.",
     ),
-    ("eval_ro evalsha_ro", "Runs on the leader, even after `READONLY`."),
+    ("eval_ro evalsha_ro", "Runs on a snapshot; after `READONLY`, also on a follower."),
     (
         "script|load script|flush",
         "Goes to all reachable stores. Each evicts the oldest scripts when its \
