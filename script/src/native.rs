@@ -7,7 +7,7 @@ use mlua::{Error, IntoLuaMulti, Lua, LuaString, MultiValue, Result, Table, Value
 use neokv_resp::text::to_bytes;
 
 use crate::limits::Abort;
-use crate::state::{abort, guarded};
+use crate::state::{abort, guarded, note_limit};
 
 /// Most values that a function returns: the room of a C function on Lua's stack.
 pub(crate) const MAX_RESULTS: usize = 7999;
@@ -63,6 +63,11 @@ pub(crate) fn error_value(lua: &Lua, caught: Value) -> Result<Value> {
         // `mlua` appends a traceback to errors that it caught from Lua.
         Error::RuntimeError(text) => {
             line_value(lua, text.split("\nstack traceback:").next().unwrap_or_default())
+        }
+        // `mlua` takes a few of the stack's slots, so a call has fewer arguments than in Redis.
+        Error::StackError => {
+            note_limit(lua);
+            lua.pack(error.to_string())
         }
         other => lua.pack(other.to_string()),
     }

@@ -66,6 +66,7 @@ fn a_limit_that_is_lower_than_in_redis_undoes_the_script_that_it_ends() {
         ("cjson.decode(('['):rep(300) .. (']'):rep(300))", "too many nested"),
         (r"cmsgpack.unpack(('\145'):rep(300) .. 'a')", "nested too deeply"),
         ("string.find(('a'):rep(300), ('a?'):rep(300))", "too complex"),
+        ("local t = {} for i = 1, 7990 do t[i] = 'k' end redis.call('del', unpack(t))", "stack"),
         ("local function f() ('a'):gsub('a', f) end f()", "stack overflow"),
     ] {
         loses_no_job(&mut client, rest, error);
