@@ -75,10 +75,10 @@ fn a_cluster_takes_over_from_redis_under_bullmq_and_finishes_every_job() {
 
         // The journal shows that a job has run. BullMQ must have its result too.
         let last: u64 = cluster.call("GET bull:jobs:id").trim_matches('"').parse().unwrap();
-        for id in 1..=last {
-            let completed = format!("ZSCORE bull:jobs:completed {id}");
-            wait_until("every job is completed", || cluster.call(&completed).starts_with('"'));
-        }
+        wait_until("every job is completed", || {
+            let completed = cluster.reply(proxy, "ZRANGE bull:jobs:completed 0 -1");
+            (1..=last).all(|id| completed.contains(&format!("\"{id}\"")))
+        });
     });
     assert_eq!(cluster.call("ZCARD bull:jobs:failed"), "0");
     // The first job was finished on the source.
