@@ -187,6 +187,13 @@ fn database_order(target: &Target, session: &Session) -> Result<u64, CliError> {
 }
 
 fn check_problems(target: &Target, source: &Source) -> Result<(), CliError> {
+    // A later level may keep data where this release does not look.
+    if let Some(found) = source.identity.map(|it| it.format_version).filter(|it| *it > level::MAX) {
+        let (place, known) = (&source.place, level::MAX);
+        let why = format!("{place} is at format level {found}, and this neoctl supports {known}");
+        let hint = "use the neoctl of the server's release, or a later one";
+        return Err(CliError::usage("this neoctl is too old for the server", why, hint));
+    }
     let hint = "run neoctl doctor and neoctl verify";
     source.problems.first().map_or(Ok(()), |why| Err(no_cut(target, why.clone(), hint)))
 }

@@ -40,6 +40,7 @@
 //! | [`redis`] | a Redis client |
 //! | [`target`] | which store is asked |
 //! | [`recorded`] | a cluster as one meta server has recorded it |
+//! | `server_catalog` | one server's users, function libraries and settings |
 //! | `cut` | the whole keyspace at one instant |
 //! | `backup` | backups: where they are kept, and how they are made and restored |
 //! | [`survey`] | how every replica is at one moment |
@@ -115,6 +116,7 @@ pub mod recorded;
 pub mod redis;
 #[doc(hidden)]
 pub mod replay;
+mod server_catalog;
 #[doc(hidden)]
 pub mod survey;
 #[doc(hidden)]

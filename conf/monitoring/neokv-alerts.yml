@@ -157,3 +157,14 @@ groups:
         annotations:
           summary: "No backup has been recorded."
           runbook: docs/alerts.md#neokvnobackup
+
+      - alert: NeoKVImportModeOn
+        expr: >-
+          neokv_import_mode_namespaces{job="neokv"} > 0
+          or max by (cluster) (neokv_import_mode_namespaces{job="neostore"}) > 0
+        for: 6h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ or $labels.instance $labels.cluster }} is in import mode, and does not free expired keys."
+          runbook: docs/alerts.md#neokvimportmodeon

@@ -58,6 +58,10 @@ pub const LIBRARIES: &str = "library";
 /// The entry of [`Catalog::has_split_request`].
 const SPLIT_REQUEST: &str = "scheduler/split";
 
+/// The section and the name of the entry that puts a namespace in import mode.
+const IMPORT: &str = "import";
+const MODE: &str = "mode";
+
 type Entries = BTreeMap<String, Bytes>;
 
 /// All entries. Clones share the values.
@@ -224,6 +228,28 @@ impl Catalog {
         part.sections.remove(section);
         if part.sections.is_empty() {
             self.namespaces.remove(&namespace);
+        }
+    }
+
+    /// Whether a namespace is in import mode, in which its expired keys are kept.
+    #[doc(hidden)]
+    pub fn is_importing(&self, namespace: u32) -> bool {
+        self.get(namespace, IMPORT, MODE).is_some()
+    }
+
+    /// The namespaces that are in import mode.
+    #[doc(hidden)]
+    pub fn importing(&self) -> Vec<u32> {
+        self.namespaces().filter(|namespace| self.is_importing(*namespace)).collect()
+    }
+
+    /// Turns a namespace's import mode on or off.
+    #[doc(hidden)]
+    pub fn set_importing(&mut self, namespace: u32, is_on: bool) {
+        if is_on {
+            self.insert(namespace, IMPORT, MODE, "on");
+        } else {
+            self.remove(namespace, IMPORT, MODE);
         }
     }
 

@@ -64,7 +64,7 @@ pub struct CreateBackup {
     /// Stores (their --store-port) to ask if no meta server answers; any one finds the others
     #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',')]
     pub fallback_stores: Vec<String>,
-    /// Then do what backup verify does; metrics show the backup only if that succeeds
+    /// Then verify the new backup; metrics show it only if that succeeds
     #[arg(long)]
     pub verify: bool,
 }
@@ -84,7 +84,7 @@ pub struct OneBackup {
 
 /// Arguments of `backup prune`.
 #[derive(Clone, Debug, Args)]
-#[command(group = ArgGroup::new("which").required(true))]
+#[command(group = ArgGroup::new("which").required(true).multiple(true))]
 #[non_exhaustive]
 pub struct PruneBackups {
     /// Where
@@ -93,8 +93,11 @@ pub struct PruneBackups {
     /// Keep this many of the newest backups of each cluster or standalone server
     #[arg(long, group = "which", value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub keep: Option<u32>,
+    /// Also keep every backup of the last N days; without --keep, also the newest of each source
+    #[arg(long, group = "which", value_name = "N")]
+    pub keep_days: Option<u32>,
     /// Delete only the backup with this id or number
-    #[arg(long, group = "which", value_name = "ID")]
+    #[arg(long, group = "which", value_name = "ID", conflicts_with_all = ["keep", "keep_days"])]
     pub backup: Option<String>,
 }
 

@@ -7,7 +7,7 @@ use neokv_encoding::DecodeError;
 use neokv_encoding::backup::file::DataFile;
 use neokv_encoding::backup::proto::{BackupFile, BackupManifest, BackupRegion};
 use neokv_encoding::backup::{manifest, rows};
-use neokv_encoding::catalog::Catalog;
+use neokv_encoding::catalog::{Catalog, LEVEL};
 
 use super::location::{DATA, Location, MANIFESTS};
 use crate::code::Code;
@@ -31,8 +31,18 @@ impl BackupId {
     /// The id that follows those of a location.
     pub(super) fn after(known: &[BackupId], manifest: &BackupManifest) -> BackupId {
         let number = known.last().map_or(1, |last| last.number.saturating_add(1));
-        let time = Timestamp(manifest.time_ms).second().to_string().replace(['-', ':', ' '], "");
+        let time = BackupId::time_of(manifest.time_ms);
         BackupId { number, time, source: BackupId::source_of(manifest.source) }
+    }
+
+    /// These texts sort as the times do.
+    fn time_of(time_ms: u64) -> String {
+        Timestamp(time_ms).second().to_string().replace(['-', ':', ' '], "")
+    }
+
+    /// Whether the backup was taken before the second of this Unix time.
+    pub(super) fn is_before(&self, time_ms: u64) -> bool {
+        self.time < BackupId::time_of(time_ms)
     }
 
     pub(super) fn source_of(cluster_id: u64) -> String {
@@ -67,6 +77,8 @@ pub(crate) struct Backup {
     pub(crate) manifest: BackupManifest,
     /// What clients have configured.
     pub(crate) catalog: Catalog,
+    /// Whether the manifest has a catalog, if only an empty one.
+    pub(super) has_catalog: bool,
 }
 
 impl Backup {
@@ -74,7 +86,10 @@ impl Backup {
         let path = id.path();
         let bytes = location.get(&path, MAX_MANIFEST_BYTES)?;
         match manifest::decode_with_catalog(&bytes.map_err(|why| corrupt(location, &path, why))?) {
-            Ok((manifest, catalog)) => Ok(Backup { id, manifest, catalog }),
+            Ok((manifest, catalog)) => {
+                let (has_catalog, catalog) = (catalog.is_some(), catalog.unwrap_or_default());
+                Ok(Backup { id, manifest, catalog, has_catalog })
+            }
             Err(error @ DecodeError::Unknown { .. }) => Err(CliError::Transfer {
                 code: &Code::NEWER_BACKUP,
                 what: "the backup is in a format that this release does not know",
@@ -96,6 +111,19 @@ impl Backup {
     /// its stores do not know it.
     pub(crate) fn is_from_stores(&self) -> bool {
         self.manifest.cluster.as_ref().is_some_and(|cluster| cluster.replicas == 0)
+    }
+
+    /// Says so if the source's catalog may be missing. Release 0.1.2 never wrote one, and 0.1.3
+    /// left an empty one out, so their manifests cannot be told apart.
+    pub(crate) fn warning(&self) -> Option<String> {
+        (self.manifest.level >= LEVEL && !self.has_catalog).then(|| {
+            format!(
+                "backup {} was taken by an older neoctl, and has no ACL users, function libraries \
+                 or CONFIG SET values; if its source has any, take a new backup with this neoctl, \
+                 or set them again after a restore",
+                self.id
+            )
+        })
     }
 
     pub(crate) fn keys(&self) -> u64 {

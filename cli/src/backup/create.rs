@@ -25,8 +25,10 @@ use super::catalog::{self, Backup, BackupId};
 use super::location::{Location, MANIFESTS};
 use super::lock::Lock;
 use super::upload::Uploader;
+use crate::code::Code;
 use crate::cut::Cut;
 use crate::error::CliError;
+use crate::server_catalog;
 use crate::target::{About, Target};
 
 /// All families are read for so many slots before the next ones, which keeps the progress even.
@@ -93,18 +95,18 @@ pub(crate) fn create(
     Ok(Created { backup, unchanged, written, paused, disputed })
 }
 
-/// The catalog of the cluster, or the file of the standalone server.
+/// The catalog of the cluster, or of the standalone server.
 pub(crate) fn read_catalog(target: &Target, cut: &Cut) -> Result<Catalog, CliError> {
     if let Some(cached) = &cut.cached {
         return Ok(cached.catalog.clone());
     }
     match cut.cluster.as_ref().and_then(|known| known.cluster.as_ref()) {
         Some(cluster) if cluster.level >= LEVEL => target.open_cluster()?.catalog(cluster.id),
-        None if target.cluster.server.is_none() && target.cluster.store.is_none() => {
-            let read = neokv_redis::catalog::read(&target.dir);
-            read.map_err(|why| CliError::local("read the catalog", why))
-        }
-        _ => Ok(Catalog::default()),
+        Some(_) => Ok(Catalog::default()),
+        None => cut.keyspace.read(|parts| match parts.first() {
+            Some((source, _)) => server_catalog::read(source, &target.dir),
+            None => Ok(Catalog::default()),
+        }),
     }
 }
 
@@ -119,10 +121,11 @@ fn commit(
     let id = BackupId::after(&catalog::ids(location)?, &manifest);
     // A restored copy has no backup of its own yet.
     catalog.last_backup_ms = 0;
-    let backup = Backup { id, manifest, catalog };
+    let has_catalog = manifest.level >= LEVEL || !catalog.is_empty();
+    let bytes = manifest::encode_with_catalog(&manifest, has_catalog.then_some(&catalog));
+    let backup = Backup { id, manifest, catalog, has_catalog };
     missing_file(location, &backup)?.map_or(Ok(()), Err)?;
-    location
-        .put(&backup.id.path(), manifest::encode_with_catalog(&backup.manifest, &backup.catalog))?;
+    location.put(&backup.id.path(), bytes)?;
     // Retries can outlast this lock too. A prune that starts from now on sees the manifest.
     if lock.check().is_err() {
         let _lock = Lock::shared(location, bar)?;
@@ -139,7 +142,14 @@ fn missing_file(location: &Location, backup: &Backup) -> Result<Option<CliError>
     let present = Uploader::new(location)?;
     let why = "the file was deleted or changed while the backup was being written";
     let missing = backup.files().find(|(_, file)| !present.has(file));
-    Ok(missing.map(|(_, file)| catalog::corrupt(location, &catalog::data_path(file), why.into())))
+    // Not the code of a corrupt backup, after which a scheduler does not try again.
+    Ok(missing.map(|(_, file)| CliError::Transfer {
+        code: &Code::LOCATION,
+        what: "failed to complete the backup",
+        place: location.place(&catalog::data_path(file)),
+        why: why.into(),
+        hint: "run the command again; a prune may have run while its lock could not be renewed",
+    }))
 }
 
 struct Copier<'l> {

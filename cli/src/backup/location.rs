@@ -146,7 +146,10 @@ impl Location {
         let Some(outcomes) = outcomes else { return Ok(false) };
         let mut errors = outcomes.into_iter().filter_map(Result::err);
         let error = errors.find(|error| !matches!(error, object_store::Error::NotFound { .. }));
-        error.map_or(Ok(true), |error| Err(self.failed(folder, &error)))
+        let Some(error) = error else { return Ok(true) };
+        let (code, what) = (&Code::LOCATION, "failed to delete from the backup location");
+        let hint = "check the permissions; for S3, the credentials need s3:DeleteObject";
+        Err(CliError::Transfer { code, what, place: self.place(folder), why: cause(&error), hint })
     }
 
     /// Makes the deletions in a folder durable, and removes the temporary files that killed
@@ -271,18 +274,21 @@ fn invalid(why: impl ToString) -> CliError {
     CliError::usage("invalid backup location", why, "use a directory, or s3://BUCKET/PREFIX")
 }
 
-fn failed(place: String, error: &dyn std::error::Error) -> CliError {
+fn cause(error: &dyn std::error::Error) -> String {
     // The outer errors say what was tried, and only the innermost says why it failed.
     let causes = std::iter::successors(Some(error), |error| error.source());
     let (outer, cause) = (error.to_string(), causes.last().map(ToString::to_string));
-    let why = match cause.filter(|cause| !outer.contains(cause)) {
+    match cause.filter(|cause| !outer.contains(cause)) {
         Some(cause) => format!("{outer}: {cause}"),
         None => outer,
-    };
+    }
+}
+
+fn failed(place: String, error: &dyn std::error::Error) -> CliError {
     let hint = "check the path, its permissions and free space; for S3, check AWS_ENDPOINT_URL, \
                 AWS_REGION and the credentials";
     let (code, what) = (&Code::LOCATION, "failed to access the backup location");
-    CliError::Transfer { code, what, place, why, hint }
+    CliError::Transfer { code, what, place, why: cause(error), hint }
 }
 
 #[cfg(test)]

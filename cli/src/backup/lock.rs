@@ -3,6 +3,8 @@
 //! Each side writes its own lock file and then looks for the other's, so at least one of them sees
 //! the other. `prune` gives way. A lock is rewritten while its holder runs, and expires after that.
 //! Ages are measured on the storage's clock, against the holder's own lock.
+//!
+//! A lock that is held is empty. A holder that cannot delete its lock writes [`RELEASED`] into it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -31,6 +33,11 @@ const EXPIRY: Duration = Duration::from_secs(60);
 /// The age at which its holder stops relying on it.
 const TRUSTED_MS: u64 = 30_000;
 
+/// How often `create` checks whether a `prune` has ended.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+const RELEASED: &str = "released";
+
 const LAPSED: &str = "the lock could not be renewed in time";
 
 /// A lock file, removed when this is dropped.
@@ -46,12 +53,16 @@ pub(super) struct Lock<'l> {
 impl<'l> Lock<'l> {
     /// For `create`: waits until no `prune` runs.
     pub(super) fn shared(location: &'l Location, bar: &mut Bar<'_>) -> Result<Lock<'l>, CliError> {
-        let lock = Lock::write(location, CREATE)?;
-        while lock.others()?.0.iter().any(|other| other.name.starts_with(PRUNE)) {
+        loop {
+            // A new lock each time: against one that fails to be renewed, no other would ever age.
+            let lock = Lock::write(location, CREATE)?;
+            if !lock.others()?.0.iter().any(|other| other.name.starts_with(PRUNE)) {
+                return Ok(lock);
+            }
+            drop(lock);
             bar.say("waiting for neoctl backup prune to finish");
-            std::thread::sleep(Duration::from_secs(1));
+            std::thread::sleep(POLL_INTERVAL);
         }
-        Ok(lock)
     }
 
     /// For `prune`: fails if a `create` runs. Also removes expired locks.
@@ -103,7 +114,7 @@ impl<'l> Lock<'l> {
         Ok(Lock { location, name, renewed_ms, renewing: Some(renewing) })
     }
 
-    /// The other locks: those that are held, and those that have expired.
+    /// The other locks: those that are held, and those that are released or have expired.
     fn others(&self) -> Result<(Vec<Object>, Vec<Object>), CliError> {
         let mut all = self.location.list(LOCKS)?;
         let own = all.iter().find(|it| it.name == self.name).map(|it| it.modified);
@@ -112,7 +123,7 @@ impl<'l> Lock<'l> {
         all.retain(|it| it.name != self.name);
         all.retain(|it| it.name.starts_with(CREATE) || it.name.starts_with(PRUNE));
         let age = |other: &Object| own.duration_since(other.modified).unwrap_or_default();
-        Ok(all.into_iter().partition(|other| age(other) < EXPIRY))
+        Ok(all.into_iter().partition(|other| other.size == 0 && age(other) < EXPIRY))
     }
 
     fn failed(&self, why: &str) -> CliError {
@@ -131,7 +142,15 @@ impl Drop for Lock<'_> {
         let (name, give_up) = (std::slice::from_ref(&self.name), async {
             tokio::time::sleep(RENEW).await;
         });
-        let _expires_otherwise = self.location.delete_unless(LOCKS, name, give_up);
+        if matches!(self.location.delete_unless(LOCKS, name, give_up), Ok(true)) {
+            return;
+        }
+        // Otherwise the next command would take this one for running. After EXPIRY it does not.
+        let path = Path::from(LOCKS).join(&*self.name);
+        self.location.join(self.location.spawn(|store| async move {
+            let release = store.put(&path, RELEASED.into());
+            let _expires_otherwise = tokio::time::timeout(EXPIRY, release).await;
+        }));
     }
 }
 

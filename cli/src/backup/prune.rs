@@ -12,8 +12,24 @@ use crate::guard::WriteToken;
 /// Files that are deleted at once.
 const BATCH: usize = 256;
 
-/// All but the newest `keep` backups of each cluster or standalone server.
-pub(crate) fn all_but(location: &Location, keep: u32) -> Result<Vec<BackupId>, CliError> {
+const DAY_MS: u64 = 86_400_000;
+
+/// Which backups stay. Either rule is enough to keep one.
+#[derive(Clone, Copy)]
+pub(crate) struct Retention {
+    /// This many of each cluster or standalone server.
+    pub(crate) newest: u32,
+    /// All of this many days, so that a burst of backups does not displace them.
+    pub(crate) days: u32,
+}
+
+/// The backups that `keep` does not cover.
+pub(crate) fn all_but(
+    location: &Location,
+    keep: Retention,
+    now_ms: u64,
+) -> Result<Vec<BackupId>, CliError> {
+    let since_ms = now_ms.saturating_sub(u64::from(keep.days) * DAY_MS);
     // Without any manifest, this is a wrong path or a partial copy, and every file looks unused.
     catalog::newest_of_each(location)?;
     let (mut ids, mut seen) = (catalog::ids(location)?, HashMap::<String, u32>::new());
@@ -21,7 +37,7 @@ pub(crate) fn all_but(location: &Location, keep: u32) -> Result<Vec<BackupId>, C
     ids.retain(|id| {
         let count = seen.entry(id.source.clone()).or_default();
         *count = count.saturating_add(1);
-        *count > keep
+        *count > keep.newest && (keep.days == 0 || id.is_before(since_ms))
     });
     ids.reverse();
     Ok(ids)

@@ -27,7 +27,11 @@ pub(super) fn run(
 ) -> Result<Exit, CliError> {
     match command {
         args::Backup::Create(asked) => run_create(args, asked, environment),
-        args::Backup::List(at) => print(&list(&at.location)?, None, &args.output, environment),
+        args::Backup::List(at) => {
+            let listing = list(&at.location)?;
+            listing.rows.iter().flat_map(|it| &it.warning).for_each(|it| environment.note(it));
+            print(&listing, None, &args.output, environment)
+        }
         args::Backup::Verify(asked) => {
             print(&verify(asked, environment)?, None, &args.output, environment)
         }
@@ -51,6 +55,9 @@ pub(super) struct BackupView {
     /// What it lacks, because no meta server answered when it was taken.
     #[serde(skip_serializing_if = "Option::is_none")]
     lacks: Option<&'static str>,
+    /// What it may lack, because an older neoctl took it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
 }
 
 /// What no store knows.
@@ -69,6 +76,7 @@ impl From<&Backup> for BackupView {
             keys: Number(backup.keys()),
             bytes: Number(backup.size()),
             lacks: backup.is_from_stores().then_some(LACKS),
+            warning: backup.warning(),
         }
     }
 }
@@ -179,7 +187,8 @@ fn run_create(
             .note(&format!("the stores disagree on namespace {id}; check it after a restore"));
     }
     if asked.verify {
-        let verified = verify(&OneBackup { at: at.clone(), backup: None }, environment)?;
+        let id = created.backup.id.clone();
+        let verified = verify_one(&location, id, &mut Bar::new(environment))?;
         if !verified.problems().is_empty() {
             return print(&verified, None, &args.output, environment);
         }
@@ -226,6 +235,11 @@ impl Answer for Verified {
             page.blank();
             other.page(page);
         }
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let others = self.others.iter().flat_map(Self::notes);
+        self.backup.warning.iter().cloned().chain(others).collect()
     }
 
     fn problems(&self) -> Vec<String> {
@@ -283,9 +297,12 @@ fn run_prune(
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     let location = Location::open(&asked.at.location, Access::Existing)?;
-    let doomed = match asked.keep {
-        Some(keep) => prune::all_but(&location, keep)?,
-        None => vec![catalog::choose(&location, asked.backup.as_deref())?],
+    let doomed = match asked.backup.as_deref() {
+        None => {
+            let (newest, days) = (asked.keep.unwrap_or(1), asked.keep_days.unwrap_or(0));
+            prune::all_but(&location, prune::Retention { newest, days }, environment.now_ms)?
+        }
+        id => vec![catalog::choose(&location, id)?],
     };
     let deleted: Vec<String> = doomed.iter().map(ToString::to_string).collect();
     let plan = match &deleted[..] {

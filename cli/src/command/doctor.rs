@@ -13,9 +13,11 @@ use neokv_redis::cluster::kept::KeptFile;
 use neokv_redis::{catalog, databases};
 use serde::Serialize;
 
+use super::import_mode;
 use crate::error::CliError;
 use crate::output::Answer;
 use crate::output::table::{Overflow, Page, Row, Table};
+use crate::server_catalog;
 
 /// What was found, the worst first.
 #[derive(Debug, Serialize)]
@@ -38,6 +40,8 @@ struct FindingView {
 #[must_use]
 pub fn of(source: &Source) -> Findings {
     let findings = doctor::examine(source).into_iter().chain(stale(source));
+    let catalog = server_catalog::read(source, source.place.as_ref());
+    let findings = findings.chain(import_mode::of_catalog(catalog));
     let findings = findings.chain(unreadable_files(source)).collect();
     Findings::new(findings, &["Keys were not checked; run neoctl verify to check them."])
 }

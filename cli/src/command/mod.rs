@@ -14,6 +14,7 @@ pub mod dump_key;
 pub mod encode;
 pub mod explain;
 pub mod get;
+mod import_mode;
 pub mod key_sizes;
 pub mod keys;
 pub mod live;

@@ -1,6 +1,8 @@
 //! `restore`: a backup into an empty directory or a new cluster.
 
 use neokv_encoding::backup::proto::BackupManifest;
+use neokv_encoding::catalog::Catalog;
+use neokv_redis::command::import::KEY_PREFIX;
 use serde::Serialize;
 
 use super::backup::BackupView;
@@ -51,7 +53,11 @@ pub(super) fn run(
         return Err(CliError::usage("cannot restore into one server", why, "use --dir or --meta"));
     }
     let location = Location::open(&asked.at.location, Access::Existing)?;
-    let backup = Backup::read(&location, catalog::choose(&location, asked.backup.as_deref())?)?;
+    let mut backup = Backup::read(&location, catalog::choose(&location, asked.backup.as_deref())?)?;
+    // Before the plan, so that a dry run tells too.
+    for note in backup.warning().into_iter().chain(end_imports(&mut backup.catalog)) {
+        environment.note(&note);
+    }
     let contents = Contents::read((&location, &backup), &mut Bar::new(environment))?;
     let kind = match is_cluster {
         true => preflight::check(target, &backup, &contents).map(|_| "cluster"),
@@ -77,6 +83,18 @@ pub(super) fn run(
     drop(bar);
     let restored = Restored { backup: BackupView::from(&backup), target: place, notes };
     print(&restored, None, &args.output, environment)
+}
+
+/// Turns import mode off, since no import follows into the copy. Returns a note for each namespace.
+fn end_imports(catalog: &mut Catalog) -> Vec<String> {
+    let notes = catalog.importing().into_iter().map(|namespace| {
+        catalog.set_importing(namespace, false);
+        format!(
+            "the backup was taken during an import into namespace {namespace}, which may be \
+             incomplete; import mode is not restored, and the keys {KEY_PREFIX}* can be deleted"
+        )
+    });
+    notes.collect()
 }
 
 /// What a standalone server does not take over from a cluster, and how to start it.

@@ -36,13 +36,13 @@ struct Extension {
 
 /// The bytes of a manifest.
 pub fn encode(manifest: &BackupManifest) -> Vec<u8> {
-    encode_with_catalog(manifest, &Catalog::default())
+    encode_with_catalog(manifest, None)
 }
 
-/// The bytes of a manifest that includes a catalog.
+/// The bytes of a manifest that may include a catalog. An empty one differs from none.
 #[doc(hidden)]
-pub fn encode_with_catalog(manifest: &BackupManifest, catalog: &Catalog) -> Vec<u8> {
-    let extension = Extension { catalog: (!catalog.is_empty()).then(|| catalog.clone()) };
+pub fn encode_with_catalog(manifest: &BackupManifest, catalog: Option<&Catalog>) -> Vec<u8> {
+    let extension = Extension { catalog: catalog.cloned() };
     let message = [manifest.encode_to_vec(), extension.encode_to_vec()].concat();
     [&MAGIC.to_be_bytes()[..], &[VERSION], &Sha256::digest(&message)[..], &message].concat()
 }
@@ -62,7 +62,7 @@ pub fn decode(bytes: &[u8]) -> std::result::Result<BackupManifest, DecodeError> 
 #[doc(hidden)]
 pub fn decode_with_catalog(
     bytes: &[u8],
-) -> std::result::Result<(BackupManifest, Catalog), DecodeError> {
+) -> std::result::Result<(BackupManifest, Option<Catalog>), DecodeError> {
     layout::decode(bytes, "backup manifest", read_with_catalog)
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<BackupManifest> {
     read_with_catalog(r).map(|(manifest, _)| manifest)
 }
 
-fn read_with_catalog<T: Trace>(r: &mut Reader<'_, T>) -> Result<(BackupManifest, Catalog)> {
+fn read_with_catalog<T: Trace>(r: &mut Reader<'_, T>) -> Result<(BackupManifest, Option<Catalog>)> {
     require(r.u64(MAGIC_FIELD)? == MAGIC, "magic", "this is not a backup manifest")?;
     r.tag(VERSION_FIELD, |version| (version == VERSION).then_some(()))?;
     let (checksum, message) = (r.bytes(CHECKSUM, SUM_BYTES)?, r.rest(MESSAGE));
@@ -106,7 +106,7 @@ fn read_with_catalog<T: Trace>(r: &mut Reader<'_, T>) -> Result<(BackupManifest,
     let corrupt = |_| DecodeError::Invalid { what: "message", why: "it is not a BackupManifest" };
     let manifest = BackupManifest::decode(message).map_err(corrupt)?;
     check(&manifest)?;
-    Ok((manifest, Extension::decode(message).map_err(corrupt)?.catalog.unwrap_or_default()))
+    Ok((manifest, Extension::decode(message).map_err(corrupt)?.catalog))
 }
 
 fn check(manifest: &BackupManifest) -> Result<()> {

@@ -1,5 +1,6 @@
 //! The metrics of `neokv`, `neostore` and `neometa` alike.
 
+use neokv_encoding::catalog::Catalog;
 use neokv_raftstore::monitor::Ineligible;
 use neokv_raftstore::{StateMachine, Store};
 
@@ -19,6 +20,7 @@ pub struct ServerFacts {
     /// NaN if the file system does not answer.
     disk_used_ratio: f64,
     last_backup_ms: u64,
+    importing_namespaces: usize,
     certificates: Series<f64>,
 }
 
@@ -79,6 +81,11 @@ pub const METRICS: &[Metric<ServerFacts>] = &[
         read: Gauge(|f| f.last_backup_ms as f64 / 1000.0),
     },
     Metric {
+        name: "neokv_import_mode_namespaces",
+        help: "Namespaces in import mode, whose expired keys are not freed.",
+        read: Gauge(|f| f.importing_namespaces as f64),
+    },
+    Metric {
         name: "neokv_certificate_expiry_timestamp_seconds",
         help: "Unix time at which the first certificate expires that was loaded from the file of \
             an option; 0 if the option is not in use.",
@@ -90,7 +97,7 @@ pub const METRICS: &[Metric<ServerFacts>] = &[
 pub fn page<M: StateMachine>(
     store: &Store<M>,
     certificates: &Certificates,
-    last_backup_ms: u64,
+    catalog: &Catalog,
 ) -> String {
     let (config, engine) = (store.config(), store.engine());
     let monitor = config.monitor.as_deref();
@@ -104,7 +111,8 @@ pub fn page<M: StateMachine>(
         clock_offset_ms: steady_offset_ms.saturating_add(config.clock.offset_ms()),
         is_disk_stalled: monitor.and_then(|it| it.ineligible()) == Some(Ineligible::StalledDisk),
         disk_used_ratio: space.map_or(f64::NAN, ratio),
-        last_backup_ms,
+        last_backup_ms: catalog.last_backup_ms,
+        importing_namespaces: catalog.importing().len(),
         certificates: certificates.expiries(),
     };
     table::render(METRICS, &facts)

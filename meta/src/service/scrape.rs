@@ -31,9 +31,9 @@ impl MetaService {
 
     fn scrape(&self, store: &Store<MetaMachine>, certificates: &Certificates) -> String {
         let records = self.registry.unconfirmed();
-        let last_backup_ms = records.catalog().map_or(0, |catalog| catalog.last_backup_ms);
+        let catalog = records.catalog().unwrap_or_default();
         let cluster = self.cluster_facts(&records).map(|it| table::render(LEADER_METRICS, &it));
-        server::page(store, certificates, last_backup_ms)
+        server::page(store, certificates, &catalog)
             + &table::render(META_METRICS, &self.registry)
             + &cluster.unwrap_or_default()
     }

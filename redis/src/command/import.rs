@@ -14,10 +14,6 @@ use super::{Args, Command, CommandResult, args, catalog};
 use crate::error::CommandError;
 use crate::schema::Schema;
 
-/// The section and the name of a namespace's entry in the catalog.
-const SECTION: &str = "import";
-const NAME: &str = "mode";
-
 /// The commands of this file.
 pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "importmode", -1, session!(importmode), [NoScript], "7.2.0", "O(1)",
@@ -29,7 +25,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Server;
 
 /// Whether a namespace is in import mode.
 pub(crate) fn is_on(schema: &Schema, namespace: u32) -> bool {
-    schema.catalog().current().get(namespace, SECTION, NAME).is_some()
+    schema.catalog().current().is_importing(namespace)
 }
 
 fn importmode(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
@@ -41,11 +37,7 @@ fn importmode(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         _ => return Err(CommandError::Syntax),
     };
     catalog::change(cx, move |catalog| {
-        if turns_on {
-            catalog.insert(namespace, SECTION, NAME, "on");
-        } else {
-            catalog.remove(namespace, SECTION, NAME);
-        }
+        catalog.set_importing(namespace, turns_on);
         Ok(Reply::Ok)
     })
 }

@@ -55,8 +55,7 @@ fn certificates(config: &Config) -> Certificates {
 }
 
 fn page(context: &Context, certificates: &Certificates) -> String {
-    let last_backup_ms = context.schema.catalog().current().last_backup_ms;
-    server::page(&context.store, certificates, last_backup_ms)
+    server::page(&context.store, certificates, &context.schema.catalog().current())
         + &table::render(COMMAND_METRICS, &context.stats)
 }
 

@@ -329,6 +329,7 @@ pub fn doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, Cl
         "Keys were not checked; run neoctl verify --store ID to check them.",
         "Replica data was not compared; run neoctl region consistency to compare it.",
     ];
+    found.extend(super::import_mode::of_cluster(&cluster, known.as_ref().ok()));
     let header = header(&cluster, known.as_ref().ok(), environment);
     print(&Findings::new(found, unchecked), Some(&header), &args.output, environment)
 }

@@ -118,6 +118,16 @@ impl Monitored {
         self.back_up_both(&[]);
     }
 
+    fn leave_import_mode_on(&mut self) {
+        let turn = |line| {
+            until(line, || self.cluster.reply(0, line) == "OK");
+            assert_eq!(ask(&mut self.standalone.connect().unwrap(), line), "OK");
+        };
+        turn("IMPORTMODE ON");
+        self.prometheus.fires("NeoKVImportModeOn", &["main", STANDALONE]);
+        turn("IMPORTMODE OFF");
+    }
+
     fn serve_clients(&self) {
         let mut client = self.cluster.client();
         let use_it = || {
@@ -238,6 +248,7 @@ fn each_fault_fires_its_alert_and_a_healthy_cluster_none() {
     }
     let mut it = Monitored::start();
     it.miss_backups();
+    it.leave_import_mode_on();
     it.serve_clients();
     it.lose_quorums();
     it.break_machines();

@@ -1,5 +1,6 @@
 //! `status`: one verdict, a line for each server, and what is wrong.
 
+use neokv_inspect::doctor::Finding;
 use neokv_meta::api::{DescribeReply, DescribedStore, StatusReply};
 use neokv_meta::registry::MetaError;
 use serde::Serialize;
@@ -8,14 +9,14 @@ use super::{RegionProblems, Report, Reports};
 use crate::args::Args;
 use crate::code::Exit;
 use crate::command::live::{self, findings};
-use crate::command::or_dash;
+use crate::command::{import_mode, or_dash};
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
 use crate::output::{Answer, print};
-use crate::recorded;
 use crate::target::{self, About};
+use crate::{recorded, server_catalog};
 
 /// How many problems a page shows.
 const SHOWN_PROBLEMS: usize = 8;
@@ -42,6 +43,9 @@ struct Status {
     /// Null without an answer from the meta servers.
     regions: Option<RegionCounts>,
     problems: Vec<String>,
+    /// What needs attention, but does not change the state.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -68,8 +72,13 @@ struct RegionCounts {
 }
 
 pub(super) fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    let mut status =
-        Status { state: State::Healthy, servers: Vec::new(), regions: None, problems: Vec::new() };
+    let mut status = Status {
+        state: State::Healthy,
+        servers: Vec::new(),
+        regions: None,
+        problems: Vec::new(),
+        warnings: Vec::new(),
+    };
     if !args.target.asks_cluster()? {
         status.add_single(args)?;
         return print(&status, None, &args.output, environment);
@@ -92,6 +101,7 @@ pub(super) fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit
             }
         }
     }
+    status.warn(import_mode::of_cluster(&cluster, known.as_ref().ok()));
     let header = live::header(&cluster, known.as_ref().ok(), environment);
     print(&status, Some(&header), &args.output, environment)
 }
@@ -105,6 +115,10 @@ impl Status {
         }
     }
 
+    fn warn(&mut self, findings: Vec<Finding>) {
+        self.warnings.extend(findings.into_iter().map(|finding| finding.what));
+    }
+
     /// The server of `--dir`, `--server` or `--store`.
     fn add_single(&mut self, args: &Args) -> Result<(), CliError> {
         let place = args.target.place();
@@ -112,7 +126,11 @@ impl Status {
             Err(error) if error.code().exit == Exit::Usage => return Err(error),
             Err(error) => Err(error.why()),
             Ok(None) => Err(format!("no server answers on {place}; it is stopped or starting")),
-            Ok(Some(session)) => Report::ask(&session).map_err(|error| error.why()),
+            Ok(Some(session)) => {
+                let report = Report::ask(&session).map_err(|error| error.why());
+                self.warn(import_mode::of_catalog(server_catalog::ask(&session)));
+                report
+            }
         };
         let mut view = ServerView::of_store(None, place, &report);
         let is_full = report.as_ref().is_ok_and(Report::is_out_of_space);
@@ -251,6 +269,10 @@ impl Answer for Status {
         if more > 0 {
             page.dim(&format!("{more} more; -o json lists them all."));
         }
+    }
+
+    fn notes(&self) -> Vec<String> {
+        self.warnings.iter().map(|warning| format!("{warning}; see neoctl doctor")).collect()
     }
 
     fn is_negative(&self) -> bool {

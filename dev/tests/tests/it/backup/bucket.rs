@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::process::Command;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ pub const LOCATION: &str = "s3://bucket";
 const PIECE: usize = 4000;
 
 /// Given the method and the key, returns the status and the code of an error to reply with.
+/// A request to delete is a POST, and then a DELETE for each of its keys.
 type Refusal = dyn Fn(&str, &str) -> Option<(u16, &'static str)> + Send + Sync;
 
 /// How a bucket behaves.
@@ -31,11 +33,14 @@ pub struct Options {
 
 pub struct Bucket {
     endpoint: String,
+    state: Arc<State>,
 }
 
 struct State {
     options: Options,
-    objects: Mutex<BTreeMap<String, Vec<u8>>>,
+    /// Each with the minute in which it was written.
+    objects: Mutex<BTreeMap<String, (Vec<u8>, u32)>>,
+    minute: AtomicU32,
 }
 
 impl Bucket {
@@ -43,7 +48,8 @@ impl Bucket {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let scheme = if options.tls.is_some() { "https" } else { "http" };
         let endpoint = format!("{scheme}://{}", listener.local_addr().unwrap());
-        let state = Arc::new(State { options, objects: Mutex::default() });
+        let state = Arc::new(State { options, objects: Mutex::default(), minute: 0.into() });
+        let bucket = Bucket { endpoint, state: Arc::clone(&state) };
         std::thread::spawn(move || {
             for socket in listener.incoming().flatten() {
                 let state = Arc::clone(&state);
@@ -55,7 +61,17 @@ impl Bucket {
                 });
             }
         });
-        Bucket { endpoint }
+        bucket
+    }
+
+    /// Advances the bucket's clock, which otherwise stands still, until every lock has expired.
+    pub fn expire_locks(&self) {
+        self.state.minute.fetch_add(2, Ordering::SeqCst);
+    }
+
+    /// The number of objects whose keys start like this.
+    pub fn count(&self, prefix: &str) -> usize {
+        self.state.objects.lock().unwrap().keys().filter(|key| key.starts_with(prefix)).count()
     }
 
     /// `neoctl` with no other endpoint, proxy or source of credentials than this bucket's.
@@ -99,19 +115,24 @@ impl State {
         let error = |status, code| (status, format!("<Error><Code>{code}</Code></Error>").into());
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let key = path.trim_start_matches("/bucket").trim_start_matches('/');
-        if let Some((status, code)) = self.options.refusal.as_ref().and_then(|it| it(method, key)) {
+        let refusal = |method: &str, key: &str| self.options.refusal.as_ref()?(method, key);
+        if let Some((status, code)) = refusal(method, key) {
             return error(status, code);
         }
         let mut objects = self.objects.lock().unwrap();
         match (method, key) {
             ("PUT", _) => {
-                objects.insert(key.into(), body);
+                objects.insert(key.into(), (body, self.minute.load(Ordering::SeqCst)));
                 (200, Vec::new())
             }
             ("POST", "") => {
                 let body = String::from_utf8(body).unwrap();
                 let keys = body.split("<Key>").filter_map(|it| Some(it.split_once("</Key>")?.0));
                 let deleted = keys.map(|key| {
+                    if let Some((_, code)) = refusal("DELETE", key) {
+                        let cause = format!("<Code>{code}</Code><Message>-</Message>");
+                        return format!("<Error><Key>{key}</Key>{cause}</Error>");
+                    }
                     objects.remove(key);
                     format!("<Deleted><Key>{key}</Key></Deleted>")
                 });
@@ -121,16 +142,18 @@ impl State {
                 let prefix = query.split('&').find_map(|it| it.strip_prefix("prefix=")).unwrap();
                 let prefix = prefix.replace("%2F", "/");
                 let found = objects.iter().filter(|(key, _)| key.starts_with(&prefix));
-                let listed = String::from_iter(found.map(|(key, bytes)| {
+                let listed = String::from_iter(found.map(|(key, (bytes, minute))| {
                     format!(
                         "<Contents><Key>{key}</Key><Size>{}</Size>\
-                         <LastModified>2026-01-01T00:00:00Z</LastModified></Contents>",
+                         <LastModified>2026-01-01T00:{minute:02}:00Z</LastModified></Contents>",
                         bytes.len()
                     )
                 }));
                 (200, format!("<ListBucketResult>{listed}</ListBucketResult>").into())
             }
-            ("GET", _) => objects.get(key).map_or(error(404, "NoSuchKey"), |it| (200, it.clone())),
+            ("GET", _) => {
+                objects.get(key).map_or(error(404, "NoSuchKey"), |it| (200, it.0.clone()))
+            }
             _ => error(501, "NotImplemented"),
         }
     }

@@ -2,6 +2,9 @@
 
 mod bucket;
 mod cluster;
+mod import_mode;
+mod locks;
+mod releases;
 mod s3;
 mod standalone;
 mod target;

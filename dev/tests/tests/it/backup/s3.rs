@@ -14,7 +14,7 @@ use super::bucket::{Bucket, LOCATION, Options};
 use super::{digest, exits, fill, path};
 use crate::support::neokv;
 
-fn create(bucket: &Bucket, server: &Server) -> Command {
+pub(super) fn create(bucket: &Bucket, server: &Server) -> Command {
     bucket.neoctl(&format!("--dir {} backup create {LOCATION}", server.data().display()))
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use neokv_encoding::explain;
 use neokv_tests::process::Server;
 
 use super::{digest, fails, fill, insist, kill, path, run, say, spawn};
@@ -89,6 +90,33 @@ fn backups_of_two_servers_in_one_location_are_kept_apart() {
     fs::remove_file(&only_of_first[0]).unwrap();
     fails(&format!("backup verify {location}"), 5, &format!("{} cannot be restored", ids[0]));
     run(&format!("backup verify {location} --backup {}", ids[2]));
+    run(&format!("{} --verify", create(&second, &location)));
+}
+
+#[test]
+fn a_burst_of_backups_does_not_displace_those_of_the_last_days() {
+    let folder = tempfile::tempdir().unwrap();
+    let (_, location) = backed_up(folder.path(), 0);
+    let first = files(&location, "manifests").remove(0);
+    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    // The number, the age in hours, and the source.
+    let week = [(2, 900, 1), (3, 169, 2), (4, 167, 2), (5, 25, 2), (6, 0, 2), (7, 0, 2), (8, 0, 2)];
+    for (number, hours, source) in week {
+        let time = explain::utc((now - hours * 3600) * 1000).unwrap()[..19].replace(['-', ':'], "");
+        fs::copy(&first, format!("{location}/manifests/{number}-{time}Z-{source:08}")).unwrap();
+    }
+    let deleted = |rules: &str| -> String {
+        let pruned = run(&format!("backup prune {location} {rules} -w --yes"));
+        pruned["deleted"].as_array().unwrap().iter().map(|id| &id.as_str().unwrap()[..1]).collect()
+    };
+    assert_eq!(deleted("--keep-days 4294967295"), "");
+    assert_eq!(deleted("--keep 2 --keep-days 7"), "3");
+    assert_eq!(deleted("--keep 4 --keep-days 1"), "4");
+    assert_eq!(deleted("--keep-days 1"), "5");
+    assert_eq!(deleted("--keep 2 --keep-days 0"), "6");
+    for wrong in ["--keep 1 --backup 7", "--keep-days 1 --backup 7"] {
+        fails(&format!("backup prune {location} {wrong} -w --yes"), 2, "cannot be used with");
+    }
 }
 
 #[test]

@@ -1,0 +1,29 @@
+//! The namespaces in import mode, for `status` and `doctor`.
+//!
+//! The mode outlives a killed import, so that it can resume. No server knows whether it will.
+//! A catalog that cannot be read gives no finding here: other checks name the cause.
+
+use neokv_encoding::catalog::{Catalog, LEVEL};
+use neokv_inspect::doctor::{Finding, Severity};
+use neokv_meta::api::DescribeReply;
+
+use crate::cluster::Cluster;
+use crate::error::CliError;
+
+const NEXT: &str = "this is expected while neoctl import runs; if it has stopped, run it again, or \
+                    give it up with IMPORTMODE OFF in that namespace (docs/migrate.md)";
+
+/// Asks the meta servers.
+pub(super) fn of_cluster(cluster: &Cluster, known: Option<&DescribeReply>) -> Vec<Finding> {
+    let record = known.and_then(|known| known.cluster.as_ref()).filter(|it| it.level >= LEVEL);
+    record.map(|record| of_catalog(cluster.catalog(record.id))).unwrap_or_default()
+}
+
+/// One finding for each such namespace.
+pub(super) fn of_catalog(catalog: Result<Catalog, CliError>) -> Vec<Finding> {
+    let finding = |id| {
+        let what = format!("namespace {id} is in import mode, so its expired keys are not freed");
+        Severity::Warning.finding(what, NEXT)
+    };
+    catalog.iter().flat_map(Catalog::importing).map(finding).collect()
+}
