@@ -36,6 +36,13 @@ onePerNode: true
 
 clusterDomain: cluster.local
 
+# The service account of all pods. NeoKV does not use the Kubernetes API.
+serviceAccount:
+  create: false
+  # Empty: the release's name if it is created, and otherwise the namespace's default account.
+  name: ""
+  annotations: {}
+
 meta:
   storage: 2Gi
   # Empty: the default class.
@@ -44,6 +51,8 @@ meta:
     requests: {cpu: 100m, memory: 512Mi}
     limits: {memory: 512Mi}
   extraArgs: []
+  extraEnv: []
+  extraEnvFrom: []
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []
@@ -58,6 +67,36 @@ store:
     limits: {memory: 4Gi}
   # Such as [--proxy, --cluster-mode=no].
   extraArgs: []
+  extraEnv: []
+  extraEnvFrom: []
+  podAnnotations: {}
+  nodeSelector: {}
+  tolerations: []
+
+# A CronJob, if either s3 or claim is set.
+backup:
+  # s3://BUCKET/PREFIX
+  s3: ""
+  # An existing PersistentVolumeClaim. The backups go into its directory `backups`.
+  claim: ""
+  schedule: "0 2 * * *"
+  # A job is stopped after this time, retries included.
+  deadlineSeconds: 82800
+  # Turn it off if the credentials may not delete.
+  prune: true
+  # Pruning keeps this many backups, and all of this many days.
+  keep: 7
+  keepDays: 7
+  # An existing account in place of serviceAccount, so that only this job can reach the bucket.
+  serviceAccountName: ""
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+  # Options for creating the backup, such as [--rate-limit=20mb].
+  extraArgs: []
+  # As a container's env, such as [{name: AWS_REGION, value: eu-west-1}].
+  extraEnv: []
+  # As its envFrom, such as [{secretRef: {name: neokv-s3}}].
+  extraEnvFrom: []
   podAnnotations: {}
   nodeSelector: {}
   tolerations: []

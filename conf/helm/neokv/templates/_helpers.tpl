@@ -1,4 +1,4 @@
-{{/* The templates that take a list get the root context, then "meta" or "store". */}}
+{{/* The templates that take a list get the root context, then "meta", "store" or "backup". */}}
 
 {{- define "neokv.selector" -}}
 app.kubernetes.io/name: neokv
@@ -10,6 +10,11 @@ app.kubernetes.io/component: neo{{ last . }}
 {{- define "neokv.domain" -}}
 {{- $ := first . -}}
 {{ $.Release.Name }}-{{ last . }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}
+{{- end }}
+
+{{/* Empty for the namespace's default account. */}}
+{{- define "neokv.serviceAccount" -}}
+{{- with .Values.serviceAccount }}{{ .name | default (ternary $.Release.Name "" (eq .create true)) }}{{ end -}}
 {{- end }}
 
 {{/* A headless Service and a disruption budget. */}}
@@ -41,12 +46,15 @@ spec:
     matchLabels: {{- include "neokv.selector" . | nindent 6 }}
 {{- end }}
 
-{{/* The fields of a pod's spec that both kinds have. It ends within `volumes`. */}}
+{{/* The fields of a pod's spec that all kinds have. It ends within `volumes`. */}}
 {{- define "neokv.pod" -}}
 {{- $ := first . -}}
 # A Service named neokv would set NEOKV_PORT, which is an option of the servers.
 enableServiceLinks: false
 automountServiceAccountToken: false
+{{- with (get $.Values (last .)).serviceAccountName | default (include "neokv.serviceAccount" $) }}
+serviceAccountName: {{ quote . }}
+{{- end }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 999
@@ -110,6 +118,12 @@ env:
   - {name: NEOKV_TLS_KEY, value: /etc/neokv/tls/tls.key}
   - {name: NEOKV_TLS_NAME, value: {{ quote $.Values.tls.name }}}
   {{- end }}
+  {{- range (get $.Values (last .)).extraEnv }}
+  - {{ toJson . }}
+  {{- end }}
+{{- with (get $.Values (last .)).extraEnvFrom }}
+envFrom: {{ toJson . }}
+{{- end }}
 volumeMounts:
   - {name: data, mountPath: /var/lib/neokv}
   - {name: tmp, mountPath: /tmp}
@@ -146,7 +160,7 @@ volumeClaimTemplates:
         requests: {storage: {{ quote $values.storage }}}
 {{- end }}
 
-{{/* The name of a StatefulSet. Its pods get a label with 11 more characters, and labels have 63. */}}
+{{/* The name of a StatefulSet or CronJob. Its pods get a label with 11 more characters, and labels have 63. */}}
 {{- define "neokv.setName" -}}
 {{- if gt (len .) 52 }}{{ fail (printf "the name %s has more than 52 characters; use a shorter release name" .) }}{{ end -}}
 {{ . }}

@@ -16,7 +16,9 @@ use crate::machine::{Machine, create_network, until};
 use crate::services::{isolate, shell};
 
 const EVERYTHING: &str = "authSecret=auth,tls.secret=tls,clientTlsSecret=tls,\
-                          zones.a=1,zones.b=1,zones.c=1";
+                          zones.a=1,zones.b=1,zones.c=1,serviceAccount.create=true,\
+                          backup.claim=saved,backup.keep=1,backup.keepDays=0,\
+                          backup.extraArgs={--max-pause=2s}";
 
 /// The Secrets that [`EVERYTHING`] names.
 const SECRETS: &str = "mkdir -p /run/logs /run/secrets/auth /run/secrets/tls; cd /run/secrets/tls
@@ -41,6 +43,10 @@ fn render(values: &str) -> Vec<Value> {
 
 fn of_kind<'a>(objects: &'a [Value], kind: &str) -> Vec<&'a Value> {
     objects.iter().filter(|object| object["kind"] == kind).collect()
+}
+
+fn named<'a>(objects: &'a [Value], kind: &str, name: &str) -> &'a Value {
+    of_kind(objects, kind).into_iter().find(|it| it["metadata"]["name"] == name).unwrap()
 }
 
 fn list(value: &Value) -> impl Iterator<Item = &Value> {
@@ -94,6 +100,8 @@ fn with_helm_the_chart_passes_lint_and_refuses_unsafe_values() {
         ("authSecret=a,zones.A_1=3", "A_1"),
         ("authSecret=a,store.cuont=3", "cuont"),
         ("authSecret=a,meta.extraArgs={--bootstrap}", "a lost volume"),
+        ("authSecret=a,backup.s3=/tmp/lost", "/tmp/lost"),
+        ("authSecret=a,backup.s3=s3://b,backup.claim=c", "not both"),
     ] {
         let output = helm(&["template"], values).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
@@ -101,10 +109,38 @@ fn with_helm_the_chart_passes_lint_and_refuses_unsafe_values() {
     }
 }
 
+fn backup_pod(objects: &[Value]) -> &Value {
+    &of_kind(objects, "CronJob")[0]["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+}
+
+#[test]
+fn with_helm_accounts_and_variables_reach_only_their_pods() {
+    let plain = json!(render("authSecret=a")).to_string();
+    assert!(!plain.contains("CronJob") && !plain.contains("serviceAccountName"));
+    let objects = render(
+        "authSecret=a,serviceAccount.create=true,serviceAccount.annotations.role=reader,\
+         store.extraEnv[0].name=COLOUR,store.extraEnv[0].value=blue,backup.s3=s3://b/p,\
+         backup.prune=false,backup.serviceAccountName=own,backup.extraEnvFrom[0].secretRef.name=s3",
+    );
+    let account = json!({"name": "db", "namespace": "shop", "annotations": {"role": "reader"}});
+    assert_eq!(of_kind(&objects, "ServiceAccount")[0]["metadata"], account);
+    let (sets, job) = (of_kind(&objects, "StatefulSet"), backup_pod(&objects));
+    let pods = sets.iter().map(|set| &set["spec"]["template"]["spec"]).chain([job]).map(|pod| {
+        let main = &pod["containers"][0];
+        let has_colour = list(&main["env"]).any(|it| it["value"] == "blue");
+        let secret = main["envFrom"][0]["secretRef"]["name"].as_str();
+        (text(&pod["serviceAccountName"]), has_colour, secret)
+    });
+    let expected = [("db", false, None), ("db", true, None), ("own", false, Some("s3"))];
+    assert_eq!(pods.collect::<Vec<_>>(), expected);
+    assert_eq!(job["containers"][0]["args"][0], "s3://b/p");
+    assert!(!json!(of_kind(&objects, "CronJob")).to_string().contains("prune"));
+}
+
 struct Pod {
     // First, so that the processes are killed before they are waited for.
     machine: Machine,
-    _containers: Containers,
+    containers: Containers,
     spec: Value,
     variables: BTreeMap<String, String>,
 }
@@ -120,19 +156,29 @@ impl Drop for Containers {
 impl Pod {
     /// Starts the pod of this name at 10.0.0.`number`, on the volume that it had before.
     fn start(objects: &[Value], name: &str, number: usize) -> Pod {
-        let named = |kind, name: &str| {
-            *of_kind(objects, kind).iter().find(|it| it["metadata"]["name"] == name).unwrap()
-        };
-        let set = &named("StatefulSet", name.rsplit_once('-').unwrap().0)["spec"];
+        let set = &named(objects, "StatefulSet", name.rsplit_once('-').unwrap().0)["spec"];
         let (spec, service) = (set["template"]["spec"].clone(), text(&set["serviceName"]));
-        assert_eq!(named("Service", service)["spec"]["publishNotReadyAddresses"], true);
+        assert_eq!(named(objects, "Service", service)["spec"]["publishNotReadyAddresses"], true);
         let host = format!(" {name}.{service}.shop.svc.cluster.local\n");
         let hosts = fs::read_to_string("/etc/hosts").unwrap();
         let others: String =
             hosts.split_inclusive('\n').filter(|it| !it.ends_with(&host)).collect();
         fs::write("/etc/hosts.new", format!("{others}10.0.0.{number}{host}")).unwrap();
         fs::rename("/etc/hosts.new", "/etc/hosts").unwrap();
+        assert_eq!(set["volumeClaimTemplates"][0]["metadata"]["name"], "data");
+        Pod::of_spec(objects, spec, name, number)
+    }
 
+    /// Runs the pod of the CronJob to its end, and returns its log.
+    fn back_up(objects: &[Value], number: usize) -> String {
+        let mut pod = Pod::of_spec(objects, backup_pod(objects).clone(), "db-backup", number);
+        let status = pod.containers.0.wait().unwrap();
+        let log = fs::read_to_string("/run/logs/db-backup").unwrap();
+        assert!(status.success(), "{log}");
+        log
+    }
+
+    fn of_spec(objects: &[Value], spec: Value, name: &str, number: usize) -> Pod {
         let (machine, main) = (Machine::start(number), &spec["containers"][0]);
         // The build may be below /tmp.
         for mount in list(&main["volumeMounts"]).filter(|it| it["mountPath"] != "/tmp") {
@@ -141,9 +187,14 @@ impl Pod {
                 Some(it) if it["secret"].is_object() => {
                     format!("/run/secrets/{}", text(&it["secret"]["secretName"]))
                 }
-                Some(it) => write_files(named("ConfigMap", text(&it["configMap"]["name"]))),
+                Some(it) if it["persistentVolumeClaim"].is_object() => {
+                    format!("/run/volumes/{}", text(&it["persistentVolumeClaim"]["claimName"]))
+                }
+                Some(it) => {
+                    write_files(named(objects, "ConfigMap", text(&it["configMap"]["name"])))
+                }
                 None => {
-                    assert_eq!(set["volumeClaimTemplates"][0]["metadata"]["name"], *volume);
+                    assert_eq!(volume, "data");
                     format!("/run/volumes/{name}")
                 }
             };
@@ -161,7 +212,7 @@ impl Pod {
         let log = File::create(format!("/run/logs/{name}")).unwrap();
         let mut command = machine.command(&script);
         command.envs(&variables).stdout(log.try_clone().unwrap()).stderr(log);
-        Pod { _containers: Containers(command.spawn().unwrap()), machine, spec, variables }
+        Pod { containers: Containers(command.spawn().unwrap()), machine, spec, variables }
     }
 
     /// As `kubectl exec`.
@@ -240,6 +291,8 @@ fn with_helm_the_pods_form_a_cluster_and_a_lost_meta_volume_waits() {
     };
     redis(&store_a, "GET greeting", "NOAUTH");
     redis(&store_a, "-a for-clients SET greeting hello", "OK");
+    assert!(Pod::back_up(&objects, 7).contains("Created backup 1-"));
+    assert!(Pod::back_up(&objects, 8).contains("Deleted backup 1-"));
 
     // Pods come back at other addresses, and one of them without its volume.
     drop((meta_1, meta_2, store_b));
