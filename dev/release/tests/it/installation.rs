@@ -133,7 +133,7 @@ fn the_tarball_and_the_deb_hold_a_server_that_runs() {
     let conffiles = ["backup.env", "neokv.toml", "neometa.env", "neostore.toml"];
     let conffiles = conffiles.map(|name| format!("/etc/neokv/{name}\n")).concat();
     assert_eq!(shell("cat deb/DEBIAN/conffiles"), conffiles);
-    let backup = "cd deb/usr/lib/systemd/system; grep -c =/usr/bin/neoctl neokv-backup.*";
+    let backup = "cd deb/usr/lib/systemd/system; grep -c /usr/bin/neoctl neokv-backup.*";
     assert_eq!(shell(backup), "neokv-backup.service:2\nneokv-backup.timer:0\n");
     let start = "grep -h ^ExecStart */lib/systemd/system/neometa* deb/usr/lib/systemd/*/neometa*";
     assert_eq!(shell(start), "ExecStart=/usr/local/bin/neometa\nExecStart=/usr/bin/neometa\n");

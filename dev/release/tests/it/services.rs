@@ -60,8 +60,9 @@ fn start_unit(name: &str, arguments: &str) -> Service {
         unit.lines().filter_map(|it| it.strip_prefix("ExecStart=")).collect();
     let last = commands.pop().unwrap();
     let script = format!(
-        "cd {}; set -a; . {}\n{}\nexec {last} {arguments}",
+        "cd {}; set -a; {}\n. {}\n{}\nexec {last} {arguments}",
         setting("WorkingDirectory").unwrap_or("/"),
+        setting("Environment").unwrap_or(""),
         setting("EnvironmentFile").unwrap_or("/dev/null"),
         commands.join("\n")
     );
@@ -105,7 +106,8 @@ fn the_backup_unit_prunes_only_after_a_good_backup() {
     install(Path::new(PREFIX));
     isolate("");
     shell(&format!(
-        "cp {PREFIX}/share/neokv/* /etc/neokv; sed -i s/KEEP=7/KEEP=2/ /etc/neokv/backup.env"
+        "cp {PREFIX}/share/neokv/* /etc/neokv
+         sed -i 's/KEEP=7/KEEP=2/; /KEEP_DAYS/d' /etc/neokv/backup.env"
     ));
     let mut server = [start_unit("neokv", "")];
     expect(&mut server, "-p 16379 PING", "PONG");
@@ -120,10 +122,17 @@ fn the_backup_unit_prunes_only_after_a_good_backup() {
         expect(&mut server, &format!("-p 16379 SET round {round}"), "OK");
         assert_eq!(back_up(), Some(0));
     }
-    assert_eq!(kept(), "2\n3\n");
+    assert_eq!(kept(), "1\n2\n3\n", "the settings of an earlier release keep a week too");
+    // The lock of another backup makes pruning fail, which must not repeat this one.
+    shell("touch /run/volumes/neokv-backup/locks/create-other");
+    let status = back_up().unwrap();
+    let unit = format!("{PREFIX}/lib/systemd/system/neokv-backup.service");
+    shell(&format!("grep ^RestartPreventExitStatus= {unit} | grep -w {status}"));
+    shell("rm /run/volumes/neokv-backup/locks/*; echo BACKUP_KEEP_DAYS=0 >>/etc/neokv/backup.env");
+    assert_eq!((back_up(), kept()), (Some(0), "4\n5\n".into()));
     // The next backup shares these files.
     shell("for file in /run/volumes/neokv-backup/data/*; do printf rot 1<>$file; done");
-    assert_eq!((back_up(), kept()), (Some(5), "2\n3\n4\n".into()));
+    assert_eq!((back_up(), kept()), (Some(5), "4\n5\n6\n".into()));
 }
 
 #[test]
