@@ -306,7 +306,7 @@ impl Default for Settings {
 }
 
 /// The silence after which a store gets no new work.
-const SUSPECT_AFTER: Duration = Duration::from_secs(3);
+pub(crate) const SUSPECT_AFTER: Duration = Duration::from_secs(3);
 
 impl Cluster {
     /// What may be expected of a store at the instant `now`.

@@ -82,6 +82,7 @@
 //! | [`tso`] | timestamps that never go back |
 //! | [`decide`] | which changes are allowed |
 //! | `marks` | which process may run as a store |
+//! | `silence` | how long stores were silent under earlier leaders |
 //! | `lag` | replicas that do not catch up |
 //! | `meters` | data and load of Regions, and how busy stores are |
 //! | [`reports`] | what stores have said lately |
@@ -133,5 +134,6 @@ pub mod rules;
 #[doc(hidden)]
 pub mod secret;
 pub mod service;
+mod silence;
 pub mod tso;
 mod words;

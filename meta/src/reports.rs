@@ -7,9 +7,9 @@
 //!
 //! Shapes of Regions and wishes for stores are recorded; what is here changes every second and
 //! comes again with the next heartbeat. So a new leader knows nothing of it at first. It counts
-//! every store as heard of when its lead began, and begins no operator before all stores have
-//! reported or the silent ones count as disconnected ([`Reports::may_plan`]): else it would see
-//! Regions without leaders and stores without data everywhere.
+//! a store's silence from where the records leave off, and begins no operator before all stores
+//! have reported or the silent ones count as disconnected ([`Reports::may_plan`]): else it would
+//! see Regions without leaders and stores without data everywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use neokv_encoding::raft::PeerRole;
 use neokv_encoding::region::Descriptor;
 
 use crate::api;
-use crate::cluster::{Cluster, Region, Settings, Store, Wish};
+use crate::cluster::{Cluster, Region, SUSPECT_AFTER, Settings, Store, Wish};
 use crate::lag::{Lag, Pending};
 use crate::marks::Marks;
 use crate::meters::Meters;
@@ -55,6 +55,8 @@ pub struct RegionReport {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reports {
     since: Duration,
+    /// By store: for how long it had been silent when the lead began.
+    pub(crate) silent_before: BTreeMap<u64, Duration>,
     stores: BTreeMap<u64, (Duration, StoreReport)>,
     regions: BTreeMap<u64, RegionReport>,
     version: u64,
@@ -76,6 +78,7 @@ impl Reports {
     pub fn since(now: Duration) -> Reports {
         Reports {
             since: now,
+            silent_before: BTreeMap::new(),
             stores: BTreeMap::new(),
             regions: BTreeMap::new(),
             version: 0,
@@ -189,7 +192,14 @@ impl Reports {
 
     /// When a store was last heard of.
     pub fn heard(&self, store: u64) -> Duration {
-        self.stores.get(&store).map_or(self.since, |(heard, _)| *heard)
+        let before = self.silent_before.get(&store).copied().unwrap_or_default();
+        self.stores.get(&store).map_or(self.since.saturating_sub(before), |(heard, _)| *heard)
+    }
+
+    /// The last time at which a store may have run. One that earlier leaders found silent may have
+    /// returned during the election.
+    pub(crate) fn maybe_alive_at(&self, store: u64) -> Duration {
+        self.heard(store).max(self.since)
     }
 
     /// Whether enough is known to begin operators.
@@ -199,7 +209,11 @@ impl Reports {
         }
         let mut present = records.stores().filter(|(_, store)| !store.left);
         let has_led = |id| self.regions.contains_key(&id);
-        present.all(|(id, _)| self.stores.contains_key(&id))
+        let is_disconnected = |id| {
+            now.saturating_sub(self.maybe_alive_at(id)) >= SUSPECT_AFTER
+                && now.saturating_sub(self.heard(id)) >= settings.disconnected_after
+        };
+        present.all(|(id, _)| self.has_heard(id) || is_disconnected(id))
             && records.regions().all(|region| has_led(region.id))
     }
 

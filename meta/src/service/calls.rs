@@ -214,7 +214,7 @@ impl MetaService {
         let is_active = |peer: &Peer| {
             let reports = &self.lead.lock().reports;
             let is_present = records.store(peer.store).is_some_and(|store| !store.left)
-                && now.saturating_sub(reports.heard(peer.store)) < silence;
+                && now.saturating_sub(reports.maybe_alive_at(peer.store)) < silence;
             // A store that has not reported yet gets the benefit of the doubt. One of an earlier
             // release never says.
             is_present

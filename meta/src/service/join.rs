@@ -123,7 +123,7 @@ impl MetaService {
         let address = records.store(id)?.store_address.clone();
         let (current, heard) = {
             let reports = &self.lead.lock().reports;
-            (reports.marks.current(id, records), reports.heard(id))
+            (reports.marks.current(id, records), reports.maybe_alive_at(id))
         };
         let is_itself = current.is_some_and(|current| current.is_same_run(&lineage.mark(0)))
             || (request.is_listening && request.store_address == address);

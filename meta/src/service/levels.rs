@@ -10,6 +10,7 @@ use super::MetaService;
 use crate::decide::levels;
 use crate::records::Records;
 use crate::registry::MetaError;
+use crate::silence;
 
 /// A store must have reported this recently to be known to run its reported release.
 const RECENT: Duration = Duration::from_secs(5);
@@ -75,7 +76,7 @@ impl MetaService {
         self.registry.edit(|draft| Ok(levels::activate(draft, level_of))).await.map(drop)
     }
 
-    /// Records the stores' newest marks, so that the next leader knows them.
+    /// Records the stores' newest marks, and that they are alive, for the next leader.
     pub(super) async fn record_marks(&self, records: &Records) -> Result<(), MetaError> {
         let now = self.now();
         let is_due = now >= self.lead.lock().marks_recorded + RECORD_MARKS;
@@ -87,7 +88,9 @@ impl MetaService {
             let (records, lead) = (draft.records(), self.lead.lock());
             for (id, store) in records.stores().filter(|(_, store)| !store.left) {
                 let mark = lead.reports.marks.current(id, records);
-                if mark != store.mark {
+                let due = silence::renewal_due(records, id, &self.wishes.settings);
+                let renews = lead.reports.has_heard(id) && lead.reports.heard(id) > due;
+                if mark != store.mark || renews {
                     draft.put(Name::Store(id), Kind::Store(proto::Store { mark, ..store.clone() }));
                 }
             }

@@ -62,6 +62,7 @@ use crate::operator::Step;
 use crate::records::Records;
 use crate::registry::{MetaError, Registry};
 use crate::reports::Reports;
+use crate::silence;
 use crate::tso::Tso;
 
 /// How often the leader looks around.
@@ -214,6 +215,7 @@ impl MetaService {
         let mut lead = self.lead.lock();
         if lead.term < term {
             *lead = Lead::new(term, now);
+            lead.reports.silent_before = silence::recorded(&records, &self.wishes.settings);
         }
         Ok(records)
     }

@@ -26,9 +26,11 @@ impl MetaService {
     ) -> Result<(), MetaError> {
         let records = self.confirmed().await?;
         let (cluster, now) = (self.cluster(&records), self.now());
-        let stores = cluster.stores.iter();
-        let reported = stores.filter(|(_, store)| now.saturating_sub(store.heartbeat) < SILENT);
-        let reported: Vec<u64> = reported.map(|(id, _)| *id).collect();
+        let may_run = |id: &u64| {
+            let reports = &self.lead.lock().reports;
+            reports.stale(*id).is_none() && now.saturating_sub(reports.maybe_alive_at(*id)) < SILENT
+        };
+        let reported: Vec<u64> = cluster.stores.keys().copied().filter(may_run).collect();
         let mut up = reported.clone();
         up.retain(|id| cluster.state(*id, now) == State::Up);
         // With too few stores the Region starts with fewer replicas, and repair adds the rest.

@@ -11,6 +11,7 @@
 //! | a write, a change of the Region | the leader, and its entry the followers |
 //! | a vote or pre-vote, as from a restarted replica | whoever gets it |
 //! | the leader's store is gone, silent, cannot call out, or must not lead | the followers, which campaign in turn |
+//! | a majority of the voters is unreachable | the leader, and it the others |
 //! | a replica has stopped | all others |
 //! | half an hour | a follower, in case it was forgotten, and it the others |
 //!
@@ -227,12 +228,28 @@ impl<M: StateMachine> Region<M> {
         }
     }
 
+    /// Whether too few voters for a quorum have answered the last probes. One failed probe means
+    /// nothing: this process may have been paused.
+    fn is_cut_off(&self) -> bool {
+        let Some(monitor) = &self.config.monitor else { return false };
+        let descriptor = self.descriptor();
+        let voters = descriptor.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+        let lost = voters.clone().filter(|peer| {
+            monitor.is_unreachable(peer.store) && !monitor.is_briefly_absent(peer.store, SILENCE)
+        });
+        lost.count() * 2 >= voters.count()
+    }
+
     /// Wakes a sleeping replica if what it went to sleep on no longer holds.
     fn check_nap(self: &Arc<Self>, nap: &Nap, is_leader_fit: bool) {
         let longest = Duration::from_secs(LONGEST_SLEEP_SECS + self.id % (LONGEST_SLEEP_SECS / 3));
         if nap.leader_store == self.config.store_id {
             if !self.is_serving() || self.last_index() != nap.last_index {
                 self.wake();
+            } else if self.is_cut_off() {
+                // Only a heartbeat tells a leader that it was replaced, as by `neoctl recover`.
+                self.wake();
+                self.wake_peers();
             }
         } else if !is_leader_fit {
             self.campaign_in_turn(nap.leader_store);

@@ -78,6 +78,7 @@ mod readme;
 #[cfg(test)]
 mod refusals;
 #[cfg(test)]
+mod repair;
 mod replicas;
 #[cfg(test)]
 mod scenario;
