@@ -17,6 +17,8 @@ struct State {
     reasons: Vec<Reason>,
     /// The Regions that those reasons are about.
     unserved: BTreeSet<u64>,
+    /// Why the next store must not stop yet. This one serves all the same.
+    rejoining: Option<Reason>,
     is_stopping: bool,
 }
 
@@ -27,6 +29,11 @@ impl Readiness {
         (state.reasons, state.unserved) = (reasons, unserved);
     }
 
+    /// Sets what the store still waits for after its start.
+    pub(crate) fn set_rejoining(&self, reason: Option<Reason>) {
+        self.0.lock().rejoining = reason;
+    }
+
     /// The node is shutting down, and is never ready again.
     pub(crate) fn stop(&self) {
         self.0.lock().is_stopping = true;
@@ -34,6 +41,12 @@ impl Readiness {
 
     /// Why the node is not ready; nothing if it is.
     pub(crate) fn reasons(&self, schema: &Schema) -> Vec<Reason> {
+        let outages = self.outages(schema);
+        if outages.is_empty() { Vec::from_iter(self.0.lock().rejoining.clone()) } else { outages }
+    }
+
+    /// The reasons that also keep it from serving. Cluster clients refuse a node that has any.
+    pub(crate) fn outages(&self, schema: &Schema) -> Vec<Reason> {
         let state = self.0.lock();
         if state.is_stopping {
             return vec![Reason::stopping()];

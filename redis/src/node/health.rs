@@ -3,6 +3,8 @@
 //! A store's slots are those of the Regions in which it votes. Replicas that are joining or have
 //! been removed do not count, and neither do the meta servers, which no request needs.
 
+mod rejoin;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,6 +15,7 @@ use neokv_raftstore::Trouble;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use self::rejoin::Rejoin;
 use crate::server::Context;
 use crate::topology::RegionInfo;
 
@@ -37,6 +40,8 @@ pub(super) fn starting(context: &Context) {
 pub(super) struct Checker {
     context: Arc<Context>,
     troubles: Troubles,
+    /// `None` once the store has rejoined its cluster, or if it has none.
+    rejoin: Option<Rejoin>,
     /// How long to wait for the next check.
     pause: Duration,
     /// Why the node was not ready at the last one.
@@ -47,14 +52,22 @@ impl Checker {
     /// Makes the first check, so that the first client is told its result.
     pub(super) fn new(context: &Arc<Context>) -> Checker {
         let (troubles, pause, reasons) = Default::default();
-        Checker { context: Arc::clone(context), troubles, pause, reasons }.check()
+        let config = context.store.config();
+        let is_member = !config.stands_alone && config.monitor.is_some();
+        let rejoin = is_member.then(|| Rejoin::new(context));
+        Checker { context: Arc::clone(context), troubles, rejoin, pause, reasons }.check()
     }
 
     /// Reports to the probes from now on, until `stop`.
     pub(super) fn start(mut self, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
         health::report(self.reasons.clone());
         tokio::spawn(async move {
-            while tokio::time::timeout(self.pause, stop.wait_for(|stop| *stop)).await.is_err() {
+            loop {
+                tokio::select! {
+                    biased;
+                    _ = stop.wait_for(|stop| *stop) => return,
+                    () = self.wait() => {}
+                }
                 let was_ready = self.reasons.is_empty();
                 // This runtime also carries the heartbeats between stores.
                 self = match neokv_raftstore::spawn_blocking(move || self.check()).await {
@@ -71,6 +84,14 @@ impl Checker {
         })
     }
 
+    /// Waits until the next check is due.
+    async fn wait(&mut self) {
+        tokio::time::sleep(self.pause).await;
+        if let Some(rejoin) = &mut self.rejoin {
+            rejoin.ask_leaders(&self.context).await;
+        }
+    }
+
     fn check(mut self) -> Checker {
         let (context, regions) = (&*self.context, self.context.topology.regions());
         let readiness = &context.services.admin.readiness;
@@ -79,6 +100,11 @@ impl Checker {
             readiness.set(vec![Reason::new("starting", waiting)], BTreeSet::new());
         } else {
             let lasting = self.troubles.lasting(find_troubles(context, &regions), Instant::now());
+            if lasting.is_empty() {
+                let reason = self.rejoin.as_mut().and_then(|it| it.reason(context, &regions));
+                self.rejoin.take_if(|_| reason.is_none());
+                readiness.set_rejoining(reason);
+            }
             readiness.set(troubles::reasons(&lasting), lasting.into_keys().collect());
         }
         self.reasons = readiness.reasons(&context.schema);
@@ -91,11 +117,20 @@ impl Checker {
     }
 }
 
+/// Whether this store votes in a Region.
+fn is_own(context: &Context, region: &RegionInfo) -> bool {
+    region.is_led_here || region.followers.contains(&context.store.id())
+}
+
+/// The stores of a Region's voters.
+fn voters(region: &RegionInfo) -> impl Iterator<Item = u64> {
+    region.followers.iter().copied().chain(region.leader)
+}
+
 /// What keeps this store from serving each of its Regions now.
 fn find_troubles(context: &Context, regions: &[RegionInfo]) -> BTreeMap<u64, Trouble> {
-    let is_own = |it: &&RegionInfo| it.is_led_here || it.followers.contains(&context.store.id());
-    if regions.iter().any(|region| is_own(&region)) {
-        let own = regions.iter().filter(is_own);
+    if regions.iter().any(|region| is_own(context, region)) {
+        let own = regions.iter().filter(|region| is_own(context, region));
         return own.filter_map(|region| Some((region.id, trouble(context, region)?))).collect();
     }
     // A store without replicas only passes clients on. That is of use while any Region answers.
@@ -118,7 +153,6 @@ fn trouble(context: &Context, region: &RegionInfo) -> Option<Trouble> {
 /// Whether the other stores that answer probes are a majority of a Region's voters.
 fn others_have_quorum(context: &Context, region: &RegionInfo) -> bool {
     let Some(monitor) = &context.store.config().monitor else { return false };
-    let voters = || region.followers.iter().copied().chain(region.leader);
     let answers = |store: &u64| *store != context.store.id() && monitor.status(*store).is_some();
-    voters().filter(answers).count() > voters().count() / 2
+    voters(region).filter(answers).count() > voters(region).count() / 2
 }

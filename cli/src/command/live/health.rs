@@ -54,6 +54,12 @@ impl Report {
         self.status.disk.is_some_and(|disk| disk.low || disk.full)
     }
 
+    /// Whether the store serves, and is not ready only because the next one must not stop yet.
+    fn is_rejoining(&self) -> bool {
+        let first = self.reasons().first().and_then(|line| line.split_once(':'));
+        matches!(first, Some(("catching-up" | "replacing", _)))
+    }
+
     /// Why the server is not ready, as the lines of its `/readyz`.
     fn reasons(&self) -> &[String] {
         self.readiness.as_ref().map_or(&[], |readiness| &readiness.reasons)

@@ -237,3 +237,57 @@ fn a_store_needs_its_quorum_and_not_the_meta_servers() {
     cluster.restart(2).unwrap();
     until_readyz(store, "200 ok");
 }
+
+#[test]
+fn a_store_on_an_empty_volume_is_ready_once_the_next_one_may_stop() {
+    let mut cluster = Scenario::with_meta(&["--initial-regions=2", "--disconnected-after=3"], &[]);
+    assert_eq!(cluster.call("SET k v"), "OK");
+    let (lost, address) = (cluster.id(0).unwrap(), cluster.add_probes(Node::Store(0)).unwrap());
+    cluster.kill(0).unwrap();
+    let (data, old) = (cluster.server(0).unwrap().data(), cluster.address(0).unwrap().to_string());
+    let status = format!("--dir {} status", data.display());
+    std::fs::remove_dir_all(data).unwrap();
+    until("the address is free", || cluster.meta().store(&old).unwrap().silent_ms > 3000);
+    cluster.restart(0).unwrap();
+    let reason = format!("replacing: store {lost} is unreachable");
+    until("the store names the lost one", || {
+        let answer = probe(address, "/readyz");
+        assert_ne!(answer, "200 ok");
+        answer.starts_with(&format!("503 {reason}"))
+    });
+    // It serves clients all the same.
+    cluster.wait_until_ok().unwrap();
+    expect(&cluster, "status", 1, &["Degraded", "is not ready: replacing"]);
+    let (exit, printed) = neoctl(&status);
+    assert!(exit == 1 && printed.contains("Degraded") && printed.contains(&reason), "{printed}");
+
+    cluster.neoctl(&format!("store drain {lost}")).unwrap();
+    until_readyz(address, "200 ok");
+    cluster.kill(1).unwrap();
+    assert_eq!(cluster.call("SET k w GET"), "\"v\"");
+    cluster.restart(1).unwrap();
+    until_healthy(&cluster);
+}
+
+#[test]
+fn a_restarted_store_is_ready_once_it_has_caught_up() {
+    // The store will need a snapshot, which takes a few seconds.
+    let slow = ["--raft-log-entries=100", "--raft-log-retention=0", "--snapshot-io-limit=1mb"];
+    let mut cluster = Scenario::start(1, &slow);
+    let address = cluster.add_probes(Node::Store(0)).unwrap();
+    cluster.stop(Node::Store(0)).unwrap();
+    let mut client = cluster.client();
+    for key in 0..600 {
+        let value: String = std::iter::repeat_with(fastrand::alphanumeric).take(8000).collect();
+        client.insist(&["SET", &key.to_string(), &value]).unwrap();
+    }
+    let applied = |cluster: &Cluster, store| {
+        info(&mut cluster.server(store).unwrap().connect().unwrap(), "raft", "raft_applied_index")
+    };
+    let missed = applied(&cluster, 1);
+    cluster.restart(0).unwrap();
+    until_readyz(address, "200 ok");
+    let reached = applied(&cluster, 0);
+    assert!(reached >= missed, "ready at entry {reached} of {missed}");
+    until_healthy(&cluster);
+}

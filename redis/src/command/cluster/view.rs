@@ -69,7 +69,7 @@ impl ClusterView {
         let lost: u32 = lost.map(|region| u32::from(region.slots.len())).sum();
         let here = (local.ip().to_canonical().to_string(), local.port());
         let view = ClusterView::new(regions, nodes, &cx.host.identity().node, here);
-        let is_ready = readiness.reasons(cx.host.schema()).is_empty();
+        let is_ready = readiness.outages(cx.host.schema()).is_empty();
         ClusterView { slots_ok: view.slots_ok.saturating_sub(lost), is_ready, ..view }
     }
 

@@ -145,6 +145,10 @@ impl Status {
                     ServerView { kind: "meta", state: role, replicas: None, leaders: None, ..view };
                 Vec::from_iter(is_troubled.then(|| "the meta server has no working quorum".into()))
             }
+            Ok(report) if report.is_rejoining() => {
+                self.add(State::Degraded, report.reasons().to_vec());
+                Vec::new()
+            }
             Ok(report) => report.reasons().to_vec(),
         };
         self.servers.push(view);
