@@ -19,15 +19,25 @@
 //! there.
 //!
 //! The meta servers know only the marks that have reached them. So while they do not answer, a
-//! store records which stores it works with. If it starts from such a directory, it *awaits* those
-//! witnesses: the meta servers cannot vouch in their place. After a power failure of the whole
-//! cluster nothing is awaited, and a copy from a time when the meta servers answered looks the
-//! same.
+//! store records which stores it works with. A restarted store *awaits* those witnesses, and the
+//! meta servers cannot vouch in their place, in two cases:
+//!
+//! * Its files are a copy.
+//! * It had run for over a minute without the meta servers. A snapshot of a whole disk looks like
+//!   the original, so only the time is evidence there.
+//!
+//! Anything else is taken for a power failure, in which machines go dark seconds apart. Waiting
+//! then would turn the loss of one machine into an outage.
+
+#[cfg(test)]
+mod tests;
+mod waiver;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use neokv_encoding::level;
@@ -42,6 +52,9 @@ use crate::clock::Clock;
 use crate::level::ActiveLevel;
 use crate::random::SplitMix64;
 use crate::state_file::StateFile;
+
+/// A store that outlives the meta servers by more than this has not lost power together with them.
+const LONG_OUTAGE: Duration = Duration::from_secs(60);
 
 /// Why a store does not start on its directory.
 #[derive(Debug, thiserror::Error)]
@@ -78,14 +91,22 @@ pub struct Fence {
     vouchers: Mutex<BTreeSet<u64>>,
     /// The stores that may hold marks of an earlier run which the meta servers lack.
     awaited: Mutex<BTreeSet<u64>>,
-    /// The stores that this run works with while the meta servers do not answer.
-    unreported: Mutex<BTreeSet<u64>>,
+    unreported: Mutex<Unreported>,
     is_trusted: AtomicBool,
     /// Whether this run has taken part in a Region.
     has_voted: AtomicBool,
     file: StateFile,
-    /// What the file holds; locked while it is written.
-    saved: Mutex<LineageFile>,
+    /// What the file holds, and the witnesses that it waives; locked while it is written.
+    saved: Mutex<(LineageFile, BTreeSet<u64>)>,
+}
+
+/// What has happened since the meta servers last answered.
+#[derive(Clone, Debug, Default)]
+struct Unreported {
+    /// The stores that this one has worked with.
+    stores: BTreeSet<u64>,
+    /// When this run began to do that.
+    since: Option<Instant>,
 }
 
 /// One run of another store. Each connection to it holds a reference.
@@ -137,12 +158,14 @@ impl Fence {
             }
             read => read?.unwrap_or_default(),
         };
+        let mut waived = waiver::read(&file);
         let mut own = saved.own.take().unwrap_or_default();
         if accept_stale {
             // The time, because a restored copy does not know the generations that came after it.
             own.generation = own.generation.saturating_add(1).max(Clock::default().now_ms());
             own.stale.clear();
             saved.witnessed.clear();
+            waived.clear();
             tracing::warn!("skipping the stale data directory check; writes may be lost");
         } else if !own.stale.is_empty() {
             return Err(FenceError::Stale(own.stale));
@@ -150,7 +173,7 @@ impl Fence {
         let sequence = identity::synced_sequence(engine);
         own.start(SplitMix64::from_entropy().next_u64().max(1), sequence.get());
         saved.own = Some(own.clone());
-        file.write(&saved)?;
+        waiver::write(&file, &saved, &waived)?;
         let marks = saved.witnessed.iter();
         let awaited = marks.clone().filter(|one| one.mark.is_none()).map(|one| one.store);
         let witnessed = marks.filter_map(|one| Some((one.store, Witnessed::new(one.mark?, None))));
@@ -161,12 +184,13 @@ impl Fence {
             stale: watch::Sender::new(None),
             witnessed: Mutex::new(witnessed.collect()),
             vouchers: Mutex::default(),
-            awaited: Mutex::new(awaited.collect()),
-            unreported: Mutex::default(),
+            awaited: Mutex::new(awaited.filter(|store| !waived.contains(store)).collect()),
+            // A copy that is taken from now on must still wait for them.
+            unreported: Mutex::new(Unreported { stores: waived.clone(), since: None }),
             is_trusted: AtomicBool::new(accept_stale),
             has_voted: AtomicBool::new(false),
             file,
-            saved: Mutex::new(saved),
+            saved: Mutex::new((saved, waived)),
         }))
     }
 
@@ -212,17 +236,18 @@ impl Fence {
     #[doc(hidden)]
     pub fn add_unreported(&self, stores: impl IntoIterator<Item = u64>) -> bool {
         let mut unreported = self.unreported.lock();
-        let before = unreported.len();
+        let before = unreported.stores.len();
         if self.has_voted.load(Ordering::Acquire) {
-            unreported.extend(stores);
+            unreported.stores.extend(stores);
+            unreported.since.get_or_insert_with(Instant::now);
         }
-        unreported.len() > before
+        unreported.stores.len() > before
     }
 
     /// The meta servers have answered. Returns whether they had not; then save soon.
     #[doc(hidden)]
     pub fn clear_unreported(&self) -> bool {
-        !std::mem::take(&mut *self.unreported.lock()).is_empty()
+        !std::mem::take(&mut *self.unreported.lock()).stores.is_empty()
     }
 
     /// Lets this store vote without waiting for the other voters: the meta servers have accepted
@@ -285,11 +310,14 @@ impl Fence {
         let stale = self.stale().unwrap_or_default();
         let own = Some(Lineage { stale, ..self.own.clone() });
         let (mut witnessed, unreported) = (self.witnessed(), self.unreported.lock().clone());
-        let awaited = &unreported | &*self.awaited.lock();
-        witnessed.extend(awaited.into_iter().map(|store| StoreMark { store, mark: None }));
-        let new = LineageFile { own, witnessed };
+        let awaited = self.awaited.lock().clone();
+        let unmarked = awaited.union(&unreported.stores);
+        witnessed.extend(unmarked.map(|store| StoreMark { store: *store, mark: None }));
+        let is_long = unreported.since.is_some_and(|since| since.elapsed() > LONG_OUTAGE);
+        let waived = if is_long { BTreeSet::new() } else { &unreported.stores - &awaited };
+        let new = (LineageFile { own, witnessed }, waived);
         if *saved != new {
-            self.file.write(&new)?;
+            waiver::write(&self.file, &new.0, &new.1)?;
             *saved = new;
         }
         Ok(())
@@ -347,139 +375,4 @@ pub fn stale_reason(store: u64, missing: &Mark) -> String {
          {incarnation:016x}. The cluster has already seen that write, so the directory is an old \
          copy or a clone"
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use neokv_encoding::family::Family;
-    use neokv_engine::{Durability, Options};
-
-    use super::*;
-
-    fn start(dir: &Path, accept_stale: bool) -> (Engine, Result<Arc<Fence>, FenceError>) {
-        let engine = Engine::open(dir, &Options::default()).unwrap();
-        let fence = Fence::open(&engine, ActiveLevel::default(), accept_stale);
-        (engine, fence)
-    }
-
-    /// The store syncs a write and tells the witness.
-    fn promise(engine: &Engine, fence: &Fence, witness: &Fence) {
-        let connection = witness.admit(3, &fence.introduction()).unwrap().unwrap();
-        assert!(fence.may_vote(std::iter::empty()));
-        let mut batch = engine.log_batch();
-        batch.put(Family::RaftLog, b"entry", b"");
-        engine.write_log(batch, Durability::Synced).unwrap();
-        connection.advance(fence.sequence());
-    }
-
-    #[test]
-    fn a_copy_from_before_a_promise_is_stale_until_it_is_accepted() {
-        let [store, copy, other] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        let (other_engine, witness) = start(other.path(), false);
-        let witness = witness.unwrap();
-        let (engine, fence) = start(store.path(), false);
-        let fence = fence.unwrap();
-        promise(&engine, &fence, &witness);
-        // Taken while the store runs: the copy has the same incarnation.
-        for file in std::fs::read_dir(store.path()).unwrap().flatten() {
-            let _is_directory = std::fs::copy(file.path(), copy.path().join(file.file_name()));
-        }
-        promise(&engine, &fence, &witness);
-        witness.save().unwrap();
-        drop((engine, other_engine));
-
-        let witness = start(other.path(), false).1.unwrap();
-        let restored = start(copy.path(), false).1.unwrap();
-        let Err(Rejection::Stale(why)) = witness.admit(3, &restored.introduction()) else {
-            panic!("the copy was admitted");
-        };
-        let original = start(store.path(), false).1.unwrap();
-        assert!(witness.admit(3, &original.introduction()).is_ok());
-
-        restored.mark_stale(&why);
-        assert!(!restored.may_vote(std::iter::empty()));
-        restored.save().unwrap();
-        assert!(matches!(start(copy.path(), false).1, Err(FenceError::Stale(it)) if it == why));
-        let accepted = start(copy.path(), true).1.unwrap();
-        assert!(witness.admit(3, &accepted.introduction()).is_ok());
-    }
-
-    #[test]
-    fn an_unconfirmed_copy_leaves_no_mark_against_the_real_directory() {
-        let [store, copy, other] = [(); 3].map(|()| tempfile::tempdir().unwrap());
-        let witness = start(other.path(), false).1.unwrap();
-        let (engine, restored) = start(copy.path(), false);
-        let mut batch = engine.log_batch();
-        batch.put(Family::RaftLog, b"entry", b"");
-        engine.write_log(batch, Durability::Synced).unwrap();
-        let restored = restored.unwrap();
-        let connection = witness.admit(3, &restored.introduction()).unwrap().unwrap();
-        assert!(!restored.may_vote([1].into_iter()));
-        connection.advance(restored.sequence());
-        drop(connection);
-        assert!(witness.admit(3, &start(store.path(), false).1.unwrap().introduction()).is_ok());
-    }
-
-    #[test]
-    fn a_second_process_is_refused_while_the_first_is_connected() {
-        let [store, other] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-        let witness = start(other.path(), false).1.unwrap();
-        let [first, second] = [(); 2].map(|()| start(store.path(), false).1.unwrap());
-        let connection = witness.admit(3, &first.introduction()).unwrap();
-        assert!(matches!(witness.admit(3, &second.introduction()), Err(Rejection::Refused(_))));
-        drop(connection);
-        assert!(witness.admit(3, &second.introduction()).is_ok());
-    }
-
-    #[test]
-    fn a_store_votes_once_meta_or_all_other_voters_have_vouched() {
-        let dir = tempfile::tempdir().unwrap();
-        let fence = start(dir.path(), false).1.unwrap();
-        fence.vouched_by(2);
-        assert!(fence.may_vote([2].into_iter()) && !fence.may_vote([1, 2].into_iter()));
-        fence.trust();
-        assert!(fence.may_vote([1, 2].into_iter()));
-    }
-
-    #[test]
-    fn meta_does_not_vouch_in_place_of_a_witness_that_it_had_not_heard() {
-        let dir = tempfile::tempdir().unwrap();
-        let restart = |accept_stale| {
-            let fence = start(dir.path(), accept_stale).1.unwrap();
-            fence.trust();
-            fence
-        };
-        let outlive_meta = |fence: Arc<Fence>| {
-            assert!(fence.may_vote([2].into_iter()) && fence.add_unreported([1]));
-            assert!(!fence.add_unreported([]), "a witness that falls silent stays");
-            fence.save().unwrap();
-        };
-        outlive_meta(restart(false));
-        // A second restart does not forget it.
-        for _ in 0..2 {
-            let fence = restart(false);
-            assert!(fence.may_vote([2].into_iter()) && !fence.may_vote([1, 2].into_iter()));
-            fence.save().unwrap();
-        }
-        let releases: [fn(&Fence); 2] = [|it| it.vouched_by(1), |it| it.retain_awaited(|_| false)];
-        for release in releases {
-            let fence = restart(false);
-            assert!(!fence.may_vote([1, 2].into_iter()));
-            release(&fence);
-            assert!(fence.may_vote([1, 2].into_iter()));
-            outlive_meta(fence);
-        }
-        assert!(restart(true).may_vote([1, 2].into_iter()));
-    }
-
-    #[test]
-    fn a_release_without_lineages_is_refused_from_their_level_on() {
-        let dir = tempfile::tempdir().unwrap();
-        let fence = start(dir.path(), false).1.unwrap();
-        assert!(fence.admit(3, b"").is_ok());
-        fence.level.activate(level::LINEAGE);
-        assert!(fence.admit(3, b"").is_err());
-    }
 }

@@ -7,7 +7,7 @@
 //! The trailer is protobuf field 2046, so a release that does not check it still reads the message.
 //! The checksum matters because protobuf decodes an empty or truncated file without an error.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -70,10 +70,16 @@ impl StateFile {
     /// # Errors
     ///
     /// Those of [`write`](Self::write).
-    pub fn write_encoded(&self, mut bytes: Vec<u8>) -> io::Result<()> {
-        bytes.extend(trailer(&bytes));
+    pub fn write_encoded(&self, bytes: Vec<u8>) -> io::Result<()> {
+        self.write_with(|_| bytes)
+    }
+
+    /// As [`write`](Self::write), for a message that describes the file which holds it.
+    pub(crate) fn write_with(&self, encode: impl FnOnce(&Metadata) -> Vec<u8>) -> io::Result<()> {
         let new = self.path.with_extension("new");
         let mut file = File::create(&new)?;
+        let mut bytes = encode(&file.metadata()?);
+        bytes.extend(trailer(&bytes));
         file.write_all(&bytes)?;
         file.sync_all()?;
         std::fs::rename(&new, &self.path)?;

@@ -10,6 +10,7 @@ use std::io::{self, Seek};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use neokv_encoding::lineage;
 use parking_lot::Mutex;
 
 use crate::clock;
@@ -22,6 +23,14 @@ pub fn synced(mut file: &File) {
     if let (Ok(metadata), Ok(offset)) = (file.metadata(), file.stream_position()) {
         SYNCED.lock().insert(metadata.ino(), offset);
     }
+}
+
+/// As [`image`], but the result is the same disk and not a copy. A server tells the two apart by
+/// the inode of its lineage file, which it never changes in place.
+pub fn crash(from: &Path, to: &Path, loses_power: bool) -> io::Result<()> {
+    image(from, to, loses_power)?;
+    let [old, new] = [from, to].map(|dir| dir.join(lineage::FILE_NAME));
+    if old.exists() { fs::rename(old, new) } else { Ok(()) }
 }
 
 /// Copies a directory as a crash would leave it.

@@ -61,14 +61,6 @@ impl<'a> Cluster<'a> {
             self.active.push(fault);
             has_changed = true;
         }
-        for host in operator.take_trusted() {
-            for machine in self.machines.iter_mut().filter(|it| it.context.host == host) {
-                machine.trusts_directory = true;
-                machine.crash(false)?;
-            }
-            liveness::restart_bound();
-            has_changed = true;
-        }
         if has_changed { self.reconcile() } else { Ok(()) }
     }
 

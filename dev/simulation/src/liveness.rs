@@ -9,7 +9,6 @@ use tokio::time::sleep;
 
 use crate::clients::{Client, SHARED_KEYS};
 use crate::clock;
-use crate::operator::Operator;
 use crate::scenario::{METAS, Scenario};
 
 /// How long a key may take no write. It covers an election, a snapshot and the clients' timeouts.
@@ -24,11 +23,6 @@ pub fn set_faulty(hosts: BTreeSet<usize>) {
     if faulty.0 != hosts {
         *faulty = (hosts, clock::now_ms());
     }
-}
-
-/// Notes that the operator has restarted a server.
-pub fn restart_bound() {
-    FAULTY.lock().1 = clock::now_ms();
 }
 
 /// Since when the same quorum of every group has been healthy, if it is.
@@ -46,7 +40,7 @@ pub fn stores_healthy_since(scenario: &Scenario) -> Option<u64> {
 }
 
 /// Writes the shared keys in turn, each until it succeeds. Returns the violation, if there is one.
-pub async fn watch(scenario: &Scenario, operator: &Operator, mut client: Client) -> String {
+pub async fn watch(scenario: &Scenario, mut client: Client) -> String {
     let (mut key, mut since) = (0, clock::now_ms());
     for number in 0u64.. {
         let swap = Command::Swap(format!("probe.{number}"));
@@ -56,10 +50,7 @@ pub async fn watch(scenario: &Scenario, operator: &Operator, mut client: Client)
         } else if healthy_since(scenario)
             .is_some_and(|it| it.max(since) + BOUND_MS < clock::now_ms())
         {
-            if !operator.has_unchecked_store().await {
-                break;
-            }
-            since = clock::now_ms();
+            break;
         }
         sleep(Duration::from_millis(200)).await;
     }

@@ -21,7 +21,7 @@ pub const META_PORT: u16 = 8010;
 const RAFT_PORT: u16 = 8011;
 
 /// Seconds without a heartbeat after which a store's replicas are replaced.
-pub const DOWN_AFTER: u64 = 15;
+const DOWN_AFTER: u64 = 15;
 
 /// One machine.
 pub struct Machine {
@@ -29,8 +29,6 @@ pub struct Machine {
     pub is_paused: bool,
     /// Whether its directory is an old copy.
     pub is_restored: bool,
-    /// Whether its next start has `--trust-directory`.
-    pub trusts_directory: bool,
     process: Option<Process>,
     /// Holds its directories: each crash makes a new one, which the dead process cannot write.
     root: PathBuf,
@@ -41,8 +39,8 @@ impl Machine {
     pub fn new(root: &Path, host: usize) -> io::Result<Machine> {
         let (context, root) = (Context { host, ..Context::default() }, root.join(host_name(host)));
         std::fs::create_dir_all(root.join("0"))?;
-        let (is_paused, is_restored, trusts_directory, process, generation) = Default::default();
-        Ok(Machine { context, is_paused, is_restored, trusts_directory, process, root, generation })
+        let (is_paused, is_restored, process, generation) = Default::default();
+        Ok(Machine { context, is_paused, is_restored, process, root, generation })
     }
 
     pub fn is_running(&self) -> bool {
@@ -60,13 +58,7 @@ impl Machine {
             flags.split_whitespace().map(OsString::from).chain(["--dir".into(), dir]).collect()
         };
         self.process = Some(match scenario.zone(host) {
-            Some(zone) => {
-                let mut flags = store_flags(scenario, host, zone);
-                if std::mem::take(&mut self.trusts_directory) {
-                    flags += " --trust-directory";
-                }
-                Process::start(store(arguments(flags)))?
-            }
+            Some(zone) => Process::start(store(arguments(store_flags(scenario, host, zone))))?,
             None => {
                 let is_first = self.generation == 0;
                 Process::start(meta(arguments(meta_flags(scenario, host, is_first))))?
@@ -83,7 +75,7 @@ impl Machine {
 
     /// Ends the process at once.
     pub fn crash(&mut self, loses_power: bool) -> io::Result<()> {
-        self.replace_directory(|old, new| disk::image(old, new, loses_power))
+        self.replace_directory(|old, new| disk::crash(old, new, loses_power))
     }
 
     pub fn copy_directory(&self) -> io::Result<()> {

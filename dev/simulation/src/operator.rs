@@ -1,6 +1,5 @@
 //! The person who runs the cluster, through the API that `neoctl` uses.
 
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +9,9 @@ use neokv_meta::api::store_wish::Wish;
 use neokv_meta::api::{self, DescribeReply};
 use neokv_meta::client::Client;
 use neokv_meta::registry::MetaError;
-use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use crate::machine::{CLIENT_PORT, DOWN_AFTER, META_PORT};
+use crate::machine::{CLIENT_PORT, META_PORT};
 use crate::network::address;
 use crate::scenario::{Kind, METAS};
 use crate::trace;
@@ -27,7 +25,6 @@ const SECOND: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct Operator {
     pub meta: Arc<Client>,
-    trusted: Arc<Mutex<Vec<usize>>>,
 }
 
 impl Operator {
@@ -35,7 +32,7 @@ impl Operator {
     pub fn new() -> Result<Operator, MetaError> {
         let metas: Vec<String> = METAS.map(|host| address(host, META_PORT).to_string()).collect();
         let meta = Arc::new(Client::new(&metas, None, SECOND * 3)?);
-        Ok(Operator { meta, trusted: Arc::default() })
+        Ok(Operator { meta })
     }
 
     /// Asks until the meta servers answer.
@@ -78,34 +75,6 @@ impl Operator {
         if let Some(store) = store_on(&self.describe().await, host) {
             self.insist(wish(store, Wish::Serve)).await;
         }
-    }
-
-    /// Whether a store waits for others to check its directory. Its Regions need not serve then.
-    pub async fn has_unchecked_store(&self) -> bool {
-        let known = self.describe().await;
-        let mut reported = known.stores.iter().filter_map(|it| it.health.as_ref());
-        reported.any(|health| !health.witnessed.is_empty())
-    }
-
-    /// Restarts the stores that wait for one that is down for good, as `neoctl doctor` advises.
-    pub fn trust_directories(&self, known: &DescribeReply, hosts: Range<usize>) {
-        let is_down =
-            |id: u64| known.stores.iter().any(|it| it.id == id && it.silent_ms > DOWN_AFTER * 1000);
-        let waits_in_vain = |it: &&api::DescribedStore| {
-            let mut awaited = it.health.iter().flat_map(|health| &health.witnessed);
-            it.silent_ms < 500 && awaited.any(|awaited| is_down(awaited.store))
-        };
-        for store in known.stores.iter().filter(waits_in_vain) {
-            trace::note("operator", format!("restarts store {} with --trust-directory", store.id));
-            self.trusted
-                .lock()
-                .extend(hosts.clone().filter(|it| store_on(known, *it) == Some(store.id)));
-        }
-    }
-
-    /// The hosts to restart with `--trust-directory`.
-    pub fn take_trusted(&self) -> Vec<usize> {
-        std::mem::take(&mut self.trusted.lock())
     }
 }
 

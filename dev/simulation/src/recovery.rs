@@ -4,10 +4,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use neokv_encoding::raft::PeerRole;
+use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_encoding::slot::SLOTS;
 use neokv_meta::api::{DescribeReply, DescribedRegion};
+use neokv_raftstore::ReplicaDigest;
 use tokio::time::sleep;
 
 use crate::clients::Client;
@@ -17,6 +18,9 @@ use crate::{clock, trace};
 
 /// How long the cluster may take to come to rest.
 const BOUND_MS: u64 = 240_000;
+
+/// How often the replicas are compared before that counts as impossible.
+const COMPARISONS: usize = 3;
 
 /// How long nothing must happen. A balancer that follows the noise of a load pauses too.
 fn rest_ms(scenario: &Scenario) -> u64 {
@@ -38,18 +42,40 @@ pub async fn check(
         return Err(format!("no rest within {} s of the last fault: {last}", BOUND_MS / 1000));
     };
     reader.read_all().await?;
-    for (region, _) in regions(&known) {
-        let compared = operator.meta.compare(&known, region.id).await;
-        if let Ok(compared) = &compared
-            && compared.is_violated()
-        {
-            return Err(format!("replicas differ: {compared:?}"));
-        }
-    }
+    compare_replicas(operator).await?;
     let zone = |it: &neokv_meta::api::DescribedStore| {
         Some((it.id, it.store.as_ref()?.labels.first()?.value.clone()))
     };
     Ok(known.stores.iter().filter_map(zone).collect())
+}
+
+/// Compares the replicas on all live stores. A merge or a move may get in the way of one attempt.
+async fn compare_replicas(operator: &Operator) -> Result<(), String> {
+    let mut obstacle = None;
+    for _ in 0..COMPARISONS {
+        obstacle = None;
+        let known = operator.describe().await;
+        let live = live_stores(&known);
+        for (region, _) in regions(&known) {
+            let is_missing = |(peer, found): &(Peer, ReplicaDigest)| {
+                live.contains(&peer.store) && !matches!(found, ReplicaDigest::Digest(_))
+            };
+            match operator.meta.compare(&known, region.id).await {
+                Ok(it) if it.is_violated() => return Err(format!("replicas differ: {it:?}")),
+                Ok(it) if !it.replicas.iter().any(is_missing) => {}
+                other => obstacle = Some(format!("replicas cannot be compared: {other:?}")),
+            }
+        }
+        if obstacle.is_none() {
+            break;
+        }
+        sleep(Duration::from_secs(5)).await;
+    }
+    obstacle.map_or(Ok(()), Err)
+}
+
+fn live_stores(known: &DescribeReply) -> Vec<u64> {
+    known.stores.iter().filter(|it| it.silent_ms < 3000).map(|it| it.id).collect()
 }
 
 async fn wait_for_rest(
@@ -60,7 +86,6 @@ async fn wait_for_rest(
     let mut troubled_ms = clock::now_ms();
     loop {
         let known = operator.describe().await;
-        operator.trust_directories(&known, scenario.stores());
         if let Some(trouble) = trouble(scenario, &known) {
             (*last, troubled_ms) = (trouble, clock::now_ms());
         } else if let Some((at_ms, what)) = last_activity().filter(|(at, _)| *at > troubled_ms) {
@@ -85,8 +110,7 @@ fn trouble(scenario: &Scenario, known: &DescribeReply) -> Option<String> {
     if let Some(operator) = known.operators.first().and_then(|it| it.operator.as_ref()) {
         return Some(format!("an operator is in progress: {}", operator.reason));
     }
-    let live: Vec<u64> =
-        known.stores.iter().filter(|it| it.silent_ms < 3000).map(|it| it.id).collect();
+    let live = live_stores(known);
     let mut next_slot = 0;
     for (region, described) in regions(known) {
         if std::mem::replace(&mut next_slot, region.slots.end) != region.slots.start {

@@ -168,7 +168,7 @@ async fn use_cluster(
         let zones = recovery::check(&scenario, operator, client(CLIENT_COUNT + 1)).await?;
         names.converged(scenario.stores()).await.map(|()| zones)
     };
-    let watching = liveness::watch(&scenario, operator, client(CLIENT_COUNT + 2));
+    let watching = liveness::watch(&scenario, client(CLIENT_COUNT + 2));
     let found = tokio::select! {
         biased;
         found = recovering => found?,

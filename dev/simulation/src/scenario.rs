@@ -120,6 +120,7 @@ impl Scenario {
             scenario.faults.push(Fault::new(during, Kind::PowerLoss, hosts));
         }
         scenario.draw_commands(rng);
+        scenario.draw_blackout(rng);
         scenario.faults.sort_by_key(|fault| fault.during.start);
         scenario
     }
@@ -204,6 +205,21 @@ impl Scenario {
             fault(restore..restore + 15_000, Kind::Kill, witnesses.to_vec()),
             fault(restore..restore + 100, Kind::RestoreDirectory, vec![*restored]),
         ]);
+    }
+
+    /// Half of the stores that are lost for good take the meta leader with them, and all other
+    /// machines lose power a moment later.
+    fn draw_blackout(&mut self, rng: &mut Rng) {
+        let Some(loss) = self.faults.iter().find(|it| it.during.end == u64::MAX) else { return };
+        let first = loss.during.start;
+        let rest = first + rng.u64(1000..4000);
+        let end = rest + rng.u64(100..3000);
+        if rng.bool() && end <= FAULTS.end {
+            self.faults.extend([
+                Fault::new(first..end, Kind::PowerLoss, Vec::new()),
+                Fault::new(rest..end, Kind::PowerLoss, (METAS.start..self.stores().end).collect()),
+            ]);
+        }
     }
 
     fn draw_commands(&mut self, rng: &mut Rng) {

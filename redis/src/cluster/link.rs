@@ -40,8 +40,7 @@ use crate::node::Node;
 /// Time between two heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
-/// A heartbeat without an answer after this long counts as unheard. Machines that lose power
-/// together do so within less.
+/// A heartbeat without an answer after this long counts as unheard.
 const UNHEARD: Duration = Duration::from_secs(1);
 
 /// How often it is looked whether other Regions are led here than the meta servers know.

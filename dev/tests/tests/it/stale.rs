@@ -2,6 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use neokv_encoding::lineage;
+use neokv_encoding::meta::proto::{LineageFile, StoreMark};
+use neokv_raftstore::state_file::StateFile;
 use neokv_tests::client::Connection;
 use neokv_tests::cluster::{Exit, Node, Release, sandbox};
 use tempfile::TempDir;
@@ -118,4 +121,49 @@ fn a_clone_of_a_running_store_is_refused() {
     let other = cluster.others(store)[0];
     cluster.kill(other).unwrap();
     assert_eq!(cluster.call("SET k w"), "OK");
+}
+
+/// Kills the meta servers, and waits until store 2 has recorded that it works with store 0.
+fn outlive_the_meta_servers(cluster: &mut Scenario) {
+    let witness = StoreMark { store: cluster.id(0).unwrap(), mark: None };
+    let file = StateFile::new(cluster.server(2).unwrap().data(), lineage::FILE_NAME);
+    cluster.kill_together(&[0, 1, 2].map(Node::Meta)).unwrap();
+    let is_recorded =
+        || Ok(file.read::<LineageFile>()?.is_some_and(|it| it.witnessed.contains(&witness)));
+    cluster.wait_until("the store has missed the meta servers", is_recorded).unwrap();
+}
+
+/// Everything on two of the three machines.
+const SURVIVORS: [Node; 4] = [Node::Meta(1), Node::Meta(2), Node::Store(1), Node::Store(2)];
+
+#[test]
+fn two_machines_of_three_serve_after_a_staggered_power_failure() {
+    let mut cluster = Scenario::start(1, &[]);
+    outlive_the_meta_servers(&mut cluster);
+    assert_eq!(cluster.call("SET k last"), "OK");
+    cluster.kill_together(&[0, 1, 2].map(Node::Store)).unwrap();
+    cluster.restart_each(&SURVIVORS).unwrap();
+    assert_eq!(cluster.call("SET k next GET"), "\"last\"");
+    let are_ready = || Ok([1, 2].iter().all(|it| cluster.says(*it, "INFO neokv", "ready:1")));
+    cluster.wait_until("both stores are ready", are_ready).unwrap();
+}
+
+#[test]
+fn a_copy_from_a_short_outage_of_the_meta_servers_waits_for_its_witness() {
+    let mut cluster = Scenario::start(1, &[]);
+    assert_eq!(cluster.call("SET k old"), "OK");
+    cluster.stop(Node::Store(1)).unwrap();
+    outlive_the_meta_servers(&mut cluster);
+    let copy = cluster.copy_directory(2).unwrap();
+    assert_eq!(cluster.call("SET k new"), "OK");
+    cluster.kill(2).unwrap();
+    cluster.stop(Node::Store(0)).unwrap();
+    cluster.restart_each(&SURVIVORS[..3]).unwrap();
+    let mut restored = cluster.spawn_instead_of(2, copy.path()).unwrap();
+    cluster.wait_for_finding("must be checked by").unwrap();
+    assert_no_majority(&cluster, ELECTIONS);
+
+    cluster.restart(0).unwrap();
+    Exit::refused(&mut restored, &["is stale"]).unwrap();
+    assert_eq!(cluster.call("GET k"), "\"new\"");
 }
