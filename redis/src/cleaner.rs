@@ -20,8 +20,10 @@
 //!
 //! A round examines a bounded number of rows and slots, so that a mass expiry does not crowd out
 //! clients. When a round has left work, the next one follows at once, otherwise after a pause.
+//! Hashes with more expired fields than one purge takes are finished during those pauses, so they
+//! neither wait for the scan to come round again nor hold it up.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +35,7 @@ use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_engine::{Direction, KeyRange, Read};
 use neokv_raftstore::{Done, Region, Store};
 use neokv_resp::Reply;
+use tokio::time::Instant;
 
 use crate::command::import;
 use crate::error::CommandError;
@@ -79,17 +82,17 @@ pub fn find(
     from: u16,
     now_ms_of: impl Fn(u16) -> Option<u64>,
 ) -> Result<ExpiredBatch, CommandError> {
-    find_unless(|_| false, read, from, now_ms_of)
+    find_unless(|_| false, read, SlotRange { start: from, ..SlotRange::ALL }, now_ms_of)
 }
 
-/// As [`find`], without the keys of the stored namespaces that `is_kept` names.
+/// As [`find`] within `slots`, without the keys of the stored namespaces that `is_kept` names.
 fn find_unless(
     is_kept: impl Fn(u32) -> bool,
     read: &dyn Read,
-    from: u16,
+    slots: SlotRange,
     now_ms_of: impl Fn(u16) -> Option<u64>,
 ) -> Result<ExpiredBatch, CommandError> {
-    let (start, end) = slot_bounds(SlotRange { start: from, ..SlotRange::ALL });
+    let (start, end) = slot_bounds(slots);
     let mut rows = read.cursor(Family::Expire, KeyRange::new(start, end), Direction::Forward)?;
     let mut found = ExpiredBatch::default();
     let (mut seeks, mut kept) = (0, 0);
@@ -141,26 +144,23 @@ pub(crate) async fn run_in(
     mut stop: tokio::sync::watch::Receiver<bool>,
     removed: impl Fn(u64) + Send + Sync,
 ) {
-    // Where the next round starts. Kept in memory only: after a restart the walk starts over.
-    let mut next = 0;
-    loop {
-        let may_purge = context.as_ref().is_none_or(|context| context.may_purge());
-        let round = round(&store, context.clone(), &mut next, &removed);
-        // What a round has proposed goes on without it.
-        let is_busy = tokio::select! {
-            changed = stop.changed() => {
-                if changed.is_err() || *stop.borrow() {
-                    return;
-                }
-                continue;
+    let clean = async {
+        let mut progress = Progress::default();
+        let may_purge = || context.as_ref().is_none_or(|context| context.may_purge());
+        loop {
+            let is_busy =
+                may_purge() && round(&store, context.clone(), &mut progress, &removed).await;
+            let (began, wait) = (Instant::now(), if is_busy { Duration::ZERO } else { pause });
+            while !progress.unfinished.is_empty() && began.elapsed() < wait && may_purge() {
+                removed(resume(&store, context.clone(), &mut progress.unfinished).await);
             }
-            is_busy = async { may_purge && round.await } => is_busy,
-        };
-        let wait = if is_busy { Duration::ZERO } else { pause };
-        tokio::select! {
-            changed = stop.changed() => if changed.is_err() || *stop.borrow() { return },
-            () = tokio::time::sleep(wait) => {}
+            tokio::time::sleep(wait.saturating_sub(began.elapsed())).await;
         }
+    };
+    // What a round has proposed goes on without it.
+    tokio::select! {
+        _ = stop.wait_for(|stop| *stop) => {}
+        () = clean => {}
     }
 }
 
@@ -196,23 +196,25 @@ fn is_kept(context: &Context, namespace: u32) -> bool {
     import::is_on(&context.schema, context.services.databases.owner(namespace))
 }
 
+/// How far the cleaner has come. Kept in memory only: after a restart the scan starts over.
+#[derive(Default)]
+struct Progress {
+    /// The slot where the next round starts.
+    next: u16,
+    /// The slots of purges that have reached their limit.
+    unfinished: BTreeSet<u16>,
+}
+
 /// One round. True if there is more to do at once.
 async fn round(
     store: &Arc<Store<RedisMachine>>,
     context: Option<Arc<Context>>,
-    next: &mut u16,
+    Progress { next, unfinished }: &mut Progress,
     removed: &(impl Fn(u64) + Sync),
 ) -> bool {
     let (reader, from) = (Arc::clone(store), *next);
     let found = neokv_raftstore::spawn_blocking(move || {
-        // Where another replica leads, that one cleans. The leader's clock only decides what is
-        // proposed, never what is applied.
-        let now_ms_of = |slot| {
-            let region = reader.region_of_slot(slot).filter(|region| region.is_serving())?;
-            Some(region.now_ms())
-        };
-        let is_kept = |namespace| context.as_ref().is_some_and(|it| is_kept(it, namespace));
-        find_unless(is_kept, reader.engine(), from, now_ms_of)
+        find_led(&reader, context.as_deref(), SlotRange { start: from, ..SlotRange::ALL })
     });
     let found = match found.await {
         Ok(Ok(found)) => found,
@@ -226,7 +228,7 @@ async fn round(
     *next = found.next;
     let is_full = found.keys.len() >= BATCH;
     let last = found.keys.last().map(|expired| expired.slot);
-    let counts = propose_all(purges(store, found.keys).into_values()).await;
+    let counts = remove(store, found.keys, unfinished).await;
     removed(counts.keys);
     if let Some(last) = last.filter(|_| is_full && counts == PurgeCounts::default()) {
         // Their Region does not write now, or its clock has not reached them. Others must not wait
@@ -234,7 +236,61 @@ async fn round(
         *next = after(last);
         return false;
     }
-    is_full || counts.is_cut
+    is_full
+}
+
+/// Purges the first of the unfinished slots again. Returns the number of keys that were removed.
+async fn resume(
+    store: &Arc<Store<RedisMachine>>,
+    context: Option<Arc<Context>>,
+    unfinished: &mut BTreeSet<u16>,
+) -> u64 {
+    let (reader, mut slots) = (Arc::clone(store), std::mem::take(unfinished));
+    let found = neokv_raftstore::spawn_blocking(move || {
+        let mut keys = Vec::new();
+        for start in std::iter::from_fn(|| slots.pop_first()).take(BATCH) {
+            // The scan reports what cannot be read.
+            let found = find_led(&reader, context.as_deref(), SlotRange { start, end: start + 1 });
+            keys.extend(found.unwrap_or_default().keys);
+            if keys.len() >= BATCH {
+                break;
+            }
+        }
+        (keys, slots)
+    });
+    let Ok((keys, rest)) = found.await else { return 0 };
+    *unfinished = rest;
+    remove(store, keys, unfinished).await.keys
+}
+
+/// Finds the expired keys in those of `slots` that this store leads.
+fn find_led(
+    store: &Store<RedisMachine>,
+    context: Option<&Context>,
+    slots: SlotRange,
+) -> Result<ExpiredBatch, CommandError> {
+    // Where another replica leads, that one cleans. The leader's clock only decides what is
+    // proposed, never what is applied.
+    let now_ms_of = |slot| {
+        let region = store.region_of_slot(slot).filter(|region| region.is_serving())?;
+        Some(region.now_ms())
+    };
+    let is_kept = |namespace| context.is_some_and(|it| is_kept(it, namespace));
+    find_unless(is_kept, store.engine(), slots, now_ms_of)
+}
+
+/// Purges these keys, and adds their slots to `unfinished` if expired fields may be left.
+async fn remove(
+    store: &Store<RedisMachine>,
+    keys: Vec<Expired>,
+    unfinished: &mut BTreeSet<u16>,
+) -> PurgeCounts {
+    let slots: Vec<u16> = keys.iter().map(|expired| expired.slot).collect();
+    let counts = propose_all(purges(store, keys).into_values()).await;
+    if counts.is_cut {
+        unfinished.extend(slots);
+    }
+    counts
 }
 
 /// The slot behind `slot`, or the first one.
@@ -435,15 +491,12 @@ mod tests {
         let purge = LogCommand::Purge { namespace: OPEN_NAMESPACE, keys: Vec::new() };
         let refused = region.propose(EPOCH, vec![purge]).await;
         assert!(matches!(refused, Err(ProposeError::TooBig { .. })));
-        let (store, mut next, removed) = (Arc::new(store), 0, AtomicU64::new(0));
+        let (store, mut at, removed) = (Arc::new(store), Progress::default(), AtomicU64::new(0));
         let count = |keys| {
             removed.fetch_add(keys, Ordering::Relaxed);
         };
-        assert!(
-            !round(&store, None, &mut next, &count).await,
-            "the next round comes after a pause"
-        );
-        assert_eq!((next, removed.load(Ordering::Relaxed)), (7366, 0));
+        assert!(!round(&store, None, &mut at, &count).await, "the next round comes after a pause");
+        assert_eq!((at.next, removed.load(Ordering::Relaxed)), (7366, 0));
         // Its keys are found again when their turn comes.
         let found = find(store.engine(), 0, |_| Some(START_MS)).unwrap();
         assert_eq!(found.keys.len(), BATCH);
@@ -468,14 +521,14 @@ mod tests {
         let expired = || find(&engine, 15_495, |_| Some(START_MS + 10)).unwrap();
         assert_eq!(names(&expired()), ["a"]);
         hands.0.fetch_add(100, Ordering::Relaxed);
-        let (store, mut next, removed) = (Arc::new(store), 0, AtomicU64::new(0));
+        let (store, mut at, removed) = (Arc::new(store), Progress::default(), AtomicU64::new(0));
         let count = |keys| {
             removed.fetch_add(keys, Ordering::Relaxed);
         };
         // The first round meets only rows that stay, and asks for a pause.
-        assert!(!round(&store, None, &mut next, &count).await);
-        assert_eq!((next, removed.load(Ordering::Relaxed)), (7366, 0));
-        round(&store, None, &mut next, &count).await;
+        assert!(!round(&store, None, &mut at, &count).await);
+        assert_eq!((at.next, removed.load(Ordering::Relaxed)), (7366, 0));
+        round(&store, None, &mut at, &count).await;
         assert_eq!(removed.load(Ordering::Relaxed), 1);
         assert_eq!(names(&expired()), Vec::<String>::new());
         store.shutdown().await;

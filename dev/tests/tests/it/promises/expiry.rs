@@ -299,3 +299,24 @@ fn instants_that_do_not_fit_are_errors_and_change_nothing() {
         ("DBSIZE", "5"),
     ]);
 }
+
+#[test]
+fn a_large_hash_does_not_wait_for_the_scan_to_come_round_again() {
+    // The only scan is the one at the start, and it ends long before the last of these slots.
+    let mut server = neokv(&["--expire-interval", "1h"]);
+    let mut connection = server.connect().unwrap();
+    (0..8000).for_each(|key| connection.queue(&["SET", &key.to_string(), "v", "EX", "86400"]));
+    connection.flush().unwrap();
+    (0..8000).for_each(|_| assert!(!connection.receive().unwrap().is_error()));
+    let fields: Vec<String> = (0..7000).map(|field| format!("{field} v")).collect();
+    // Its slot is 3300.
+    let expiring = format!("HSETEX b PX 1 FIELDS 7000 {}", fields.join(" "));
+    check(&mut connection, &[("HSET b stays v", "1"), (&expiring, "1")]);
+    until("the fields expire", || number(&mut connection, "HEXISTS b 0") == 0);
+    server.terminate().unwrap();
+    server.restart().unwrap();
+
+    let mut connection = server.connect().unwrap();
+    until("the removal of all fields", || info(&mut connection, "stats", "expired_fields") == 7000);
+    check(&mut connection, &[("HLEN b", "1"), ("DBSIZE", "8001")]);
+}
