@@ -10,16 +10,18 @@
 //!          [catalog, 0, catalog]    [catalog-after, version]
 //!          [fkill or fstats, namespace]
 //!          [changes, 0, poll]    [invalidate, 0, delivery]
+//!          at any level, and refused by releases before 0.1.4: [leaders, 0]
 //! answer   one byte: 1 if a script was killed, 2 to ask for a resync, else 0;
 //!          to a request about clients, lines or a count as text;
 //!          to fstats, [milliseconds, word …] or nothing;
+//!          to leaders, store u64 · (Region u64 · term u64) …;
 //!          to catalog, 1 if it is on disk; to catalog-after, a newer catalog or nothing
 //! ```
 //!
 //! Brackets are RESP arrays. The first byte tells a batch from a forwarded command. A batch whose
 //! first number is 0 stands outside of its sender's ordered stream.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use neokv_resp::client::encode_command;
 use neokv_resp::{Parser, ParserLimits};
 
@@ -59,7 +61,7 @@ pub enum Notice {
     SelectEvents(EventClasses),
 }
 
-/// What a batch carries: a [`Notice`], or one of the requests that format level 5 adds.
+/// What a batch carries: a [`Notice`], or one of the requests that were added later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Item {
     Notice(Notice),
@@ -91,6 +93,31 @@ pub(crate) enum Item {
     Lost {
         namespace: u32,
     },
+    /// Answer with the Regions that the receiver leads, as a [`Led`].
+    Leaders,
+}
+
+/// The Regions that a store leads.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Led {
+    pub(crate) store: u64,
+    /// The id of each, and its Raft term.
+    pub(crate) terms: Vec<(u64, u64)>,
+}
+
+impl Led {
+    pub(crate) fn encode(&self) -> Bytes {
+        let terms = self.terms.iter().flat_map(|(region, term)| [*region, *term]);
+        std::iter::once(self.store).chain(terms).flat_map(u64::to_be_bytes).collect()
+    }
+
+    pub(crate) fn decode(mut bytes: &[u8]) -> Option<Led> {
+        let mut led = Led { store: bytes.try_get_u64().ok()?, terms: Vec::new() };
+        while !bytes.is_empty() {
+            led.terms.push((bytes.try_get_u64().ok()?, bytes.try_get_u64().ok()?));
+        }
+        Some(led)
+    }
 }
 
 /// The subcommands of CLIENT that cover all stores.
@@ -191,6 +218,7 @@ impl Item {
             Item::RunningFunction { namespace } => encode("fstats", u64::from(*namespace), []),
             Item::Changes(poll) => encode("changes", 0, [poll]),
             Item::Invalidate(delivery) => encode("invalidate", 0, [delivery]),
+            Item::Leaders => encode("leaders", 0, []),
             Item::Lost { namespace } => encode("lost", u64::from(*namespace), []),
         }
     }
@@ -216,6 +244,7 @@ impl Item {
             b"fstats" => Some(Item::RunningFunction { namespace: number(first)? }),
             b"changes" => Some(Item::Changes(rest.first()?.clone())),
             b"invalidate" => Some(Item::Invalidate(rest.first()?.clone())),
+            b"leaders" => Some(Item::Leaders),
             b"lost" => Some(Item::Lost { namespace: number(first)? }),
             _ => Notice::decode(words).map(Item::Notice),
         }
@@ -342,6 +371,15 @@ mod tests {
             let decoded = Batch::decode_items(&Batch::encode([1, 2, 3], [&item.encode()]));
             assert_eq!(decoded, Ok((Head { sender: 1, run: 2, first: 3 }, vec![item])));
         }
+    }
+
+    #[test]
+    fn the_question_for_leaders_and_its_answer_have_these_bytes() {
+        assert_eq!(Item::Leaders.encode(), "*2\r\n$7\r\nleaders\r\n$1\r\n0\r\n");
+        let led = Led { store: 1, terms: vec![(2, 3)] };
+        let bytes = b"\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\x02\0\0\0\0\0\0\0\x03";
+        assert_eq!(led.encode(), bytes[..]);
+        assert_eq!((Led::decode(bytes), Led::decode(&bytes[..23])), (Some(led), None));
     }
 
     proptest! {

@@ -17,7 +17,7 @@
 
 mod outbox;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -194,14 +194,16 @@ impl Peers {
         is_chosen: F,
     ) -> impl Future<Output = Vec<Bytes>> + Send + use<F> {
         let others = self.cluster.iter().flat_map(|cluster| cluster.others());
-        self.call(request, others.filter(|(store, is_up)| *is_up && is_chosen(*store)).collect())
+        let chosen = others.filter(|(store, is_up)| *is_up && is_chosen(*store));
+        self.ask_each(request, chosen.map(|(store, _)| store).collect())
     }
 
     /// As [`Peers::ask`], but to every other store: without the meta servers, a store that has come
     /// back still counts as down.
     pub(crate) async fn ask_all(&self, request: &Item) -> Vec<Bytes> {
-        let others = self.cluster.iter().flat_map(|cluster| cluster.others()).collect();
-        self.call(request, others).await
+        let others = self.cluster.iter().flat_map(|cluster| cluster.others());
+        let stores = others.map(|(store, _)| store).collect();
+        self.ask_each(request, stores).await
     }
 
     /// The number of stores in the routes, normally with this one; 0 before there are routes.
@@ -210,16 +212,17 @@ impl Peers {
         topology.map_or(0, |topology| topology.nodes().len())
     }
 
-    fn call(
+    /// As [`Peers::ask`], but to exactly these stores.
+    pub(crate) fn ask_each(
         &self,
         request: &Item,
-        stores: Vec<(u64, bool)>,
+        stores: BTreeSet<u64>,
     ) -> impl Future<Output = Vec<Bytes>> + Send + use<> {
         let (cluster, request) = (self.cluster.clone(), request.encode());
         async move {
             let Some(cluster) = cluster else { return Vec::new() };
             let body = Batch::encode([cluster.here, 0, 0], [&request]);
-            let calls = stores.into_iter().map(|(store, _)| {
+            let calls = stores.into_iter().map(|store| {
                 let call = cluster.transport.call(store, Message::command(0, body.clone()));
                 tokio::time::timeout(BROADCAST_TIMEOUT, call)
             });

@@ -86,6 +86,13 @@ pub struct NodeInfo {
     pub applied: u64,
 }
 
+/// Host and port of an address.
+pub(crate) fn split_address(address: &str) -> Option<(String, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    let host = host.trim_start_matches('[').trim_end_matches(']');
+    Some((host.to_owned(), port.parse().ok()?))
+}
+
 /// What the local store knows: its own Regions, and itself as the only node.
 pub struct LocalTopology<M: StateMachine> {
     store: Arc<Store<M>>,

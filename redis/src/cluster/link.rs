@@ -27,6 +27,7 @@ use tokio::time::Instant;
 
 use super::catalog::CatalogFollower;
 use super::errands::Errands;
+use super::leaders;
 use super::meta_servers::{FAREWELL, MetaServers};
 use super::meter::Meter;
 use super::namespaces::NamespaceTable;
@@ -36,6 +37,7 @@ use super::routes::{RouteTable, Routes};
 use crate::disk::DiskGuard;
 use crate::machine::RedisMachine;
 use crate::node::Node;
+use crate::server::Context;
 
 /// Time between two heartbeats.
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -104,7 +106,7 @@ impl Link {
             disk: Arc::clone(&context.disk),
         };
         talk.adopt_routes();
-        let talk = tokio::spawn(talk.run(has_joined, stopped));
+        let talk = tokio::spawn(talk.run(Arc::clone(context), has_joined, stopped));
         Link { transport, server, namespaces, catalog, has_joined, stop, talk }
     }
 
@@ -159,11 +161,12 @@ struct Talk {
 }
 
 impl Talk {
-    async fn run(self, has_joined: bool, mut stop: watch::Receiver<bool>) {
+    async fn run(self, context: Arc<Context>, has_joined: bool, mut stop: watch::Receiver<bool>) {
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => {}
             () = self.talk(has_joined) => {}
             () = self.catalog.keep_lease() => {}
+            () = leaders::follow(&context, &self.routes) => {}
         }
         match self.meta.fence.stale() {
             Some(why) => self.meta.report_stale(self.announcement.clone(), why).await,
@@ -288,6 +291,7 @@ impl Talk {
             tracing::error!(%error, "failed to decode the routing table; check that all nodes run \
                 the same release");
         }
+        self.routes.confirm();
         // Each time, because what did not succeed is tried again. Before the namespaces, because
         // a new store then serves, and must know the level.
         self.adopt_routes();

@@ -20,6 +20,7 @@
 //! | [`kept`] | the last word in files, for the next start |
 //! | [`routes`] | who has what, as of the last word |
 //! | [`topology`] | the same, with what this store knows better |
+//! | `leaders` | who leads, from the stores themselves, while the routes stand still |
 //! | `meta_servers` | calls to the meta servers, and what each answer brings |
 //! | `load` | the load on slots, Regions and processors |
 //! | `meter` | bytes, keys and load of Regions, and their middles |
@@ -34,6 +35,7 @@
 mod catalog;
 pub mod errands;
 pub mod kept;
+mod leaders;
 pub mod link;
 mod load;
 pub mod membership;

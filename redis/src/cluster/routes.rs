@@ -4,10 +4,11 @@
 //! loads without a lock. They are kept for the next start ([`KeptFile`]), so that a store that
 //! starts while no meta server answers finds the others.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use neokv_encoding::DecodeError;
@@ -16,11 +17,15 @@ use neokv_encoding::region::Descriptor;
 use neokv_meta::api;
 use neokv_raftstore::transport::grpc::Addresses;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::kept::KeptFile;
 
 /// Name of the file in the data directory.
 pub const FILE: &str = "routes";
+
+/// How long routes count as current after a heartbeat. There is one every second.
+const CURRENT: Duration = Duration::from_secs(2);
 
 /// Every Region and every store of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -81,6 +86,13 @@ impl Routes {
     }
 }
 
+/// A store's own word that it leads a Region. The later term compares as greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Claim {
+    pub(super) term: u64,
+    pub(super) store: u64,
+}
+
 /// The newest routes. Clones share them.
 #[derive(Clone, Debug)]
 pub struct RouteTable {
@@ -89,6 +101,10 @@ pub struct RouteTable {
     message: Arc<Mutex<api::Routes>>,
     level: Arc<AtomicU32>,
     is_stale: Arc<AtomicBool>,
+    /// When the meta servers last answered a heartbeat.
+    confirmed: Arc<Mutex<Option<Instant>>>,
+    /// By Region, for those whose routed leader is in doubt.
+    claims: Arc<ArcSwap<BTreeMap<u64, Claim>>>,
     file: KeptFile,
 }
 
@@ -103,7 +119,37 @@ impl RouteTable {
         // They may be old: the first heartbeat brings the newest, whatever their version.
         let routes = kept.map(|routes| Routes { version: String::new(), ..routes });
         let routes = Arc::new(ArcSwap::from_pointee(routes.unwrap_or_default()));
-        RouteTable { routes, message: Arc::default(), level, is_stale: Arc::default(), file }
+        let (message, is_stale, confirmed, claims) = Default::default();
+        RouteTable { routes, message, level, is_stale, confirmed, claims, file }
+    }
+
+    /// Notes that the meta servers have no newer routes.
+    pub(super) fn confirm(&self) {
+        *self.confirmed.lock() = Some(Instant::now());
+    }
+
+    /// Whether they have not said so lately.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.confirmed.lock().is_none_or(|at| at.elapsed() > CURRENT)
+    }
+
+    /// The store that claims to lead a Region whose route is in doubt.
+    pub(super) fn claimant(&self, region: u64) -> Option<u64> {
+        self.claims.load().get(&region).map(|claim| claim.store)
+    }
+
+    /// Keeps the latest claim to each of the `doubtful` Regions, and forgets all others.
+    pub(super) fn update_claims(
+        &self,
+        doubtful: &BTreeSet<u64>,
+        new: impl IntoIterator<Item = (u64, Claim)>,
+    ) {
+        let mut claims = BTreeMap::clone(&self.claims.load());
+        for (region, claim) in new {
+            claims.entry(region).and_modify(|known| *known = claim.max(*known)).or_insert(claim);
+        }
+        claims.retain(|region, _| doubtful.contains(region));
+        self.claims.store(Arc::new(claims));
     }
 
     /// Asks for a heartbeat soon, which brings newer routes.
@@ -231,6 +277,18 @@ mod tests {
         assert_eq!(again.load().version, "", "the first heartbeat asks for the newest");
         std::fs::write(dir.path().join(FILE), b"damage").unwrap();
         assert_eq!(*RouteTable::open(dir.path()).load(), Routes::default());
+    }
+
+    #[test]
+    fn the_claim_of_the_latest_term_holds_while_the_route_is_in_doubt() {
+        let dir = tempfile::tempdir().unwrap();
+        let table = RouteTable::open(dir.path());
+        for (term, store, leader) in [(5, 2, 2), (4, 3, 2), (6, 1, 1)] {
+            table.update_claims(&[7].into(), [(7, Claim { term, store })]);
+            assert_eq!(table.claimant(7), Some(leader));
+        }
+        table.update_claims(&[].into(), []);
+        assert_eq!(table.claimant(7), None);
     }
 
     #[tokio::test]

@@ -19,7 +19,7 @@ use neokv_raftstore::{Region, Store};
 use super::routes::{RouteTable, Routes};
 use crate::identity::node_name;
 use crate::machine::RedisMachine;
-use crate::topology::{NodeInfo, RegionInfo, Topology};
+use crate::topology::{NodeInfo, RegionInfo, Topology, split_address};
 
 /// See the module.
 pub struct ClusterTopology {
@@ -97,11 +97,11 @@ impl ClusterTopology {
         }
     }
 
-    /// The store that leads a Region without a replica here. Routes stand still while the meta
-    /// servers are down. So in place of a leader that is unreachable this names a voter that is
-    /// not: it leads by now, or knows who does.
+    /// The store that leads a Region without a replica here. In place of one that is unreachable
+    /// this names a voter that is not, until a successor is known: it can wait for the election.
     fn routed_leader(&self, region: &Descriptor, routes: &Routes) -> Option<u64> {
-        let leader = routes.regions.get(&region.id)?.leader?;
+        let routed = || routes.regions.get(&region.id)?.leader;
+        let leader = self.routes.claimant(region.id).or_else(routed)?;
         let monitor = self.store.config().monitor.as_ref();
         let Some(monitor) = monitor.filter(|monitor| monitor.is_unreachable(leader)) else {
             return Some(leader);
@@ -164,13 +164,16 @@ impl Topology for ClusterTopology {
             let regions = self.store.regions().into_iter();
             regions.filter_map(|region| region.status().applied).map(|id| id.index).sum()
         };
+        // Routes that stand still do not tell that a store has come back.
+        let monitor = self.store.config().monitor.as_ref().filter(|_| self.routes.is_outdated());
+        let is_back = |store| monitor.is_some_and(|monitor| monitor.status(store).is_some());
         let nodes = routes.stores.iter().map(|(id, store)| {
             let is_here = *id == self.store.id();
             NodeInfo {
                 store: *id,
                 id: node_name(self.cluster, *id),
                 address: split_address(&store.client_address),
-                is_up: is_here || store.is_up,
+                is_up: is_here || store.is_up || is_back(*id),
                 applied: if is_here { applied() } else { 0 },
             }
         });
@@ -191,13 +194,6 @@ impl Topology for ClusterTopology {
     fn connections(&self) -> Vec<Connected> {
         self.store.connections()
     }
-}
-
-/// Host and port of an address.
-fn split_address(address: &str) -> Option<(String, u16)> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = host.trim_start_matches('[').trim_end_matches(']');
-    Some((host.to_owned(), port.parse().ok()?))
 }
 
 #[cfg(test)]

@@ -50,3 +50,31 @@ fn a_store_without_a_replica_stops_naming_a_dead_leader_while_meta_is_down() {
     let found = cluster.doctor_at(&cluster.meta_addresses()).unwrap();
     assert!(!found.is_well && found.mention("meta server"), "{found:?}");
 }
+
+#[test]
+fn every_store_has_the_real_leader_in_its_slot_map_while_meta_is_down() {
+    let mut cluster = Scenario::start(1, &[]);
+    assert_eq!(cluster.call("SET k v"), "OK");
+    cluster.add_store(&[]).unwrap();
+    cluster.add_store(&[]).unwrap();
+    let all_name_the_leader = |cluster: &Scenario| {
+        let stores = cluster.running();
+        let leader = stores.iter().find(|store| cluster.reply(**store, "GET k") == "\"v\"");
+        leader.map(|store| cluster.address(*store).unwrap()).is_some_and(|leader| {
+            let map = format!("[[0 16383 [\"{}\" {} ", leader.ip(), leader.port());
+            stores.iter().all(|store| cluster.reply(*store, "CLUSTER SLOTS").starts_with(&map))
+        })
+    };
+    until("agreement on the first leader", || all_name_the_leader(&cluster));
+    let leader = cluster.busiest().unwrap();
+    for meta in cluster.running_metas() {
+        cluster.kill_meta(meta).unwrap();
+    }
+    cluster.kill(leader).unwrap();
+    until("agreement on its successor", || all_name_the_leader(&cluster));
+
+    // The routes still name this store, and after two rounds of probes all know that it runs.
+    cluster.restart(leader).unwrap();
+    std::thread::sleep(std::time::Duration::from_secs(2));
+    until("agreement after its return", || all_name_the_leader(&cluster));
+}

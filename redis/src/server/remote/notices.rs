@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::catalog::Catalog;
+use neokv_raftstore::Role;
 
 use crate::command::connection::others;
-use crate::notice::{Batch, Head, Item, MalformedNotice, Notice, RESYNC};
+use crate::notice::{Batch, Head, Item, Led, MalformedNotice, Notice, RESYNC};
 use crate::server::Context;
 use crate::server::tracking::{polls, relay};
 use crate::services::Services;
@@ -38,6 +39,13 @@ pub(super) async fn take(context: Arc<Context>, body: Bytes) -> Result<Bytes, Ma
         [Item::RunningFunction { namespace }] => {
             let running = context.services.scripts.running_function(*namespace);
             Ok(running.map(|it| it.encode()).unwrap_or_default())
+        }
+        [Item::Leaders] => {
+            let led = context.store.regions().into_iter().filter(|region| region.is_serving());
+            // Role and term of one instant, so that a deposed leader never claims the next term.
+            let led = led.map(|region| region.status()).filter(|it| it.role == Role::Leader);
+            let terms = led.map(|status| (status.descriptor.id, status.term)).collect();
+            Ok(Led { store: context.store.id(), terms }.encode())
         }
         [Item::Changes(poll)] => polls::answer(&context, poll).await.ok_or(MalformedNotice),
         [Item::Invalidate(delivery)] => relay::answer(&context, delivery).ok_or(MalformedNotice),
@@ -88,7 +96,7 @@ fn take_in_order(
             Item::KillFunctions { .. } | Item::RunningFunction { .. } => {
                 return Err(MalformedNotice);
             }
-            Item::Changes(_) | Item::Invalidate(_) => return Err(MalformedNotice),
+            Item::Changes(_) | Item::Invalidate(_) | Item::Leaders => return Err(MalformedNotice),
             Item::Resync { .. } | Item::Clients(..) | Item::Catalog(_) | Item::CatalogAfter(_) => {
                 return Err(MalformedNotice);
             }
