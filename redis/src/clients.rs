@@ -11,8 +11,8 @@ mod login;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use std::time::Instant;
 
@@ -52,6 +52,8 @@ pub struct Client {
     pub peer: SocketAddr,
     /// The address it came to.
     pub local: SocketAddr,
+    /// Whether that is the Sentinel port.
+    pub(crate) is_for_sentinel: bool,
     /// When it came.
     pub since: Instant,
     /// Shared by all connections, for what they keep between commands.
@@ -123,6 +125,7 @@ impl Client {
             id,
             peer,
             local,
+            is_for_sentinel: all.sentinel_port.get() == Some(&local.port()),
             since: Instant::now(),
             budget: Arc::clone(&all.budget),
             seat: Mutex::new(all.seats.charge(OPEN_NAMESPACE, 1)),
@@ -333,6 +336,8 @@ pub struct Clients {
     pub(crate) budget: Arc<Budget>,
     /// Counts the connections by namespace.
     seats: Arc<Budget>,
+    /// Set when the Sentinel port is opened.
+    pub(crate) sentinel_port: OnceLock<u16>,
 }
 
 impl Clients {
@@ -354,6 +359,7 @@ impl Clients {
             count: AtomicUsize::new(0),
             last_id: AtomicU64::new(0),
             gone: Notify::new(),
+            sentinel_port: OnceLock::new(),
         }
     }
 

@@ -51,6 +51,8 @@ pub struct Activity {
     pub(crate) tracking: crate::tracking::Counts,
     /// Requests refused because they need several Regions, and the age of the last one.
     pub(crate) cross_region: Option<(u64, std::time::Duration)>,
+    /// The master, if this store presents itself as a replica. Its port is 0 if it is not known.
+    pub(crate) replica_of: Option<(String, u16)>,
     /// Connections with a subscription.
     pub pubsub_clients: usize,
     /// Channels of the client's namespace that have subscribers.

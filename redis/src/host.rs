@@ -68,6 +68,12 @@ pub trait Host: Send + Sync {
         false
     }
 
+    /// The Sentinel port of another store as `host:port`, if it has told of one.
+    #[doc(hidden)]
+    fn sentinel_address(&self, _store: u64) -> Option<String> {
+        None
+    }
+
     /// Bytes that one reply may take.
     fn max_reply_bytes(&self) -> u64;
 }

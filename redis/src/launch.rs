@@ -9,7 +9,7 @@
 //!
 //! The line `NEOKV_READY port=N` (with TLS, `NEOKV_READY port=N tls-port=M`, or only the latter) is
 //! the only thing printed to stdout, so that a script can wait for it; everything else goes to
-//! stderr.
+//! stderr. With a Sentinel port, the line ends with `sentinel-port=S`.
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -22,7 +22,6 @@ use crate::metrics;
 use crate::node::{Node, NodeError};
 use crate::process::open_files::OpenFiles;
 use crate::process::{self, EXIT_CANNOT_OPEN, EXIT_OK, EXIT_STOPPED, EXIT_USAGE, StopSignals};
-use crate::server::Ports;
 
 /// How long the end waits for tasks of the node.
 const END: Duration = Duration::from_secs(2);
@@ -135,7 +134,7 @@ pub async fn serve_until_stopped(
     let mut signals = StopSignals::install()
         .map_err(|source| NodeError::Runtime { what: "signal handlers", source })?;
     node.serve().await?;
-    announce(node.ports());
+    announce(node);
     let services = std::sync::Arc::clone(&node.context().services);
     let outcome = tokio::select! {
         signal = signals.next() => {
@@ -165,13 +164,16 @@ pub async fn serve_until_stopped(
 }
 
 /// Tells whoever started this process that clients may connect.
-fn announce(ports: Option<Ports>) {
+fn announce(node: &Node) {
+    let ports = node.ports();
     let mut stdout = std::io::stdout().lock();
     let word = |name: &str, port: Option<u16>| {
         port.map(|port| format!(" {name}={port}")).unwrap_or_default()
     };
     let plain = word("port", ports.and_then(|ports| ports.plain));
     let tls = word("tls-port", ports.and_then(|ports| ports.tls));
+    let sentinel = word("sentinel-port", node.context().clients.sentinel_port.get().copied());
     // Nobody may be reading: the server serves all the same.
-    let _nobody = writeln!(stdout, "NEOKV_READY{plain}{tls}").and_then(|()| stdout.flush());
+    let _nobody =
+        writeln!(stdout, "NEOKV_READY{plain}{tls}{sentinel}").and_then(|()| stdout.flush());
 }

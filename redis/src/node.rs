@@ -25,8 +25,8 @@ mod error;
 mod health;
 mod last_run;
 mod resources;
+mod sentinel;
 mod store_config;
-mod switch_master;
 #[cfg(test)]
 mod tests;
 
@@ -201,14 +201,18 @@ impl Node {
         self.tasks.push(tokio::spawn(park::watch_leaders(Arc::clone(context), stop())));
         self.tasks.push(tokio::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
         if context.proxy {
-            let announcing = switch_master::announce(Arc::clone(context), self.stop.subscribe());
+            let announcing = sentinel::announce(Arc::clone(context), self.stop.subscribe());
             self.tasks.push(tokio::spawn(announcing));
         }
         let threads = Threads::start(config.threads)
             .map_err(|source| NodeError::Runtime { what: "the client I/O threads", source })?;
         let (checker, context) = (health::Checker::new(context), Arc::clone(context));
         let ports = Ports { plain: config.port, tls: config.redis_tls_port };
-        let mut server = Server::listen(context, &config.bind, ports, tls, threads).await?;
+        let mut server = Server::listen(context, &config.bind, ports, tls.clone(), threads).await?;
+        if let Err(error) = sentinel::listen(&mut server, &self.context, tls) {
+            server.stop(GRACE).await;
+            return Err(NodeError::SentinelPort(error));
+        }
         if let Some(path) = self.context.settings.unixsocket()
             && let Err(source) = server.listen_unix(&path).await
         {

@@ -8,8 +8,11 @@ import Redis from "ioredis";
 
 const addresses = process.argv.slice(2).map((address) => address.split(":"));
 const sentinels = addresses.map(([host, port]) => ({ host, port: Number(port) }));
-const client = new Redis({ sentinels, name: "mymaster", failoverDetector: true });
+const options = { failoverDetector: true, sentinelCommandTimeout: 3000 };
+const client = new Redis({ sentinels, name: "mymaster", ...options });
 client.on("error", () => {});
+// ioredis gives up for good if +switch-master arrives while it is asking the sentinels.
+client.on("end", () => client.connect().catch(() => {}));
 
 let isCalm = false;
 process.stdin.on("end", () => (isCalm = true)).resume();

@@ -11,7 +11,8 @@ from redis.exceptions import RedisError
 from redis.sentinel import Sentinel
 
 addresses = [(host, int(port)) for host, port in (it.split(":") for it in sys.argv[1:])]
-client = Sentinel(addresses, socket_timeout=5).master_for("mymaster")
+sentinels = {"socket_timeout": 3, "retry": None}
+client = Sentinel(addresses, sentinel_kwargs=sentinels, socket_timeout=5).master_for("mymaster")
 
 acknowledged = set()
 number = 0

@@ -364,6 +364,11 @@ impl Server {
         self.announced("tls-port=")
     }
 
+    /// The port for clients of Sentinel, if it has one.
+    pub fn sentinel_port(&self) -> Option<u16> {
+        self.announced("sentinel-port=")
+    }
+
     fn announced(&self, name: &str) -> Option<u16> {
         let (_, ports) = self.output.split_once(READY)?;
         ports.split_whitespace().find_map(|word| word.strip_prefix(name)?.parse().ok())

@@ -191,18 +191,25 @@ fn hello(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     if let Some(protocol) = handshake.protocol {
         cx.session.set_protocol(protocol);
     }
-    let mode = if cx.host.settings().config.cluster_mode { "cluster" } else { "standalone" };
     let session = &*cx.session;
+    let is_sentinel = session.client.is_for_sentinel;
+    let mode = match cx.host.settings().config.cluster_mode {
+        _ if is_sentinel => "sentinel",
+        true => "cluster",
+        false => "standalone",
+    };
+    let role = if super::sentinel::replica_of(cx.host).is_some() { "replica" } else { "master" };
     let fields = [
         ("server", Reply::bulk("redis")),
         ("version", Reply::bulk(cx.host.settings().redis_version())),
         ("proto", Reply::Integer(i64::from(session.protocol.version()))),
         ("id", Reply::count(session.client.id)),
         ("mode", Reply::bulk(mode)),
-        ("role", Reply::bulk("master")),
+        ("role", Reply::bulk(role)),
         ("modules", Reply::Array(Vec::new())),
     ];
-    Ok(Reply::Map(fields.into_iter().map(|(field, value)| (Reply::bulk(field), value)).collect()))
+    let fields = fields.into_iter().filter(|(field, _)| !is_sentinel || *field != "role");
+    Ok(Reply::Map(fields.map(|(field, value)| (Reply::bulk(field), value)).collect()))
 }
 
 /// The user name with which a tool asks which process it has reached, before it sends a password.

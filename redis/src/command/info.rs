@@ -33,10 +33,13 @@ pub const COMMANDS: &[Command] = commands! { Server;
         history: &[("7.0.0", "Accepts multiple section names.")],
         tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
         categories: &["@dangerous"],
-        +roles: &[CountsKeys, DescribesNode];
+        +roles: &[CountsKeys, DescribesNode, ForSentinels];
 };
 
 fn info(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
+    if cx.session.client.is_for_sentinel {
+        return Ok(super::sentinel::port::info(cx, args::rest(args, 1)));
+    }
     Ok(of_namespace(cx.host, cx.session.namespace(), args))
 }
 

@@ -24,7 +24,7 @@ pub const COMMANDS: &[Command] = commands! { Server;
     "role", 1, session!(role), [NoScript Loading Stale Fast], "2.8.12", "O(1)",
         "Report this node's role, with its applied log index.",
         categories: &["@admin", "@dangerous"],
-        +roles: &[Essential];
+        +roles: &[Essential, ForSentinels];
     "wait", 3, session!(|_, args| wait(args)), [], "3.0.0", "O(1)",
         "Block until enough followers have replicated this connection's writes; returns their \
          count.",
@@ -72,6 +72,9 @@ fn sync(_: &mut SessionCx<'_>, _: &Args) -> CommandResult {
 }
 
 fn role(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
+    if cx.session.client.is_for_sentinel {
+        return Ok(super::sentinel::port::role(cx));
+    }
     let (nodes, me) = (cx.host.topology().nodes(), &cx.host.identity().node);
     let applied = nodes.iter().find(|node| node.id == *me).map_or(0, |node| node.applied);
     let master = vec![Reply::bulk("master"), Reply::count(applied), Reply::Array(Vec::new())];

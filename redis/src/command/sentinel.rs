@@ -4,13 +4,16 @@
 //! other stores are its replicas. A client that holds on to a former master loses nothing, because
 //! a proxy forwards its commands.
 
+pub(crate) mod port;
+
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
 use super::declare::{SessionCx, commands, session};
 use super::{Args, Command, CommandResult, args};
 use crate::error::{CommandError, shown};
-use crate::topology::{NodeInfo, Topology};
+use crate::host::Host;
+use crate::topology::{NodeInfo, Topology, split_address};
 
 /// The commands of this file.
 pub(super) const COMMANDS: &[Command] = commands! { Server;
@@ -48,10 +51,12 @@ pub(super) const COMMANDS: &[Command] = commands! { Server;
                 "O(N) for N stores", "Do what SENTINEL REPLICAS does, for older clients.",
                 arguments: &[string("name")],
                 +roles: &[Essential];
-        };
+        },
+        +roles: &[ForSentinels];
 };
 
 const NEEDS_PROXY: &str = "ERR SENTINEL needs stores that are started with --proxy";
+const CUT_OFF: &str = "TRYAGAIN this store cannot reach a quorum; ask another sentinel";
 
 /// The store that clients of Sentinel are sent to, unless none is known to lead.
 pub(crate) fn leader(topology: &dyn Topology) -> Option<NodeInfo> {
@@ -59,13 +64,45 @@ pub(crate) fn leader(topology: &dyn Topology) -> Option<NodeInfo> {
     topology.nodes().into_iter().find(|node| node.store == store)
 }
 
-/// The same, unless this store is cut off from a quorum of the voters. It would not hear of their
-/// next leader, and clients, which believe the first sentinel that names one, would never find it.
-fn trusted_leader(cx: &SessionCx<'_>) -> Option<NodeInfo> {
-    let region = cx.host.topology().region_of_slot(0)?;
-    let voters = region.followers.iter().chain(&region.leader);
-    let reached = voters.clone().filter(|store| !cx.host.is_unreachable(**store));
-    leader(cx.host.topology()).filter(|_| reached.count() > voters.count() / 2)
+/// The same, unless this store is cut off. It would not hear of the next leader, and clients,
+/// which believe the first sentinel that names one, would never find it.
+fn trusted_leader(host: &dyn Host) -> Option<NodeInfo> {
+    leader(host.topology()).filter(|_| !is_cut_off(host))
+}
+
+/// Whether this store reaches no quorum of the voters.
+fn is_cut_off(host: &dyn Host) -> bool {
+    host.topology().region_of_slot(0).is_some_and(|region| {
+        let voters = region.followers.iter().chain(&region.leader);
+        let reached = voters.clone().filter(|store| !host.is_unreachable(**store));
+        reached.count() <= voters.count() / 2
+    })
+}
+
+/// Whether clients can use a store. Probes tell sooner than the meta servers, and without them.
+pub(crate) fn is_up(host: &dyn Host, node: &NodeInfo) -> bool {
+    node.is_up && !host.is_unreachable(node.store)
+}
+
+/// The master, if INFO and HELLO call this store a replica.
+///
+/// StackExchange.Redis writes to any store that calls itself a master there, whatever the sentinels
+/// say, and never to a replica. Behind a load balancer it therefore needs every store to be a
+/// master, so only stores with a Sentinel port are ever replicas.
+pub(crate) fn replica_of(host: &dyn Host) -> Option<(String, u16)> {
+    let has_port = host.clients().sentinel_port.get().is_some();
+    if !has_port || !host.is_proxy() || host.settings().config.cluster_mode {
+        return None;
+    }
+    if is_cut_off(host) {
+        return Some(unknown_address());
+    }
+    leader(host.topology()).filter(|it| it.store != host.identity().store_id)?.address
+}
+
+/// What Sentinel shows for a master that it does not know.
+fn unknown_address() -> (String, u16) {
+    ("?".into(), 0)
 }
 
 /// The reply to ROLE on a proxy that knows another store to lead.
@@ -83,7 +120,7 @@ pub(super) fn follower_role(cx: &SessionCx<'_>, applied: u64) -> Option<Reply> {
 
 fn address(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     stores(cx)?;
-    let leader = trusted_leader(cx).filter(|_| check_name(cx, args).is_ok());
+    let leader = trusted_leader(cx.host).filter(|_| check_name(cx, args).is_ok());
     Ok(leader.map_or(Reply::NilArray, |leader| {
         let (host, port) = host_and_port(cx, &leader);
         Reply::Array(vec![Reply::bulk(host), Reply::bulk(port.to_string())])
@@ -92,7 +129,9 @@ fn address(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 
 fn master(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     check_name(cx, args)?;
-    describe_master(cx)
+    let master = describe_master(cx)?;
+    // node-redis asks the next sentinel only after an error, not if the master is down.
+    if is_cut_off(cx.host) { Err(CommandError::custom(CUT_OFF)) } else { Ok(master) }
 }
 
 fn masters(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
@@ -103,7 +142,7 @@ fn describe_master(cx: &SessionCx<'_>) -> CommandResult {
     let stores = stores(cx)?;
     let others = stores.len().saturating_sub(1).to_string();
     // A client skips a master that is down, and asks the next sentinel.
-    let (node, flags) = match trusted_leader(cx) {
+    let (node, flags) = match trusted_leader(cx.host) {
         Some(leader) => (Some(leader), "master"),
         None => (stores.into_iter().find(|it| is_here(cx, it)), "master,s_down,o_down"),
     };
@@ -115,21 +154,35 @@ fn describe_master(cx: &SessionCx<'_>) -> CommandResult {
 
 fn replicas(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     check_name(cx, args)?;
-    let leader = trusted_leader(cx).map(|leader| leader.store);
-    let link = if leader.is_some() { "ok" } else { "err" };
+    let leader = trusted_leader(cx.host);
+    let (link, (master_host, master_port)) = match &leader {
+        Some(leader) => ("ok", host_and_port(cx, leader)),
+        None => ("err", unknown_address()),
+    };
+    let master = [
+        ("master-link-status", link.into()),
+        ("master-host", master_host),
+        ("master-port", master_port.to_string()),
+    ];
+    let leader = leader.map(|leader| leader.store);
     let followers = stores(cx)?.into_iter().filter(|node| Some(node.store) != leader);
     let described = followers.map(|node| {
         let (host, port) = host_and_port(cx, &node);
-        let name = format!("{host}:{port}");
-        describe(cx, &node, (name, flags("slave", &node)), [("master-link-status", link.into())])
+        describe(cx, &node, (format!("{host}:{port}"), flags(cx, "slave", &node)), master.clone())
     });
     Ok(Reply::Array(described.collect()))
 }
 
+/// Lists the same kind of port that the client has come to.
 fn sentinels(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     check_name(cx, args)?;
     let others = stores(cx)?.into_iter().filter(|node| !is_here(cx, node));
-    let described = others.map(|it| describe(cx, &it, (it.id.clone(), flags("sentinel", &it)), []));
+    let described = others.filter_map(|mut node| {
+        if cx.session.client.is_for_sentinel {
+            node.address = Some(split_address(&cx.host.sentinel_address(node.store)?)?);
+        }
+        Some(describe(cx, &node, (node.id.clone(), flags(cx, "sentinel", &node)), []))
+    });
     Ok(Reply::Array(described.collect()))
 }
 
@@ -167,8 +220,8 @@ fn describe<const N: usize>(
     Reply::Map(fields.map(|(field, value)| (Reply::bulk(field), Reply::bulk(value))).collect())
 }
 
-fn flags(role: &str, node: &NodeInfo) -> String {
-    if node.is_up { role.into() } else { format!("{role},s_down,disconnected") }
+fn flags(cx: &SessionCx<'_>, role: &str, node: &NodeInfo) -> String {
+    if is_up(cx.host, node) { role.into() } else { format!("{role},s_down,disconnected") }
 }
 
 fn is_here(cx: &SessionCx<'_>, node: &NodeInfo) -> bool {
@@ -176,6 +229,7 @@ fn is_here(cx: &SessionCx<'_>, node: &NodeInfo) -> bool {
 }
 
 fn host_and_port(cx: &SessionCx<'_>, node: &NodeInfo) -> (String, u16) {
-    let local = cx.session.client.local;
-    node.address.clone().unwrap_or_else(|| (local.ip().to_canonical().to_string(), local.port()))
+    let (client, local) = (&cx.session.client, cx.session.client.local);
+    let port = if client.is_for_sentinel { cx.host.identity().port() } else { local.port() };
+    node.address.clone().unwrap_or_else(|| (local.ip().to_canonical().to_string(), port))
 }

@@ -449,4 +449,7 @@ options! {
         "redis-version", "Version of Redis that HELLO and INFO report. It changes nothing else.";
     sentinel_name: String = "sentinel-name", Network, Text, "mymaster", "sentinel-name",
         "Name by which Sentinel clients ask for the master. Use the same value on all stores.";
+    sentinel_port: Option<u16> = "sentinel-port", Network, Port, "off", "sentinel-port",
+        "TCP port that acts as a Redis Sentinel, on the --bind addresses. 0 picks a free port. \
+         With it, a proxy that does not lead reports role:slave in INFO.";
 }

@@ -74,6 +74,9 @@ pub enum NodeError {
     /// An address for clients cannot be listened on.
     #[error(transparent)]
     Listen(#[from] ListenError),
+    /// The Sentinel port cannot be listened on.
+    #[error(transparent)]
+    SentinelPort(ListenError),
     /// The Unix socket for clients cannot be opened.
     #[error("cannot listen on {}: {source}", path.display())]
     UnixSocket {
@@ -161,7 +164,7 @@ impl NodeError {
             NodeError::Directory { dir, source } => {
                 (format!("data directory {}", dir.display()), source.to_string())
             }
-            NodeError::Listen(error) => {
+            NodeError::Listen(error) | NodeError::SentinelPort(error) => {
                 (format!("address {}", error.address), error.source.to_string())
             }
             NodeError::UnixSocket { path, source } => {
@@ -224,6 +227,7 @@ impl NodeError {
                 "use a different --port (0 picks a free one), or set --bind to an address of this \
                  machine"
             }
+            NodeError::SentinelPort(_) => "use a different --sentinel-port (0 picks a free one)",
             NodeError::UnixSocket { .. } => {
                 "set --unixsocket to an unused path of at most 107 bytes, in a writable directory"
             }

@@ -1,10 +1,10 @@
 //! The table of names that have subscribers, and which of them a message matches.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
 
-use super::{ChannelKind, Message};
+use super::{ChannelKind, Message, SentinelEvent};
 use crate::budget;
 use crate::keyspace::glob::Pattern;
 
@@ -60,12 +60,31 @@ impl<S: Default> Channels<S> {
         })
     }
 
-    /// The channel of a message, then the patterns that match it.
+    /// A channel and the patterns that match it, in all namespaces.
+    pub(super) fn matching_anywhere<'c>(
+        &'c self,
+        name: &'c Bytes,
+    ) -> impl Iterator<Item = (ChannelKind, &'c Bytes, &'c S)> {
+        let namespaces: BTreeSet<u32> = self.0.keys().map(|(namespace, _)| *namespace).collect();
+        namespaces.into_iter().flat_map(move |namespace| self.matching_in(namespace, false, name))
+    }
+
+    /// The channel of a client's message, then the patterns that match it.
     pub(super) fn matching<'c>(
         &'c self,
         message: &'c Message,
     ) -> impl Iterator<Item = (ChannelKind, &'c Bytes, &'c S)> {
-        let Message { namespace, is_sharded, channel: ref name, .. } = *message;
+        let Message { namespace, is_sharded, ref channel, .. } = *message;
+        let is_forged = !is_sharded && SentinelEvent::is_reserved(channel);
+        self.matching_in(namespace, is_sharded, channel).filter(move |_| !is_forged)
+    }
+
+    fn matching_in<'c>(
+        &'c self,
+        namespace: u32,
+        is_sharded: bool,
+        name: &'c Bytes,
+    ) -> impl Iterator<Item = (ChannelKind, &'c Bytes, &'c S)> {
         let kind = if is_sharded { ChannelKind::Shard } else { ChannelKind::Channel };
         let exact = self.get((namespace, kind), name).map(|it| (kind, name, &it.subscribers));
         let patterns = self.0.get(&(namespace, ChannelKind::Pattern)).filter(|_| !is_sharded);

@@ -9,6 +9,7 @@ mod channels;
 mod inbox;
 mod monitors;
 mod remote;
+mod sentinel;
 mod subscriber;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ pub use self::inbox::Inbox;
 use self::monitors::Monitors;
 use self::remote::Remote;
 pub(crate) use self::remote::SubscriberCount;
+pub(crate) use self::sentinel::SentinelEvent;
 pub use self::subscriber::Subscriber;
 use crate::budget::Shares;
 
@@ -65,6 +67,8 @@ pub struct Message {
 /// The subscriptions that a node knows of.
 pub struct PubSub {
     channels: RwLock<Channels<Inboxes>>,
+    /// The subscribers on the Sentinel port, whom no message of a client reaches.
+    sentinel_channels: RwLock<Channels<Inboxes>>,
     /// The subscribers on the other stores. Empty without `--proxy`.
     pub(crate) remote: RwLock<Remote>,
     /// Is told every change of a count on this node, in order.
@@ -91,6 +95,7 @@ impl PubSub {
         let backlog = Backlog::new(shares.messages);
         PubSub {
             channels,
+            sentinel_channels: RwLock::default(),
             remote,
             listener,
             monitors,
@@ -113,24 +118,35 @@ impl PubSub {
             if inboxes.values().all(|inbox| inbox.client.is_killed()) {
                 continue;
             }
-            let mut parts = vec![Reply::bulk(format!("{}message", kind.prefix()))];
-            parts.extend((kind == ChannelKind::Pattern).then(|| Reply::Bulk(name.clone())));
-            parts.extend([&message.channel, &message.payload].map(|it| Reply::Bulk(it.clone())));
-            self.backlog.send(frame(parts, Protocol::default()), inboxes.values());
+            self.send((kind, name, inboxes), [&message.channel, &message.payload]);
         }
         reached
     }
 
-    /// Hands a message of the server itself to those who have subscribed to this very channel, in
-    /// every namespace. An application's patterns do not expect it.
-    pub(crate) fn announce(&self, name: &Bytes, payload: &Bytes) {
-        let parts = [&Bytes::from_static(b"message"), name, payload];
-        let frame = frame(parts.map(|it| Reply::Bulk(it.clone())).into(), Protocol::default());
-        let channels = self.channels.read();
-        let chosen = channels
-            .all()
-            .filter(|((_, kind), of, _)| *kind == ChannelKind::Channel && *of == name);
-        chosen.for_each(|(.., inboxes)| self.backlog.send(frame.clone(), inboxes.values()));
+    /// Hands an event to its subscribers on this node, in every namespace.
+    pub(crate) fn announce(&self, event: SentinelEvent, payload: &Bytes) {
+        let channel = Bytes::from_static(event.channel());
+        for (channels, is_shared) in [(&self.channels, true), (&self.sentinel_channels, false)] {
+            for (kind, name, inboxes) in channels.read().matching_anywhere(&channel) {
+                // An application's `*` does not expect it, unlike the `[-+]sdown` of node-redis.
+                if !(is_shared && name.contains(&b'*')) {
+                    self.send((kind, name, inboxes), [&channel, payload]);
+                }
+            }
+        }
+    }
+
+    /// Sends a channel and a text to the subscribers of one name.
+    fn send(&self, (kind, name, inboxes): (ChannelKind, &Bytes, &Inboxes), message: [&Bytes; 2]) {
+        let mut parts = vec![Reply::bulk(format!("{}message", kind.prefix()))];
+        parts.extend((kind == ChannelKind::Pattern).then(|| Reply::Bulk(name.clone())));
+        parts.extend(message.map(|it| Reply::Bulk(it.clone())));
+        self.backlog.send(frame(parts, Protocol::default()), inboxes.values());
+    }
+
+    /// The table that has the subscriptions of this inbox.
+    fn channels_of(&self, inbox: &Inbox) -> &RwLock<Channels<Inboxes>> {
+        if inbox.client.is_for_sentinel { &self.sentinel_channels } else { &self.channels }
     }
 
     /// The number of known subscribers that a message would reach.
@@ -193,7 +209,7 @@ impl PubSub {
         } else {
             inboxes.remove(&inbox.client.id);
         }
-        if let Some(announce) = self.listener.get() {
+        if let Some(announce) = self.listener.get().filter(|_| !inbox.client.is_for_sentinel) {
             announce(count_of(table, name, inboxes));
         }
         if inboxes.is_empty() {

@@ -91,7 +91,7 @@ impl Subscriber {
         for name in names {
             // An argument shares the connection's read buffer.
             let name = Bytes::copy_from_slice(name);
-            let mut channels = pubsub.channels.write();
+            let mut channels = pubsub.channels_of(&self.inbox).write();
             if self.names.insert((kind, name.clone())) {
                 pubsub.change(&mut channels, ((self.namespace, kind), &name), &self.inbox, true);
                 self.count(kind, &name, true);
@@ -112,7 +112,7 @@ impl Subscriber {
         }
         let pubsub = Arc::clone(&self.pubsub);
         for name in names {
-            let mut channels = pubsub.channels.write();
+            let mut channels = pubsub.channels_of(&self.inbox).write();
             if self.names.remove(&(kind, name.clone())) {
                 pubsub.change(&mut channels, ((self.namespace, kind), &name), &self.inbox, false);
                 self.count(kind, &name, false);
@@ -156,7 +156,7 @@ fn bytes_of(kind: ChannelKind, name: &[u8]) -> usize {
 impl Drop for Subscriber {
     fn drop(&mut self) {
         for (kind, name) in &self.names {
-            let channels = &mut self.pubsub.channels.write();
+            let channels = &mut self.pubsub.channels_of(&self.inbox).write();
             self.pubsub.change(channels, ((self.namespace, *kind), name), &self.inbox, false);
         }
         self.pubsub.monitors.remove(self.inbox.client.id);

@@ -67,6 +67,10 @@ impl Host for Context {
         self.store.config().monitor.as_ref().is_some_and(|monitor| monitor.is_unreachable(store))
     }
 
+    fn sentinel_address(&self, store: u64) -> Option<String> {
+        self.store.config().monitor.as_ref()?.address_of(store)
+    }
+
     fn max_reply_bytes(&self) -> u64 {
         // A client that has more than this waiting is disconnected.
         u64::try_from(self.limits.output).unwrap_or(u64::MAX)

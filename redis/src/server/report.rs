@@ -60,6 +60,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         blocking_keys: context.evaluator.interests().awaited_keys(),
         tracking: services.tracking().counts(namespace),
         cross_region: services.admin.cross_region.seen(),
+        replica_of: crate::command::sentinel::replica_of(context),
         pubsub_clients: clients.iter().filter(|client| client.is_subscribed()).count(),
         channels: services.pubsub.names(namespace, ChannelKind::Channel).len(),
         patterns: services.pubsub.names(namespace, ChannelKind::Pattern).len(),

@@ -36,6 +36,8 @@ pub enum Role {
     Asks,
     /// Allowed while a RESP2 client has subscriptions.
     ForSubscribers,
+    /// Allowed on the Sentinel port with all its subcommands, like those about the connection.
+    ForSentinels,
     /// Sends a message. In a transaction or script the leader does, after commit.
     Publishes,
     /// Subscribes to the channels or patterns that its arguments name.

@@ -69,6 +69,9 @@ pub(super) fn render_with(source: &InfoSource<'_>, activity: &Activity, names: &
     for section in SECTIONS {
         if section.is_chosen(names) {
             lines.title(section.title);
+            if section.title == "Replication" {
+                role(activity, &mut lines);
+            }
             (section.write)(source, &mut lines);
             add_activity(section.title, source.facts, activity, &mut lines);
         }
@@ -255,8 +258,17 @@ fn stats(source: &InfoSource<'_>, out: &mut Lines) {
 }
 
 /// One replica that leads itself: what Redis calls a master without replicas.
+/// The first lines of the section Replication.
+fn role(activity: &Activity, out: &mut Lines) {
+    let Some((host, port)) = &activity.replica_of else { return out.put("role", "master") };
+    out.put("role", "slave");
+    out.put("master_host", host);
+    out.put("master_port", port);
+    out.put("master_link_status", if *port == 0 { "down" } else { "up" });
+    out.put("slave_read_only", 0);
+}
+
 fn replication(source: &InfoSource<'_>, out: &mut Lines) {
-    out.put("role", "master");
     out.put("connected_slaves", 0);
     out.put("master_failover_state", "no-failover");
     out.put("master_replid", &source.identity.node);

@@ -73,7 +73,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "role info",
         "Every node reports itself as a master without replicas, except that `ROLE` on a proxy \
-         [names the leader](clients.md#sentinel).",
+         [names the leader](clients.md#sentinel). With `--sentinel-port`, `INFO` does too.",
     ),
     ("importmode", "Only in NeoKV, for [`neoctl import`](migrate.md#without-downtime)."),
     ("timestamp", "Only in NeoKV: see [Timestamps](applications.md#timestamps)."),

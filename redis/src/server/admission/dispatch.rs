@@ -18,7 +18,7 @@ use neokv_resp::Protocol;
 
 use crate::command::acl::check::{NOT_FOR_TENANTS, authorize, is_available};
 use crate::command::declare::{Extras, Flag, NotFound, Role};
-use crate::command::{Args, Command, Handler, args, nested, table};
+use crate::command::{Args, Command, Handler, args, nested, sentinel, table};
 use crate::error::{CommandError, shown};
 use crate::host::Host;
 use crate::schema::LOADING;
@@ -140,6 +140,11 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
         }
     };
     let refuse = |text: String| Refusal::Error { position: Some(position), text };
+    if session.client.is_for_sentinel
+        && let Some(text) = sentinel::port::refusal(command)
+    {
+        return Err(refuse(text));
+    }
     // A wrong number of arguments is refused before a missing password, as in Redis.
     command.check_arity(args).map_err(|error| refuse(error.to_string()))?;
     if !session.is_authenticated() && !command.has(Flag::NoAuth) {

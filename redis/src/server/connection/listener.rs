@@ -131,6 +131,21 @@ impl Server {
         Ok(())
     }
 
+    /// Also serves clients of Sentinel on this port; 0 is a free one. Returns which one it is.
+    pub(crate) fn listen_sentinel(
+        &mut self,
+        port: u16,
+        tls: Option<TlsAcceptor>,
+    ) -> Result<u16, ListenError> {
+        let (context, threads) = (Arc::clone(&self.context), Arc::clone(&self.threads));
+        let (port, listeners) = open_all(&context.settings.config.bind, port)?;
+        context.clients.sentinel_port.get_or_init(|| port);
+        let acceptors = Acceptors { context, threads, stopped: self.stop.subscribe() };
+        let accept = |listener| tokio::spawn(acceptors.accept((listener, tls.clone())));
+        self.tasks.extend(listeners.into_iter().map(accept));
+        Ok(port)
+    }
+
     /// The ports, also if they were chosen by the kernel.
     #[must_use]
     pub fn ports(&self) -> Ports {

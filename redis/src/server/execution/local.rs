@@ -79,6 +79,7 @@ pub(crate) async fn session_outcome(
             Box::pin(swap::swap_databases(exchange)).await
         }
         _ if call.command.is(Role::CountsKeys)
+            && !exchange.session.client.is_for_sentinel
             && scope::is_whole(&exchange.context)
             && crate::command::info::shows_keys(&exchange.args) =>
         {
