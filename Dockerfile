@@ -1,8 +1,10 @@
 # An image from the tarball of `make dist`:
 #
 #   make dist && docker build -t neokv .
-#   docker run -p 127.0.0.1:16379:16379 -v neokv:/var/lib/neokv neokv
+#   export NEOKV_REQUIREPASS=$(openssl rand -hex 16)
+#   docker run -e NEOKV_REQUIREPASS -p 127.0.0.1:16379:16379 -v neokv:/var/lib/neokv neokv
 #
+# The server listens on all addresses, so other containers reach it even if no port is published.
 # The base needs a glibc at least as new as that of the machine that ran `make dist`.
 ARG BASE=debian:trixie-slim
 

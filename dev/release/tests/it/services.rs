@@ -17,6 +17,8 @@ use crate::installation::{install, run, sources};
 /// The sandbox has a `/run` of its own.
 pub const PREFIX: &str = "/run/prefix";
 
+const NOAUTH: &str = "NOAUTH Authentication required.";
+
 /// A process that is killed when it is dropped.
 struct Service(Child);
 
@@ -169,12 +171,37 @@ fn the_compose_file_starts_a_cluster_again_and_again() {
     let start = |service: &serde_json::Value| {
         let (volume, state) = service["volumes"][0].as_str().unwrap().split_once(':').unwrap();
         let command = service["command"].as_str().unwrap();
-        confine(volume, state, &format!("PATH='{}' exec {command}", bin.display()))
+        // The shell expands `${NAME:?why}` as Compose does.
+        let variables = service["environment"].as_object().into_iter().flatten();
+        let variables = Vec::from_iter(variables.map(|(name, value)| format!("{name}={value}")));
+        let (variables, bin) = (variables.join(" "), bin.display());
+        let given = "NEOKV_REQUIREPASS=sesame NEOKV_CLUSTER_SECRET=0123456789abcdef";
+        confine(volume, state, &format!("{given}; exec env PATH='{bin}' {variables} {command}"))
     };
     let up = || services.values().map(start).collect::<Vec<_>>();
-    expect(&mut up(), "-p 7001 SET greeting hello", "OK");
+    expect(&mut up(), "-a sesame -p 7001 SET greeting hello", "OK");
     let mut running = up();
     for port in [7001, 7002, 7003] {
-        expect(&mut running, &format!("-p {port} GET greeting"), "hello");
+        expect(&mut running, &format!("-a sesame -p {port} GET greeting"), "hello");
+        expect(&mut running, &format!("-p {port} GET greeting"), NOAUTH);
+    }
+}
+
+#[test]
+fn the_image_gets_a_password_or_warns() {
+    if !sandbox::test("services::the_image_gets_a_password_or_warns") {
+        return;
+    }
+    let file = fs::read_to_string(sources().join("Dockerfile")).unwrap();
+    let after = |start: &str| file.lines().find_map(|line| line.strip_prefix(start)).unwrap();
+    let command = serde_json::from_str::<Vec<String>>(after("CMD ")).unwrap().join(" ");
+    let (variable, _) = after("#   docker run -e ").split_once(' ').unwrap();
+    let bin = built_binary("neokv").unwrap().with_file_name("");
+    isolate("");
+    for (given, reply) in [(format!("{variable}=sesame"), NOAUTH), (String::new(), "PONG")] {
+        let script = format!("exec env PATH='{}' {given} {command} 2>/run/log", bin.display());
+        expect(&mut [confine("image", "/var/lib/neokv", &script)], "-p 16379 PING", reply);
+        let log = fs::read_to_string("/run/log").unwrap();
+        assert_eq!(log.contains("without a password"), given.is_empty(), "{log}");
     }
 }
