@@ -16,7 +16,18 @@ const FOREIGN: &str = "bgrewriteaof bgsave clusterscan commandlog debug failover
     cluster|getslotmigrations cluster|meet cluster|migrateslots cluster|myshardid \
     cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot \
     cluster|slot-stats cluster|syncslots memory|doctor memory|malloc-stats memory|purge \
-    memory|stats script|debug script|show";
+    memory|stats script|debug script|show \
+    arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget \
+    armset arnext arop arring arscan arseek arset cluster|migration delex digest hotkeys increx \
+    trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem \
+    vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack stralgo post host:";
+
+/// The categories of Redis 8 and its modules that have no command here.
+const FOREIGN_CATEGORIES: &str =
+    "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk";
+
+/// What comes before the dot in the commands of those modules.
+const MODULES: &str = "_ft bf cf cms ft json search tdigest timeseries topk ts";
 
 /// What is wrong with a rule. The texts are those of Redis, where it has the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -105,9 +116,12 @@ pub(super) fn check_name(
     allows: bool,
     commands: &dyn CommandTable,
 ) -> Result<(), Invalid> {
-    let is_foreign = |name: &str| FOREIGN.split(' ').any(|foreign| foreign == name);
-    if CATEGORIES.contains(&name) || commands.lookup(name.as_bytes()).is_some() || is_foreign(name)
-    {
+    let is_in = |list: &str, name: &str| list.split(' ').any(|listed| listed == name);
+    let is_foreign = |name: &str| {
+        is_in(FOREIGN, name) || name.split_once('.').is_some_and(|(it, _)| is_in(MODULES, it))
+    };
+    let is_category = CATEGORIES.contains(&name) || is_in(FOREIGN_CATEGORIES, name);
+    if is_category || commands.lookup(name.as_bytes()).is_some() || is_foreign(name) {
         return Ok(());
     }
     // What is left can only allow a command with one first argument, as `+select|0` does.

@@ -63,3 +63,20 @@ fn the_users_of_an_acl_file_have_the_rights_that_they_had_in_redis() {
     again.args(["--redis-user", "admin"]).env("NEOKV_PASSWORD", "sesame");
     assert!(again.output().unwrap().status.success());
 }
+
+#[test]
+fn a_file_is_read_as_editors_save_it() {
+    let (file, server) = (tempfile::NamedTempFile::new().unwrap(), neokv(&[]));
+    let import = ["import-users", file.path().to_str().unwrap(), "-w"];
+    let text = "\u{feff}# The shop.\r\n\u{feff}user ada on >sésame\r\n";
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| Vec::from_iter(text.encode_utf16().flat_map(bytes));
+    let (little, big) = (utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+    for bytes in [text.as_bytes(), text.replace('\n', "").as_bytes(), &little, &big] {
+        std::fs::write(&file, bytes).unwrap();
+        succeed(&server, &import);
+        assert_eq!(ask(&mut server.connect().unwrap(), "AUTH ada sésame"), "OK");
+        assert_eq!(ask(&mut server.connect().unwrap(), "ACL DELUSER ada"), "1");
+    }
+    std::fs::write(&file, &little[..9]).unwrap();
+    assert!(fail(&server, &import, 2).contains("not valid UTF-16"));
+}
