@@ -3,6 +3,7 @@
 //! ```text
 //! section    name                     value
 //! library    the library's            its source
+//! loaded     the library's            its stamp
 //! function   a function's, lower-case NAME FLAGS LIBRARY [DESCRIPTION]
 //!
 //! client     FCALL name   numkeys key … arg …
@@ -24,6 +25,19 @@ use crate::error::CommandError;
 
 /// The section of the catalog that indexes the functions of all libraries.
 const FUNCTIONS: &str = "function";
+
+/// The section that tells two loads of one source apart, also for a store that has missed the
+/// deletion between them.
+pub(crate) const STAMPS: &str = "loaded";
+
+/// The format level that has this section. An earlier release would leave its entries behind.
+const STAMPS_LEVEL: u32 = 6;
+
+/// The stamp for a load that arrives while this catalog is in effect. Workers that start together
+/// and load the same library get the same stamp, so only the first one writes the catalog.
+pub(crate) fn stamp(catalog: &Catalog, level: u32) -> Option<u64> {
+    (level >= STAMPS_LEVEL).then_some(catalog.version)
+}
 
 /// What the catalog says about a function.
 pub(crate) struct Entry<'e> {
@@ -163,6 +177,7 @@ impl Change<Loaded> {
         catalog: &mut Catalog,
         namespace: u32,
         may_repeat: bool,
+        stamp: Option<u64>,
     ) -> Result<Reply, CommandError> {
         let (libraries, policy, quotes, reply) = match self {
             Change::Load(it, policy) => {
@@ -178,7 +193,13 @@ impl Change<Loaded> {
         if may_repeat && policy == Policy::Append && libraries.iter().all(is_there) {
             return Ok(reply);
         }
-        add(catalog, namespace, libraries, policy, quotes).map(|()| reply)
+        add(catalog, namespace, libraries, policy, quotes)?;
+        if let Some(stamp) = stamp {
+            for (library, _) in libraries {
+                catalog.insert(namespace, STAMPS, &library.name, stamp.to_string());
+            }
+        }
+        Ok(reply)
     }
 }
 
@@ -198,6 +219,7 @@ fn add(
         Policy::Flush => {
             catalog.clear(namespace, LIBRARIES);
             catalog.clear(namespace, FUNCTIONS);
+            catalog.clear(namespace, STAMPS);
         }
     }
     for (Library { name: library, functions, .. }, source) in libraries {
@@ -228,6 +250,9 @@ fn remove<'n>(
     let removed: BTreeSet<&str> = removed.collect();
     if removed.is_empty() {
         return false;
+    }
+    for name in &removed {
+        catalog.remove(namespace, STAMPS, name);
     }
     let orphans = entries(catalog, namespace).filter(|entry| removed.contains(entry.library));
     for key in Vec::from_iter(orphans.map(|entry| entry.name.to_ascii_lowercase())) {

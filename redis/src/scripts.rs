@@ -13,6 +13,7 @@ use neokv_resp::Reply;
 use neokv_script::{Abort, Interpreter, KillSwitch, Limits, sha1_hex};
 use parking_lot::{Mutex, RwLock};
 
+use self::libraries::Loads;
 pub(crate) use self::libraries::RunningFunction;
 use crate::budget::{self, Shares, Slot, Slots};
 use crate::error::CommandError;
@@ -52,6 +53,7 @@ pub struct Scripts {
     source_bytes: Arc<AtomicUsize>,
     /// With their namespaces; the one used last is last.
     idle: Mutex<VecDeque<(u32, Interpreter)>>,
+    loads: RwLock<Loads>,
     /// By an id that is never used again.
     running: Mutex<HashMap<u64, Running>>,
     last_id: AtomicU64,
@@ -158,6 +160,7 @@ impl Scripts {
             caches,
             source_bytes,
             idle,
+            loads: RwLock::default(),
             running,
             running_count,
             busy_after_ms,
@@ -255,9 +258,11 @@ impl Scripts {
         let found = found.and_then(|at| idle.remove(at));
         drop(idle);
         let time = self.tenants.time_limit(namespace).unwrap_or(TIME_LIMIT);
-        let Some((_, mut interpreter)) = found else {
-            return Interpreter::new(Limits { memory: self.shares.script, time });
+        let mut interpreter = match found {
+            Some((_, interpreter)) => interpreter,
+            None => Interpreter::new(Limits { memory: self.shares.script, time })?,
         };
+        self.loads.read().update(namespace, &mut interpreter);
         interpreter.set_time_limit(time);
         Ok(interpreter)
     }

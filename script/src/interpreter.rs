@@ -48,6 +48,8 @@ pub struct Interpreter {
     cache: HashMap<Bytes, RegistryKey>,
     /// The functions of each library, by its code.
     libraries: HashMap<Bytes, RegistryKey>,
+    /// See [`Interpreter::update_libraries`].
+    generation: u64,
     cached_bytes: usize,
     sandbox: Sandbox,
     /// `KEYS`, `ARGV` and the functions that borrow the host, which every run sets.
@@ -80,12 +82,33 @@ impl Interpreter {
         lua.set_global_hook(triggers, |lua, _| check(lua).map(|()| VmState::Continue))?;
         lua.set_memory_limit(limits.memory)?;
         let (cache, libraries) = Default::default();
-        Ok(Interpreter { cache, libraries, cached_bytes: 0, sandbox, names, limits, lua })
+        Ok(Interpreter {
+            cache,
+            libraries,
+            generation: 0,
+            cached_bytes: 0,
+            sandbox,
+            names,
+            limits,
+            lua,
+        })
     }
 
     /// Replaces [`Limits::time`] for the runs that follow.
     pub fn set_time_limit(&mut self, time: Duration) {
         self.limits.time = time;
+    }
+
+    /// Drops the libraries, with their variables, that were deleted or loaded again since the last
+    /// call. The caller counts changes by `generation`. `loaded_in` returns the generation in which
+    /// a source was last loaded, if it still is.
+    #[doc(hidden)]
+    pub fn update_libraries(&mut self, generation: u64, loaded_in: impl Fn(&Bytes) -> Option<u64>) {
+        let seen = std::mem::replace(&mut self.generation, generation);
+        if seen != generation {
+            self.libraries.retain(|code, _| loaded_in(code).is_some_and(|it| it <= seen));
+            self.lua.expire_registry_values();
+        }
     }
 
     /// Checks a script and keeps its compiled form for [`Interpreter::run`].

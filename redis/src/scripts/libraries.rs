@@ -1,15 +1,17 @@
 //! What [`Scripts`] does for function libraries: loading them, and telling of running functions.
 
+use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use neokv_encoding::catalog::{Catalog, LIBRARIES};
 use neokv_resp::client::encode_command;
 use neokv_resp::{Parser, ParserLimits, Reply};
-use neokv_script::{Abort, KillSwitch};
+use neokv_script::{Abort, Interpreter, KillSwitch};
 
 use super::Scripts;
 use crate::error::CommandError;
-use crate::functions::{BoundCall, Change, Loaded};
+use crate::functions::{BoundCall, Change, Loaded, STAMPS};
 
 /// How long one library may take to load, as in Redis.
 const LOAD_TIME: Duration = Duration::from_millis(500);
@@ -51,7 +53,44 @@ impl RunningFunction {
     }
 }
 
+/// When each library was last loaded. Interpreters keep a library's variables by its source, and a
+/// new load of the same source must reset them in all.
+#[derive(Default)]
+pub(super) struct Loads {
+    /// The number of catalogs that this node has put into effect.
+    generation: u64,
+    /// By namespace and source: the library's stamp, and the generation that brought it.
+    libraries: HashMap<(u32, Bytes), (Option<Bytes>, u64)>,
+}
+
+impl Loads {
+    pub(super) fn update(&self, namespace: u32, interpreter: &mut Interpreter) {
+        interpreter.update_libraries(self.generation, |source| {
+            self.libraries.get(&(namespace, source.clone())).map(|(_, since)| *since)
+        });
+    }
+
+    fn next(&self, catalog: &Catalog) -> Loads {
+        let (generation, mut libraries) = (self.generation + 1, HashMap::new());
+        for namespace in catalog.namespaces() {
+            for (name, source) in catalog.entries(namespace, LIBRARIES) {
+                let key = (namespace, source.clone());
+                let stamp = catalog.get(namespace, STAMPS, name).cloned();
+                let known = self.libraries.get(&key).filter(|(known, _)| *known == stamp);
+                libraries.insert(key, (stamp, known.map_or(generation, |(_, since)| *since)));
+            }
+        }
+        Loads { generation, libraries }
+    }
+}
+
 impl Scripts {
+    /// Puts the libraries of a catalog into effect. Calls must not overlap.
+    pub(crate) fn learn_libraries(&self, catalog: &Catalog) {
+        let next = self.loads.read().next(catalog);
+        *self.loads.write() = next;
+    }
+
     /// Refuses a library that is longer than a script may be.
     pub(crate) fn check_library_size(&self, source: &[u8]) -> Result<(), CommandError> {
         match self.shares.script_source {

@@ -220,6 +220,7 @@ impl Context {
             let Some(context) = context.upgrade() else { return };
             apply_settings(&*context, catalog);
             apply_users(&*context, catalog);
+            context.services.scripts.learn_libraries(catalog);
         });
     }
 

@@ -234,3 +234,17 @@ fn in_cluster_mode_a_call_goes_to_the_leader_of_its_keys() {
     some_store_says("FCALL add 2 a b 1", "-CROSSSLOT");
     some_store_says("FCALL alone 1 a", "-ERR Can not run script on cluster");
 }
+
+#[test]
+fn a_new_load_resets_the_variables_of_that_library_on_the_leader() {
+    let cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+    let mut client = connect(&cluster, cluster.others(cluster.busiest().unwrap())[0]);
+    let [a, b] = ["a", "b"].map(|name| {
+        load(name, name, "", "n = n + 1 return n").replace("redis.reg", "local n = 0 redis.reg")
+    });
+    for first in ["PING", "FUNCTION FLUSH", "FUNCTION DELETE a", "PING"] {
+        assert!(!send(&mut client, first).is_error());
+        check(&mut client, &[(&a, "\"a\""), ("FCALL a 1 k", "1")]);
+        check(&mut client, &[(&b, "\"b\""), ("FCALL a 1 k", "2")]);
+    }
+}

@@ -9,7 +9,7 @@ use neokv_encoding::audit::Actor;
 use crate::command::declare::{Role, SessionCx};
 use crate::command::{CommandResult, Handler, catalog, table};
 use crate::error::CommandError;
-use crate::functions::{Change, Function, Loaded};
+use crate::functions::{self, Change, Function, Loaded};
 use crate::server::Context;
 use crate::server::connection::link::CloseReason;
 use crate::server::exchange::Exchange;
@@ -18,9 +18,10 @@ use crate::session::queue::Queued;
 /// Carries out what FUNCTION LOAD, RESTORE, DELETE or FLUSH has asked for.
 pub(crate) async fn change(context: Arc<Context>, actor: Actor, change: Change) -> CommandResult {
     let namespace = actor.namespace.unwrap_or_default();
+    let stamp = functions::stamp(&context.schema.catalog().current(), context.level());
     let change = load(&context, namespace, change).await?;
     let may_repeat = has_masters(&context);
-    let edit = move |catalog: &mut _| change.apply(catalog, namespace, may_repeat);
+    let edit = move |catalog: &mut _| change.apply(catalog, namespace, may_repeat, stamp);
     Ok(catalog::audited(&*context, actor, edit).await?)
 }
 
@@ -84,7 +85,7 @@ pub(crate) async fn plan_calls(
             let loading = Box::pin(load(&context, namespace, *change));
             let Ok(change) = exchange.link.while_open(loading).await? else { continue };
             let mut changed = (*catalog).clone();
-            if change.apply(&mut changed, namespace, has_masters(&context)).is_ok() {
+            if change.apply(&mut changed, namespace, has_masters(&context), None).is_ok() {
                 catalog = Arc::new(changed);
             }
         }
