@@ -36,6 +36,13 @@ pub(crate) const LEASE: Duration = Duration::from_secs(10);
 /// How long a change waits for other changes, on this node and on others.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A process that notices the end of its lease this late was paused.
+const LATE: Duration = Duration::from_millis(250);
+
+/// How long after such a pause new connections wait for a renewal, and how often they check.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 /// The reply to a user while the copy is not fresh.
 pub(crate) fn stale() -> CommandError {
     CommandError::custom(
@@ -123,6 +130,8 @@ struct State {
     is_known: bool,
     /// What `apply` has last seen.
     was_fresh: bool,
+    /// When the process last found that it had been paused beyond its lease.
+    resumed: Option<Instant>,
 }
 
 struct Source {
@@ -143,7 +152,7 @@ impl CatalogCopy {
     ) {
         let mut state = self.state.lock();
         let opened = keeper.is_shared().then(Instant::now);
-        *state = State { is_known: kept.is_some(), was_fresh: opened.is_none() };
+        *state = State { is_known: kept.is_some(), was_fresh: opened.is_none(), resumed: None };
         self.current.store(Arc::new(kept.unwrap_or_default()));
         let source = Source { keeper: Box::new(keeper), apply: Box::new(apply), opened };
         (self.source.get_or_init(|| source).apply)(&self.current());
@@ -176,19 +185,37 @@ impl CatalogCopy {
 
     /// How long the copy stays fresh without another confirmation.
     pub(crate) fn lease_left(&self) -> Duration {
-        let Some(opened) = self.source.get().and_then(|source| source.opened) else { return LEASE };
+        self.lease_end().map_or(LEASE, |end| end.saturating_duration_since(Instant::now()))
+    }
+
+    /// `None` if the copy needs no lease.
+    fn lease_end(&self) -> Option<Instant> {
         let end = Duration::from_millis(self.lease_end_ms.load(Ordering::Acquire));
-        end.saturating_sub(opened.elapsed())
+        Some(self.source.get()?.opened? + end)
+    }
+
+    /// Gives a store that was paused beyond its lease a moment to renew it. One that has been
+    /// running has tried already, so its clients do not wait.
+    pub(crate) async fn wait_after_pause(&self) {
+        while !self.is_fresh() {
+            self.check_lease();
+            if self.state.lock().resumed.is_none_or(|it| it.elapsed() >= RENEWAL_TIMEOUT) {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Renews the lease: the copy holds every change that was acknowledged before `asked`.
     pub(crate) fn confirm(&self, asked: Instant) {
         let mut state = self.state.lock();
+        // Clients may have logged in since the lease ended, even if `apply` never saw that end.
+        let had_ended = !self.is_fresh();
         if let Some(opened) = self.source.get().and_then(|source| source.opened) {
             let end = (asked + LEASE).saturating_duration_since(opened).as_millis();
             self.lease_end_ms.fetch_max(end.try_into().unwrap_or(u64::MAX), Ordering::Release);
         }
-        self.apply(&mut state, false);
+        self.apply(&mut state, had_ended);
     }
 
     /// Puts the end of the lease into effect, if it has ended.
@@ -196,10 +223,13 @@ impl CatalogCopy {
         self.apply(&mut self.state.lock(), false);
     }
 
-    fn apply(&self, state: &mut State, has_new_entries: bool) {
+    fn apply(&self, state: &mut State, is_forced: bool) {
         let is_fresh = self.is_fresh();
         let has_flipped = std::mem::replace(&mut state.was_fresh, is_fresh) != is_fresh;
-        if let Some(source) = self.source.get().filter(|_| has_flipped || has_new_entries) {
+        if has_flipped && self.lease_end().is_some_and(|end| end.elapsed() >= LATE) {
+            state.resumed = Some(Instant::now());
+        }
+        if let Some(source) = self.source.get().filter(|_| has_flipped || is_forced) {
             (source.apply)(&self.current());
         }
     }

@@ -24,25 +24,10 @@ use neokv_meta::observe;
 use neokv_raftstore::metrics::{self as raft, MetricKind};
 
 use crate::facts::Facts;
+use crate::stats::errors::PUBLIC_CODES;
 
 /// The metric of error replies by code.
 const ERRORS: &str = "neokv_errors_total";
-
-/// The codes whose series exist from the start.
-const ERROR_CODES: &[&str] = &[
-    "BUSY",
-    "CLUSTERDOWN",
-    "CROSSSLOT",
-    "ERR",
-    "MOVED",
-    "NOAUTH",
-    "NOPERM",
-    "OOM",
-    "THROTTLED",
-    "TRYAGAIN",
-    "WRONGPASS",
-    "WRONGTYPE",
-];
 
 /// One metric without labels.
 pub struct Metric {
@@ -246,7 +231,7 @@ pub const LABELLED: &[Labelled] = &[
         name: ERRORS,
         kind: MetricKind::Counter,
         label: "code",
-        help: "Error replies by code.",
+        help: "Error replies by code; the codes that scripts make up count as OTHER.",
         read: |f| f.server.error_stats.clone(),
     },
     Labelled {
@@ -342,7 +327,7 @@ pub fn declared() -> Vec<Declared> {
 fn register() {
     declared().into_iter().for_each(describe);
     neokv_meta::measure::register_raft_metrics();
-    for code in ERROR_CODES {
+    for code in PUBLIC_CODES {
         drop(metrics::counter!(ERRORS, "code" => *code));
     }
 }

@@ -29,6 +29,7 @@ use neokv_encoding::meta::proto;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
+use self::users::Confirmation;
 use crate::acl::{DEFAULT, User, Users};
 use crate::catalog::CatalogCopy;
 use crate::databases::Databases;
@@ -91,6 +92,8 @@ pub struct Schema {
     refuses_unknown_secrets: AtomicBool,
     databases: Arc<Databases>,
     catalog: Arc<CatalogCopy>,
+    /// For the clients that log in while the catalog is stale.
+    next_confirmation: ArcSwap<Confirmation>,
     timestamps: Arc<Timestamps>,
     /// Those of `known`, for code that has no grant.
     pub(crate) quotas: Arc<Quotas>,
@@ -127,6 +130,8 @@ pub struct Grant {
     /// Whose rules apply; `None`: it may run every command of its namespace.
     pub(crate) user: Option<Arc<User>>,
     proof: Proof,
+    /// Set if a stale catalog has admitted the client.
+    confirmation: Option<Arc<Confirmation>>,
     /// The schema that it follows from.
     version: u64,
 }
@@ -156,6 +161,7 @@ impl Schema {
             databases,
             quotas: Arc::default(),
             catalog: Arc::default(),
+            next_confirmation: ArcSwap::default(),
             timestamps: Arc::default(),
             is_loading,
             restoring,
@@ -248,10 +254,11 @@ impl Schema {
     /// What a client may do that has given nothing; `None`: it must authenticate.
     #[must_use]
     pub fn open(&self) -> Option<Grant> {
+        let confirmation = self.needed_confirmation();
         let known = self.known.load();
         let is_open = known.default_user().is_none_or(|it| it.is_enabled && it.takes_any_password);
         (is_open && !self.is_protected_in(&known, OPEN_NAMESPACE))
-            .then(|| known.grant(OPEN_NAMESPACE, Proof::None))
+            .then(|| Grant { confirmation, ..known.grant(OPEN_NAMESPACE, Proof::None) })
     }
 
     /// What a client may do that gives a user and a password, or a token; `None` if they are wrong.
@@ -259,6 +266,11 @@ impl Schema {
     /// who may give any to a standalone server without a password.
     #[must_use]
     pub fn admit(&self, user: &[u8], secret: &[u8]) -> Option<Grant> {
+        let confirmation = self.needed_confirmation();
+        self.check_secret(user, secret).map(|grant| Grant { confirmation, ..grant })
+    }
+
+    fn check_secret(&self, user: &[u8], secret: &[u8]) -> Option<Grant> {
         let known = self.known.load();
         if known.has_tokens()
             && let Some((namespace, sum)) = known.by_token(secret)
@@ -292,7 +304,10 @@ impl Schema {
     #[must_use]
     pub fn renew(&self, grant: &Grant) -> Option<Grant> {
         let known = self.known.load();
-        match grant.proof {
+        if known.has_refuted(grant) {
+            return None;
+        }
+        let renewed = match grant.proof {
             // As in Redis, a client stays when its user is disabled or gets other passwords.
             Proof::None => (!self.is_protected_in(&known, OPEN_NAMESPACE))
                 .then(|| known.grant(OPEN_NAMESPACE, Proof::None)),
@@ -300,7 +315,8 @@ impl Schema {
             Proof::Password => Some(known.grant(OPEN_NAMESPACE, Proof::Password)),
             Proof::Token(sum) => (known.token(grant.namespace) == Some(sum))
                 .then(|| known.grant(grant.namespace, grant.proof)),
-        }
+        };
+        renewed.map(|renewed| Grant { confirmation: grant.confirmation.clone(), ..renewed })
     }
 }
 
@@ -324,7 +340,7 @@ impl Known {
         let known = self.namespaces.get(&namespace);
         let quota = known.and_then(|known| known.quota.clone());
         let user = self.users.get(namespace, DEFAULT).cloned();
-        Grant { namespace, quota, user, proof, version: self.version }
+        Grant { namespace, quota, user, proof, confirmation: None, version: self.version }
     }
 }
 

@@ -12,6 +12,7 @@
 //! [`ServerStats`] holds one row of atomics per command of the table and one per slot, allocated at
 //! the start.
 
+pub(crate) mod errors;
 mod latency;
 pub(crate) mod rates;
 
@@ -25,9 +26,6 @@ use parking_lot::Mutex;
 
 use self::latency::Latencies;
 use self::rates::Rates;
-
-/// At most so many different error codes are told apart; a client can invent none, but bugs could.
-const ERROR_CODES: usize = 128;
 
 /// The counters of a server. They only grow, until [`ServerStats::reset`].
 pub struct ServerStats {
@@ -205,7 +203,8 @@ impl ServerStats {
     pub fn reset(&self) {
         let mut cleared = self.cleared.lock();
         self.add_to(&mut cleared, |counter| counter.swap(0, Ordering::Relaxed));
-        add_errors(&mut cleared, std::mem::take(&mut *self.errors.lock()));
+        let counts = std::mem::take(&mut *self.errors.lock());
+        add_errors(&mut cleared, errors::without_script_codes(counts));
         self.output_limit_closed.store(0, Ordering::Relaxed);
         self.commands.iter().for_each(|row| row.latencies.reset());
     }
@@ -257,13 +256,7 @@ impl ServerStats {
 
     /// Counts an error reply. Takes a lock: errors are not what a busy connection mostly gets.
     pub fn count_error(&self, text: &str) {
-        let code = text.split(' ').next().unwrap_or_default();
-        let mut errors = self.errors.lock();
-        if let Some(count) = errors.get_mut(code) {
-            *count += 1;
-        } else if errors.len() < ERROR_CODES {
-            errors.insert(code.to_owned(), 1);
-        }
+        errors::count(&mut self.errors.lock(), text);
     }
 
     /// Counts a call that has no connection: a script's.
@@ -474,6 +467,6 @@ mod tests {
         for number in 0..1000 {
             stats.count_error(&format!("E{number} x"));
         }
-        assert_eq!(stats.errors().len(), ERROR_CODES);
+        assert_eq!((stats.errors().len(), stats.error_replies()), (errors::MAX_CODES + 1, 1000));
     }
 }

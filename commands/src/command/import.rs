@@ -62,7 +62,7 @@ pub const COMMANDS: &[Command] = commands! { Generic;
         "Depends on the commands",
         "Run the writes of another server atomically, if a position key has the expected value.",
         keys: &[one(&[Rw, Update]).note("The commands may write any key of its Region")],
-        categories: &["@dangerous"],
+        categories: &["@admin", "@dangerous"],
         arguments: &[
             KEY,
             string("expected"),

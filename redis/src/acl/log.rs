@@ -79,7 +79,7 @@ struct Entry {
 impl From<Denial> for Reason {
     fn from(denial: Denial) -> Reason {
         match denial {
-            Denial::Command => Reason::Command,
+            Denial::Command | Denial::Imported(_) | Denial::Database(_) => Reason::Command,
             Denial::Key(_) | Denial::AllKeys | Denial::UnnamedKeys(_) => Reason::Key,
             Denial::Channel(_) | Denial::AllChannels => Reason::Channel,
         }

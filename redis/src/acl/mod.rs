@@ -25,6 +25,6 @@ pub(crate) use self::category::{CATEGORIES, categories};
 pub(crate) use self::log::{Attempt, DenialLog, Place, Reason};
 pub(crate) use self::permissions::Permissions;
 pub(crate) use self::rule::{RuleError, join_selectors};
-pub(crate) use self::selector::{Denial, Selector};
+pub(crate) use self::selector::{Denial, Selector, Visibility};
 pub(crate) use self::user::{DEFAULT, DEFAULT_ID, User};
 pub(crate) use self::users::{AT, Users};

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use neokv_commands::command::declare::{Command, CommandGroup, CommandTable, Flag, KeyFlag, Role};
+use neokv_commands::command::import::inner_commands;
 use neokv_commands::command::{Args, args};
 
 use super::categories;
@@ -11,6 +12,18 @@ use crate::keyspace::glob::Pattern;
 /// The rights to a key, a bit each. A command that needs neither, such as EXISTS, takes either.
 const READ: u8 = 1;
 const WRITE: u8 = 2;
+
+/// The names in the rules that match every call of SELECT, whose declaration is in a later module.
+pub(super) const SELECT: [&str; 3] = ["select", "@connection", "@fast"];
+
+/// Which commands of other clients a user may see with their arguments.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Visibility {
+    Nothing,
+    /// Those that only concern keys. Others may hold a message for a channel.
+    DataCommands,
+    Everything,
+}
 
 /// Allows nothing by default.
 #[derive(Clone, Default, PartialEq)]
@@ -34,6 +47,10 @@ struct Glob {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Denial {
     Command,
+    /// An import holds this command.
+    Imported(&'static str),
+    /// The call reaches a database that the user may not select.
+    Database(u8),
     /// The key at this index among the words.
     Key(usize),
     /// The command concerns every key.
@@ -173,14 +190,16 @@ impl Selector {
     }
 
     pub(super) fn allows_everything(&self) -> bool {
-        let has_all_commands = self.allows_others && self.commands.is_empty();
-        has_all_commands && self.has_all_keys(READ | WRITE) && self.has_all_channels()
+        self.has_all_commands() && self.has_all_keys(READ | WRITE) && self.has_all_channels()
     }
 
     /// Checks a call whose number of words is right.
     pub(super) fn check(&self, command: &Command, args: &Args) -> Result<(), Denial> {
         if !self.allows_command(command, args) {
             return Err(Denial::Command);
+        }
+        if command.is_import() && !self.has_all_commands() {
+            self.check_imported(args)?;
         }
         if !self.has_all_keys(READ | WRITE) {
             self.check_named_keys(command, args)?;
@@ -198,9 +217,43 @@ impl Selector {
             true => categories(command).any(|category| category == name),
             false => name == command.name || name == command.first_word() || has_argument(name),
         };
-        let last = self.commands.iter().rfind(|(_, name)| matches(name));
         // A client must always be able to log in and to leave.
-        last.map_or(self.allows_others, |(allows, _)| *allows) || command.has(Flag::NoAuth)
+        self.last_match_allows(matches) || command.has(Flag::NoAuth)
+    }
+
+    fn last_match_allows(&self, matches: impl Fn(&str) -> bool) -> bool {
+        let last = self.commands.iter().rfind(|(_, name)| matches(name));
+        last.map_or(self.allows_others, |(allows, _)| *allows)
+    }
+
+    /// Whether it has `-select` or `+select|N`, with which Redis users confine a client.
+    pub(super) fn limits_databases(&self) -> bool {
+        let mut rules = self.commands.iter();
+        rules.any(|(allows, name)| name.starts_with("select|") || !allows && name == "select")
+    }
+
+    pub(super) fn allows_select(&self, database: u8) -> bool {
+        let call = format!("select|{database}");
+        self.last_match_allows(|name| name == call || SELECT.contains(&name))
+    }
+
+    pub(super) fn visibility(&self) -> Visibility {
+        match (self.has_all_keys(READ), self.has_all_channels()) {
+            (false, _) => Visibility::Nothing,
+            (true, false) => Visibility::DataCommands,
+            (true, true) => Visibility::Everything,
+        }
+    }
+
+    /// Checks the commands inside an import. Their keys need no check: an import needs all keys.
+    fn check_imported(&self, args: &Args) -> Result<(), Denial> {
+        // A leader of a later release might run what this node cannot read.
+        for inner in inner_commands(args).map_err(|_| Denial::Command)? {
+            if !self.allows_command(inner.command, args.get(inner.words).unwrap_or_default()) {
+                return Err(Denial::Imported(inner.command.name));
+            }
+        }
+        Ok(())
     }
 
     fn check_named_keys(&self, command: &Command, args: &Args) -> Result<(), Denial> {
@@ -287,6 +340,10 @@ impl Selector {
 
     fn keys_with(&self, needed: u8) -> impl Iterator<Item = &Glob> {
         self.keys.iter().filter(move |(rights, _)| rights & needed == needed).map(|(_, glob)| glob)
+    }
+
+    fn has_all_commands(&self) -> bool {
+        self.allows_others && self.commands.is_empty()
     }
 
     fn has_all_keys(&self, needed: u8) -> bool {

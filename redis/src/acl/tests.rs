@@ -97,7 +97,7 @@ fn keys_that_a_call_does_not_name_count_too() {
         ("+@all %W~*", "flushdb", Ok(())),
         ("+@all %W~*", "sync", Err(Denial::AllKeys)),
         ("+@all %R~*", "sync", Ok(())),
-        ("+@all ~a* &*", "slowlog get", Err(Denial::AllKeys)),
+        ("+@all ~a* &*", "monitor", Err(Denial::AllKeys)),
         ("+@all ~* &a", "monitor", Err(Denial::AllChannels)),
         ("+@all %R~* &*", "monitor", Ok(())),
         ("+@all %R~a", "xreadgroup group g c streams a >", Err(Denial::Key(5))),
@@ -109,6 +109,12 @@ fn keys_that_a_call_does_not_name_count_too() {
     ] {
         assert_eq!(check(rules, call), expected, "{rules}: {call}");
     }
+}
+
+#[test]
+fn the_rules_that_match_select_follow_its_declaration() {
+    let select = table::lookup(b"select").unwrap();
+    assert!(std::iter::once(select.name).chain(categories(select)).eq(selector::SELECT));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 use parking_lot::Mutex;
 
+use super::words::REDACTED;
 use crate::budget::Shares;
 use crate::clients::Client;
 use crate::clock;
@@ -112,6 +113,18 @@ impl CommandLog {
     /// The newest entries.
     pub(crate) fn newest(&self, count: usize) -> Vec<Reply> {
         self.kept.lock().entries.iter().take(count).cloned().collect()
+    }
+
+    /// Cuts the command of an entry after as many words as `shown` returns for it.
+    pub(crate) fn redact(entry: &mut Reply, shown: impl Fn(&[Bytes]) -> usize) {
+        let Reply::Array(fields) = entry else { return };
+        let [_, _, _, Reply::Array(command), ..] = fields.as_mut_slice() else { return };
+        let word = |it: &Reply| if let Reply::Bulk(word) = it { word.clone() } else { REDACTED };
+        let count = shown(&Vec::from_iter(command.iter().map(word)));
+        if count < command.len() {
+            command.truncate(count);
+            command.push(Reply::Bulk(REDACTED));
+        }
     }
 
     /// The number of entries.

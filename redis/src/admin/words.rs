@@ -7,7 +7,7 @@ use neokv_commands::command::declare::Extras;
 
 use crate::clock;
 
-const REDACTED: Bytes = Bytes::from_static(b"(redacted)");
+pub(super) const REDACTED: Bytes = Bytes::from_static(b"(redacted)");
 
 /// Words of a slow log entry, and bytes of each, as in Redis.
 const MOST_WORDS: usize = 32;

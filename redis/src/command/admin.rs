@@ -7,7 +7,8 @@ use neokv_resp::{Reply, parse_integer};
 
 use super::container::subcommand_help;
 use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args, pubsub};
+use super::{Args, Command, CommandResult, Handler, args, pubsub};
+use crate::acl::Visibility;
 use crate::admin::CommandLog;
 use crate::error::CommandError;
 use crate::host::Host;
@@ -31,8 +32,7 @@ pub const COMMANDS: &[Command] = commands! { Server;
                     "GET <count> (SLOW|LARGE-REQUEST|LARGE-REPLY)",
                     "    Returns entries as SLOWLOG GET does, with bytes in the last two logs.",
                 ],
-                level: APPLICATIONS,
-                +roles: &[ShowsTraffic];
+                level: APPLICATIONS;
             "commandlog|help", 2, session!(subcommand_help), [Loading Stale], "8.1.0", "O(1)",
                 "List the COMMANDLOG subcommands.";
             "commandlog|len", 3, session!(count_logged), [Admin Loading Stale], "8.1.0", "O(1)",
@@ -83,8 +83,7 @@ pub const COMMANDS: &[Command] = commands! { Server;
                     "    Returns the newest entries: 10 by default, all for -1. Each has an ID, a",
                     "    Unix time, microseconds, the command, and the client's address and name.",
                 ],
-                level: APPLICATIONS,
-                +roles: &[ShowsTraffic];
+                level: APPLICATIONS;
             "slowlog|help", 2, session!(subcommand_help), [Loading Stale], "6.2.0", "O(1)",
                 "List the SLOWLOG subcommands.";
             "slowlog|len", 2, session!(count_slow), [Admin Loading Stale], "2.2.12", "O(1)",
@@ -144,7 +143,30 @@ fn slow_entries(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         [count] => entry_count(count)?,
         _ => return Err(CommandError::Syntax),
     };
-    Ok(Reply::Array(cx.host.services().admin.slow_log.newest(count)))
+    visible_entries(cx, args, cx.host.services().admin.slow_log.newest(count))
+}
+
+/// Entries of a log, without the arguments that the client's user may not see. Monitoring needs
+/// only names and times, and its accounts usually have neither keys nor channels.
+fn visible_entries(cx: &SessionCx<'_>, args: &Args, mut entries: Vec<Reply>) -> CommandResult {
+    let (_, reader) = cx.commands.find(args).map_err(|_| CommandError::Syntax)?;
+    let visibility = cx.session.user().map(|user| user.permissions.visibility(reader, args));
+    let Some(visibility) = visibility.filter(|it| *it != Visibility::Everything) else {
+        return Ok(Reply::Array(entries));
+    };
+    let is_visible = |command: &Command| {
+        use Handler::{Read, Write, WriteAlone};
+        visibility == Visibility::DataCommands
+            && matches!(command.handler, Read(..) | Write(_) | WriteAlone(_))
+    };
+    for entry in &mut entries {
+        CommandLog::redact(entry, |words| match cx.commands.find(words) {
+            Ok((_, command)) if is_visible(command) => words.len(),
+            Ok((_, command)) => 1 + usize::from(command.is_subcommand()),
+            Err(_) => 0,
+        });
+    }
+    Ok(Reply::Array(entries))
 }
 
 /// How many entries are asked for; -1 is all.
@@ -167,7 +189,7 @@ fn named_log<'h>(host: &'h dyn Host, args: &Args) -> Result<&'h CommandLog, Comm
 
 fn logged_entries(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let count = entry_count(args::get(args, 2)?)?;
-    Ok(Reply::Array(named_log(cx.host, args)?.newest(count)))
+    visible_entries(cx, args, named_log(cx.host, args)?.newest(count))
 }
 
 fn count_logged(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {

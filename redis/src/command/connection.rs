@@ -245,10 +245,12 @@ fn authenticate(
         return Err(CommandError::custom(format!("WRONGPASS process_id:{}", std::process::id())));
     }
     let schema = cx.host.schema();
+    // First, because the users may be replaced and become fresh during the login.
+    let is_fresh = schema.are_users_fresh();
     let grant = schema.admit(user, secret);
     // A stale catalog may lack the user or its new password, as well as have a revoked one.
     let is_known = grant.as_ref().map_or(user == b"default", |grant| grant.user.is_none());
-    if !is_known && !schema.are_users_fresh() {
+    if !is_known && !is_fresh {
         return Err(crate::catalog::stale());
     }
     let Some(grant) = grant else {

@@ -18,7 +18,7 @@ use crate::schema::Schema;
 pub(crate) const COMMANDS: &[Command] = commands! { Server;
     "importmode", -1, session!(importmode), [NoScript], "7.2.0", "O(1)",
         "Stop or resume the removal of this namespace's expired keys, or tell if it is stopped.",
-        categories: &["@dangerous"],
+        categories: &["@admin", "@dangerous"],
         arguments: &[one_of("mode", &[token("ON"), token("OFF")]).optional()],
         level: LEVEL;
 };

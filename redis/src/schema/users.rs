@@ -1,13 +1,19 @@
 //! The ACL users in the schema, and how a login finds one.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 
 use neokv_encoding::catalog::Catalog;
 
 use super::{Grant, Known, OPEN_NAMESPACE, Proof, Schema};
 use crate::acl::{AT, DEFAULT, User, Users};
+
+/// The record of the user `default`, if it has one, once a stale catalog is fresh again.
+///
+/// A stale store lets clients in as `default`, so that a cluster without users never depends on the
+/// catalog. Such a login stands only if this record would have allowed it.
+pub(super) type Confirmation = OnceLock<Option<User>>;
 
 impl Schema {
     /// Replaces the users by those of a catalog that `is_used`. Returns the namespace and id of
@@ -28,10 +34,20 @@ impl Schema {
             });
             self.version.fetch_max(before.version + 1, Ordering::Release);
         }
-        if !self.are_users_fresh() {
+        if self.are_users_fresh() {
+            let confirmation = self.next_confirmation.swap(Arc::default());
+            confirmation.get_or_init(|| self.known.load().default_user().cloned());
+        } else {
             affected.extend(new.differing_from(&Users::default()));
         }
         affected
+    }
+
+    /// What a login must be confirmed by. Call it before the users are read: they may be replaced
+    /// and become fresh in between.
+    pub(super) fn needed_confirmation(&self) -> Option<Arc<Confirmation>> {
+        let next = self.next_confirmation.load_full();
+        (!self.are_users_fresh()).then_some(next)
     }
 
     /// False if users may have changed without this node knowing.
@@ -81,6 +97,18 @@ impl Known {
     /// The user `default` of the default namespace, if it was changed.
     pub(super) fn default_user(&self) -> Option<&User> {
         self.users.get(OPEN_NAMESPACE, DEFAULT).map(|user| &**user)
+    }
+
+    /// Whether a client got in as `default` only because the catalog was stale.
+    pub(super) fn has_refuted(&self, grant: &Grant) -> bool {
+        let is_default = grant.namespace == OPEN_NAMESPACE && grant.proof != Proof::User;
+        let Some(confirmation) = grant.confirmation.as_ref().filter(|_| is_default) else {
+            return false;
+        };
+        let user = confirmation.get().map_or(self.default_user(), Option::as_ref);
+        user.is_some_and(|it| {
+            !it.is_enabled || grant.proof == Proof::None && !it.takes_any_password
+        })
     }
 
     /// A user of the default namespace may have any name and goes first, so that no tenant can

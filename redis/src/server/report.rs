@@ -16,6 +16,8 @@ use crate::clock;
 use crate::facts::{Activity, ExpiryFacts, Facts, RaftFacts, ServerFacts};
 use crate::process::usage::{Cpu, Memory};
 use crate::pubsub::ChannelKind;
+use crate::schema::OPEN_NAMESPACE;
+use crate::stats::errors::without_script_codes;
 
 /// Up to so many keys with an expiry are counted one by one. Beyond that, RocksDB's estimate is
 /// used.
@@ -39,7 +41,7 @@ pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
         memory: Memory::now(),
         cpu: Cpu::now(),
         disk: context.disk.state(engine.disk_bytes),
-        server: server(context, namespace.is_none()),
+        server: server(context, namespace),
         raft: raft(context),
         expires: expires(&context.engine, &engine, &counted, keys).0,
         engine,
@@ -132,9 +134,12 @@ fn add(sum: RaftFacts, region: Status) -> RaftFacts {
 }
 
 /// Clients and commands.
-fn server(context: &Context, is_since_start: bool) -> ServerFacts {
-    let stats = &context.stats;
-    let totals = if is_since_start { stats.since_start() } else { stats.since_reset() };
+fn server(context: &Context, namespace: Option<u32>) -> ServerFacts {
+    let (stats, is_since_start) = (&context.stats, namespace.is_none());
+    let mut totals = if is_since_start { stats.since_start() } else { stats.since_reset() };
+    if namespace.map(|stored| context.services.databases.owner(stored)) != Some(OPEN_NAMESPACE) {
+        totals.errors = without_script_codes(totals.errors);
+    }
     let mut command_stats = stats.command_counts(&totals);
     command_stats.retain(|count| is_since_start || count.calls != 0 || count.rejected != 0);
     ServerFacts {

@@ -1,6 +1,8 @@
 //! Whole-system tests: real processes, real sockets, real clients.
 
 #[cfg(test)]
+mod access;
+#[cfg(test)]
 mod alerts;
 #[cfg(test)]
 mod applications;

@@ -219,6 +219,9 @@ fn persistence(source: &InfoSource<'_>, out: &mut Lines) {
         out.put(name, 0);
     }
     out.put("rdb_saves", 0);
+    // Every write is in the log before its reply, so no change waits for a save.
+    out.put("rdb_changes_since_last_save", 0);
+    out.put("rdb_last_save_time", source.facts.time_usec / 1_000_000);
     out.put("rdb_last_bgsave_status", "ok");
     out.put("aof_last_bgrewrite_status", "ok");
     out.put("aof_enabled", 1);

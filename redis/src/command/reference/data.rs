@@ -73,7 +73,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "importapply",
         "Only in NeoKV, for [`neoctl import`](migrate.md#without-downtime). Its user must be \
-         allowed every key, and can run any write through it.",
+         allowed every key, and each command that it holds. It is in `@admin`.",
     ),
     ("getex", "Answers nil for a missing key before it checks the expiry. Valkey checks first."),
     (

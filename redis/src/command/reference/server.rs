@@ -62,8 +62,11 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "info",
         "Adds the sections `neokv`, `raft` and `rocksdb`. Fields that do not apply, such as fork \
-         times, the replication backlog, lazy freeing, the Git commit, thread activity, TLS \
-         certificates and `rdb_changes_since_last_save`, are omitted. `keyspace_hits` and \
+         times, the replication backlog, lazy freeing, the Git commit, thread activity and TLS \
+         certificates, are omitted. Every write is logged, so `rdb_changes_since_last_save` is 0 \
+         and `rdb_last_save_time` is now; neither tells of \
+         [backups](alerts.md#neokvbackuptooold). Tenants see the error codes of scripts as \
+         `errorstat_OTHER`. `keyspace_hits` and \
          `keyspace_misses` count the keys of read commands, on the node that reads them.",
     ),
     (

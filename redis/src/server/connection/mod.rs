@@ -36,6 +36,10 @@ use crate::server::tracking;
 
 /// Serves a connection until it ends.
 pub async fn serve(context: Arc<Context>, stream: Stream, client: Arc<Client>) {
+    if !context.schema.are_users_fresh() {
+        // The client may have sent commands during a pause in which `default` was disabled.
+        Box::pin(context.schema.catalog().wait_after_pause()).await;
+    }
     let mut pipeline = Pipeline::new(context, stream, client);
     let reason = loop {
         if let Err(reason) = turn(&mut pipeline).await {

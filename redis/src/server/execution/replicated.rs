@@ -22,6 +22,7 @@ use crate::machine::RedisMachine;
 use crate::server::connection::link::CloseReason;
 use crate::server::exchange::Exchange;
 use crate::server::routing::scope::SlotSet;
+use crate::server::{admission, tracking};
 use crate::topology::RegionInfo;
 
 /// Bounds of the pause between two checks. It grows with the time that has passed.
@@ -73,7 +74,11 @@ pub(crate) async fn wait_for_followers(
         if least >= request.followers || !can_grow || left.is_zero() || is_abandoned {
             return Ok(request.reply(is_synced, least));
         }
-        // The client gets the replies before this one meanwhile.
+        if exchange.link.client.login.needs_review() && admission::is_revoked(exchange) {
+            return Err(CloseReason::Killed);
+        }
+        // The client gets the replies before this one meanwhile, and its invalidations.
+        tracking::deliver(&mut exchange.link, &exchange.session);
         exchange.link.flush()?;
         exchange.link.publish();
         let pause = (waited / 8).clamp(MIN_PAUSE, MAX_PAUSE).min(left);
