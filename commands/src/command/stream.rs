@@ -15,8 +15,10 @@
 //! | `groups` | XGROUP |
 //! | `pending` | XACK, XPENDING, XCLAIM, XAUTOCLAIM |
 //! | `info` | XINFO |
+//! | `imported` | what only the commands of an import may do |
 
 mod groups;
+mod imported;
 mod info;
 mod open_group;
 mod open_stream;

@@ -57,3 +57,23 @@ fn a_flush_is_bounded_and_spares_positions_and_other_slots() {
         ("MGET neoctl:follow:{b} b c a", r#"["a", nil, nil, "1"]"#),
     ]);
 }
+
+#[test]
+fn the_forms_of_level_6_are_refused_below_it_and_from_clients() {
+    let mut bench = Bench::new();
+    bench.check(&[("SET p a", "OK"), ("XADD s 1 f v", r#""1-0""#), ("XGROUP CREATE s g 0", "OK")]);
+    for line in ["XDEL s ACKED 1", "XTRIM s MAXLEN 0 ACKED", "XCLAIM s g c 0 NACK FAIL FORCE 1"] {
+        let import = format!("IMPORTAPPLY p a a 16384 0 {} {line}", line.split(' ').count());
+        bench.level = 5;
+        assert!(bench.run(&import).starts_with("ERR"), "{line}");
+        bench.level = 6;
+        assert!(bench.run(line).starts_with("ERR"), "{line}");
+        assert_eq!(bench.run(&import), "OK");
+    }
+    let read = "IMPORTAPPLY p a a 16384 0 11 XCLAIM s g c 0 1 RETRYCOUNT 1 FORCE LASTID 1";
+    for (level, lag) in [(5, '1'), (6, '0')] {
+        bench.level = level;
+        bench.check(&[("XGROUP SETID s g 0 ENTRIESREAD 0", "OK"), (read, "OK")]);
+        assert_eq!(bench.run("XINFO GROUPS s").chars().rfind(char::is_ascii_digit), Some(lag));
+    }
+}

@@ -261,6 +261,26 @@ impl<'a> OpenGroup<'a> {
     }
 }
 
+/// Acknowledges entries in a group, and returns those that were pending.
+pub(super) fn acknowledge(
+    tx: &mut Tx<'_>,
+    stream: &OpenStream,
+    group: &Bytes,
+    ids: &[Bytes],
+) -> Result<Vec<Id>, CommandError> {
+    let Some(mut group) = OpenGroup::find(&tx.view(), stream, group)? else {
+        return Ok(Vec::new());
+    };
+    let mut acknowledged = Vec::new();
+    for id in parse::ids(ids)? {
+        if let Some(pending) = group.pending(&tx.view(), id)? {
+            group.release(tx, id, &pending)?;
+            acknowledged.push(id);
+        }
+    }
+    group.save(tx).map(|()| acknowledged)
+}
+
 /// Whether the stream under `key` has this consumer. One that cannot be read has none.
 pub(super) fn has_consumer(view: &View<'_>, key: &Bytes, group: &[u8], name: &[u8]) -> bool {
     let subkey = Subkey::Consumer(group, name).encode();

@@ -5,6 +5,7 @@ use neokv_encoding::stream::{Id, Pending};
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
+use super::imported;
 use super::open_group::{self, OpenGroup, one_more_delivery};
 use super::open_stream::{INCONSISTENT, OpenStream, counted_id, entry_reply, id_reply};
 use super::parse::{self, Ids, at_least_zero, integer_or, refusal};
@@ -22,18 +23,7 @@ pub(super) fn xack(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     tx.spare_waiters();
     let [_, key, name, ids @ ..] = args else { return Err(CommandError::Syntax) };
     let Some(stream) = OpenStream::find(&tx.view(), key)? else { return Ok(Reply::Integer(0)) };
-    let Some(mut group) = OpenGroup::find(&tx.view(), &stream, name)? else {
-        return Ok(Reply::Integer(0));
-    };
-    let mut acknowledged = 0;
-    for id in parse::ids(ids)? {
-        if let Some(pending) = group.pending(&tx.view(), id)? {
-            group.release(tx, id, &pending)?;
-            acknowledged += 1;
-        }
-    }
-    group.save(tx)?;
-    Ok(Reply::count(acknowledged))
+    Ok(Reply::count(open_group::acknowledge(tx, &stream, name, ids)?.len() as u64))
 }
 
 /// The options of XPENDING that ask for a list.
@@ -201,9 +191,17 @@ pub(super) fn xclaim(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let stream = OpenStream::find(&tx.view(), key)?.ok_or_else(missing)?;
     let mut group = OpenGroup::find(&tx.view(), &stream, name)?.ok_or_else(missing)?;
     let min_idle = integer_or(idle, "ERR Invalid min-idle-time argument for XCLAIM")?;
+    if tx.takes_import_forms() && rest.first().is_some_and(|word| is(word, "NACK")) {
+        return imported::nack(tx, (&stream, group), args::rest(rest, 1));
+    }
     let ids: Vec<Id> = rest.iter().map_while(|word| parse::id(word).ok()).collect();
     let mut claim = Claim::new(&tx.view(), consumer, min_idle);
     claim.parse(args::rest(rest, ids.len()))?;
+    // Redis 7.0 replicates each entry that XREADGROUP delivers like this, and never the count.
+    let is_read = claim.deliveries == Some(1) && ids == [claim.last_delivered];
+    if is_read && tx.takes_import_forms() && claim.last_delivered > group.row.last_delivered {
+        group.row.entries_read = stream.read_with(&group.row, claim.last_delivered, tx.level());
+    }
     group.row.last_delivered = group.row.last_delivered.max(claim.last_delivered);
     group.note_attempt(&tx.view(), consumer)?;
     let mut claimed = Vec::new();

@@ -5,6 +5,7 @@ use neokv_encoding::stream::{self, Id, Subkey};
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
+use super::imported::Policy;
 use super::open_stream::{OpenStream, id_reply};
 use super::parse::{self, refusal};
 use crate::command::args::{self, is};
@@ -34,11 +35,16 @@ struct Options {
     is_approximate: bool,
     limit: Option<u64>,
     must_exist: bool,
+    policy: Option<Policy>,
 }
 
 impl Options {
     /// Reads options up to the first word that is none, and returns the words from there on.
-    fn parse(mut words: &Args, is_xadd: bool) -> Result<(Options, &Args), CommandError> {
+    fn parse<'a>(
+        tx: &Tx<'_>,
+        mut words: &'a Args,
+        is_xadd: bool,
+    ) -> Result<(Options, &'a Args), CommandError> {
         let mut options = Options::default();
         loop {
             words = match words {
@@ -51,6 +57,10 @@ impl Options {
                 }
                 [name, rest @ ..] if is_xadd && is(name, "NOMKSTREAM") => {
                     options.must_exist = true;
+                    rest
+                }
+                [name, rest @ ..] if tx.takes_import_forms() && Policy::parse(name).is_some() => {
+                    options.policy = Policy::parse(name);
                     rest
                 }
                 _ => return Ok((options, words)),
@@ -106,7 +116,7 @@ fn count(arg: &[u8], if_negative: &'static str) -> Result<u64, CommandError> {
 
 pub(super) fn xadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 1)?;
-    let (options, rest) = Options::parse(args::rest(args, 2), true)?;
+    let (options, rest) = Options::parse(tx, args::rest(args, 2), true)?;
     let wanted = rest.first().filter(|id| *id != "*").map(|id| parse::new_id(id)).transpose()?;
     options.check(true)?;
     let fields = args::rest(rest, 1);
@@ -158,7 +168,7 @@ fn next_id(last: Id, wanted: Option<(u64, Option<u64>)>, now_ms: u64) -> Result<
 
 pub(super) fn xtrim(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     tx.spare_waiters();
-    let (options, []) = Options::parse(args::rest(args, 2), false)? else {
+    let (options, []) = Options::parse(tx, args::rest(args, 2), false)? else {
         return Err(CommandError::Syntax);
     };
     options.check(false)?;
@@ -173,6 +183,11 @@ pub(super) fn xtrim(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 /// Removes entries from the front, a batch at a time; returns how many.
 fn trim(tx: &mut Tx<'_>, stream: &mut OpenStream, options: &Options) -> Result<u64, CommandError> {
     let Some(keep) = options.keep else { return Ok(0) };
+    match (options.policy, keep) {
+        (Some(policy), Keep::Newest(length)) => return policy.trim(tx, stream, (length, None)),
+        (Some(policy), Keep::From(id)) => return policy.trim(tx, stream, (0, Some(id))),
+        (None, _) => {}
+    }
     let limit = parse::unlimited_if_zero(options.limit.unwrap_or(DEFAULT_LIMIT));
     let mut removed = 0;
     loop {
@@ -206,7 +221,11 @@ pub(super) fn xdel(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         return Ok(Reply::Integer(0));
     };
     let (mut deleted, mut has_lost_first) = (0, false);
-    for id in parse::ids(args::rest(args, 2))? {
+    let ids = match Policy::parse(args::get(args, 2)?).filter(|_| tx.takes_import_forms()) {
+        Some(policy) => policy.deleted(tx, &stream, args::rest(args, 3))?,
+        None => parse::ids(args::rest(args, 2))?,
+    };
+    for id in ids {
         if stream.has_entry(&tx.view(), id)? {
             stream.remove(tx, id)?;
             stream.state.max_deleted = stream.state.max_deleted.max(id);

@@ -1,5 +1,6 @@
 //! Several commands in one [`Tx`], for an import.
 
+use neokv_encoding::level;
 use neokv_raftstore::SplitMix64;
 
 use super::Tx;
@@ -20,6 +21,11 @@ impl Tx<'_> {
         self.source.namespace = namespace;
         (self.spares_watches, self.spares_waiters, self.has_chunks) = (false, false, false);
         self.ranks = None;
+    }
+
+    /// Whether the command may have a form that only an import sends.
+    pub(crate) fn takes_import_forms(&self) -> bool {
+        self.ignores_expiry && self.level >= level::IMPORT_FORMS
     }
 
     /// Whether a deadline that a command sets deletes its key or field at once.
