@@ -96,10 +96,9 @@ impl Sides<'_> {
         keys: &[&'k [u8]],
     ) -> Result<Vec<(&'k [u8], Difference)>, CliError> {
         let reads = |&key: &&'k [u8]| ["PEXPIRETIME", "DUMP"].map(|it| Request::new(it, key, &[]));
-        let horizon_ms = horizon_ms();
         let [theirs, ours] =
             self.both(database, &keys.iter().flat_map(reads).collect::<Vec<_>>())?;
-        let mut differences = Vec::new();
+        let (horizon_ms, mut differences) = (horizon_ms(), Vec::new());
         for (&key, (theirs, ours)) in keys.iter().zip(theirs.chunks(2).zip(ours.chunks(2))) {
             // Short strings have the same payload on both sides, if the RDB version is the same.
             if theirs == ours {
@@ -170,7 +169,8 @@ impl Sides<'_> {
     }
 }
 
-/// Keys and fields that expire by this time are not compared.
+/// Keys and fields that expire by this time are not compared. Call it after both sides were read,
+/// however long that took.
 pub(super) fn horizon_ms() -> u64 {
     environment::now_ms().saturating_add(EXPIRY_MARGIN_MS)
 }

@@ -10,6 +10,9 @@ use crate::error::CliError;
 const PAGE_BYTES: u64 = 1 << 20;
 const MAX_PAGE_ELEMENTS: u64 = 2048;
 
+/// What HPEXPIRETIME says of a field that does not expire.
+const NO_EXPIRY: i64 = -1;
+
 /// One key on both sides.
 struct Pages<'p, 'a> {
     sides: &'p mut Sides<'a>,
@@ -19,6 +22,12 @@ struct Pages<'p, 'a> {
     bytes: u64,
 }
 
+#[derive(Clone, Copy)]
+enum Side {
+    Source,
+    Target,
+}
+
 impl Sides<'_> {
     pub(super) fn compare_large(
         &mut self,
@@ -26,11 +35,12 @@ impl Sides<'_> {
         key: &[u8],
         bytes: u64,
     ) -> Result<Option<Difference>, CliError> {
-        let (horizon_ms, skips_unsupported) = (horizon_ms(), self.options.skip_unsupported);
+        let skips_unsupported = self.options.skip_unsupported;
         let mut pages = Pages { sides: self, database, key, bytes };
         let (kinds, expiries) = (pages.both("TYPE", &[])?, pages.both("PEXPIRETIME", &[])?);
+        let horizon = horizon_ms();
         let kind_of = |kind: &'_ Value, expiry: &Value| match unsigned(expiry) {
-            Some(expire_ms) if expire_ms <= horizon_ms => "none".to_owned(),
+            Some(expire_ms) if expire_ms <= horizon => "none".to_owned(),
             _ => kind.as_text().unwrap_or_default().to_owned(),
         };
         let ([theirs, ours], [their_expiry, our_expiry]) = (&kinds, &expiries);
@@ -38,6 +48,10 @@ impl Sides<'_> {
         let is_supported = ["string", "list", "hash", "set", "zset", "stream"].contains(&&*theirs);
         let is_equal = match (theirs.as_str(), ours.as_str()) {
             ("none", "none") => return Ok(None),
+            // A hash ends with its last field, which may have expired on one side only.
+            ("hash", "none") | ("none", "hash") if kinds[0] != kinds[1] && pages.hash()? => {
+                return Ok(None);
+            }
             (_, "none") if skips_unsupported && !is_supported => return Ok(None),
             (_, "none") => return Ok(Some(Difference::OnlyInSource)),
             ("none", _) => return Ok(Some(Difference::OnlyInTarget)),
@@ -49,7 +63,10 @@ impl Sides<'_> {
             ("stream", "stream") => pages.stream()?,
             _ => return Ok(Some(Difference::Type)),
         };
-        if !is_equal {
+        let has_expired = |expiry| unsigned(expiry).is_some_and(|ms| ms <= horizon_ms());
+        if expiries.iter().all(has_expired) {
+            return Ok(None);
+        } else if !is_equal {
             return Ok(Some(Difference::Value));
         }
         Ok((their_expiry != our_expiry).then_some(Difference::Expiry))
@@ -69,9 +86,12 @@ impl Pages<'_, '_> {
     /// The length and the elements per page, if both sides have the same length.
     fn length(&mut self, name: &str, most: u64) -> Result<Option<(u64, u64)>, CliError> {
         let [theirs, ours] = self.both(name, &[])?;
-        let pages = (self.bytes / PAGE_BYTES).max(1);
         let length = unsigned(&theirs).filter(|_| theirs == ours);
-        Ok(length.map(|length| (length, (length / pages).clamp(1, most))))
+        Ok(length.map(|length| (length, self.step(length, most))))
+    }
+
+    fn step(&self, length: u64, most: u64) -> u64 {
+        (length / (self.bytes / PAGE_BYTES).max(1)).clamp(1, most)
     }
 
     /// A string or a list, by ranges of indexes.
@@ -91,17 +111,29 @@ impl Pages<'_, '_> {
     fn scan(
         &mut self,
         [length, scan]: [&str; 2],
-        mut is_in_target: impl FnMut(&mut Self, &[&[u8]]) -> Result<bool, CliError>,
+        is_in_target: impl FnMut(&mut Self, &[&[u8]]) -> Result<bool, CliError>,
     ) -> Result<bool, CliError> {
         let Some((_, step)) = self.length(length, MAX_PAGE_ELEMENTS)? else { return Ok(false) };
+        self.each_page((Side::Source, scan, step), is_in_target)
+    }
+
+    /// Whether `is_equal` holds for each page of a scan of one side.
+    fn each_page(
+        &mut self,
+        (side, scan, step): (Side, &str, u64),
+        mut is_equal: impl FnMut(&mut Self, &[&[u8]]) -> Result<bool, CliError>,
+    ) -> Result<bool, CliError> {
         let (mut cursor, count) = ("0".to_owned(), step.to_string());
         loop {
             let rest = [cursor.as_bytes(), b"COUNT", count.as_bytes()];
-            let page =
-                self.sides.source.read(self.database, &[Request::new(scan, self.key, &rest)]);
+            let request = [Request::new(scan, self.key, &rest)];
+            let page = match side {
+                Side::Source => self.sides.source.read(self.database, &request),
+                Side::Target => self.sides.read_target(self.database, &request),
+            };
             let Some((next, words)) = scan_page(&only(page?)) else { return Ok(false) };
             let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
-            if !words.is_empty() && !is_in_target(self, &words)? {
+            if !words.is_empty() && !is_equal(self, &words)? {
                 return Ok(false);
             }
             if next == "0" {
@@ -117,19 +149,50 @@ impl Pages<'_, '_> {
         let has_field_expiry = known.transpose()?.as_ref().is_some_and(|reply| {
             items(reply).first().is_some_and(|command| !items(command).is_empty())
         });
-        self.scan(["HLEN", "HSCAN"], |pages, pairs| {
+        let lengths = self.both("HLEN", &[])?.map(|length| unsigned(&length).unwrap_or(0));
+        let step = self.step(lengths[0].max(lengths[1]), MAX_PAGE_ELEMENTS);
+        let mut persistent = 0;
+        let is_in_target = self.each_page((Side::Source, "HSCAN", step), |pages, pairs| {
             let fields: Vec<&[u8]> = pairs.iter().copied().step_by(2).collect();
             let (ours, theirs) = (pages.target("HMGET", &fields)?, pairs.iter().skip(1).step_by(2));
-            if !items(&ours).iter().map(bytes).eq(theirs.map(|value| Some(*value))) {
+            let Some(times) = pages.field_times(&fields, has_field_expiry)? else {
                 return Ok(false);
-            }
-            if !has_field_expiry {
-                return Ok(true);
-            }
-            let count = fields.len().to_string();
-            let rest = [&[b"FIELDS", count.as_bytes()], fields.as_slice()].concat();
-            pages.both("HPEXPIRETIME", &rest).map(|[theirs, ours]| theirs == ours)
+            };
+            persistent += times.iter().filter(|time| **time == Some(NO_EXPIRY)).count() as u64;
+            let values = items(&ours).iter().map(bytes).zip(theirs).zip(times);
+            let equal =
+                values.filter(|((ours, theirs), time)| time.is_none() || *ours == Some(theirs));
+            Ok(equal.count() == fields.len())
+        })?;
+        if !is_in_target || !has_field_expiry || lengths == [persistent; 2] {
+            return Ok(is_in_target && lengths[0] == lengths[1]);
+        }
+        // Lengths prove nothing here: a source counts expired fields until it has removed them.
+        self.each_page((Side::Target, "HSCAN", step), |pages, pairs| {
+            let fields: Vec<&[u8]> = pairs.iter().copied().step_by(2).collect();
+            Ok(pages.field_times(&fields, true)?.is_some())
         })
+    }
+
+    /// When each field expires, if both sides agree. One that is gone, or nearly so, is `None`.
+    fn field_times(
+        &mut self,
+        fields: &[&[u8]],
+        has_field_expiry: bool,
+    ) -> Result<Option<Vec<Option<i64>>>, CliError> {
+        if !has_field_expiry {
+            return Ok(Some(vec![Some(NO_EXPIRY); fields.len()]));
+        }
+        let count = fields.len().to_string();
+        let replies =
+            self.both("HPEXPIRETIME", &[&[b"FIELDS", count.as_bytes()], fields].concat())?;
+        let horizon = horizon_ms().cast_signed();
+        let time = |reply: &Value| match *reply {
+            Value::Integer(time) if time == NO_EXPIRY || time > horizon => Some(time),
+            _ => None,
+        };
+        let [theirs, ours] = replies.map(|it| items(&it).iter().map(time).collect::<Vec<_>>());
+        Ok((theirs == ours).then_some(theirs))
     }
 
     fn set(&mut self) -> Result<bool, CliError> {

@@ -125,6 +125,12 @@ fn words(command: Value) -> Option<Vec<Bytes>> {
 }
 
 impl Written {
+    fn insert(&mut self, database: Option<u64>, key: &[u8]) {
+        if self.keys.insert((database, key.to_vec())) {
+            self.bytes = self.bytes.saturating_add(KEY_BYTES + key.len());
+        }
+    }
+
     fn note(&mut self, words: &[Bytes], selected: &mut Option<u64>) -> Result<(), String> {
         let header = |count: usize| u64::from(count.checked_ilog10().unwrap_or(0)) + 4;
         let arguments = words.iter().map(|word| header(word.len()) + word.len() as u64 + 2);
@@ -137,18 +143,20 @@ impl Written {
         if let Some(name) = ["FLUSHALL", "FLUSHDB", "SWAPDB"].into_iter().find(|name| is(name)) {
             return Err(format!("the source ran {name} during the comparison"));
         }
-        // A command that the table lacks stops the import, and so the cut-over.
-        let Some(declared) = table::find_logged(words).filter(|it| it.is_write()) else {
+        let Some(declared) = table::find_logged(words) else {
+            // The import may translate or skip it. Such commands begin with their key.
+            words.get(1).into_iter().for_each(|key| self.insert(*selected, key));
             return Ok(());
         };
+        if !declared.is_write() {
+            return Ok(());
+        }
         // MOVE and COPY also write to another database.
         let other =
             declared.database.and_then(|find| parse_database(words.get(find(words)?)?).ok());
         for key in declare::keys::keys(declared.keys, words) {
             for database in [*selected].into_iter().chain(other.map(|it| Some(u64::from(it)))) {
-                if self.keys.insert((database, key.to_vec())) {
-                    self.bytes = self.bytes.saturating_add(KEY_BYTES + key.len());
-                }
+                self.insert(database, key);
             }
         }
         Ok(())
