@@ -64,7 +64,7 @@ pub struct Import {
     /// Keep keys that already exist, instead of replacing them
     #[arg(long)]
     pub(crate) keep_existing: bool,
-    /// Leave out and list what NeoKV cannot store, such as module data, instead of stopping
+    /// Leave out and list what NeoKV cannot store or apply, such as module data; do not stop
     #[arg(long)]
     pub(crate) skip_unsupported: bool,
     /// Accept a source that may lack writes: a replica without its master, or a part of an AOF

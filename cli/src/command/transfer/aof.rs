@@ -113,7 +113,7 @@ impl Aof {
         environment: &mut Environment<'_>,
     ) -> Result<Counts, CliError> {
         let is_terminal = environment.stderr_is_terminal;
-        let (spans, counts) = {
+        let (spans, mut counts) = {
             let (status, counts) =
                 (Status::new(environment.stderr, is_terminal), Counts::default());
             let mut loader = Loader { options, status, now_ms: 0, output: None, counts };
@@ -140,14 +140,19 @@ impl Aof {
             while let Some(words) = next {
                 read += 1;
                 if applied.is_none_or(|applied| read > applied) {
-                    applier.push(words)?;
+                    let pushed = applier.push(words);
+                    applier.journal.lines.drain(..).for_each(|line| status.note(&line));
+                    pushed?;
                 }
                 status.show(|| format!("replaying: {} of {}", Size(commands.offset), part.place));
                 let offset = commands.offset;
                 next = commands.next().map_err(|fault| part.failed(offset, fault))?;
             }
         }
-        applier.flush()?;
+        let flushed = applier.flush();
+        applier.journal.lines.iter().for_each(|line| status.note(line));
+        flushed?;
+        counts.unsupported += applier.journal.skipped;
         follow::finish(stores)?;
         Ok(counts)
     }
@@ -232,7 +237,8 @@ impl Part {
                 Err(Fault::Truncated) => return Ok((end, Some("the file ends inside a command"))),
                 Err(fault) => return Err(self.failed(offset, fault)),
             };
-            follow::check(&words, &format!("{}, after byte {offset}", self.place))?;
+            let place = format!("{}, after byte {offset}", self.place);
+            follow::check(&words, (&place, database), loader)?;
             let is =
                 |name: &str| words.first().is_some_and(|it| it.eq_ignore_ascii_case(name.as_ref()));
             if is("SELECT") {

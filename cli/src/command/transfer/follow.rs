@@ -12,6 +12,7 @@
 
 mod applier;
 pub(super) mod checks;
+mod forms;
 mod history;
 mod link;
 mod record;
@@ -348,7 +349,7 @@ fn unapplied(place: &str, name: &str, why: &str) -> CliError {
         what: "failed to apply a command of the source",
         place: place.to_owned(),
         why: format!("{name}: {why}"),
-        hint: "if the cause is the target or an option, fix it and run the import again; otherwise \
-               keep the source from running that command, and start over with --full-copy",
+        hint: "if the cause is an option, or the target's memory or format level, fix it and run \
+               the import again; --skip-unsupported leaves out and lists what NeoKV cannot apply",
     }
 }

@@ -238,9 +238,10 @@ impl Server<'_> {
     /// Asks for an RDB file, and returns the input at its first byte. The file itself tells where
     /// it ends, so its announced length or end mark is not needed.
     fn request_snapshot(&mut self) -> Result<impl Read, String> {
-        // Older servers refuse these, and send the file all the same.
-        for words in [["REPLCONF", "capa", "eof"], ["REPLCONF", "rdb-only", "1"]] {
-            self.connection.call(&words).map_err(|error| error.why())?;
+        // Older servers refuse these, and send the file all the same. Valkey breaks off at a hash
+        // with expiring fields, unless the replica names a release which has them.
+        for [name, value] in [["capa", "eof"], ["rdb-only", "1"], ["version", "9.1.0"]] {
+            self.connection.call(&["REPLCONF", name, value]).map_err(|error| error.why())?;
         }
         self.connection.send(&["SYNC"]).map_err(|error| error.why())?;
         let (mut input, mut line) = (self.connection.unparsed(), Vec::new());
@@ -322,7 +323,7 @@ impl Server<'_> {
                     (self.reply()?, self.reply()?)
                 {
                     let expire_ms = u64::try_from(time).ok().map(|ms| base_ms.saturating_add(ms));
-                    self.load(loader, (database, &name), expire_ms, &payload)?;
+                    load(loader, self.address, (database, &name), expire_ms, &payload)?;
                 }
             }
             loader.progress(|| format!("database {database} of {}", self.address));
@@ -332,26 +333,27 @@ impl Server<'_> {
             cursor = next;
         }
     }
+}
 
-    fn load(
-        &self,
-        loader: &mut Loader<'_, '_>,
-        (database, name): (u64, &Bytes),
-        expire_ms: Option<u64>,
-        payload: &[u8],
-    ) -> Result<(), CliError> {
-        let loaded = match Dump::parse(payload, loader.options.max_element_size) {
-            Ok(dump) => {
-                let key = Key { database, name: name.to_vec(), expire_ms, kind: dump.kind() };
-                loader.key(&key, self.address, |visit| dump.elements_with_expiry(visit))
-            }
-            Err(neokv_rdb::Error::Unsupported(what)) => {
-                return loader.unsupported(&what, Some((database, name.to_vec())), self.address);
-            }
-            Err(error) => Err(Failure::Input(error)),
-        };
-        loaded.map_err(|it| it.locate(self.address, &format!("key {}", escape::quoted(name))))
-    }
+/// Hands the loader a key that the server at `address` has dumped.
+pub(super) fn load(
+    loader: &mut Loader<'_, '_>,
+    address: &str,
+    (database, name): (u64, &Bytes),
+    expire_ms: Option<u64>,
+    payload: &[u8],
+) -> Result<(), CliError> {
+    let loaded = match Dump::parse(payload, loader.options.max_element_size) {
+        Ok(dump) => {
+            let key = Key { database, name: name.to_vec(), expire_ms, kind: dump.kind() };
+            loader.key(&key, address, |visit| dump.elements_with_expiry(visit))
+        }
+        Err(neokv_rdb::Error::Unsupported(what)) => {
+            return loader.unsupported(&what, Some((database, name.to_vec())), address);
+        }
+        Err(error) => Err(Failure::Input(error)),
+    };
+    loaded.map_err(|it| it.locate(address, &format!("key {}", escape::quoted(name))))
 }
 
 /// The index and the number of keys in a line such as `db3:keys=10,expires=0`.

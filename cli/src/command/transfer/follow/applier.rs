@@ -7,7 +7,11 @@
 //! | MULTI … EXEC | its writes join the same batch, and share one position |
 //! | a flush, or FUNCTION | runs between two batches; it can be repeated after a kill |
 //! | PING, REPLCONF, PUBLISH, SCRIPT, a read | only moves the position |
-//! | anything else | stops the import |
+//! | anything else | stops the import, or is left out with `--skip-unsupported` |
+
+mod journal;
+mod recopy;
+mod refusal;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,11 +26,14 @@ use neokv_redis::namespace::DATABASES;
 use neokv_resp::client::Value;
 use neokv_resp::{Parser, ParserLimits};
 
+use self::journal::Journal;
+use self::recopy::Copies;
 use super::super::loader::{Counts, Loader, Output};
 use super::super::sender::{Batch, Sender, Stores};
 use super::super::status::Status;
+use super::forms::{self, Form};
 use super::record::Mark;
-use super::target::{Target, Write, encode_words};
+use super::target::{Target, Write};
 use super::unapplied;
 use crate::args::Import;
 use crate::error::CliError;
@@ -36,8 +43,7 @@ use crate::output::escape;
 const BATCH_WRITES: usize = 4096;
 const BATCH_BYTES: usize = 1 << 20;
 
-/// Words of one command or transaction, with two more for each command. A server takes 2^20 in a
-/// request, which also holds the batch before it.
+/// Words of one request, with two more for each command. A server takes 2^20.
 pub(super) const MAX_WORDS: usize = 800_000;
 
 /// What a command of the stream is to an import.
@@ -47,9 +53,13 @@ enum Kind {
     Select,
     Multi,
     Exec,
-    Flush { is_all: bool },
+    Flush {
+        is_all: bool,
+    },
     Function,
     Ignored,
+    /// It is left out, for this reason.
+    Skipped(&'static str),
 }
 
 /// The commands since MULTI, each with its end.
@@ -74,25 +84,39 @@ pub(in super::super) struct Applier<'a> {
     batch: Vec<Write>,
     buffer: BytesMut,
     writes: u64,
+    copies: Copies<'a>,
+    pub(in super::super) journal: Journal,
 }
 
-/// Checks that an import can apply a command, without a target.
-pub(in super::super) fn check(words: &[Bytes], place: &str) -> Result<(), CliError> {
-    kind(words).map(drop).map_err(|why| unapplied(place, &name(words), why))
+/// Checks that an import can apply a command, without a target. A dry run lists one that it would
+/// leave out.
+pub(in super::super) fn check(
+    words: &[Bytes],
+    (place, database): (&str, u64),
+    loader: &mut Loader<'_, '_>,
+) -> Result<(), CliError> {
+    let Some(words) = forms::translate(words.to_vec()).words else { return Ok(()) };
+    let kind = kind(&words, loader.options).map_err(|why| unapplied(place, &name(&words), why))?;
+    if let (Kind::Skipped(why), true) = (kind, loader.options.is_dry_run) {
+        loader.counts.unsupported += 1;
+        loader.status.note(&format!("left out {}: {why}", journal::in_words(&words, database)));
+    }
+    Ok(())
 }
 
-fn kind(words: &[Bytes]) -> Result<Kind, &'static str> {
+fn kind(words: &[Bytes], options: &Import) -> Result<Kind, &'static str> {
+    let refuse = |why| if options.skip_unsupported { Ok(Kind::Skipped(why)) } else { Err(why) };
     let first = words.first().map(|word| &word[..]).unwrap_or_default();
     let is = |name: &str| first.eq_ignore_ascii_case(name.as_bytes());
     let found = table::find(words).ok().map(|(_, command)| command);
     let Some(command) = found else {
-        if is("restore-asking") {
+        if is("restore-asking") || is("trimslots") {
             return Err("a slot of the source is being moved");
         }
-        return Err("NeoKV does not have this command");
+        return refuse("NeoKV does not have this command");
     };
     Ok(match command.handler {
-        _ if command.check_arity(words).is_err() => return Err("wrong number of arguments"),
+        _ if command.check_arity(words).is_err() => return refuse("wrong number of arguments"),
         Handler::Write(_) if !command.is_import() => Kind::Write(command),
         Handler::WriteAlone(_) => Kind::Flush { is_all: command.is(Role::AllDatabases) },
         // PFCOUNT is replicated, because it caches its result.
@@ -104,7 +128,7 @@ fn kind(words: &[Bytes]) -> Result<Kind, &'static str> {
         _ if command.is(Role::Publishes) || is("ping") || is("replconf") || is("script") => {
             Kind::Ignored
         }
-        _ => return Err("an import cannot apply it exactly once"),
+        _ => return refuse("an import cannot apply it exactly once"),
     })
 }
 
@@ -138,6 +162,8 @@ impl<'a> Applier<'a> {
             batch,
             buffer,
             writes: 0,
+            copies: Copies::default(),
+            journal: Journal::default(),
         }
     }
 
@@ -169,20 +195,31 @@ impl<'a> Applier<'a> {
 
     /// Takes the command that ends at this offset. A full batch is sent.
     pub(super) fn push_at(&mut self, words: Vec<Bytes>, end: u64) -> Result<(), CliError> {
-        let kind = kind(&words).map_err(|why| self.stop(&words, why))?;
+        let Form { words, lacking } = forms::translate(words);
+        if let Some(what) = lacking {
+            self.journal.note(format!("the source ran {what}, which NeoKV refuses from clients"));
+        }
+        let (kind, words) = match words {
+            Some(it) => (kind(&it, self.options).map_err(|why| self.stop(&it, why))?, it),
+            None => (Kind::Ignored, Vec::new()),
+        };
         match (kind, &mut self.transaction) {
             (Kind::Multi, None) => self.transaction = Some(Transaction::default()),
             (Kind::Exec, Some(_)) => self.commit(end)?,
             (_, Some(open)) => {
                 open.words += words.len() + 2;
                 open.bytes += words.iter().map(Bytes::len).sum::<usize>();
-                if open.words > MAX_WORDS || open.bytes > self.options.max_element_size {
-                    let why = format!("it exceeds --max-element-size, or {MAX_WORDS} words");
-                    return Err(self.stop(&[Bytes::from_static(b"MULTI")], &why));
-                }
                 open.commands.push((kind, words, end));
+                if open.words > MAX_WORDS || open.bytes > self.options.max_element_size {
+                    self.journal.note(format!(
+                        "applying a transaction in parts: it exceeds --max-element-size, or \
+                         {MAX_WORDS} words"
+                    ));
+                    let open = self.transaction.take().unwrap_or_default();
+                    self.run_each(open.commands)?;
+                }
             }
-            (_, None) => self.run_all([(kind, words)], end)?,
+            (_, None) => self.run_all([(kind, words, end)], end)?,
         }
         if self.batch.len() >= BATCH_WRITES || self.buffer.len() >= BATCH_BYTES {
             self.flush()?;
@@ -193,7 +230,8 @@ impl<'a> Applier<'a> {
     /// Applies all that was pushed, except an open transaction.
     pub(in super::super) fn flush(&mut self) -> Result<(), CliError> {
         let (mut batch, buffer) = (std::mem::take(&mut self.batch), self.buffer.split());
-        self.target.apply(&batch, &buffer, self.mark)?;
+        self.apply(&mut batch, &buffer, self.mark)?;
+        self.release_copies()?;
         batch.clear();
         self.batch = batch;
         Ok(())
@@ -207,25 +245,28 @@ impl<'a> Applier<'a> {
     fn commit(&mut self, end: u64) -> Result<(), CliError> {
         let Transaction { commands, .. } = self.transaction.take().unwrap_or_default();
         if !commands.iter().any(|(kind, ..)| matches!(kind, Kind::Flush { .. } | Kind::Function)) {
-            return self.run_all(commands.into_iter().map(|(kind, words, _)| (kind, words)), end);
+            return self.run_all(commands, end);
         }
-        // These cannot be part of a batch. A stream that resumes among them has a lone EXEC.
-        for (kind, words, end) in commands {
-            self.run_all([(kind, words)], end)?;
-        }
+        // These cannot be part of a batch.
+        self.run_each(commands)?;
         self.mark.offset = end;
         Ok(())
+    }
+
+    /// Runs the commands of a transaction as if there were none. A stream that resumes among them
+    /// has a lone EXEC.
+    fn run_each(&mut self, commands: Vec<(Kind, Vec<Bytes>, u64)>) -> Result<(), CliError> {
+        commands.into_iter().try_for_each(|command @ (.., end)| self.run_all([command], end))
     }
 
     /// Runs commands that take effect together.
     fn run_all(
         &mut self,
-        commands: impl IntoIterator<Item = (Kind, Vec<Bytes>)>,
+        commands: impl IntoIterator<Item = (Kind, Vec<Bytes>, u64)>,
         end: u64,
     ) -> Result<(), CliError> {
         let (first, mut mark) = (self.batch.len(), self.mark.idle_until(end));
-        let mut total = 0;
-        for (kind, words) in commands {
+        for (kind, words, offset) in commands {
             if !matches!(kind, Kind::Select | Kind::Multi | Kind::Exec | Kind::Ignored) {
                 mark.idle = 0;
             }
@@ -239,11 +280,11 @@ impl<'a> Applier<'a> {
                     self.delete_keys((!is_all).then_some(mark.database), end).map(Ok)?
                 }
                 Kind::Function => self.function(&words, end).map(Ok)?,
+                Kind::Skipped(why) => self.skip(&words, mark.database, why),
                 Kind::Multi | Kind::Exec | Kind::Ignored => Ok(()),
             };
-            total += self.batch.iter().skip(before).map(|write| write.words).sum::<usize>();
-            let fits = if total <= MAX_WORDS { Ok(()) } else { Err("it has too many words") };
-            if let Err(why) = outcome.and(fits) {
+            self.batch.iter_mut().skip(before).for_each(|it| it.end = Mark { offset, ..mark });
+            if let Err(why) = outcome {
                 self.batch.truncate(first);
                 return Err(self.stop(&words, why));
             }
@@ -251,6 +292,11 @@ impl<'a> Applier<'a> {
         self.batch.iter_mut().skip(first).for_each(|write| write.mark = mark);
         self.mark = mark;
         Ok(())
+    }
+
+    /// Leaves a command out, if that was asked for.
+    fn skip<'w>(&mut self, words: &[Bytes], database: u64, why: &'w str) -> Result<(), &'w str> {
+        self.options.skip_unsupported.then(|| self.journal.skip(words, database, why)).ok_or(why)
     }
 
     /// Adds a write to the batch, if its database is selected.
@@ -263,7 +309,8 @@ impl<'a> Applier<'a> {
         if let Some(selected) = self.options.database {
             let other = command.database.and_then(|find| number(words.get(find(words)?)));
             if other.is_some_and(|other| other == selected || database == selected) {
-                return Err("it names two databases, and --database selects one");
+                let why = "it names two databases, and --database selects one";
+                return self.skip(words, database, why);
             } else if database != selected {
                 return Ok(());
             }
@@ -289,44 +336,21 @@ impl<'a> Applier<'a> {
             return Err("it names no key");
         }
         self.writes += 1;
-        // These do the same key by key, so their keys may be in any Regions. A source replicates
-        // MSETNX only if it has set them all.
-        let (single, step): (&[u8], usize) = match command.name {
-            "del" | "unlink" if slots[0] != slots[1] => (b"DEL", 1),
-            "mset" | "msetnx" if slots[0] != slots[1] => (b"SET", 2),
-            name => {
-                self.encode(name, database, slots, words.iter().map(|word| &word[..]));
-                return Ok(());
-            }
+        let mut push = |slots, call| {
+            self.batch.push(Write::new(command.name, (database, slots), call, &mut self.buffer));
         };
-        for group in words.get(1..).unwrap_or_default().chunks(step) {
-            let slot = group.first().map_or(0, |key| slot_of(key));
-            let words = std::iter::once(single).chain(group.iter().map(|word| &word[..]));
-            self.encode(command.name, database, [slot, slot], words);
+        // Key by key, the keys may be in any Regions.
+        match (slots[0] != slots[1]).then(|| forms::key_by_key(words)).flatten() {
+            Some(calls) => calls.for_each(|it| push([it.get(1).map_or(0, |k| slot_of(k)); 2], it)),
+            None => push(slots, words.to_vec()),
         }
         Ok(())
-    }
-
-    fn encode<'w>(
-        &mut self,
-        name: &'static str,
-        database: u64,
-        slots: [u16; 2],
-        words: impl Iterator<Item = &'w [u8]>,
-    ) {
-        let (database, count) = (database.to_string(), words.size_hint().0.to_string());
-        let mut all = Vec::with_capacity(words.size_hint().0 + 2);
-        all.extend([database.as_bytes(), count.as_bytes()]);
-        for word in words {
-            all.push(word);
-        }
-        let bytes = encode_words(&all, &mut self.buffer);
-        self.batch.push(Write { name, bytes, words: all.len(), slots, mark: self.mark });
     }
 
     /// Flushes one database of the source, or all, for the command that ends at `end`.
     fn delete_keys(&mut self, database: Option<u64>, end: u64) -> Result<(), CliError> {
         self.flush()?;
+        self.copies.is_outdated = true;
         self.sweep(database, end, true).map(drop)
     }
 
@@ -421,16 +445,21 @@ impl<'a> Applier<'a> {
         let (database, mut input) = batch.encoded();
         let mut parser = Parser::new(ParserLimits::default());
         let invalid = |why| CliError::local("encode a key", why);
-        while let Some(words) = parser.next(&mut input).map_err(invalid)? {
+        let calls = std::iter::from_fn(|| parser.next(&mut input).transpose());
+        let calls = calls.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
+        if self.copies.is_loading {
+            return self.insert(calls.into_iter().map(|call| (database, call)));
+        }
+        for words in calls {
             let end = self.mark.offset + 1;
-            let outcome = match kind(&words) {
+            let outcome = match kind(&words, self.options) {
                 Ok(Kind::Write(command)) => self.write(command, &words, database),
                 _ => self.function(&words, end).map(Ok)?,
             };
             outcome.map_err(|why| self.stop(&words, why))?;
             self.mark.offset = end;
             if let Some(write) = self.batch.last_mut() {
-                write.mark = self.mark;
+                (write.mark, write.end) = (self.mark, self.mark);
             }
         }
         self.flush()

@@ -118,7 +118,7 @@ impl<'a> Link<'a> {
         let limits = ParserLimits {
             max_bulk: most,
             max_command: most,
-            max_args: MAX_WORDS,
+            max_args: MAX_WORDS.max(most / size_of::<Bytes>()),
             ..ParserLimits::default()
         };
         Ok(Link {

@@ -84,14 +84,22 @@ impl<'s> Replica<'s, '_> {
     /// `offered` is the snapshot, if that has been requested already.
     pub(super) fn run(mut self, offered: Option<Snapshot<'s>>) -> Result<(), CliError> {
         let outcome = self.follow(offered);
+        self.show_journal();
         // Only the first to stop knows why.
         let is_first = !self.shared.stops.swap(true, Ordering::Relaxed);
+        let counts = &self.shared.counts;
+        counts.lock().unwrap_or_else(PoisonError::into_inner).unsupported +=
+            self.applier.journal.skipped;
         let has_ended = self.applier.target.has_ended && self.applier.target.is_loaded();
         if is_first && !has_ended { outcome } else { Ok(()) }
     }
 
     fn note(&mut self, text: &str) {
         Status::new(&mut self.notes, false).note(text);
+    }
+
+    fn show_journal(&mut self) {
+        std::mem::take(&mut self.applier.journal.lines).iter().for_each(|line| self.note(line));
     }
 
     fn follow(&mut self, offered: Option<Snapshot<'s>>) -> Result<(), CliError> {
@@ -101,6 +109,7 @@ impl<'s> Replica<'s, '_> {
         };
         loop {
             let offset = self.applier.rewind();
+            self.applier.copy_from(self.shared.live, &self.address);
             link.begin_stream(offset);
             self.gauges.is_following.store(true, Ordering::Relaxed);
             self.note(&format!("following {} from offset {offset}", self.address));
@@ -180,6 +189,7 @@ impl<'s> Replica<'s, '_> {
                 self.applier.flush()?;
             }
             wait = if has_more { Duration::ZERO } else { POLL_INTERVAL };
+            self.show_journal();
             link.acknowledge(self.applier.applied());
             self.gauges.writes.store(self.applier.writes(), Ordering::Relaxed);
             if let Err(why) = filled {

@@ -9,7 +9,7 @@ mod bookkeeping;
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use neokv_encoding::slot::SLOTS;
 use neokv_redis::command::import::{CONFLICT, MORE, SPLIT};
 use neokv_resp::client::{Value, encode_command};
@@ -22,6 +22,9 @@ use crate::redis;
 
 /// Keys that one request of a flush deletes.
 const FLUSH_KEYS: u64 = 4096;
+
+/// Part of the refusal of a write with keys in several ranges.
+pub(super) const ACROSS_REGIONS: &str = "are in different Regions of the target";
 
 /// A range of slots, with what its position key holds.
 #[derive(Clone)]
@@ -40,6 +43,26 @@ pub(super) struct Write {
     pub slots: [u16; 2],
     /// Where it ends, or its transaction does.
     pub mark: Mark,
+    /// Where its own command ends.
+    pub end: Mark,
+    /// Its database in the target, and its words.
+    pub database: u64,
+    pub call: Vec<Bytes>,
+}
+
+impl Write {
+    /// Encodes a command into the buffer of a batch. It has no position yet.
+    pub(super) fn new(
+        name: &'static str,
+        (database, slots): (u64, [u16; 2]),
+        call: Vec<Bytes>,
+        buffer: &mut BytesMut,
+    ) -> Write {
+        let head = [database.to_string(), call.len().to_string()];
+        let all = head.iter().map(String::as_bytes).chain(call.iter().map(|word| &word[..]));
+        let (bytes, mark) = (encode_words(&all.collect::<Vec<_>>(), buffer), Mark::default());
+        Write { name, bytes, words: call.len() + 2, slots, mark, end: mark, database, call }
+    }
 }
 
 /// What the target has made of a request.
@@ -153,11 +176,19 @@ impl<'a> Target<'a> {
             }
             while let Some(Part { start, .. }) = self.parts.pop() {
                 let keys = (record::key(start, self.source), record::spans_key(self.source));
-                let mut words = vec![b"DEL".as_slice(), keys.0.as_bytes()];
-                words.extend((start == 0).then_some(keys.1.as_bytes()));
+                let (copies, mut words) =
+                    (self.copies_key(), vec![b"DEL".as_slice(), keys.0.as_bytes()]);
+                if start == 0 {
+                    words.extend([keys.1.as_bytes(), copies.as_bytes()]);
+                }
                 self.require(start, &words)?;
             }
         }
+    }
+
+    /// The name of the set of keys that are ahead of the positions.
+    pub(super) fn copies_key(&self) -> String {
+        record::key(0, self.source) + ":copies"
     }
 
     /// Stores a first position for all slots.
@@ -212,61 +243,71 @@ impl<'a> Target<'a> {
         }
     }
 
-    /// Applies the writes that their ranges lack, and moves all positions to `goal`. If a write
-    /// fails, all before it are applied.
+    /// Applies the writes that their ranges lack, and moves all positions to `goal`. If a range
+    /// refuses its writes, it stays as it was, and the reason is returned.
     pub(super) fn apply(
         &mut self,
-        writes: &[Write],
+        writes: &[&Write],
         buffer: &[u8],
         goal: Mark,
-    ) -> Result<(), CliError> {
-        let why = loop {
+    ) -> Result<Option<String>, CliError> {
+        loop {
             let plan = match self.plan(writes, buffer, goal) {
                 Ok(plan) => plan,
                 Err(_) if self.join_for(writes)? => continue,
-                Err(why) => break why,
+                Err(why) => return Ok(Some(why)),
             };
             match self.round(plan)? {
                 Outcome::Split(_) => {}
-                Outcome::Refused(why) => break why,
-                outcome => return self.expect_done(outcome),
+                Outcome::Refused(why) => return Ok(Some(why)),
+                outcome => return self.expect_done(outcome).map(|()| None),
             }
-        };
-        // Halving isolates the write that fails, or finds a size that the target takes.
-        let offset = |write: Option<&Write>| write.map_or(goal.offset, |it| it.mark.offset);
-        let middle = offset(writes.get(writes.len() / 2));
-        let at = match writes.partition_point(|write| write.mark.offset < middle) {
-            0 => writes.partition_point(|write| write.mark.offset <= middle),
-            at => at,
-        };
-        let (before, after) = writes.split_at(at);
-        let Some(last) = before.last().filter(|_| !after.is_empty()) else {
-            let name = match writes {
-                [] => return Err(unusable(why)),
-                [write] => write.name.to_uppercase(),
-                [write, ..] => format!("{} and the writes with it", write.name.to_uppercase()),
-            };
-            return Err(super::unapplied(&self.place, &name, &why));
-        };
-        self.apply(before, buffer, last.mark)?;
-        self.apply(after, buffer, goal)
+        }
+    }
+
+    /// Applies the first writes, as far as they are in one range, and moves no position. Returns
+    /// how many, or why they were refused.
+    pub(super) fn insert(
+        &mut self,
+        writes: &[Write],
+        buffer: &[u8],
+    ) -> Result<Result<usize, String>, CliError> {
+        loop {
+            let mut count = 0;
+            let plan = self.parts.iter().map(|part| {
+                let is_here = |it: &&Write| (part.start..part.record.end).contains(&it.slots[0]);
+                let here = writes.iter().take_while(is_here);
+                count = Some(here.clone().count()).filter(|count| *count > 0)?;
+                let bytes = here.clone().filter_map(|write| buffer.get(write.bytes.clone()));
+                let bytes = bytes.collect::<Vec<_>>().concat();
+                // The record must change, so that a repeated request has no effect.
+                let new = Record { run: fastrand::u64(..), ..part.record.clone() };
+                let body = (here.map(|write| write.words).sum(), bytes.as_slice());
+                Some((self.request(part, &new, body), new))
+            });
+            match self.round(plan.collect())? {
+                Outcome::Split(_) => {}
+                Outcome::Refused(why) => return Ok(Err(why)),
+                outcome => return self.expect_done(outcome).map(|()| Ok(count)),
+            }
+        }
     }
 
     /// For each range that is behind `goal`, its request and its new record.
-    fn plan(&self, writes: &[Write], buffer: &[u8], goal: Mark) -> Result<Plan, String> {
+    fn plan(&self, writes: &[&Write], buffer: &[u8], goal: Mark) -> Result<Plan, String> {
         let mut bodies = vec![(0, Vec::new()); self.parts.len()];
-        for Write { bytes, words, slots: [low, high], mark, name } in writes {
+        for Write { bytes, words, slots: [low, high], end, name, .. } in writes {
             let index = self.parts.partition_point(|part| part.record.end <= *low);
             let Some((part, body)) = self.parts.get(index).zip(bodies.get_mut(index)) else {
                 continue;
             };
-            if mark.offset <= part.record.mark.offset {
+            // A position may be inside a transaction that was applied in parts.
+            if end.offset <= part.record.mark.offset {
                 continue;
             }
             if *high >= part.record.end {
                 return Err(format!(
-                    "the keys of '{name}' are in different Regions of the target; merge those of \
-                     slots {low} to {high}"
+                    "the keys of '{name}' {ACROSS_REGIONS}; merge those of slots {low} to {high}"
                 ));
             }
             body.0 += words;
@@ -426,7 +467,7 @@ fn outcome(reply: &Value) -> Outcome {
 }
 
 /// The error for a target that refuses the commands of an import themselves.
-fn unusable(why: impl ToString) -> CliError {
+pub(super) fn unusable(why: impl ToString) -> CliError {
     let why = why.to_string();
     CliError::Transfer {
         code: &Code::REDIS,

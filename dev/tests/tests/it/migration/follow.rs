@@ -1,6 +1,7 @@
 //! `import --follow`: the stream of writes, kills on either side, expiry, and what stops it.
 
 mod preflight;
+mod propagation;
 mod resume;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -251,13 +252,6 @@ fn what_cannot_be_applied_exactly_once_stops_it() {
     check(&mut ours, &[("GET before", r#""1""#), ("GET after", r#""1""#)]);
     drop(second);
     assert!(failure(start(&target, &source, &["--database=0"])).contains("another --database"));
-
-    // Each key of a DEL across slots becomes a command of its own.
-    let mut tool = start(&target, &source, &["--full-copy"]);
-    catch_up(&mut tool, &source);
-    let keys: Vec<String> = (0..200_001).map(|key| key.to_string()).collect();
-    run_all(&mut client, &[&format!("DEL a {}", keys.join(" "))]);
-    assert!(failure(tool).contains("DEL: it has too many words"));
 
     let fill = "EVAL \"redis.call('set', 'c', ('x'):rep(50000))\" 0";
     until("the closed link", || info(&mut client, "replication", "connected_slaves") == 0);

@@ -10,15 +10,15 @@ impl Target<'_> {
     /// Joins the ranges that the first of these writes spans, or its transaction does, if their
     /// Regions have been merged. All earlier writes must be applied. Returns whether the ranges
     /// have changed.
-    pub(super) fn join_for(&mut self, writes: &[Write]) -> Result<bool, CliError> {
-        let offset = writes.first().map_or(0, |write| write.mark.offset);
+    pub(super) fn join_for(&mut self, writes: &[&Write]) -> Result<bool, CliError> {
+        let Some(first) = writes.first() else { return Ok(false) };
         let index = |slot: u16| self.parts.partition_point(|part| part.record.end <= slot);
-        let together = writes.iter().take_while(|write| write.mark.offset == offset);
+        let together = writes.iter().take_while(|write| write.mark.offset == first.mark.offset);
         let mut ranges = together.map(|write| write.slots.map(index));
         let Some([at, _]) = ranges.find(|[low, high]| low != high) else { return Ok(false) };
         let Some([lower, upper]) = self.parts.get(at..at + 2) else { return Ok(false) };
         // One position can stand for two only if no write lies between them.
-        if lower.record.mark.offset.max(upper.record.mark.offset) >= offset {
+        if lower.record.mark.offset.max(upper.record.mark.offset) >= first.end.offset {
             return Ok(false);
         }
         let (lower, border, end) = (lower.clone(), upper.start, upper.record.end);
