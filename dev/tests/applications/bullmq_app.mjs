@@ -23,8 +23,7 @@ if (process.argv[2] === "work") {
 } else {
   const queue = new Queue("jobs", { connection });
   // Plain, delayed and prioritized jobs wait under different keys.
-  // With one attempt, a job that has run is marked as failed if storing its result gets an error.
-  const kinds = [{}, { delay: 50 }, { priority: 1 }].map((kind) => ({ ...kind, attempts: 3 }));
+  const kinds = [{}, { delay: 50 }, { priority: 1 }];
   await produce((number) => queue.add("double", { number }, kinds[number % kinds.length]));
   // The result arrives in a stream, which is read from its start so that no event is missed.
   const events = new QueueEvents("jobs", { connection, lastEventId: "0" });

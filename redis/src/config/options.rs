@@ -452,4 +452,8 @@ options! {
     sentinel_port: Option<u16> = "sentinel-port", Network, Port, "off", "sentinel-port",
         "TCP port that acts as a Redis Sentinel, on the --bind addresses. 0 picks a free port. \
          With it, a proxy that does not lead reports role:slave in INFO.";
+    disconnect_on_unknown: bool = "disconnect-on-unknown", Network, Flag, "no",
+        "disconnect-on-unknown",
+        "Close a client's connection when the outcome of its write is unknown, instead of replying \
+         with an error. Most clients then resend their pending commands, which may run twice.";
 }

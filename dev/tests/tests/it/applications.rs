@@ -309,3 +309,13 @@ fn kill_leader(cluster: &mut Scenario, proxy: usize) -> usize {
         cluster.meta().wish(id, Wish::Serve).unwrap();
     }
 }
+
+#[test]
+fn a_proxy_can_report_an_unknown_outcome_by_disconnecting() {
+    let cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no", "--disconnect-on-unknown"]);
+    let proxy = cluster.others(cluster.busiest().unwrap())[0];
+    let mut client = cluster.server(proxy).unwrap().connect().unwrap();
+    wait_until("the proxy serves", || cluster.reply(proxy, "SET k v") == "OK");
+    cluster.others(proxy).into_iter().for_each(|store| cluster.pause(store).unwrap());
+    assert_eq!(client.words("INCR n").unwrap_err().kind(), std::io::ErrorKind::UnexpectedEof);
+}

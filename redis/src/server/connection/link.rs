@@ -47,6 +47,8 @@ pub(crate) enum CloseReason {
     Finished,
     #[error("killed by CLIENT KILL")]
     Killed,
+    #[error("the outcome of a write is unknown")]
+    OutcomeUnknown,
     #[error("idle timeout")]
     Idle,
     #[error("the server is shutting down")]

@@ -306,6 +306,11 @@ async fn propose(
                 // The entry was full: the rest goes in the next round.
                 writes.reopen(left.iter().copied().zip(rest));
             }
+            Err(ProposeError::Unknown { .. })
+                if exchange.context.settings.disconnect_on_unknown() =>
+            {
+                return Err(CloseReason::OutcomeUnknown);
+            }
             // The whole group failed, and every command of it is answered with the error.
             Err(error) => {
                 has_changed = true;

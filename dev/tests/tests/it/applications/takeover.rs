@@ -49,7 +49,8 @@ impl Balancer {
 
 #[test]
 fn a_cluster_takes_over_from_redis_under_bullmq_and_finishes_every_job() {
-    let mut cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+    let mut cluster =
+        Scenario::start(1, &["--proxy", "--cluster-mode=no", "--disconnect-on-unknown"]);
     let mut redis = Server::redis(&["--repl-diskless-sync-delay", "0"]).unwrap();
     let from = format!("redis://127.0.0.1:{}", redis.port());
     let (balancer, url) = Balancer::start(format!("127.0.0.1:{}", redis.port()));
