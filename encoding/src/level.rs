@@ -14,7 +14,7 @@
 //! | | restoring a backup into a cluster, shorter runs of rows for SPOP |
 //! | 5 | corrections to what apply does; `docs/upgrading.md` lists them |
 //! | | side rows, the rank index of sorted sets, and the expiry of hash fields |
-//! | 6 | corrections to what apply does; `docs/upgrading.md` lists them |
+//! | 6 | more forms of imported writes, renewed store records, stamps of function libraries |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -71,6 +71,15 @@ pub const PADDED_WAL: u32 = 5;
 /// From this level on, apply takes more of the forms in which Redis and Valkey replicate writes.
 #[doc(hidden)]
 pub const IMPORT_FORMS: u32 = 6;
+
+/// From this level on, every meta leader renews the records of the stores that it hears.
+#[doc(hidden)]
+pub const STORE_RENEWAL: u32 = 6;
+
+/// From this level on, the catalog says when each function library was loaded. An earlier release
+/// would leave those entries behind.
+#[doc(hidden)]
+pub const LIBRARY_STAMPS: u32 = 6;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

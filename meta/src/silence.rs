@@ -16,15 +16,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use neokv_encoding::hlc;
 use neokv_encoding::meta::Name;
+use neokv_encoding::{hlc, level};
 
 use crate::cluster::Settings;
 use crate::decide::levels;
 use crate::records::Records;
-
-/// From this format level on, every leader renews the records.
-const LEVEL: u32 = 6;
 
 /// How often a record is renewed within `down_after`.
 const RENEWALS: u32 = 30;
@@ -43,7 +40,7 @@ pub(crate) fn renewal_due(records: &Records, store: u64, settings: &Settings) ->
 
 /// By store: for how long earlier leaders had not heard it, at least.
 pub(crate) fn recorded(records: &Records, settings: &Settings) -> BTreeMap<u64, Duration> {
-    if levels::active(records) < LEVEL {
+    if levels::active(records) < level::STORE_RENEWAL {
         return BTreeMap::new();
     }
     let stores = || records.stores().map(|(id, _)| id);

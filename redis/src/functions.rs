@@ -30,13 +30,10 @@ const FUNCTIONS: &str = "function";
 /// deletion between them.
 pub(crate) const STAMPS: &str = "loaded";
 
-/// The format level that has this section. An earlier release would leave its entries behind.
-const STAMPS_LEVEL: u32 = 6;
-
 /// The stamp for a load that arrives while this catalog is in effect. Workers that start together
 /// and load the same library get the same stamp, so only the first one writes the catalog.
 pub(crate) fn stamp(catalog: &Catalog, level: u32) -> Option<u64> {
-    (level >= STAMPS_LEVEL).then_some(catalog.version)
+    (level >= neokv_encoding::level::LIBRARY_STAMPS).then_some(catalog.version)
 }
 
 /// What the catalog says about a function.

@@ -81,6 +81,7 @@ mod readme;
 mod refusals;
 #[cfg(test)]
 mod repair;
+#[cfg(test)]
 mod replicas;
 #[cfg(test)]
 mod scenario;
