@@ -157,7 +157,7 @@ fn all_stores_say(target: &Target, id: &str, is_asked: fn(u64) -> bool) -> Resul
 /// the labels describe the machines, so the new cluster keeps its own.
 fn schema_changes(Backup { manifest, catalog, .. }: &Backup) -> Vec<Change> {
     // A new cluster outside cluster mode would keep its one Region.
-    let may_split = manifest.regions.len() > 1 || catalog.has_split_request();
+    let may_split = catalog.has_split_request();
     let settings = manifest.cluster.iter().map(|cluster| {
         Change::Settings(ChangeSettings {
             split_size: Some(cluster.split_size).filter(|size| *size != 0),

@@ -4,7 +4,6 @@
 //! split would break them.
 
 use neokv_encoding::catalog::{LEVEL, RECORD};
-use neokv_encoding::level;
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
 
@@ -14,7 +13,8 @@ use crate::records::{Draft, Records};
 /// Whether the only Region would split although no operator has asked for that.
 pub(crate) fn is_on_by_default(records: &Records) -> bool {
     records.cluster().is_some_and(|cluster| !cluster.no_split)
-        && levels::target(records) >= level::SPLIT_AND_MERGE
+        // Without a catalog, a request could not be told from the default.
+        && levels::active(records) >= LEVEL
         && records.regions().take(2).count() == 1
         && !records.catalog().is_ok_and(|catalog| catalog.has_split_request())
 }

@@ -50,7 +50,7 @@ fn from_three_stores_to_five_to_a_standalone_server() {
         std::env::var("NEOKV_TEST_S3").unwrap_or_else(|_| path(folder.path(), "backups"));
     let three = Scenario::start(3, &ONE_ENDPOINT);
     three.put_namespace(7, "shop", "blue").unwrap();
-    three.neoctl("meta settings --split-size 2mb").unwrap();
+    three.neoctl("meta settings --split on --split-size 2mb").unwrap();
     let (mut client, mut shop) = (connect(&three), connect(&three));
     fill(&mut client, 3);
     // One row that is larger than a data file, a log entry and gRPC's default limit.
