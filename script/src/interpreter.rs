@@ -181,12 +181,11 @@ impl Interpreter {
         self.end(reply).map(|reply| reply.unwrap_or_else(|error| error))
     }
 
-    /// Whether the last run has ended in an error after it met a limit that is lower than in Redis,
-    /// such as on nesting. The caller then discards its writes.
+    /// Whether the last run has met a limit that is lower than in Redis, such as on nesting. If its
+    /// reply is an error, the caller discards its writes. Asking resets it.
     #[doc(hidden)]
-    #[must_use]
-    pub fn has_failed_at_limit(&self) -> bool {
-        with_run(&self.lua, |run| run.has_met_limit)
+    pub fn take_met_limit(&mut self) -> bool {
+        with_run(&self.lua, |run| std::mem::take(&mut run.has_met_limit))
     }
 
     fn begin(&self, kill: &KillSwitch, time: Duration, seed: u64) {
@@ -332,10 +331,7 @@ impl Interpreter {
             sandbox.xpcall.call((function, &sandbox.handler))
         })?;
         if succeeded {
-            let resp3 = with_run(lua, |run| {
-                run.has_met_limit = false;
-                run.resp3
-            });
+            let resp3 = with_run(lua, |run| run.resp3);
             return ToReply { budget: Budget::new(lua), resp3 }.reply(&value, 0);
         }
         let text = self.error_text(error_value(lua, value)?)?;

@@ -24,7 +24,7 @@ mod users;
 pub(crate) use self::category::{CATEGORIES, categories};
 pub(crate) use self::log::{Attempt, DenialLog, Place, Reason};
 pub(crate) use self::permissions::Permissions;
-pub(crate) use self::rule::{RuleError, join_selectors};
+pub(crate) use self::rule::{RuleError, is_foreign, join_selectors};
 pub(crate) use self::selector::{Denial, Selector, Visibility};
 pub(crate) use self::user::{DEFAULT, DEFAULT_ID, User};
 pub(crate) use self::users::{AT, Users};

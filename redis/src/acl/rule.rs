@@ -29,6 +29,15 @@ const FOREIGN_CATEGORIES: &str =
 /// What comes before the dot in the commands of those modules.
 const MODULES: &str = "_ft bf cf cms ft json search tdigest timeseries topk ts";
 
+fn is_in(list: &str, name: &str) -> bool {
+    list.split(' ').any(|listed| listed == name)
+}
+
+/// Whether Redis or Valkey has a command of this lower-case name that may be missing here.
+pub(crate) fn is_foreign(name: &str) -> bool {
+    is_in(FOREIGN, name) || name.split_once('.').is_some_and(|(it, _)| is_in(MODULES, it))
+}
+
 /// What is wrong with a rule. The texts are those of Redis, where it has the error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Invalid {
@@ -116,10 +125,6 @@ pub(super) fn check_name(
     allows: bool,
     commands: &dyn CommandTable,
 ) -> Result<(), Invalid> {
-    let is_in = |list: &str, name: &str| list.split(' ').any(|listed| listed == name);
-    let is_foreign = |name: &str| {
-        is_in(FOREIGN, name) || name.split_once('.').is_some_and(|(it, _)| is_in(MODULES, it))
-    };
     let is_category = CATEGORIES.contains(&name) || is_in(FOREIGN_CATEGORIES, name);
     if is_category || commands.lookup(name.as_bytes()).is_some() || is_foreign(name) {
         return Ok(());

@@ -11,13 +11,14 @@ use neokv_script::{Abort, Flags, Host, Invocation};
 use super::observe::observe;
 use super::reroute::Reroute;
 use super::run::{Run, failure};
+use crate::acl::is_foreign;
 use crate::command::acl::check::ScriptUser;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Flag, Role};
 use crate::command::nested::{self, NOT_IN_SCRIPT};
 use crate::command::script::keys_and_args;
 use crate::command::{Args, Command, CommandResult, Handler, args, pubsub, table};
-use crate::error::CommandError;
+use crate::error::{CommandError, shown};
 use crate::functions::BoundCall;
 use crate::machine::{Mark, Statement};
 use crate::scripts::RunningFunction;
@@ -50,6 +51,13 @@ fn discarded(reply: Reply) -> Reply {
     }
 }
 
+/// Whether a call names a command or subcommand of Redis that NeoKV lacks.
+fn is_missing(args: &Args) -> bool {
+    let word = |at| args.get(at).map(|it: &Bytes| shown(it).to_lowercase()).unwrap_or_default();
+    let names = [word(0), format!("{}|{}", word(0), word(1))];
+    table::find(args).is_err() && names.iter().any(|name| is_foreign(name))
+}
+
 /// What a call runs, and with what.
 struct Program<'a> {
     /// The source of the script, or of the function's library.
@@ -77,6 +85,9 @@ struct Calls<'r, 'e> {
     slot: Option<u16>,
     /// Whether it may be routed again by that key.
     may_move: bool,
+    /// Whether it has called a command that only the scripts of Redis have. It may catch that
+    /// error, because that is how scripts find out what a server can do.
+    has_missed_command: bool,
     /// Its reply, if a call has ended it.
     aborted: Option<Reply>,
 }
@@ -141,6 +152,7 @@ impl Run<'_> {
             needs_space: !flags.allow_oom,
             slot: keys.first().map(|key| slot_of(key)),
             may_move: stands_alone,
+            has_missed_command: false,
             aborted: None,
         };
         let invocation = Invocation { body, keys, args: arguments, seed, kill: &running.kill };
@@ -149,10 +161,10 @@ impl Run<'_> {
             None => interpreter.run(invocation, &mut calls),
         };
         match outcome {
-            Ok(reply) if interpreter.has_failed_at_limit() => Err(discarded(reply)),
             Ok(reply) => {
+                let was_hindered = interpreter.take_met_limit() || calls.has_missed_command;
                 services.scripts.return_interpreter(owner, interpreter);
-                Ok(reply)
+                if was_hindered && reply.is_error() { Err(discarded(reply)) } else { Ok(reply) }
             }
             Err(abort) => {
                 let reply = calls.aborted.unwrap_or_else(|| match abort {
@@ -192,7 +204,8 @@ impl Host for Calls<'_, '_> {
 
 impl Calls<'_, '_> {
     fn dispatch(&mut self, args: Vec<Bytes>) -> CommandResult {
-        let (position, command) = nested::in_script(&args, self.is_read_only)?;
+        let (position, command) = nested::in_script(&args, self.is_read_only)
+            .inspect_err(|_| self.has_missed_command |= is_missing(&args))?;
         if let Some(user) = &self.user {
             user.authorize(
                 (&self.run.evaluator.services.admin.denials, self.owner),
@@ -275,7 +288,10 @@ impl Calls<'_, '_> {
                 self.run.publish(message);
                 Ok(Reply::count(reached))
             }
-            _ => Err(CommandError::unsupported(NOT_IN_SCRIPT)),
+            _ => {
+                self.has_missed_command = true;
+                Err(CommandError::custom(NOT_IN_SCRIPT))
+            }
         }
     }
 }

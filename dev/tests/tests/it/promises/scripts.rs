@@ -32,12 +32,26 @@ fn a_call_that_redis_would_run_undoes_its_script_even_under_pcall() {
         ("'flushdb'", "needs other Regions"),
         ("'sort', '{a}set', 'alpha', 'get', '*'", "CROSSSLOT"),
         ("'srandmember', '{a}set', -2e6", "out of range"),
-        ("'pubsub', 'numpat'", "not allowed from script"),
     ] {
         for call in ["redis.call(", "redis.pcall(", "pcall(redis.call, "] {
             loses_no_job(&mut client, &format!("{call}{words})"), error);
         }
     }
+}
+
+#[test]
+fn a_missing_command_undoes_the_script_that_fails_for_it() {
+    let server = neokv(&[]);
+    let mut client = server.connect().unwrap();
+    for words in ["'pubsub', 'numpat'", "'LOLWUT'", "'memory', 'stats'", "'bf.add', 'b', job"] {
+        for call in ["redis.call", "return redis.pcall"] {
+            loses_no_job(&mut client, &format!("{call}({words})"), "from script");
+        }
+    }
+    // A probe goes on, and a typo is the script's own error.
+    ask(&mut client, r#"EVAL "redis.pcall('cluster', 'info') redis.call('incr', 'n')" 0"#);
+    ask(&mut client, r#"EVAL "redis.call('incr', 'n') redis.call('icnr', 'n')" 0"#);
+    check(&mut client, &[("GET n", "\"2\"")]);
 }
 
 #[test]
@@ -63,6 +77,7 @@ fn a_limit_that_is_lower_than_in_redis_undoes_the_script_that_it_ends() {
     for (rest, error) in [
         (format!("{deep} return t").as_str(), "stack limit"),
         (format!("{deep} cjson.encode(t)").as_str(), "excessive nesting"),
+        (format!("{deep} return {{err=select(2, pcall(cjson.encode, t))}}").as_str(), "nesting"),
         ("cjson.decode(('['):rep(300) .. (']'):rep(300))", "too many nested"),
         (r"cmsgpack.unpack(('\145'):rep(300) .. 'a')", "nested too deeply"),
         ("string.find(('a'):rep(300), ('a?'):rep(300))", "too complex"),
