@@ -127,11 +127,11 @@ pub(super) fn run(
     if is_new {
         // After a cut-over the target has the only copy of the newest writes.
         masters.iter().try_for_each(|it| fence::expect_none(live, &it.address))?;
-        // Only a snapshot that arrives proves that the source can make one.
-        if let Some((first, gauges)) = masters.iter().zip(&gauges).next()
-            && options.full_copy
-        {
-            let link = Link::open((live, &first.address), None, options, (gauges, &shared.stops))?;
+        // Only a snapshot that arrives proves that a master can make one. They are loaded one at a
+        // time, so only that of the first master is kept.
+        for (master, gauges) in masters.iter().zip(&gauges).rev().filter(|_| options.full_copy) {
+            drop(offered.take());
+            let link = Link::open((live, &master.address), None, options, (gauges, &shared.stops))?;
             offered = Some(link.await_snapshot()?);
         }
         begin(stores, &mut appliers, options, &masters)?;

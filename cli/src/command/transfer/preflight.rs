@@ -111,7 +111,10 @@ impl<'a> Preflight<'a> {
                 checked.push((Stops::Follow, super::fence::expect_none(self.live, address)));
                 checked.push((Stops::Follow, self.check_databases(&source)));
             }
-            checked.push((Stops::CutOver, source.check_cut_over()));
+            checked.push((
+                Stops::CutOver,
+                source.check_cut_over(self.options.database.is_none_or(|it| it == 0)),
+            ));
             if !self.options.keep_source_writable {
                 checked.push((Stops::CutOver, source.check_fence()));
             }

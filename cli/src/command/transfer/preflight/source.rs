@@ -59,13 +59,26 @@ impl<'a> Source<'a> {
         self.try_all(&[psync, "REPLCONF capa eof"], "the source cannot be followed", NEEDS_PSYNC)
     }
 
-    pub(super) fn check_cut_over(&mut self) -> Result<(), CliError> {
+    pub(super) fn check_cut_over(&mut self, checks_keys: bool) -> Result<(), CliError> {
         if let Some(version) = self.old_version() {
             let why = format!("it is Redis {version}, and a cut-over needs Redis 7.0 or Valkey");
             let hint = "upgrade the source; or stop the application, and import without --follow";
             return Err(self.finding(NO_CUT_OVER, why, hint));
         }
-        self.try_all(&CUT_OVER, NO_CUT_OVER, "allow the user in --from to run these commands")
+        self.try_all(&CUT_OVER, NO_CUT_OVER, "allow the user in --from to run these commands")?;
+        // Database 0 need not be among those that move.
+        if checks_keys { self.check_key_access() } else { Ok(()) }
+    }
+
+    /// Tries one of the source's keys, since a user may be limited to some patterns.
+    fn check_key_access(&mut self) -> Result<(), CliError> {
+        let Value::Bulk(key) = self.call(&["RANDOMKEY"])? else { return Ok(()) };
+        match self.connection.call(&[&b"PEXPIRETIME"[..], &key]).map_err(of_source)? {
+            Value::Error(why) if why.starts_with("NOPERM") => {
+                Err(self.finding(NO_CUT_OVER, why, "allow the user in --from to read all keys"))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn check_fence(&mut self) -> Result<(), CliError> {

@@ -51,14 +51,38 @@ fn a_copy_that_cannot_begin_deletes_nothing() {
 }
 
 #[test]
-fn a_full_copy_takes_one_snapshot_of_each_master() {
+fn a_full_copy_deletes_only_once_every_master_can_make_a_snapshot() {
     let (masters, target) = (two_masters(), neokv(&[]));
     let mut ours = target.connect().unwrap();
     run_all(&mut ours, &["SET own 1"]);
+    for master in &masters {
+        run_all(&mut master.connect().unwrap(), &["CONFIG SET repl-diskless-sync no"]);
+        let file = saved(master);
+        std::fs::remove_file(&file).unwrap();
+        std::fs::create_dir(&file).unwrap();
+        assert!(
+            failure(start(&target, &masters[0], &["--full-copy"])).contains("no snapshot came")
+        );
+        check(&mut ours, &[("KEYS *", r#"["own"]"#)]);
+        std::fs::remove_dir(file).unwrap();
+    }
+    for master in &masters {
+        run_all(&mut master.connect().unwrap(), &["SAVE", "CONFIG RESETSTAT"]);
+    }
     let mut tool = start(&target, &masters[0], &["--full-copy"]);
     until("both", || !tool.has_succeeded().unwrap() && ask(&mut ours, "EXISTS a b") == "2");
     check(&mut ours, &[("EXISTS own", "0")]);
-    assert_eq!(masters.map(|it| info(&mut it.connect().unwrap(), "stats", "sync_full")), [1, 1]);
+    let snapshots = masters.map(|it| info(&mut it.connect().unwrap(), "stats", "sync_full"));
+    assert_eq!(snapshots.iter().sum::<u64>(), 3);
+}
+
+#[test]
+fn a_user_who_cannot_read_the_keys_cannot_cut_over() {
+    let source = redis_with(&[], &[&["SET app:1 v", "ACL SETUSER default resetkeys ~app:*"]]);
+    let target = neokv(&[]);
+    assert_begin(&findings(&target, &source, &[]), &[]);
+    run_all(&mut source.connect().unwrap(), &["ACL SETUSER default resetkeys ~other:*"]);
+    assert_begin(&findings(&target, &source, &[]), &["cut_over: NOPERM"]);
 }
 
 fn list_findings(oracle: Oracle) {
