@@ -13,7 +13,7 @@
 //! Records are compared with each other and not with the clock. Otherwise every store would count
 //! as down after a long outage of the meta servers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use neokv_encoding::meta::Name;
@@ -26,11 +26,18 @@ use crate::records::Records;
 /// How often a record is renewed within `down_after`.
 const RENEWALS: u32 = 30;
 
+/// A time without renewals is an outage if it exceeds this fraction of `down_after`.
+const OUTAGE_SHARE: u32 = 4;
+
 /// How late a renewal may be: it waits for a heartbeat, and then for the next write of the marks.
 const DELAY: Duration = Duration::from_secs(4);
 
 fn written(records: &Records, store: u64) -> Duration {
     Duration::from_millis(hlc::ms(records.revision(Name::Store(store))))
+}
+
+fn newest(records: &Records) -> Duration {
+    records.stores().map(|(id, _)| written(records, id)).max().unwrap_or_default()
 }
 
 /// The time after which a heartbeat of a store renews its record.
@@ -43,10 +50,22 @@ pub(crate) fn recorded(records: &Records, settings: &Settings) -> BTreeMap<u64, 
     if levels::active(records) < level::STORE_RENEWAL {
         return BTreeMap::new();
     }
-    let stores = || records.stores().map(|(id, _)| id);
-    let newest = stores().map(|id| written(records, id)).max().unwrap_or_default();
+    let newest = newest(records);
     let overdue = |id| newest.saturating_sub(renewal_due(records, id, settings));
-    stores().map(|id| (id, overdue(id).saturating_sub(DELAY))).collect()
+    records.stores().map(|(id, _)| (id, overdue(id).saturating_sub(DELAY))).collect()
+}
+
+/// The stores that were heard until the meta servers went down, if that is long ago. The new leader
+/// renews their records unheard. Otherwise the outage would count against those that start last.
+pub(crate) fn before_outage(
+    records: &Records,
+    settings: &Settings,
+    now: Duration,
+) -> BTreeSet<u64> {
+    let is_long_ago =
+        now.saturating_sub(newest(records)) > settings.down_after / OUTAGE_SHARE + DELAY;
+    let heard = recorded(records, settings).into_iter().filter(|(_, silent)| silent.is_zero());
+    if is_long_ago { heard.map(|(id, _)| id).collect() } else { BTreeSet::new() }
 }
 
 #[cfg(test)]
@@ -56,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    fn silent_seconds(level: u32, written_at: [u64; 3]) -> Vec<u64> {
+    fn records(level: u32, written_at: [u64; 3]) -> Records {
         let mut records = Records::default();
         let mut put = |name, kind, second: u64| {
             let record = proto::Record { kind: Some(kind) };
@@ -66,7 +85,20 @@ mod tests {
         for (id, second) in (1..).zip(written_at) {
             put(Name::Store(id), Kind::Store(proto::Store::default()), second);
         }
-        recorded(&records, &Settings::default()).values().map(Duration::as_secs).collect()
+        records
+    }
+
+    fn silent_seconds(level: u32, written_at: [u64; 3]) -> Vec<u64> {
+        let silent = recorded(&records(level, written_at), &Settings::default());
+        silent.values().map(Duration::as_secs).collect()
+    }
+
+    #[test]
+    fn an_outage_excuses_the_stores_that_were_heard_until_then() {
+        let records = records(6, [1200, 1137, 300]);
+        let at =
+            |second| before_outage(&records, &Settings::default(), Duration::from_secs(second));
+        assert_eq!((at(1300), at(5000)), ([].into(), [1, 2].into()));
     }
 
     #[test]

@@ -90,12 +90,14 @@ impl MetaService {
                 let mark = lead.reports.marks.current(id, records);
                 let due = silence::renewal_due(records, id, &self.wishes.settings);
                 let renews = lead.reports.has_heard(id) && lead.reports.heard(id) > due;
-                if mark != store.mark || renews {
+                if mark != store.mark || renews || lead.excused.contains(&id) {
                     draft.put(Name::Store(id), Kind::Store(proto::Store { mark, ..store.clone() }));
                 }
             }
             Ok(())
         });
-        recorded.await.map(drop)
+        recorded.await?;
+        self.lead.lock().excused.clear();
+        Ok(())
     }
 }

@@ -39,7 +39,7 @@ mod schema;
 mod scrape;
 pub(crate) mod status;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::sync::{Arc, Weak};
@@ -122,6 +122,8 @@ struct Lead {
     /// they first asked.
     contenders: BTreeMap<u64, (u64, Duration)>,
     marks_recorded: Duration,
+    /// Stores whose records are still to be renewed after an outage of the meta servers.
+    excused: BTreeSet<u64>,
     ended: EndedOperators,
 }
 
@@ -137,6 +139,7 @@ impl Lead {
             waiting: BTreeMap::new(),
             contenders: BTreeMap::new(),
             marks_recorded: now,
+            excused: BTreeSet::new(),
             ended: EndedOperators::default(),
         }
     }
@@ -216,6 +219,7 @@ impl MetaService {
         if lead.term < term {
             *lead = Lead::new(term, now);
             lead.reports.silent_before = silence::recorded(&records, &self.wishes.settings);
+            lead.excused = silence::before_outage(&records, &self.wishes.settings, now);
         }
         Ok(records)
     }
