@@ -193,7 +193,11 @@ fn stores(cx: &SessionCx<'_>) -> Result<Vec<NodeInfo>, CommandError> {
     if nodes.len() > 1 && !cx.host.is_proxy() {
         return Err(CommandError::custom(NEEDS_PROXY));
     }
-    Ok(nodes)
+    // A store on an empty volume takes over an address, and clients know servers only by that.
+    let is_replaced = |old: &NodeInfo| {
+        !old.is_up && nodes.iter().any(|new| new.address == old.address && new.store > old.store)
+    };
+    Ok(nodes.iter().filter(|node| !is_replaced(node)).cloned().collect())
 }
 
 fn check_name(cx: &SessionCx<'_>, args: &Args) -> Result<(), CommandError> {
