@@ -39,6 +39,8 @@ pub(super) struct Copies<'a> {
     source: Option<(&'a Live, String)>,
     /// The offset of each copy.
     offsets: BTreeMap<Key, u64>,
+    /// How often a key was copied again before the stream had reached its last copy.
+    repeats: u64,
     /// Whether the source has and allows the commands of a copy, once that was tried.
     is_possible: Option<bool>,
     /// The listed keys must be copied once more.
@@ -162,11 +164,26 @@ impl<'a> Applier<'a> {
         Ok(())
     }
 
+    /// Warns, ever more rarely, that the same keys keep being copied.
+    fn note_repeat(&mut self) {
+        self.copies.repeats += 1;
+        if self.copies.repeats >= 4 && self.copies.repeats.is_power_of_two() {
+            self.journal.note(format!(
+                "busy keys had to be copied again {} times, and each DUMP blocks the source; see \
+                 docs/migrate.md",
+                self.copies.repeats
+            ));
+        }
+    }
+
     fn copy(&mut self, keys: BTreeSet<Key>) -> Result<(), CliError> {
         let Some((live, address)) = self.copies.source.clone().filter(|_| !keys.is_empty()) else {
             return Ok(());
         };
         let keys: Vec<Key> = keys.into_iter().collect();
+        if keys.iter().any(|key| self.copies.offsets.contains_key(key)) {
+            self.note_repeat();
+        }
         self.change_list("SADD", &keys)?;
         let is_cluster = live.open(&address)?.info("cluster")?.contains("cluster_enabled:1");
         let id = self.target.oldest().map(|it| it.replication_id.clone()).unwrap_or_default();
