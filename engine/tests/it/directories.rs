@@ -49,11 +49,11 @@ fn another_format_is_refused() {
     let text = std::fs::read_to_string(&marker).unwrap();
     assert!(text.starts_with("neokv store, format 2\nlog tag "), "{text}");
     assert_eq!(text.len(), "neokv store, format 2\nlog tag \n".len() + 32);
-    std::fs::write(&marker, "neokv store, format 6\nwhatever follows").unwrap();
+    std::fs::write(&marker, "neokv store, format 99\nwhatever follows").unwrap();
     for result in [Engine::open(dir.path(), &options()), Engine::open_read_only(dir.path())] {
         let error = result.unwrap_err();
         assert!(
-            matches!(error, EngineError::FormatVersion { found: 6, supported: 5, .. }),
+            matches!(error, EngineError::FormatVersion { found: 99, supported: 6, .. }),
             "{error}"
         );
     }
@@ -97,7 +97,7 @@ fn the_identity_record_is_written_once_and_compared() {
     put(&engine, Family::Default, IDENTITY, &Identity { format_version: 9, ..expected }.encode());
     drop(engine);
     let error = Engine::open(dir.path(), &options()).unwrap_err();
-    assert!(matches!(error, EngineError::FormatVersion { found: 9, supported: 5, .. }), "{error}");
+    assert!(matches!(error, EngineError::FormatVersion { found: 9, supported: 6, .. }), "{error}");
 }
 
 #[test]
