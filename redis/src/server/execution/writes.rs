@@ -257,8 +257,25 @@ fn route_write<'e>(
     Ok((to.destination, None))
 }
 
-/// Proposes the groups, at the same time as far as there is room for their replies, and notes
-/// what became of each command. False if no command got its reply.
+/// Proposes the groups at the same time, as far as there is room for their replies. The others are
+/// reopened.
+async fn propose_within_room(
+    exchange: &mut Exchange,
+    writes: &mut WritesInOrder,
+    groups: Vec<Group>,
+) -> Result<Vec<GroupOutcome>, CloseReason> {
+    if groups.len() == 1 || groups.iter().all(|group| group.may_answer() == 0) {
+        return exchange.link.while_open(propose_all(groups)).await;
+    }
+    let room = ReplyRoom { limit: exchange.context.limits.held_replies, held: writes.held() };
+    let (outcomes, left) = exchange.link.while_open(round::run(groups, room)).await?;
+    for Group { places, commands, .. } in left {
+        writes.reopen(places.into_iter().zip(commands));
+    }
+    Ok(outcomes)
+}
+
+/// Proposes the groups, and notes what became of each command. False if no command got its reply.
 async fn propose(
     exchange: &mut Exchange,
     writes: &mut WritesInOrder,
@@ -267,17 +284,7 @@ async fn propose(
     if groups.is_empty() {
         return Ok(false);
     }
-    let is_small = groups.iter().all(|group| group.may_answer() == 0);
-    let outcomes = if is_small || groups.len() == 1 {
-        exchange.link.while_open(propose_all(groups)).await?
-    } else {
-        let room = ReplyRoom { limit: exchange.context.limits.held_replies, held: writes.held() };
-        let (outcomes, left) = exchange.link.while_open(round::run(groups, room)).await?;
-        for Group { places, commands, .. } in left {
-            writes.reopen(places.into_iter().zip(commands));
-        }
-        outcomes
-    };
+    let outcomes = propose_within_room(exchange, writes, groups).await?;
     let mut called = Vec::with_capacity(outcomes.iter().map(|(places, _)| places.len()).sum());
     let (mut has_changed, mut has_answers) = (false, false);
     for (places, outcome) in outcomes {
