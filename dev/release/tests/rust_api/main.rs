@@ -43,12 +43,18 @@ fn released_rust_items_still_exist() {
     let (all, documented) = (workspace("--document-hidden-items"), workspace(""));
     let moved = as_before_the_move(&all.items);
     let items: BTreeSet<_> = all.items.union(&moved).map(|it| without_private_fields(it)).collect();
+    // Lines are recorded from the documented view, which spells a hidden type as the source does.
     let is_kept = |line: &str| {
-        items.contains(&without_private_fields(line))
+        documented.items.contains(line)
+            || items.contains(&without_private_fields(line))
             || all.spellings(line).iter().any(|spelling| items.contains(spelling))
     };
     promised::check("rust-api.txt", documented.items.clone(), |_, line| is_kept(line));
-    let is_kept = |line: &str| members::is_kept(&all.members, line);
+    // Only for such spellings: that view would not show a new hidden member.
+    let is_kept = |line: &str| {
+        members::is_kept(&all.members, line)
+            || (line.contains("crate::") && members::is_kept(&documented.members, line))
+    };
     promised::check("rust-members.txt", documented.members.clone(), |_, line| is_kept(line));
 
     let new = documented.new_exhaustive_types(&promised::read("rust-members.txt"));
