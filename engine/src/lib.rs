@@ -98,7 +98,7 @@ mod health;
 pub mod histogram;
 pub mod identity;
 #[cfg(test)]
-#[path = "../../dev/tests/tests/it/length.rs"]
+#[path = "../../tests/tests/it/length.rs"]
 mod length;
 #[cfg(test)]
 #[path = "../tests/it/log_bytes.rs"]

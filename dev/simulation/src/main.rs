@@ -17,7 +17,7 @@
 //! | [`faults`] | how the faults are carried out |
 //! | [`run`], [`bugs`], [`campaign`] | one seed, seeded bugs, and many seeds |
 
-#[path = "../../tests/src/async_client.rs"]
+#[path = "../../../tests/src/async_client.rs"]
 mod async_client;
 mod bugs;
 mod campaign;

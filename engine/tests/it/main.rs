@@ -20,7 +20,7 @@ mod full_disk;
 #[cfg(test)]
 mod gaps;
 #[cfg(test)]
-#[path = "../../../dev/tests/tests/it/length.rs"]
+#[path = "../../../tests/tests/it/length.rs"]
 mod length;
 #[cfg(test)]
 mod log_bytes;

@@ -6,7 +6,7 @@ mod agenda;
 #[cfg(test)]
 mod configuration;
 #[cfg(test)]
-#[path = "../../../dev/tests/tests/it/length.rs"]
+#[path = "../../../tests/tests/it/length.rs"]
 mod length;
 #[cfg(test)]
 mod machine;

@@ -1,5 +1,5 @@
 //! What `neometa` refuses at its start. Groups of processes are tested in
-//! `dev/tests/tests/it/meta_servers.rs`.
+//! `tests/tests/it/meta_servers.rs`.
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -18,7 +18,7 @@ mod hibernation;
 mod installs;
 mod known_bugs;
 #[cfg(test)]
-#[path = "../../../dev/tests/tests/it/length.rs"]
+#[path = "../../../tests/tests/it/length.rs"]
 mod length;
 mod many;
 mod node;

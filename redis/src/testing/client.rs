@@ -1,6 +1,6 @@
 //! A client over a socket.
 
-#[path = "../../../dev/tests/src/async_client.rs"]
+#[path = "../../../tests/src/async_client.rs"]
 mod connection;
 
 use std::collections::BTreeSet;

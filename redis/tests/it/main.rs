@@ -1,5 +1,5 @@
 //! The program of this crate runs. Cargo builds programs for `cargo test` only beside an
-//! integration test, and `dev/tests/tests/it/standalone`, which has their other tests, needs them.
+//! integration test, and `tests/tests/it/standalone`, which has their other tests, needs them.
 
 use std::process::Command;
 

@@ -13,7 +13,7 @@ mod golden;
 #[cfg(test)]
 mod health;
 #[cfg(test)]
-#[path = "../../../dev/tests/tests/it/length.rs"]
+#[path = "../../../tests/tests/it/length.rs"]
 mod length;
 #[cfg(test)]
 mod lessons;

@@ -247,7 +247,7 @@ fn read(root: &Path, dir: &Path, found: &mut Vec<Source>) {
 
 #[test]
 fn the_sources_keep_their_shape() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let mut sources = Vec::new();
     read(root, root, &mut sources);
     assert!(sources.len() > 400, "only {} files were found", sources.len());
@@ -259,7 +259,7 @@ fn the_sources_keep_their_shape() {
 /// for our own crates in every profile that somebody may build the server with.
 #[test]
 fn every_profile_checks_overflows() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let manifest = std::fs::read_to_string(root.join("Cargo.toml")).unwrap();
     for profile in ["[profile.dev]", "[profile.release]"] {
         let settings = manifest.split_once(profile).map(|(_, rest)| rest.split("\n[").next());

@@ -20,7 +20,7 @@ const OUTSIDE: &[&str] = &["lib", "main", "bin", "testing"];
 
 /// The source directories of the workspace's crates, by the name of their directory.
 fn crates() -> Vec<(String, PathBuf)> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
     let manifest = std::fs::read_to_string(root.join("Cargo.toml")).unwrap();
     let members = manifest.split("members = [").nth(1).unwrap().split(']').next().unwrap();
     let names = members.split('"').skip(1).step_by(2);

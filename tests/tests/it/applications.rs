@@ -1,7 +1,7 @@
 //! Job queues, caches, sessions and locks, unmodified: on a standalone server, and on a cluster of
 //! one Region whose leader is killed while they work.
 //!
-//! Each program in `dev/tests/applications` reads job numbers from its standard input. It and its
+//! Each program in `tests/applications` reads job numbers from its standard input. It and its
 //! worker append to the file `journal`, which does not depend on the server under test:
 //!
 //! | line | meaning |

@@ -10,7 +10,7 @@ use crate::clients::assert_success;
 const SOURCES: usize = 30;
 
 fn script(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../dev/scripts").join(name)
 }
 
 fn write(path: &Path, text: &str) {

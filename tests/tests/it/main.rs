@@ -96,7 +96,7 @@ mod settings;
 #[cfg(test)]
 mod slow_disks;
 #[cfg(test)]
-#[path = "../../../../engine/tests/it/small_disk.rs"]
+#[path = "../../../engine/tests/it/small_disk.rs"]
 mod small_disk;
 #[cfg(test)]
 mod stale;

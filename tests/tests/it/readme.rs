@@ -19,7 +19,7 @@ type Step = (String, String);
 
 /// The text of a page from this heading to the next.
 fn section(page: &str, title: &str) -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page);
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
     let page = std::fs::read_to_string(page).unwrap();
     let (_, section) = page.split_once(&format!("## {title}\n")).unwrap();
     section.split("\n##").next().unwrap().to_owned()
