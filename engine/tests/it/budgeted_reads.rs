@@ -151,6 +151,7 @@ fn a_budgeted_read_does_not_wait_for_the_disk() {
     engine.flush().unwrap();
     drop(engine);
     let engine = open(dir.path());
+    engine.wait_for_background_work().unwrap();
     let cold = engine.budgeted_read(PLENTY);
     assert!(matches!(
         walk(&cold, range.clone(), Direction::Forward),

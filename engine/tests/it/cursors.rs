@@ -103,6 +103,8 @@ fn the_prefix_filter_hides_no_row() {
             engine.flush().unwrap();
         }
     }
+    // A flush can return while scans still read its memtable, and those would not cache its file.
+    engine.wait_for_background_work().unwrap();
     let all = keys(&engine, Family::Subkey, KeyRange::all(), Direction::Forward);
     assert_eq!(all.len(), 3 * 4 * 3 + 1);
     let mut reversed = keys(&engine, Family::Subkey, KeyRange::all(), Direction::Reverse);
