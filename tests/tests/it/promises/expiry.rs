@@ -118,6 +118,8 @@ fn expired_keys_of_every_type_leave_the_disk_too() {
     c.flush().unwrap();
     (0..1500).for_each(|_| assert!(!c.receive().unwrap().is_error()));
     until("the removal of 1505 keys", || number(&mut c, "DBSIZE") == 2);
+    // The cleaner counts a purge when it has the reply, so after clients can see its effect.
+    until("their count", || info(&mut c, "stats", "expired_keys") >= 1505);
     assert_eq!(info(&mut c, "stats", "expired_keys"), 1505);
     assert!(
         ask(&mut c, "INFO keyspace").contains("keys=2,expires=1"),
