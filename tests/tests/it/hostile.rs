@@ -262,23 +262,6 @@ fn small_commands_with_large_effects_cost_bounded_memory() {
     assert!(answered < 500 * MB, "{} MB to return {STRINGS} strings", answered / MB);
 }
 
-/// Waits until nothing is written in the background. RocksDB holds several copies of keys of
-/// megabytes while it merges files, and that is not what the commands after it cost.
-fn at_rest(c: &mut Connection) {
-    const WORK: [(&str, &str); 3] = [
-        ("persistence", "write_behind_dirty"),
-        ("rocksdb", "rocksdb_running_flushes"),
-        ("rocksdb", "rocksdb_running_compactions"),
-    ];
-    // What is about to start does not show: several looks in a row must find nothing.
-    let mut looks = 0;
-    until("a server at rest", || {
-        let rests = WORK.iter().all(|(section, field)| info(c, section, field) == 0);
-        looks = if rests { looks + 1 } else { 0 };
-        looks == 20
-    });
-}
-
 #[test]
 fn an_answer_larger_than_the_output_limit_is_an_error_and_costs_no_more_than_the_limit() {
     const TOO_MUCH: &str =
@@ -290,14 +273,16 @@ fn an_answer_larger_than_the_output_limit_is_an_error_and_costs_no_more_than_the
     check(&mut c, &[(&format!("SET k {long}"), "OK")]);
     for n in 0..6 {
         check(&mut c, &[(&format!("RPUSH l {n}{long}"), &(n + 1).to_string())]);
-        check(
-            &mut c,
-            &[(&format!("HSET h f{n} {n}{long}"), "1"), (&format!("SADD s {n}{long}"), "1")],
-        );
-        check(
-            &mut c,
-            &[(&format!("ZADD z {n} {n}{long}"), "1"), (&format!("SET {n}{long} v"), "OK")],
-        );
+        check(&mut c, &[(&format!("HSET h f{n} {n}{long}"), "1")]);
+    }
+    // Names are short beside the values: a compaction of keys of 8 MB takes 500 MB, and an idle
+    // store may start one at any time.
+    for n in 0..384 {
+        let name = format!("{n:03}{}", &long[..128 << 10]);
+        for words in [&["SADD", "s", &name][..], &["ZADD", "z", "0", &name], &["SETNX", &name, "v"]]
+        {
+            assert_eq!(c.call(words).unwrap(), Value::Integer(1));
+        }
     }
     let keys = " k".repeat(500);
     let fields = " f1".repeat(500);
@@ -314,11 +299,10 @@ fn an_answer_larger_than_the_output_limit_is_an_error_and_costs_no_more_than_the
         "SINTER s s",
         "SDIFF s",
         "ZRANGE z 0 -1",
-        "SRANDMEMBER s 6",
+        "SRANDMEMBER s 384",
         "HRANDFIELD h 6 WITHVALUES",
         "KEYS *",
     ];
-    at_rest(&mut c);
     let before = resident(&server);
     let peak = peak(&server, || {
         lines.iter().chain(&more).for_each(|line| check(&mut c, &[(line, TOO_MUCH)]))
@@ -326,9 +310,9 @@ fn an_answer_larger_than_the_output_limit_is_an_error_and_costs_no_more_than_the
     // MGET alone would be 4000 MB.
     assert!(peak < before + 400 * MB, "{} MB before, {} MB", before / MB, peak / MB);
     // What fits is answered, and a page of a scan ends early.
-    check(&mut c, &[("LLEN l", "6"), ("ZCARD z", "6"), ("SINTERCARD 2 s s", "6")]);
+    check(&mut c, &[("LLEN l", "6"), ("ZCARD z", "384"), ("SINTERCARD 2 s s", "384")]);
     for (scan, fewest) in
-        [("HSCAN h {} COUNT 100", 6), ("SSCAN s {} COUNT 100", 6), ("SCAN {} COUNT 100", 11)]
+        [("HSCAN h {} COUNT 100", 6), ("SSCAN s {} COUNT 1000", 384), ("SCAN {} COUNT 1000", 389)]
     {
         let (mut cursor, mut pages, mut seen) = ("0".to_owned(), 0, 0);
         loop {
