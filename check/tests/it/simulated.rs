@@ -7,6 +7,8 @@ use neokv_check::history::{Answer, Command, Operation, parse, print};
 use neokv_check::model::{Model, State};
 use neokv_check::search::{Verdict, check};
 
+use crate::length::short_or_long;
+
 const STEPS: u64 = 10_000_000;
 
 /// What the simulated store does wrong.
@@ -163,7 +165,7 @@ fn by_force(state: &State, left: &[&Operation]) -> bool {
 #[test]
 fn a_store_without_defects_is_never_accused() {
     let mut rng = Rng::with_seed(1);
-    for round in 0..2000 {
+    for round in 0..short_or_long(500, 2000) {
         let (clients, count) = (rng.u64(1..9), rng.usize(1..120));
         let history = simulate(&mut rng, clients, count, Defect::None);
         let found = check(&history, STEPS);
@@ -210,7 +212,7 @@ fn it_agrees_with_a_checker_that_tries_every_order() {
 #[test]
 fn long_histories_are_decided() {
     let mut rng = Rng::with_seed(4);
-    for _ in 0..8 {
+    for _ in 0..short_or_long(2, 8) {
         let history = simulate_losing(&mut rng, 1000, 8, 4000, Defect::None);
         assert_eq!(check(&history, STEPS), Verdict::Linearizable);
         assert_eq!(parse(&print(&history)).unwrap(), history);

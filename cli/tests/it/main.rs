@@ -15,6 +15,9 @@ mod inverse;
 #[cfg(test)]
 mod json_fields;
 #[cfg(test)]
+#[path = "../../../tests/tests/it/length.rs"]
+mod length;
+#[cfg(test)]
 mod lessons;
 #[cfg(test)]
 mod live;

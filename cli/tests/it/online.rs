@@ -15,6 +15,7 @@ use neokv_inspect::storage::keys_by_slot;
 use neokv_inspect::{Source, value};
 use serde_json::Value;
 
+use crate::length::short_or_long;
 use crate::real::{Real, TIMEOUT, column};
 use crate::stores::user;
 
@@ -68,7 +69,9 @@ fn what_was_acknowledged_is_shown_at_once_and_whole_while_others_write() {
         ("SADD set #", "SMEMBERS set"),
         ("ZADD zset -#.5 #", "ZRANGE zset 0 -1 WITHSCORES"),
     ];
-    for (round, (write, read)) in (0..5).flat_map(|round| commands.map(|it| (round, it))) {
+    for (round, (write, read)) in
+        (0..short_or_long(2, 5)).flat_map(|round| commands.map(|it| (round, it)))
+    {
         real.redis(&write.replace('#', &round.to_string()));
         let (key, expected) = (read.split(' ').nth(1).unwrap(), real.redis(read));
         assert_eq!(real.run(&format!("get {key} -o raw")).1.trim_end(), expected, "{read}");

@@ -173,7 +173,7 @@ fn run_model(seed: u64) {
     let (mut dice, mut model) = (Dice { random: Rng::with_seed(seed), family }, Model::new());
     let mut snapshots = VecDeque::new();
     let mut overlay = (Overlay::new(engine.snapshot()), Model::new());
-    for _ in 0..300 {
+    for _ in 0..crate::length::short_or_long(100, 300) {
         match dice.random.u8(..32) {
             0 | 1 => engine.drain().unwrap(),
             2 if dice.random.bool() => engine.flush_family(family).unwrap(),
@@ -197,7 +197,7 @@ fn run_model(seed: u64) {
 
 #[test]
 fn batches_snapshots_and_overlays_read_like_maps() {
-    for seed in 0..crate::length::short_or_long(8, 400) {
+    for seed in 0..crate::length::short_or_long(4, 400) {
         println!("seed {seed}");
         run_model(seed);
     }

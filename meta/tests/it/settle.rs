@@ -17,6 +17,7 @@ use neokv_meta::{
 };
 use proptest::prelude::*;
 
+use crate::length::short_or_long;
 use crate::support::{NOW, region, settings};
 
 const TICK: Duration = Duration::from_secs(5);
@@ -340,7 +341,11 @@ impl Simulation {
 
 fn config() -> ProptestConfig {
     let default = ProptestConfig::default();
-    ProptestConfig { cases: default.cases.max(512), failure_persistence: None, ..default }
+    ProptestConfig {
+        cases: default.cases.max(short_or_long(256, 512)),
+        failure_persistence: None,
+        ..default
+    }
 }
 
 proptest! {

@@ -16,6 +16,7 @@ use rcgen::{CertificateParams, KeyPair};
 use rustix::process::Signal;
 use serde_json::Value as Json;
 
+use crate::length::short_or_long;
 use crate::prometheus::{Prometheus, shipped};
 use crate::scenario::{Scenario, repeating};
 use crate::support::{ask, certificates, http, neokv, until};
@@ -385,8 +386,8 @@ fn series_with(regions: u32) -> [BTreeSet<String>; 2] {
 }
 
 #[test]
-fn a_thousand_regions_have_the_series_of_one() {
-    let (one, thousand) = (series_with(1), series_with(1000));
-    assert_eq!(one, thousand);
-    assert!(thousand[0].len() < 150 && thousand[1].len() < 1500, "{thousand:?}");
+fn many_regions_have_the_series_of_one() {
+    let (one, many) = (series_with(1), series_with(short_or_long(100, 1000)));
+    assert_eq!(one, many);
+    assert!(many[0].len() < 150 && many[1].len() < 1500, "{many:?}");
 }

@@ -1,4 +1,5 @@
-//! A cluster under faults keeps its promises: every kind of fault once. `make chaos` runs longer.
+//! A cluster under faults keeps its promises: a fault of each category, and in the long run every
+//! fault once. `make chaos` runs longer.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -21,14 +22,14 @@ fn survive(seed: u64, faults: Vec<&'static str>, rtt: Duration, stores: &[&str])
     let kept = tempfile::tempdir().unwrap();
     let plan = Plan {
         seed,
-        clients: 6,
+        clients: short_or_long(4, 6),
         regions: short_or_long(6, 16),
-        reshapes: true,
+        reshapes: short_or_long(faults != [MIXED_RELEASES], true),
         faults,
         time: Duration::ZERO,
         longest_wait: Duration::from_secs(short_or_long(2, 6)),
         overlaps: true,
-        // Unoptimised servers share the cores with other tests, and elect more slowly.
+        // The servers share the cores with other tests, and elect more slowly.
         stall_limit: LIMIT * short_or_long(3, 1),
         rtt,
         keep: kept.path().to_owned(),
@@ -55,14 +56,16 @@ fn half_of_the_faults(half: usize) -> Vec<&'static str> {
 #[test]
 fn a_cluster_under_faults_keeps_its_promises() {
     if sandbox::test("chaos::a_cluster_under_faults_keeps_its_promises") {
-        survive(2_026, half_of_the_faults(0), Duration::from_millis(4), &[]);
+        let few = vec!["kill-leader", "clock", "isolate", "kill-meta", "power-loss"];
+        survive(2_026, short_or_long(few, half_of_the_faults(0)), Duration::from_millis(4), &[]);
     }
 }
 
 #[test]
 fn a_cluster_of_proxies_under_faults_keeps_its_promises() {
     if sandbox::test("chaos::a_cluster_of_proxies_under_faults_keeps_its_promises") {
-        survive(2_027, half_of_the_faults(1), Duration::ZERO, &["--proxy"]);
+        let few = vec!["transfer", "pause", "full-disk", "isolate-zone", "kill-any"];
+        survive(2_027, short_or_long(few, half_of_the_faults(1)), Duration::ZERO, &["--proxy"]);
     }
 }
 

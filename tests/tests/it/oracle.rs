@@ -23,12 +23,12 @@ fn compare(oracle: Oracle, seed: u64, protocol: Protocol, commands: u64, how: fn
 
 #[test]
 fn replies_agree_in_resp2() {
-    agree(Oracle::Redis, 20_261, Protocol::Resp2, short_or_long(12_000, 30_000));
+    agree(Oracle::Redis, 20_261, Protocol::Resp2, short_or_long(6_000, 30_000));
 }
 
 #[test]
 fn replies_agree_in_resp3() {
-    agree(Oracle::Redis, 20_262, Protocol::Resp3, short_or_long(12_000, 30_000));
+    agree(Oracle::Redis, 20_262, Protocol::Resp3, short_or_long(6_000, 30_000));
 }
 
 #[test]
