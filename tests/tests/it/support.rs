@@ -201,8 +201,9 @@ pub fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
 
 /// Bytes that hardly compress, different for every `seed`.
 pub fn noise(seed: u64, length: usize) -> Vec<u8> {
-    let mut random = fastrand::Rng::with_seed(seed);
-    (0..length).map(|_| random.u8(..)).collect()
+    let mut bytes = vec![0; length];
+    fastrand::Rng::with_seed(seed).fill(&mut bytes);
+    bytes
 }
 
 /// Everything about one key, whatever its type, in an order that depends on nothing else.
