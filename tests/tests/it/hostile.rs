@@ -8,7 +8,6 @@ use std::time::Duration;
 use bytes::BytesMut;
 use neokv_resp::client::{Value, encode_command};
 use neokv_tests::bench::procfs;
-use neokv_tests::client::Connection;
 use neokv_tests::process::Server;
 
 use crate::length::short_or_long;
