@@ -56,7 +56,7 @@ fn waitaof_agrees_with_valkey() {
 
 #[test]
 fn replies_agree_behind_replies_that_wait() {
-    compare(Oracle::Redis, 20_263, Protocol::Resp2, 1_500, Run::crowded);
+    compare(Oracle::Redis, 20_263, Protocol::Resp2, short_or_long(500, 1_500), Run::crowded);
     compare(Oracle::Redis, 20_264, Protocol::Resp3, 500, Run::crowded);
 }
 

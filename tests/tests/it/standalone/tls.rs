@@ -89,7 +89,7 @@ fn a_long_pipeline_and_long_values_pass_through_tls() {
     let mut client = files.connect(&server, false);
     for _ in 0..3 {
         // Each SET waits for the GET before it, so each is a sync of its own.
-        let count = short_or_long(3_000, 50_000);
+        let count = short_or_long(1_000, 50_000);
         client.write_all("SET a 1\r\nGET a\r\nPING\r\n".repeat(count).as_bytes()).unwrap();
         expect(&mut client, &"+OK\r\n$1\r\n1\r\n+PONG\r\n".repeat(count));
     }
