@@ -7,7 +7,9 @@ import { Queue, QueueEvents, Worker } from "bullmq";
 import { produce, record, url } from "./journal.mjs";
 
 const { hostname, port } = new URL(url);
-const connection = { host: hostname, port: Number(port) };
+// 2 repeats a write that the source of a cut-over has refused. BullMQ would fail the job instead.
+const reconnectOnError = (error) => (error.message.includes("NOREPLICAS") ? 2 : false);
+const connection = { host: hostname, port: Number(port), reconnectOnError };
 
 /** @param {import("bullmq").Job<{ number: number }>} job */
 async function double({ data: { number } }) {
