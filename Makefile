@@ -25,6 +25,10 @@ else
 RUN_TESTS := $(CARGO) nextest run $(WORKSPACE)
 endif
 
+# With an example among them, dependencies have the features that clippy has checked them with.
+DOCUMENTED := --lib --example wire \
+	$(addprefix --bin ,neokv neostore neometa 'bench*' chaos crash migration oracle relay)
+
 # The tests that cannot run on this machine.
 SKIP := $$(dev/scripts/skipped-tests)
 
@@ -143,7 +147,7 @@ lint: ## Check formatting, lints, documentation, shell scripts and the web conso
 	$(CARGO) build --locked --package rust-librocksdb-sys
 	$(CARGO) clippy $(WORKSPACE) --all-targets --test rust_api -- -D warnings
 	RUSTDOC="$(CURDIR)/dev/scripts/rustdoc" RUSTDOCFLAGS='-D warnings --document-hidden-items' \
-		$(CARGO) doc $(WORKSPACE) --no-deps --document-private-items --quiet
+		$(CARGO) doc $(WORKSPACE) $(DOCUMENTED) --no-deps --document-private-items --quiet
 
 fix: ## Format the sources
 	$(CARGO) fmt --all

@@ -113,6 +113,8 @@ fn workspace(flags: &str) -> Api {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["doc", "--workspace", "--lib", "--no-deps", "--locked", "--quiet"]);
+    // As in `make lint`: without an example, dependencies are checked again with other features.
+    cargo.args(["--example", "wire"]);
     cargo
         .env("RUSTDOC", root.join("dev/scripts/rustdoc"))
         .env("RUSTDOCFLAGS", format!("--cap-lints=allow {flags}"));
