@@ -117,9 +117,6 @@ test: setup lint ## Set up, lint, and run the test suite
 	$(CARGO) test $(WORKSPACE) --doc
 	$(CARGO) test $(WORKSPACE) --test rust_api
 	$(CARGO) package $(WORKSPACE) $(UNPUBLISHED:%=--exclude %) --no-verify --allow-dirty --quiet
-	@dev/scripts/target-dir prepare fuzz
-	CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/fuzz" dev/fuzz/run all 5
-	@dev/scripts/target-dir save fuzz
 
 test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 	$(if $(T),,$(error name the tests to run: make test-one T=hash::tests))
@@ -146,6 +143,9 @@ lint: ## Check formatting, lints, documentation, shell scripts and the web conso
 	$(CARGO) fmt --all --check
 	$(CARGO) build --locked --package rust-librocksdb-sys
 	$(CARGO) clippy $(WORKSPACE) --all-targets --test rust_api -- -D warnings
+	$(CARGO) fmt --manifest-path dev/fuzz/Cargo.toml --check
+	@# Nothing is linked, so libFuzzer need not be compiled.
+	CUSTOM_LIBFUZZER_PATH=/none/libfuzzer.a $(CARGO) clippy --manifest-path dev/fuzz/Cargo.toml -- -D warnings
 	RUSTDOC="$(CURDIR)/dev/scripts/rustdoc" RUSTDOCFLAGS='-D warnings --document-hidden-items' \
 		$(CARGO) doc $(WORKSPACE) $(DOCUMENTED) --no-deps --document-private-items --quiet
 
@@ -208,6 +208,7 @@ histories: setup rocksdb ## Simulate Raft groups with crashes and lost messages:
 fuzz: setup ## Fuzz the RESP and RDB parsers and every decoder for 30 s each: make fuzz ARGS='explain 600'
 	@dev/scripts/target-dir prepare fuzz
 	@CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)/fuzz" dev/fuzz/run $(ARGS)
+	@dev/scripts/target-dir save fuzz
 
 ci: ## Run what continuous integration runs
 	@.ci/run
