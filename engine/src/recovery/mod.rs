@@ -65,6 +65,9 @@ use crate::wal;
 /// Bytes at the beginning of a log in which its first batch begins.
 const LOG_BEGIN: usize = 256;
 
+/// RocksDB's types of the records of a recycled log. The type is the last byte of a header.
+const RECYCLED_TYPES: [u8; 6] = [5, 6, 7, 8, 11, 131];
+
 /// Reads the write-ahead logs of a store that nobody has open, and changes nothing. For tools: they
 /// open the store through RocksDB alone, so where this fails they show more, or less, than what the
 /// server will find.
@@ -105,6 +108,9 @@ pub(crate) fn recover(dir: &Path, tag: &Tag, damaged: DamagedLog) -> Result<()> 
                     file = %file.display(), at.offset, what,
                     "the write-ahead log ends in a torn record, which is typical after a crash"
                 );
+                for (number, log) in logs.iter().skip(at.log) {
+                    trim_false_header(log, *number).map_err(|e| EngineError::from_io(log, e))?;
+                }
             }
         }
         Outcome::Missing { hole, behind, synced } => {
@@ -155,6 +161,23 @@ fn trim_padding(log: &Path, number: u64) -> io::Result<()> {
     let (_, rest) = wal::split_good(&block, number);
     if (1..wal::HEADER).contains(&rest.len()) && rest.iter().all(|byte| *byte == 0) {
         File::options().write(true).open(log)?.set_len(length.saturating_sub(rest.len() as u64))?;
+    }
+    Ok(())
+}
+
+/// Ends a torn log before garbage that looks like a header of a recycled log. RocksDB would read
+/// that header again and again, and never open.
+fn trim_false_header(log: &Path, number: u64) -> io::Result<()> {
+    let mut file = File::options().read(true).write(true).open(log)?;
+    let mut block = Vec::with_capacity(wal::BLOCK);
+    while file.by_ref().take(wal::BLOCK as u64).read_to_end(&mut block)? > 0 {
+        let (_, rest) = wal::split_good(&block, number);
+        if rest.get(wal::HEADER - 1).is_some_and(|kind| RECYCLED_TYPES.contains(kind)) {
+            let end = file.stream_position()?.saturating_sub(rest.len() as u64);
+            file.set_len(end)?;
+            return file.sync_all();
+        }
+        block.clear();
     }
     Ok(())
 }

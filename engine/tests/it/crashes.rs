@@ -166,3 +166,24 @@ fn a_batch_is_found_whole_or_not_at_all() {
         );
     }
 }
+
+#[test]
+fn garbage_that_looks_like_a_header_of_any_type_is_a_torn_tail() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    put(&engine, Family::Default, b"key", b"value");
+    engine.sync().unwrap();
+    for kind in (1..=12).chain(129..=132) {
+        // Directly after the last record, and in the next block after zeros.
+        for start in [0, 32 << 10] {
+            let torn = tempfile::tempdir().unwrap();
+            crash(&engine, torn.path());
+            let log = the_log(torn.path());
+            let mut bytes = std::fs::read(&log).unwrap();
+            bytes.resize(bytes.len().max(start), 0);
+            bytes.extend([kind; 100]);
+            std::fs::write(log, bytes).unwrap();
+            assert_eq!(get(&open(torn.path()), Family::Default, b"key").unwrap(), b"value");
+        }
+    }
+}
