@@ -7,7 +7,7 @@ use neokv_encoding::family::Family;
 use neokv_engine::{Cursor, Direction, Durability, Engine, KeyRange, Read, ReadBudget};
 use proptest::prelude::*;
 
-use crate::support::{drain, get, keys, open, put, put_hash, user};
+use crate::support::{drain, get, keys, open, put, put_hash, settle_files, user};
 
 fn letters(engine: &Engine) {
     for key in [b"b", b"d", b"f", b"h"] {
@@ -103,8 +103,7 @@ fn the_prefix_filter_hides_no_row() {
             engine.flush().unwrap();
         }
     }
-    // A flush can return while scans still read its memtable, and those would not cache its file.
-    engine.wait_for_background_work().unwrap();
+    settle_files(&engine);
     let all = keys(&engine, Family::Subkey, KeyRange::all(), Direction::Forward);
     assert_eq!(all.len(), 3 * 4 * 3 + 1);
     let mut reversed = keys(&engine, Family::Subkey, KeyRange::all(), Direction::Reverse);

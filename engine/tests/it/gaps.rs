@@ -11,7 +11,7 @@ use neokv_engine::{
     ReadBudget, tombstones_skipped,
 };
 
-use crate::support::{open, options, user};
+use crate::support::{open, options, settle_files, user};
 
 const DIRECTIONS: [Direction; 2] = [Direction::Forward, Direction::Reverse];
 
@@ -330,7 +330,7 @@ fn readers_find_gaps_by_themselves_after_a_restart() {
     });
     // Once its blocks are cached, the gap fits into a small budget.
     engine.drain().unwrap();
-    engine.wait_for_background_work().unwrap();
+    settle_files(&engine);
     first(&engine, family, Direction::Forward);
     let read = engine.budgeted_read(ReadBudget { rows: 100, bytes: 1 << 20 });
     assert_eq!(first(&read, family, Direction::Forward), None);
