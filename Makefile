@@ -2,6 +2,7 @@
 SHELL := /bin/bash
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 export CARGO_TARGET_DIR := $(shell CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" dev/scripts/target-dir path)
+export RUSTC_WRAPPER ?= $(CURDIR)/dev/scripts/rustc
 
 CARGO ?= cargo
 ARGS ?=

@@ -19,7 +19,7 @@ use crate::support::{ask, neokv, noise, number, show, until};
 /// Any store serves any key of any database.
 pub(super) const ONE_ENDPOINT: [&str; 2] = ["--proxy", "--cluster-mode=no"];
 
-/// Unoptimised servers on a busy machine are slow to drain their writes.
+/// Servers on a busy machine are slow to drain their writes.
 pub(super) const PATIENT: &str = "--max-pause 2s --timeout 30s";
 
 pub(super) fn connect(cluster: &Cluster) -> Connection {
