@@ -41,6 +41,7 @@
 //! | [`meta`] | the records of a meta server |
 //! | [`key`], [`resp`] | bytes whose place is unknown |
 //! | [`entry`], [`raft`], [`log_diff`] | answers about the log |
+//! | `recover` | how a Region without a quorum restarts |
 //! | `stream` | whether the rows of a stream agree |
 //! | [`key_dump`], [`key_diff`], [`key_list`], [`key_sizes`], [`value`] | answers about user keys |
 //! | [`storage`] | answers about files |
@@ -104,6 +105,8 @@ pub mod progress;
 mod proto;
 pub mod raft;
 pub mod records;
+#[doc(hidden)]
+pub mod recover;
 pub mod region;
 pub mod resp;
 pub mod scan;

@@ -157,6 +157,17 @@ pub struct Log {
     pub problems: Vec<String>,
 }
 
+impl Log {
+    /// What is wrong with the log and with its entries.
+    #[doc(hidden)]
+    pub fn all_problems(&self) -> Vec<String> {
+        let of_entries = self.entries.iter().flat_map(|entry| {
+            entry.problems.iter().map(|problem| format!("entry {}: {problem}", entry.index))
+        });
+        self.problems.iter().cloned().chain(of_entries).collect()
+    }
+}
+
 /// Reads entries.
 ///
 /// # Errors

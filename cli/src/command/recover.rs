@@ -2,12 +2,7 @@
 //!
 //! Raft cannot do that, and for a reason: the replica that is left may lack acknowledged writes. So
 //! a person decides. The replica with the newest log gets entries behind it that no leader has
-//! written, and which make it the only voter:
-//!
-//! ```text
-//!   before   … 41 42 of term 3                                   voters 1 2 3
-//!   after    … 41 42 of term 3, 43 … of term 1003: "voters: 1"
-//! ```
+//! written, and which make it the only voter ([`neokv_inspect::recover`]).
 //!
 //! At its next start it elects itself and commits all of its log. Other replicas that are left hear
 //! that they are no members, and the meta servers add new ones. Nothing is removed or rewritten.
@@ -19,18 +14,15 @@ mod recreate;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use neokv_encoding::family::Family;
-use neokv_encoding::key::{self, RaftStateKind};
-use neokv_encoding::raft::{Entry, LogId, Membership, Payload, Peer, PeerRole, Vote};
-use neokv_encoding::region::{Descriptor, ReplicaState};
+use neokv_encoding::region::Descriptor;
 use neokv_engine::{Durability, LogBatch};
 use neokv_inspect::Source;
-use neokv_inspect::raft::{self, LogQuery};
+use neokv_inspect::recover::{EndOfLog, Obstacle};
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{DeclareLost, DescribeReply};
 use serde::Serialize;
 
-use super::{allow, live, maintenance, or_dash, time};
+use super::{allow, live, maintenance, or_dash};
 use crate::args::{Args, Recover};
 use crate::code::Exit;
 use crate::environment::Environment;
@@ -42,15 +34,6 @@ use crate::output::table::Page;
 use crate::output::{Answer, print};
 use crate::survey::{Survey, Surveyor};
 use crate::target::About;
-
-/// Terms that are passed over: the lost stores may have had elections that the survivor missed.
-const TERMS: u64 = 1000;
-
-/// Changes of the peers that are passed over, for the same reason.
-const CHANGES: u64 = 16;
-
-/// Most changes of its peers that a survivor may have missed.
-const MISSED: u64 = 10_000;
 
 /// Milliseconds for which the meta servers must not have heard of a lost store.
 const SILENT_MS: u64 = 5000;
@@ -192,19 +175,11 @@ fn choose(
             ends.push(EndOfLog::read(&source, descriptor, peer));
             sources.insert(peer.store, source);
         }
-        // A replica that cannot be read may have the newest log.
-        let ends: Result<Vec<_>, _> = ends.into_iter().collect();
-        let newest =
-            ends.map(|ends| ends.into_iter().flatten().max_by_key(|it| (it.last, it.store)));
-        // The log may have missed a change of the voters, and the descriptor one that has begun.
-        let voters = descriptor.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
-        let are_most_left =
-            voters.clone().filter(|peer| !lost.contains(&peer.store)).count() * 2 > voters.count();
-        let (store, last, obstacle) = match newest {
-            Ok(Some(end)) if are_most_left && has_majority(&end.membership, lost) => continue,
+        let (store, last, obstacle) = match EndOfLog::newest(ends) {
+            Ok(Some(end)) if end.has_quorum(descriptor, lost) => continue,
             Ok(Some(end)) => (Some(Number(end.store)), Some(end.last.into()), None),
             Ok(None) => (None, None, Some("no surviving replica".into())),
-            Err(error) => (None, None, Some(error.why())),
+            Err(why) => (None, None, Some(why.to_string())),
         };
         let (region, descriptor) = (Number(descriptor.id), descriptor.clone());
         regions.push(LostRegion { region, store, last, obstacle, descriptor });
@@ -218,76 +193,6 @@ fn ask(args: &Args, survey: &Survey, store: u64) -> Result<Source, CliError> {
         let why = format!("store {store} is unreachable and may have a newer log: {}", error.why());
         refused(why, "start that store, or add it to --lost")
     })
-}
-
-/// During a change Raft needs a majority of the old voters and one of the new voters.
-fn has_majority(membership: &Membership, lost: &[u64]) -> bool {
-    let is_left =
-        |peer: &&u64| membership.nodes.get(peer).is_some_and(|store| !lost.contains(store));
-    membership.configs.iter().all(|voters| voters.iter().filter(is_left).count() * 2 > voters.len())
-}
-
-/// Where a replica would go on from.
-struct EndOfLog {
-    store: u64,
-    last: LogId,
-    /// The greatest that it has seen.
-    term: u64,
-    /// The last one in its log. Raft goes by it, committed or not.
-    membership: Membership,
-    /// Of its descriptor.
-    conf_ver: u64,
-}
-
-impl EndOfLog {
-    /// `None` if the peer has no data yet, or no more. An error if it could not apply its log.
-    fn read(
-        source: &Source,
-        region: &Descriptor,
-        peer: &Peer,
-    ) -> Result<Option<EndOfLog>, CliError> {
-        let unfit =
-            |why: &str| Err(refused(format!("store {}: {why}", peer.store), "neoctl verify"));
-        let Ok(records) = source.region(Some(region.id)) else { return Ok(None) };
-        if let Some(problem) = records.problems().first() {
-            return unfit(problem);
-        }
-        let is_member = records
-            .replica()
-            .is_some_and(|it| (it.peer, it.state) == (peer.id, ReplicaState::Member));
-        let (true, Some(own), Some(applied)) = (is_member, records.descriptor(), records.applied())
-        else {
-            return Ok(None);
-        };
-        let from = Some(applied.log_id.map_or(0, |it| it.index));
-        let log = raft::log(
-            source,
-            &LogQuery { region: Some(region.id), from, to: None, limit: usize::MAX },
-        )?;
-        let last =
-            log.entries.last().and_then(|it| Some(LogId { term: it.term?, index: it.index }));
-        let last = last.max(log.state.purged).unwrap_or_default();
-        if let Some(problem) = time::problems(&log).first().or(log.state.problems.first()) {
-            return unfit(problem);
-        } else if Some(last) < log.state.applied {
-            return unfit(
-                "a snapshot is only partly installed; start the store, then stop it again",
-            );
-        } else if own.epoch.version != region.epoch.version {
-            return unfit("the replica missed a split or merge");
-        }
-        let appended = log.entries.into_iter().rev().find_map(|entry| match entry.payload {
-            Some(Payload::Membership(membership)) => Some(membership),
-            _ => None,
-        });
-        Ok(Some(EndOfLog {
-            store: peer.store,
-            last,
-            term: log.state.vote.map_or(0, |vote| vote.term).max(last.term),
-            membership: appended.unwrap_or_else(|| applied.membership.clone()),
-            conf_ver: own.epoch.conf_ver,
-        }))
-    }
 }
 
 /// Appends to the logs of all these Regions, in one synced write. `fence` runs just before it:
@@ -320,30 +225,13 @@ fn append(
         refused(format!("Region {id} has changed since the plan was made"), "neoctl recover plan")
     };
     let peer = region.descriptor.peers.iter().find(|it| it.store == store).ok_or_else(changed)?;
-    let end = EndOfLog::read(source, &region.descriptor, peer)?;
-    let EndOfLog { last, term, conf_ver, .. } = end.ok_or_else(changed)?;
-    // The meta servers believe only a newer epoch, and each entry adds one to its conf_ver.
-    let missed = region.descriptor.epoch.conf_ver.saturating_sub(conf_ver);
-    if Some(last.into()) != region.last || missed > MISSED {
-        return Err(changed());
-    }
-    let (term, peer) = (term.checked_add(TERMS).ok_or_else(changed)?, peer.id);
-    for step in 1..=missed + CHANGES {
-        let log_id = LogId { term, index: last.index.checked_add(step).ok_or_else(changed)? };
-        let alone = Membership {
-            log_id: Some(log_id),
-            configs: vec![[peer].into()],
-            nodes: [(peer, store)].into(),
-        };
-        batch.put(
-            Family::RaftLog,
-            key::raft_log(id, log_id.index),
-            Entry { log_id, payload: Payload::Membership(alone) }.encode(),
-        );
-    }
-    let vote = Vote { term, node: Some(peer), committed: true };
-    batch.put(Family::RaftState, key::raft_state(id, RaftStateKind::Vote), vote.encode());
-    Ok(())
+    let end =
+        EndOfLog::read(source, &region.descriptor, peer).map_err(|obstacle| match obstacle {
+            Obstacle::Unreadable(error) => error.into(),
+            Obstacle::Unfit(why) => refused(why, "neoctl verify"),
+        })?;
+    let end = end.filter(|end| Some(end.last.into()) == region.last);
+    end.and_then(|end| end.make_only_voter(&region.descriptor, batch)).ok_or_else(changed)
 }
 
 fn steps(regions: &[LostRegion], lost: &[u64]) -> Vec<String> {
@@ -405,21 +293,5 @@ impl Answer for Recovery {
 
     fn is_negative(&self) -> bool {
         self.regions.is_empty()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_change_of_voters_needs_both_majorities() {
-        let joint = Membership {
-            log_id: None,
-            configs: vec![[11, 12, 13].into(), [11, 12, 13, 14].into()],
-            nodes: [(11, 1), (12, 2), (13, 3), (14, 4)].into(),
-        };
-        assert!(has_majority(&joint, &[3]));
-        assert!(!has_majority(&joint, &[3, 4]));
     }
 }

@@ -21,7 +21,7 @@ use neokv_encoding::proto::write_command::Kind;
 use neokv_encoding::region::Descriptor;
 use neokv_inspect::entry::EntryState;
 use neokv_inspect::key_dump::KeyDump;
-use neokv_inspect::{Source, key_diff, raft};
+use neokv_inspect::{Source, key_diff};
 use serde::Serialize;
 
 use self::lineage::{Lineage, Step};
@@ -187,14 +187,6 @@ fn writers(steps: &[Step], user: &UserKey, merge: Option<usize>) -> (usize, Vec<
     };
     let places = steps.iter().enumerate().skip(from).filter(|(_, step)| writes(step));
     (from, places.map(|(at, _)| at).collect())
-}
-
-/// What is wrong with a log and with its entries.
-pub(super) fn problems(log: &raft::Log) -> Vec<String> {
-    let of_entries = log.entries.iter().flat_map(|entry| {
-        entry.problems.iter().map(|problem| format!("entry {}: {problem}", entry.index))
-    });
-    log.problems.iter().cloned().chain(of_entries).collect()
 }
 
 impl AsOf {

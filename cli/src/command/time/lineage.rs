@@ -80,7 +80,7 @@ impl Lineage {
         let is_complete = log.state.purged.is_none_or(|it| it.term == 0 || it.index == 0);
         let epoch = log.entries.iter().find_map(entry::epoch).or(descriptor.map(|it| it.epoch));
         let is_whole = is_complete && epoch.is_some_and(|epoch| epoch.version == 1);
-        let (state, problems) = (log.state.clone(), super::problems(&log));
+        let (state, problems) = (log.state.clone(), log.all_problems());
         let lineage = Lineage { steps: steps(log, descriptor), state, is_whole, problems };
         Ok((lineage, descriptor.filter(|_| is_complete && !is_whole)))
     }
