@@ -69,6 +69,8 @@ pub struct Link {
     server: GrpcServer,
     namespaces: NamespaceTable,
     catalog: CatalogFollower,
+    /// Whether it has found routes in its directory, and so knows the format level.
+    has_routes: bool,
     /// Whether the meta servers had accepted the store before it opened.
     has_joined: bool,
     stop: watch::Sender<bool>,
@@ -93,6 +95,7 @@ impl Link {
             CatalogFollower::open(context, Arc::clone(&meta.client), announcement.cluster);
         context.schema.timestamps().open(Arc::clone(&meta.client));
         let (stop, stopped) = watch::channel(false);
+        let has_routes = !routes.load().stores.is_empty();
         let talk = Talk {
             meta,
             announcement: api::JoinRequest { is_listening: true, ..announcement },
@@ -107,12 +110,15 @@ impl Link {
         };
         talk.adopt_routes();
         let talk = tokio::spawn(talk.run(Arc::clone(context), has_joined, stopped));
-        Link { transport, server, namespaces, catalog, has_joined, stop, talk }
+        Link { transport, server, namespaces, catalog, has_routes, has_joined, stop, talk }
     }
 
     /// Waits until clients may come: the store knows who they can be.
     pub async fn ready(&self) {
-        if self.has_joined {
+        if !self.has_routes {
+            // The routes come with the same heartbeat.
+            self.namespaces.fresh().await;
+        } else if self.has_joined {
             // The cached ones may still hold a token that was revoked meanwhile.
             let fresh = self.namespaces.fresh();
             let _cached_will_do = tokio::time::timeout(FIRST_HEARTBEAT, fresh).await;

@@ -1,5 +1,9 @@
 //! Stores and tools follow meta servers that are replaced, and manage while all are down.
 
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
 use crate::scenario::Scenario;
 use crate::support::until;
 
@@ -77,4 +81,23 @@ fn every_store_has_the_real_leader_in_its_slot_map_while_meta_is_down() {
     cluster.restart(leader).unwrap();
     std::thread::sleep(std::time::Duration::from_secs(2));
     until("agreement after its return", || all_name_the_leader(&cluster));
+}
+
+#[test]
+fn a_store_that_has_lost_its_routes_serves_only_once_it_knows_the_format_level() {
+    let mut cluster = Scenario::start(1, &[]);
+    cluster.kill(0).unwrap();
+    std::fs::remove_file(cluster.server(0).unwrap().data().join("routes")).unwrap();
+    cluster.running_metas().into_iter().for_each(|meta| cluster.pause_meta(meta).unwrap());
+    let pids =
+        Vec::from_iter(cluster.processes().filter_map(|it| Pid::from_raw(it.pid()?.cast_signed())));
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            // Longer than a store with routes waits for the meta servers.
+            std::thread::sleep(Duration::from_secs(5));
+            pids.iter().for_each(|pid| kill_process(*pid, Signal::CONT).unwrap());
+        });
+        cluster.restart(0).unwrap();
+        assert_eq!(cluster.reply(0, "MULTI"), "OK");
+    });
 }
