@@ -3,6 +3,8 @@
 //! A leader that can send and not receive commits nothing, and its heartbeats keep the followers
 //! from electing another one. Its own messages still arrive, so it tells a follower to campaign. It
 //! changes nothing here: if nobody takes over and the quorum answers again, it goes on leading.
+//!
+//! So does a leader whose apply hangs while its log still takes writes.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
@@ -21,18 +23,31 @@ const TICK: Duration = Duration::from_millis(250);
 /// Ticks between two requests to take over.
 const TICKS_PER_REQUEST: usize = 4;
 
+/// By Region whose leader has committed entries to apply: its applied index, and for how many ticks
+/// it has had that.
+type Progress = BTreeMap<u64, (u64, u32)>;
+
 /// Checks the leaders of a store until it ends.
 pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
     // By Region: for how many ticks it has had no quorum.
     let mut ticks: BTreeMap<u64, usize> = BTreeMap::new();
+    let mut progress = Progress::new();
     while let Some(inner) = store.upgrade() {
         let before = std::mem::take(&mut ticks);
-        for region in inner.directory.all_awake().into_iter().filter(|it| it.has_lost_quorum()) {
+        let earlier = std::mem::take(&mut progress);
+        for region in inner.directory.all_awake() {
+            let why = match region.is_stuck(&earlier, &mut progress) {
+                true => "the leader cannot apply its log",
+                false if region.has_lost_quorum() => "the leader lost its quorum",
+                false => continue,
+            };
             let tick = before.get(&region.id).map_or(0, |tick| tick + 1);
             ticks.insert(region.id, tick);
             // Not at the first tick: a process that was paused has its answers a moment later.
             if tick % TICKS_PER_REQUEST == 1 {
-                inner.handle.spawn(async move { region.resign(tick / TICKS_PER_REQUEST).await });
+                inner
+                    .handle
+                    .spawn(async move { region.resign(tick / TICKS_PER_REQUEST, why).await });
             }
         }
         drop(inner);
@@ -51,13 +66,30 @@ impl<M: StateMachine> Region<M> {
             && !self.published.sleep.has_slept_within(limit)
     }
 
+    /// Whether this replica leads, and has applied none of its committed entries for too long.
+    fn is_stuck(&self, earlier: &Progress, progress: &mut Progress) -> bool {
+        let applied = self.published.applied_index();
+        if !self.published.leads_others() || self.published.read_index() <= applied {
+            return false;
+        }
+        let ticks = earlier.get(&self.id).filter(|it| it.0 == applied).map_or(0, |it| it.1 + 1);
+        progress.insert(self.id, (applied, ticks));
+        // One large command may take long. A leader that does not serve yet has nothing to lose.
+        let limit = if self.is_serving() {
+            self.config.operation_timeout
+        } else {
+            self.config.stall_timeout
+        };
+        TICK * ticks > limit
+    }
+
     /// Asks another voter with each attempt, beginning with the one that has the longest log.
-    async fn resign(&self, attempt: usize) {
+    async fn resign(&self, attempt: usize, why: &str) {
         let Some((metrics, mut voters)) = self.successors() else { return };
         let turn = attempt % voters.len().max(1);
         voters.rotate_left(turn);
         if let Some(to) = voters.first() {
-            self.ask_to_campaign(&metrics, to, "the leader lost its quorum").await;
+            self.ask_to_campaign(&metrics, to, why).await;
         }
     }
 }

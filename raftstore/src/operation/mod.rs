@@ -19,7 +19,7 @@
 //! | [`transfer`] | another voter leads | none |
 //! | [`takeover`] | another voter leads, because the leader's process is gone | none |
 //! | [`step_down`] | another voter leads, because this store must not | none |
-//! | [`check_quorum`] | another voter leads, because this one hears no quorum | none |
+//! | [`check_quorum`] | another voter leads, because this one has no quorum or hangs | none |
 //! | [`rewind`] | the clock goes back to the right time | admin command |
 //! | [`consistency`] | all replicas are compared | admin command |
 //! | [`cut`] | writes pause for a backup | none |
