@@ -286,9 +286,12 @@ impl Node {
     }
 
     /// Stops: no new connections, requests under way finish, then everything closes.
-    pub async fn stop(mut self) {
-        // A script may run for longer than the grace period. Its writes are discarded.
-        self.context.services.scripts.kill(None);
+    pub async fn stop(self) {
+        let services = Arc::clone(&self.context.services);
+        services.scripts.kill_slow_during(self.close()).await;
+    }
+
+    async fn close(mut self) {
         if let Some(server) = self.server.take() {
             let left = server.stop(GRACE).await;
             if left > 0 {

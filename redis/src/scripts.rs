@@ -5,7 +5,7 @@ mod libraries;
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -39,6 +39,10 @@ const OVERHEAD: usize = 512;
 /// Maximum interpreters that are kept while they are not in use.
 const MOST_IDLE: usize = 32;
 
+/// How long a script may run on a node that stops, and how often that is checked.
+const STOP_LIMIT: Duration = Duration::from_secs(5);
+const STOP_CHECK: Duration = Duration::from_millis(100);
+
 const NO_SLOT: &str = "OOM the script was not executed, because other running scripts hold all \
                        memory for scripts; retry later, or raise --memory";
 
@@ -58,6 +62,7 @@ pub struct Scripts {
     running: Mutex<HashMap<u64, Running>>,
     last_id: AtomicU64,
     running_count: AtomicUsize,
+    is_stopping: AtomicBool,
     /// `busy-reply-threshold`, in milliseconds; 0 is never.
     pub busy_after_ms: AtomicU64,
 }
@@ -163,6 +168,7 @@ impl Scripts {
             loads: RwLock::default(),
             running,
             running_count,
+            is_stopping: AtomicBool::new(false),
             busy_after_ms,
         }
     }
@@ -305,6 +311,26 @@ impl Scripts {
             Some(namespace) => self.kill_kind(namespace, false).is_ok(),
             None => self.running.lock().values().map(|script| script.kill.kill()).count() > 0,
         }
+    }
+
+    /// Lets scripts finish while the node stops, except those that would hold it up.
+    pub(crate) async fn kill_slow_during(&self, stop: impl Future<Output = ()>) {
+        self.is_stopping.store(true, Ordering::Relaxed);
+        let busy = Duration::from_millis(self.busy_after_ms.load(Ordering::Relaxed));
+        let limit = if busy.is_zero() { STOP_LIMIT } else { busy.min(STOP_LIMIT) };
+        let mut stop = std::pin::pin!(stop);
+        while tokio::time::timeout(STOP_CHECK, &mut stop).await.is_err() {
+            let running = self.running.lock();
+            let slow = running.values().filter(|it| it.since.elapsed() >= limit);
+            slow.for_each(|script| script.kill.kill());
+        }
+        // Nothing has waited for the read-only scripts of a proxy's clients.
+        self.kill(None);
+    }
+
+    /// Whether the node has begun to stop.
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
     }
 
     /// FUNCTION KILL if `functions`, else SCRIPT KILL. If only the other kind is running, the error

@@ -26,6 +26,7 @@ use crate::scripts::RunningFunction;
 const MAY_WRITE: &str = "ERR Can not execute a script with write flag using *_ro command.";
 const NO_CLUSTER: &str = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
 const FUNCTION_KILLED: &str = "ERR Script killed by user with FUNCTION KILL.";
+const STOPPING: &str = "TRYAGAIN the server is shutting down; the script's writes were discarded";
 const OTHER_SLOT: &str = "ERR Script attempted to access keys that do not hash to the same slot";
 const OTHER_REGION: &str = "ERR Script attempted to access a non local key in a cluster node";
 
@@ -168,6 +169,7 @@ impl Run<'_> {
             }
             Err(abort) => {
                 let reply = calls.aborted.unwrap_or_else(|| match abort {
+                    Abort::Killed if services.scripts.is_stopping() => Reply::error(STOPPING),
                     Abort::Killed if function.is_some() => Reply::error(FUNCTION_KILLED),
                     _ => aborted(abort),
                 });

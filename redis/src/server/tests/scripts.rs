@@ -45,6 +45,24 @@ async fn a_killed_script_leaves_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_shutdown_ends_only_slow_scripts() {
+    let short = "for i = 1, 1e7 do end return 1";
+    for (busy_ms, script, expected) in [(5000, short, "1"), (200, "while 1 do end", "TRYAGAIN ")] {
+        let (node, port, _dir) = standalone(1, &[]).await;
+        let mut client = Client::connect(port).await;
+        client.check(&[(&format!("CONFIG SET busy-reply-threshold {busy_ms}"), "OK")]).await;
+        client.send(&format!("EVAL '{script}' 0")).await;
+        let reply = tokio::spawn(async move { client.receive().await });
+        while !node.context().services.scripts.is_any_running() && !reply.is_finished() {
+            tokio::task::yield_now().await;
+        }
+        node.stop().await;
+        let reply = reply.await.unwrap();
+        assert!(reply.starts_with(expected), "{reply}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_script_over_the_memory_limit_leaves_nothing() {
     both_ways(async |port| {
         let bomb = r#"EVAL "redis.call('incr', 'n') local s = 'x' while 1 do s = s .. s end" 0"#;
