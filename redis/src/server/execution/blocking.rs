@@ -57,6 +57,9 @@ struct Blocked {
     has_waited: bool,
     /// Whether a leader has accepted its keys and parked it.
     has_parked: bool,
+    /// Whether the last attempt was to wait until the deadline. If not, its late answer says
+    /// nothing about the rest of the time.
+    reaches_deadline: bool,
 }
 
 impl Blocked {
@@ -89,6 +92,7 @@ pub(crate) async fn block(
         is_waiting: false,
         has_waited: false,
         has_parked: false,
+        reaches_deadline: false,
     };
     let answer = wait_for_data(exchange, &mut blocked).await;
     exchange.link.client.resume();
@@ -144,7 +148,9 @@ async fn wait_for_data(
                 blocked.has_waited |= waited;
                 return Ok(Ok(reply));
             }
-            Attempt::TimedOut if blocked.is_over() => return Ok(Ok(Reply::NilArray)),
+            Attempt::TimedOut if blocked.reaches_deadline && blocked.is_over() => {
+                return Ok(Ok(Reply::NilArray));
+            }
             Attempt::TimedOut => {
                 (blocked.is_waiting, blocked.has_waited, blocked.has_parked) = (true, true, true);
                 continue;
@@ -191,6 +197,7 @@ async fn attempt(
 ) -> Attempt<Interrupt> {
     let (arrived, is_resumed) = (blocked.arrived, blocked.has_parked);
     let mut terms = WaitTerms { arrived, takes: true, is_resumed, limit: blocked.left() };
+    blocked.reaches_deadline = true;
     let (origin, statement) = (exchange.origin(), &mut blocked.statement);
     exchange.execution.written.insert(to.descriptor.slots);
     let leader = match &to.replica {
@@ -208,6 +215,7 @@ async fn attempt(
     terms.is_resumed &= exchange.context.level() >= level::CORRECTIONS;
     let limit = exchange.context.settings.config.write_timeout * 2;
     if !blocked.is_waiting {
+        blocked.reaches_deadline = terms.limit == Some(Duration::ZERO);
         terms.limit = Some(Duration::ZERO);
         return leader.attempt(&to.descriptor, origin, statement, terms, limit).await;
     }
@@ -215,6 +223,7 @@ async fn attempt(
     // Waiters that came together should not all ask again together.
     let staggered = Duration::from_millis(RELAYED_SLICE_MS + arrived % RELAYED_SLICE_MS);
     let slice = if is_relayed { staggered } else { SLICE };
+    blocked.reaches_deadline = terms.limit.is_some_and(|left| left <= slice);
     (terms.takes, terms.limit) = (false, Some(terms.limit.unwrap_or(slice).min(slice)));
     let relays = &exchange.context.evaluator.relays;
     let asking = async {
