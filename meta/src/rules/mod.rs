@@ -196,10 +196,12 @@ fn replace(
         steps.push(Step::AddLearner { store });
     }
     let promote = Step::Promote { store };
-    // A voter that is behind or draining will do as well: the transfer waits until it can lead.
-    let present =
-        region.voters().filter(|it| it.id != peer.id && !cluster.is_suspect(it.store, now));
-    let present = present.min_by_key(|it| (!region.has_caught_up(it), it.store)).map(|it| it.store);
+    // A voter that is behind, draining or suspect will do as well: the transfer waits until it can
+    // lead. To promote first would put two of four voters into one zone.
+    let others = region.voters().filter(|it| it.id != peer.id);
+    let rank =
+        |it: &&Peer| (cluster.is_suspect(it.store, now), !region.has_caught_up(it), it.store);
+    let present = others.min_by_key(rank).map(|it| it.store);
     let next = || successor(cluster, region, peer.store, now).or(present);
     match (region.leader == Some(peer.id)).then(next) {
         None => steps.push(promote),

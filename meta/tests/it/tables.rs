@@ -294,6 +294,19 @@ fn a_drained_store_hands_over_its_leaders_even_if_no_store_fits() {
 }
 
 #[test]
+fn a_leader_hands_over_before_a_promotion_even_to_a_suspect_store() {
+    planned(
+        "store 1 silent=4
+         store 2 silent=4
+         store 3 drain
+         store 4
+         region 1: 1 2 3*",
+        "region 1: store 3 is draining; move its replica to store 4, the only eligible store
+         > add 4, lead 1, promote 4, remove 3",
+    );
+}
+
+#[test]
 fn an_only_replica_hands_over_to_its_replacement() {
     planned(
         "settings replicas=1
