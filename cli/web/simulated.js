@@ -26,6 +26,8 @@ const FAULTS = new Map(
     PartitionFromMeta: "cut off from meta",
     SlowNetwork: "slow network",
     SlowDisk: "slow disk",
+    FullDisk: "full disk",
+    Stall: "stalled",
     ClockOffset: "wrong clock",
     Drain: "draining",
     EvictLeaders: "evicting leaders",

@@ -165,6 +165,8 @@ pub(crate) fn family(family: Family, shared: &Shared) -> rocksdb::Options {
 fn with_table(family: Family, shared: &Shared, mut table: BlockBasedOptions) -> rocksdb::Options {
     let mut cf = rocksdb::Options::default();
     levels(&mut cf);
+    // A simulation compacts by its own clock, because the files decide what a read costs.
+    cf.set_disable_auto_compactions(simulation::is_active());
     match family {
         Family::Metadata => metadata(&mut cf, &mut table),
         Family::Subkey => collections(

@@ -35,7 +35,7 @@
 //! | module | what it is |
 //! | --- | --- |
 //! | `error`, `options`, `range`, `per_family` | what every other module speaks of |
-//! | `simulation` | whether this process is a simulation |
+//! | `simulation` | what a simulation controls |
 //! | [`histogram`] | latency distributions |
 //! | [`families`], `db` | RocksDB, opened and tuned |
 //! | `permissions` | who may read a store's files |

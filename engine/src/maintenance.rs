@@ -58,7 +58,8 @@ impl Engine {
     }
 
     /// Rewrites every file of `range` in `family`. A failure shows in [`Engine::health`].
-    pub(crate) fn compact_files(&self, family: Family, range: &KeyRange) {
+    #[doc(hidden)]
+    pub fn compact_files(&self, family: Family, range: &KeyRange) {
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         options.set_exclusive_manual_compaction(false);

@@ -17,6 +17,7 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::engine::Engine;
 use crate::fetch::{RowKeys, fetch};
+use crate::simulation::{self, Place};
 
 /// Nanoseconds per row below which queueing a key costs more than it saves.
 const WORTHWHILE: u64 = 250;
@@ -69,11 +70,19 @@ impl Prefetcher {
     /// Whether enough look-ups miss the row cache for prefetching to pay.
     #[inline]
     pub fn is_worthwhile(&self) -> bool {
-        self.0.cost() >= WORTHWHILE
+        match simulation::simulator() {
+            Some(simulator) => simulator.chooses(Place::Prefetch),
+            None => self.0.cost() >= WORTHWHILE,
+        }
     }
 
     /// Queues rows.
     pub fn submit(&self, keys: RowKeys) {
+        if let Some(simulator) = simulation::simulator() {
+            let engine = self.0.engine.clone();
+            let fetch = move || simulation::with_stalls(|| engine.fetch_all(&keys));
+            return simulator.spawn(Box::new(fetch));
+        }
         self.0.add(&mut self.0.queue.lock(), keys);
     }
 

@@ -18,6 +18,7 @@ use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::readers::Readers;
 use crate::rows::{OpenRead, RowTable, Scanner};
+use crate::simulation::{self, Place};
 use crate::source::{Caching, Source, State};
 
 /// A view of the store as it was when the snapshot was taken. From [`crate::Engine::snapshot`].
@@ -36,6 +37,7 @@ impl<'a> Snapshot<'a> {
     /// order matters.
     pub(crate) fn take(db: &'a Db, rows: &'a RowTable, readers: &'a Readers) -> Snapshot<'a> {
         let (raw, open) = rows.open(readers, || db.raw().snapshot());
+        simulation::stall(Place::Snapshot);
         let mut options = ReadOptions::default();
         options.set_snapshot(&raw);
         Snapshot { db, options, raw, rows, readers, open }

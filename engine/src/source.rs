@@ -21,6 +21,7 @@ use crate::gaps::{self, MIN_TOMBSTONES};
 use crate::range::{Direction, KeyRange};
 use crate::readers::Readers;
 use crate::rows::{RowTable, Scanner, TableWalk};
+use crate::simulation::{self, Place};
 
 pub(crate) type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, DB>;
 
@@ -160,6 +161,7 @@ impl<'a> Source<'a> {
             from.clone_from(far_end(&mut part, direction));
             follows_gap |= found >= MIN_TOMBSTONES || edge.is_some_and(|edge| edge == from);
             if let Some(survey) = survey.filter(|_| follows_gap && part.start < part.end) {
+                simulation::stall(Place::Gap);
                 self.table.add_gap(&survey, self.family, &part, found);
             }
             if hit.is_some() {

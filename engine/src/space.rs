@@ -15,6 +15,7 @@ use crate::engine::Engine;
 use crate::error::{EngineError, Result};
 use crate::health::Health;
 use crate::range::KeyRange;
+use crate::simulation;
 
 /// Room on the file system that holds the store. Sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +37,8 @@ impl Engine {
     /// The file system cannot be asked.
     pub fn space(&self) -> Result<Space> {
         let stat = statvfs(&self.0.dir).map_err(|e| EngineError::from_io(&self.0.dir, e.into()))?;
-        let free = stat.f_bavail * stat.f_frsize;
+        let free =
+            simulation::simulator().map_or(stat.f_bavail * stat.f_frsize, |it| it.free_space());
         let total = stat.f_blocks * stat.f_frsize;
         Ok(Space {
             free,

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use neokv_engine::simulation;
+use neokv_engine::simulation::{self, Place, Simulator};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::JoinHandle;
 
@@ -16,21 +16,52 @@ use tokio::task::JoinHandle;
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
+    if let Some(simulator) = simulation::simulator() {
+        return Ok(Box::pin(simulated(simulator, work)).await);
+    }
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         return Ok(work());
     }
     tokio::task::spawn_blocking(work).await.map_err(io::Error::from)
 }
 
-/// Tokio's function of this name. A simulation has one thread, and runs `work` as a task.
+/// Tokio's function of this name. A simulation runs `work` on a simulated thread.
 #[doc(hidden)]
 pub fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    if simulation::is_active() {
-        return tokio::spawn(async move { work() });
+    if let Some(simulator) = simulation::simulator() {
+        return tokio::spawn(simulated(simulator, work));
     }
     tokio::task::spawn_blocking(work)
+}
+
+async fn simulated<T: Send + 'static>(
+    simulator: &dyn Simulator,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    let (sender, result) = tokio::sync::oneshot::channel();
+    simulator.spawn(Box::new(move || {
+        simulation::with_stalls(|| simulation::stall(Place::Blocking));
+        let _nobody_waits = sender.send(work());
+    }));
+    match result.await {
+        Ok(result) => result,
+        // It has panicked, which fails the simulation.
+        Err(_) => std::future::pending().await,
+    }
+}
+
+/// Marks a place at which a simulation may delay a task.
+#[doc(hidden)]
+#[inline]
+pub async fn delay_at(place: Place) {
+    if let Some(delay) = simulation::simulator().map(|it| it.delay(place))
+        && !delay.is_zero()
+    {
+        // Boxed, so that the futures of real servers do not grow.
+        Box::pin(tokio::time::sleep(delay)).await;
+    }
 }
 
 /// Runs `work` on a thread that may block, and does not wait for it. Outside of a runtime, and on

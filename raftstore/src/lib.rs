@@ -145,7 +145,7 @@ pub(crate) mod types;
 #[doc(hidden)]
 pub use backoff::Backoff;
 #[doc(hidden)]
-pub use blocking::spawn_blocking;
+pub use blocking::{delay_at, spawn_blocking};
 #[doc(hidden)]
 pub use changes::{ChangeFeed, DataChange};
 pub use clock::Clock;

@@ -76,6 +76,9 @@ impl<M: StateMachine> Store<M> {
         if config.fence.is_some() || !config.log_retention.is_zero() {
             store.0.handle.spawn(disk_work::run(Arc::downgrade(&store.0)));
         }
+        if neokv_engine::simulation::is_active() {
+            store.0.handle.spawn(disk_work::simulate(Arc::downgrade(&store.0)));
+        }
         if let Some(interval) = config.reclaim_interval {
             store.0.handle.spawn(disk_work::reclaim(Arc::downgrade(&store.0), interval));
         }

@@ -47,6 +47,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use neokv_encoding::level;
 use neokv_encoding::region::Descriptor;
+use neokv_engine::simulation::Place;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ForwardReason, LinearizableReadError, RaftError};
 use openraft::metrics::WaitError;
@@ -57,6 +58,7 @@ use tokio::sync::{mpsc, oneshot};
 pub(crate) use self::confirm::Confirmations;
 use self::confirm::Read;
 use self::lease::Lease;
+use crate::blocking::delay_at;
 use crate::config::Config;
 use crate::error::ReadError;
 use crate::group::Raft;
@@ -168,7 +170,9 @@ impl ReadRounds {
             }
             _ => self.enqueue(if follows { &self.0.leader } else { &self.0.majority }, asker),
         }
-        wait.await.map_err(|_| self.not_ready(SHUTTING_DOWN))?
+        let confirmed = wait.await.map_err(|_| self.not_ready(SHUTTING_DOWN))?;
+        delay_at(Place::Confirmed).await;
+        confirmed
     }
 
     fn enqueue(&self, queue: &mpsc::Sender<Asker>, asker: Asker) {

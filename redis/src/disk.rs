@@ -16,7 +16,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{RecvTimeoutError, Sender, TryRecvError, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -137,6 +137,14 @@ impl Watcher {
         };
         let mut interval = look();
         let (stop, stopped) = channel::<()>();
+        if neokv_engine::simulation::is_active() {
+            tokio::spawn(async move {
+                while stopped.try_recv() == Err(TryRecvError::Empty) {
+                    tokio::time::sleep(look()).await;
+                }
+            });
+            return Ok(Watcher { stop: Some(stop), thread: None });
+        }
         let thread =
             std::thread::Builder::new().name("disk-guard".to_owned()).spawn(move || {
                 while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use neokv_meta::observe::health;
 
+use futures_util::future::BoxFuture;
+
 use crate::cluster::Membership;
 use crate::config::{DamagedLog, Program, Settings};
 use crate::launch;
@@ -45,6 +47,13 @@ async fn serve_standalone(settings: Settings) -> Result<(), NodeError> {
     let outcome = launch::serve_until_stopped(&mut node, Node::failed).await;
     node.stop().await;
     outcome
+}
+
+/// [`serve_in_cluster`], compiled in this crate and not in the caller's.
+#[doc(hidden)]
+#[inline(never)]
+pub fn serve_in_cluster_boxed(settings: Settings) -> BoxFuture<'static, Result<(), NodeError>> {
+    Box::pin(serve_in_cluster(settings))
 }
 
 /// Serves until a signal asks for a clean stop, or the directory is found stale. A Region that has

@@ -18,6 +18,8 @@
 
 use std::num::NonZeroU64;
 
+use neokv_engine::simulation::{self, Place};
+
 /// What one entry may do. [`u64::MAX`] means no bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
@@ -56,6 +58,14 @@ impl Bounds {
         let free = limit.saturating_sub(reserved) / at_once;
         let command_bytes = (free / SHARE).clamp(LEAST_COMMAND_BYTES, MOST_COMMAND_BYTES);
         Bounds { entry_bytes: ENTRY_BYTES.min(command_bytes), command_bytes }
+    }
+
+    /// The bounds that the leader gives to its next entry.
+    pub(super) fn for_next_entry(self) -> Bounds {
+        match simulation::chooses(Place::SmallEntry) {
+            true => Bounds { entry_bytes: 256, ..self },
+            false => self,
+        }
     }
 
     /// The bounds that an entry states, where 0 is none.

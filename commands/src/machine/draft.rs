@@ -123,7 +123,12 @@ impl<'e> Draft<'e> {
                 wakeups: Vec::new(),
                 expired_fields: 0,
             },
-            head: Head { stamp: cx.stamp, bounds, level: cx.level, evaluated_at: Some(cx.clock) },
+            head: Head {
+                stamp: cx.stamp,
+                bounds: bounds.for_next_entry(),
+                level: cx.level,
+                evaluated_at: Some(cx.clock),
+            },
             slots: cx.descriptor.slots,
             cursors,
             rank_demand: None,

@@ -119,7 +119,8 @@ impl StateMachine for RedisMachine {
     }
 
     fn encode_at(&self, level: u32, stamp: Stamp, commands: &[LogCommand]) -> Bytes {
-        request::encode(&Head { stamp, bounds: self.bounds, level, evaluated_at: None }, commands)
+        let bounds = self.bounds.for_next_entry();
+        request::encode(&Head { stamp, bounds, level, evaluated_at: None }, commands)
     }
 
     fn decode(&self, payload: &Bytes) -> Result<Vec<LogCommand>, ApplyError> {

@@ -79,7 +79,7 @@ pub fn grade(lab: &Lab, build: &Build) -> Result<Grade> {
 
 fn passes_seed(simulator: &Path, seed: u64) -> Result<bool> {
     let mut command = Command::new(simulator);
-    let output = command.arg(format!("--seed={seed}")).arg("--json").output();
+    let output = command.arg(format!("--seed={seed}")).args(["--plain", "--json"]).output();
     let output = output.failed_to("run", simulator.display())?;
     let outcome = serde_json::from_slice::<serde_json::Value>(&output.stdout);
     let said = String::from_utf8_lossy(&output.stderr);

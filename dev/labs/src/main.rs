@@ -102,6 +102,7 @@ fn grade(lab: &Lab, tree: &Path) -> Result<bool> {
 
 fn simulate(build: &Build, arguments: &[&str]) -> Result<bool> {
     let simulator = build.simulator()?.map_err(|errors| errors + "The code does not compile.")?;
-    let status = Command::new(&simulator).args(arguments).status();
+    // As the lab is graded: other workloads would show its bug by other symptoms.
+    let status = Command::new(&simulator).arg("--plain").args(arguments).status();
     Ok(status.failed_to("run", simulator.display())?.success())
 }

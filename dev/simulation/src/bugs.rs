@@ -12,17 +12,18 @@ pub const VARIABLE: &str = "NEOKV_SEEDED_BUG";
 /// A guard that is taken out.
 pub struct Bug {
     pub name: &'static str,
-    /// One of so many first seeds must fail.
-    pub within: u64,
+    /// One of so many first seeds must fail. To save time, only those are run whose scenario is
+    /// described with all of the phrases.
+    pub seeds: (u64, &'static str),
     /// Each is a file, an expression that occurs once in it, and what takes its place.
     pub edits: &'static [[&'static str; 3]],
 }
 
-/// The first five are faults that the product has had.
+/// The first twelve are faults that the product has had.
 pub const BUGS: &[Bug] = &[
     Bug {
         name: "meta vouches for what it has not heard",
-        within: 100,
+        seeds: (100, "restore the copy"),
         edits: &[[
             "raftstore/src/fence.rs",
             "awaited.is_empty() || others.all(|store| !awaited.contains(&store))",
@@ -31,17 +32,17 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a move promotes before it removes",
-        within: 100,
+        seeds: (100, ""),
         edits: &[["meta/src/service/mod.rs", "replaced_peer(records, region, step)", "None"]],
     },
     Bug {
         name: "an old batch of ids is used",
-        within: 200,
+        seeds: (200, ""),
         edits: &[["meta/src/ids.rs", "left.end >= self.registry.unconfirmed().next_id()", "true"]],
     },
     Bug {
         name: "the balancer follows noise",
-        within: 300,
+        seeds: (300, ""),
         edits: &[
             ["meta/src/rules/weights.rs", "sums[1] / many >= NEGLIGIBLE[1]", "true"],
             ["meta/src/rules/weights.rs", "with_margin(*weight)", "*weight"],
@@ -49,7 +50,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a split needs every replica",
-        within: 100,
+        seeds: (100, "for good"),
         edits: &[[
             "meta/src/rules/split.rs",
             "region.voters().filter(is_healthy).count() * 2",
@@ -57,13 +58,68 @@ pub const BUGS: &[Bug] = &[
         ]],
     },
     Bug {
+        name: "a script is applied by half",
+        seeds: (100, "append"),
+        edits: &[[
+            "commands/src/error.rs",
+            "matches!(self, LimitExceeded | OutOfRange | Unsupported(_) | CrossRegion(_))",
+            "matches!(self, LimitExceeded)",
+        ]],
+    },
+    Bug {
+        name: "a read's time is later than its confirmation",
+        seeds: (100, "PausedReads"),
+        edits: &[
+            [
+                "raftstore/src/region/reads.rs",
+                "start.now_ms.max(self.clock.stamped_ms())",
+                "clock_ms",
+            ],
+            [
+                "raftstore/src/region/reads.rs",
+                "if is_alone { clock_ms } else { self.clock.stamped_ms() }",
+                "if self.is_serving() { clock_ms } else { self.clock.stamped_ms() }",
+            ],
+            ["raftstore/src/region/reads.rs", "hlc::ms(self.published.clock())", "settled_ms"],
+        ],
+    },
+    Bug {
+        name: "a watch misses an expiry during EXEC",
+        seeds: (100, "leases"),
+        edits: &[[
+            "redis/src/evaluate/run.rs",
+            "!self.draft.view(OPEN_NAMESPACE).is_expired(ms)",
+            "ms > self.draft.now_ms()",
+        ]],
+    },
+    Bug {
+        name: "a power failure needs every witness",
+        seeds: (100, "for good, power of the meta leader"),
+        edits: &[["raftstore/src/fence.rs", "!waived.contains(store)", "true"]],
+    },
+    Bug {
+        name: "each meta leader counts silence from zero",
+        seeds: (100, "RestlessMeta"),
+        edits: &[["meta/src/silence.rs", "levels::active(records) < level::STORE_RENEWAL", "true"]],
+    },
+    Bug {
+        name: "a replaced leader keeps hibernating",
+        seeds: (100, "LostQuorum"),
+        edits: &[["raftstore/src/operation/hibernate.rs", "self.is_cut_off()", "false"]],
+    },
+    Bug {
+        name: "a leader that cannot apply stays",
+        seeds: (100, "HungApply"),
+        edits: &[["raftstore/src/operation/check_quorum.rs", "TICK * ticks > limit", "false"]],
+    },
+    Bug {
         name: "a leader reads without a quorum",
-        within: 100,
+        seeds: (100, ""),
         edits: &[["raftstore/src/published.rs", "self.serving() && self.sole()", "self.serving()"]],
     },
     Bug {
         name: "entries are acknowledged without a sync",
-        within: 100,
+        seeds: (100, "cut the power"),
         edits: &[[
             "raftstore/src/log/writer.rs",
             "self.parts.sync == SyncMode::Always || !log.published().sole()",
@@ -72,7 +128,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "the log is purged before its rows are written",
-        within: 100,
+        seeds: (100, ""),
         edits: &[
             ["raftstore/src/region/compact.rs", "dirty == DirtyRows::Drain", "false"],
             [
@@ -84,7 +140,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a restored directory passes for the newest",
-        within: 100,
+        seeds: (100, "restore the copy"),
         edits: &[[
             "encoding/src/lineage.rs",
             "later.all(|run| mark.sequence <= run.first_sequence)",
@@ -93,7 +149,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a snapshot's files are not ingested",
-        within: 100,
+        seeds: (100, ""),
         edits: &[[
             "raftstore/src/snapshot/install.rs",
             "link_all(dir, &files(dir, manifest))?",
@@ -102,7 +158,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a lost replica is not replaced",
-        within: 100,
+        seeds: (100, "for good"),
         edits: &[[
             "meta/src/rules/repair.rs",
             "cluster.state(peer.store, now).is_lost() || cluster.lagging.contains(&peer.id)",
@@ -111,7 +167,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "an interrupted merge stays frozen",
-        within: 100,
+        seeds: (100, ""),
         edits: &[[
             "raftstore/src/store/janitor.rs",
             "region.is_serving() && region.is_frozen() && !region.published.is_merging()",
@@ -120,7 +176,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a merge commits without confirmations",
-        within: 100,
+        seeds: (100, ""),
         edits: &[[
             "raftstore/src/operation/merge/mod.rs",
             "self.ask(source, peer, request, limit).await? == expected",
@@ -129,7 +185,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a proxy repeats a write that may have arrived",
-        within: 100,
+        seeds: (100, "proxies"),
         edits: &[[
             "redis/src/server/remote/leader.rs",
             r#"Err(ProposeError::Unknown { why: format!("store {store} is unreachable").into() })"#,
@@ -138,7 +194,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a read takes a refusal for a confirmation",
-        within: 100,
+        seeds: (100, ""),
         edits: &[[
             "raftstore/src/read/confirm.rs",
             "is_quorum(&|peer| self.yes.contains(peer))",
@@ -147,13 +203,220 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a catalog change overwrites another",
-        within: 20,
+        seeds: (20, ""),
         edits: &[["meta/src/decide/catalog.rs", "new.version != old.version", "false"]],
     },
     Bug {
         name: "a catalog lease is renewed without a majority",
-        within: 200,
+        seeds: (200, ""),
         edits: &[["redis/src/cluster/catalog.rs", "confirmed > stores / 2", "true"]],
+    },
+    Bug {
+        name: "a snapshot overlaps another Region",
+        seeds: (100, "SlowSnapshots"),
+        edits: &[[
+            "raftstore/src/snapshot/install.rs",
+            "ranges::overlap(&machine.ranges(shape), &others)",
+            "false",
+        ]],
+    },
+    Bug {
+        name: "an interrupted joint change stays",
+        seeds: (100, "LostQuorum"),
+        edits: &[["raftstore/src/store/janitor.rs", "region.is_half_changed()", "false"]],
+    },
+    Bug {
+        name: "apply does not check the epoch",
+        seeds: (100, "Reshaping"),
+        edits: &[["commands/src/machine/mod.rs", "!belongs_here(cx, command, args)", "false"]],
+    },
+    Bug {
+        name: "a follower reads before it has applied",
+        seeds: (100, ""),
+        edits: &[[
+            "raftstore/src/read.rs",
+            "self.wait_applied(confirmed.index)",
+            "self.wait_applied(0)",
+        ]],
+    },
+    Bug {
+        name: "a read does not notice a split",
+        seeds: (100, "Reshaping"),
+        edits: &[[
+            "raftstore/src/region/reads.rs",
+            "descriptor.epoch.version != epoch.version",
+            "false",
+        ]],
+    },
+    Bug {
+        name: "a read over its budget is answered",
+        seeds: (100, "model"),
+        edits: &[["redis/src/server/execution/region_read.rs", "!read.is_spent()", "true"]],
+    },
+    Bug {
+        name: "an evaluation is applied to another state",
+        seeds: (100, "busy slot"),
+        edits: &[["commands/src/machine/mod.rs", "clock == cx.clock && cx.is_as_routed()", "true"]],
+    },
+    Bug {
+        name: "an evaluation forgets unapplied rows",
+        seeds: (100, "append"),
+        edits: &[[
+            "raftstore/src/propose/proposer/chain.rs",
+            "self.applied.load(Ordering::Acquire)",
+            "end.projection.rows.writes()",
+        ]],
+    },
+    Bug {
+        name: "an evaluation reads without a quorum",
+        seeds: (100, "DeposedLeaders"),
+        edits: &[["redis/src/evaluate/run.rs", "!commands.iter().all(is_watch)", "false"]],
+    },
+    Bug {
+        name: "a plain write breaks no watch",
+        seeds: (100, "transfers"),
+        edits: &[["redis/src/evaluate/interests.rs", "self.watches.has(key, is_reached)", "false"]],
+    },
+    Bug {
+        name: "a broken watch holds",
+        seeds: (100, "transfers"),
+        edits: &[[
+            "redis/src/evaluate/run.rs",
+            "interests.hold_until((self.region(), self.tenure()), watches)",
+            "interests.hold_until((self.region(), self.tenure()), &[])",
+        ]],
+    },
+    Bug {
+        name: "a watch outlives its term",
+        seeds: (100, "LentLeaders"),
+        edits: &[
+            [
+                "redis/src/evaluate/interests.rs",
+                "(cx.term, cx.descriptor.epoch.version)",
+                "(0, cx.descriptor.epoch.version)",
+            ],
+            [
+                "redis/src/server/execution/park.rs",
+                "region.serving_term()?",
+                "region.serving_term().and(Some(0))?",
+            ],
+        ],
+    },
+    Bug {
+        name: "an expiry does not wait for a renewal",
+        seeds: (100, "leases"),
+        edits: &[["raftstore/src/region/reads.rs", "expire_ms > point.settled_ms", "false"]],
+    },
+    Bug {
+        name: "an overtaken evaluation is not repeated",
+        seeds: (100, "leases"),
+        edits: &[["raftstore/src/overtaking.rs", "live_until_ms <= state.passed_ms", "false"]],
+    },
+    Bug {
+        name: "a follower's expiry is not settled",
+        seeds: (100, "leases"),
+        edits: &[[
+            "raftstore/src/region/reads.rs",
+            "self.settled_ms(self.read_ms()) >= now_ms",
+            "true",
+        ]],
+    },
+    Bug {
+        name: "the cache keeps a row from before an eviction",
+        seeds: (100, "ColdCache"),
+        edits: &[["engine/src/rows/mod.rs", "at < shard.departed", "false"]],
+    },
+    Bug {
+        name: "the cache drops versions that are being read",
+        seeds: (100, "model"),
+        edits: &[[
+            "engine/src/rows/needed.rs",
+            "self.open.get(first).is_some_and(|at| *at < to)",
+            "false",
+        ]],
+    },
+    Bug {
+        name: "the cache outlives a range delete",
+        seeds: (100, "flush"),
+        edits: &[["engine/src/rows/behind.rs", "!ranges.is_empty()", "false"]],
+    },
+    Bug {
+        name: "a put leaves its gap whole",
+        seeds: (100, "model"),
+        edits: &[["engine/src/rows/pending.rs", "self.split_gap(family, key)", "()"]],
+    },
+    Bug {
+        name: "write-behind cleans a row that has changed",
+        seeds: (100, ""),
+        edits: &[["engine/src/rows/row.rs", "committed.is_some_and(|made| made.0 > cut)", "false"]],
+    },
+    Bug {
+        name: "write-behind files lack deletes",
+        seeds: (100, "model"),
+        edits: &[[
+            "engine/src/engine/write_behind/files.rs",
+            "writer.delete(key)?",
+            "writer.put(key, b\"\")?",
+        ]],
+    },
+    Bug {
+        name: "write-behind is not finished after a crash",
+        seeds: (100, "between the files"),
+        edits: &[[
+            "engine/src/engine.rs",
+            "files::finish(&engine)?",
+            "drop(std::fs::remove_dir_all(dir.join(\"behind\")))",
+        ]],
+    },
+    Bug {
+        name: "compaction ignores open readers",
+        seeds: (100, "ColdCache"),
+        edits: &[["engine/src/orphans.rs", "self.control.readers.left_before(view.mark)", "true"]],
+    },
+    Bug {
+        name: "compaction takes a live row for an orphan",
+        seeds: (100, "model"),
+        edits: &[[
+            "engine/src/orphans.rs",
+            "collection.version == version",
+            "collection.version == version && collection.size < 256",
+        ]],
+    },
+    Bug {
+        name: "a claimed waiter is cancelled",
+        seeds: (100, "queues"),
+        edits: &[[
+            "redis/src/evaluate/waiter.rs",
+            "!matches!(state.phase, Phase::Claimed | Phase::Ended(_))",
+            "!matches!(state.phase, Phase::Ended(_))",
+        ]],
+    },
+    Bug {
+        name: "a plain push wakes no waiter",
+        seeds: (100, "queues"),
+        edits: &[[
+            "redis/src/evaluate/interests.rs",
+            "namespaces.any(|it| is_reached(*it))",
+            "false",
+        ]],
+    },
+    Bug {
+        name: "a proxy's waiter pops what it is told of",
+        seeds: (100, "queues, proxies"),
+        edits: &[[
+            "redis/src/evaluate/serve.rs",
+            "is_nothing(&reply) || !waiter.takes",
+            "is_nothing(&reply)",
+        ]],
+    },
+    Bug {
+        name: "a write invalidates only its first key",
+        seeds: (100, "cache"),
+        edits: &[[
+            "raftstore/src/changes.rs",
+            "observer(list)",
+            "observer(&list[..list.len().min(1)])",
+        ]],
     },
 ];
 
@@ -172,7 +435,10 @@ fn edited(source: &str, name: &str, [file, guard, bug]: &[&str; 3]) -> io::Resul
     if source.matches(guard).count() != 1 {
         return Err(io::Error::other(format!("{file} must contain `{guard}` exactly once")));
     }
-    let is_active = format!("std::env::var({VARIABLE:?}).is_ok_and(|it| it == {name:?})");
+    let is_active = format!(
+        "{{ static ON: std::sync::OnceLock<bool> = std::sync::OnceLock::new(); \
+         *ON.get_or_init(|| std::env::var({VARIABLE:?}).is_ok_and(|it| it == {name:?})) }}"
+    );
     // A call binds like parentheses, and the compiler never warns that it is needless.
     let either = format!("std::convert::identity(if {is_active} {{ {bug} }} else {{ {guard} }})");
     Ok(source.replace(guard, &either))

@@ -9,14 +9,14 @@ use std::process::{Command, Stdio};
 use parking_lot::Mutex;
 
 use crate::bugs::{self, BUGS};
-use crate::run::{Outcome, RARE};
+use crate::run::Outcome;
 use crate::scenario::Scenario;
 
-/// From so many seeds on, a rare event that none reaches is a failure.
+/// From so many seeds on, a rare event or marked place that none reaches is a failure.
 const LONG: usize = 500;
 
 /// Starts runs.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub struct Runner {
     /// The number of stores, unless the seed draws it.
     pub stores: Option<usize>,
@@ -24,6 +24,8 @@ pub struct Runner {
     pub bug: Option<&'static str>,
     /// Whether the trace also has every entry and message, for the web console.
     pub has_steps: bool,
+    /// Whether the seed draws only the cluster and its faults.
+    pub is_plain: bool,
 }
 
 impl Runner {
@@ -34,6 +36,8 @@ impl Runner {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("--in").arg(root.path()).args(self.arguments(seed, only));
         command.envs(self.bug.map(|name| (bugs::VARIABLE, name)));
+        // Huge pages, and no memory goes back to the kernel: a run is short.
+        command.env("MALLOC_CONF", "thp:always,metadata_thp:always,dirty_decay_ms:-1");
         let output = command.stdin(Stdio::null()).output()?;
         let last = output.stdout.rsplit(|byte| *byte == b'\n').find(|line| !line.is_empty());
         Ok(last.and_then(|line| serde_json::from_slice(line).ok()).unwrap_or_else(|| {
@@ -50,30 +54,31 @@ impl Runner {
             if only.is_empty() { "--faults".into() } else { format!("--faults={}", list(only)) }
         });
         let steps = self.has_steps.then(|| "--json".into());
-        [Some(format!("--seed={seed}")), stores, steps, only].into_iter().flatten().collect()
+        let plain = self.is_plain.then(|| "--plain".into());
+        [Some(format!("--seed={seed}")), stores, plain, steps, only].into_iter().flatten().collect()
     }
 
     /// Runs seeds on all cores, and prints each failure and a summary. Returns whether all passed.
     pub fn run_all(self, seeds: Range<u64>, keeps_going: bool) -> io::Result<bool> {
         let report = |seed, violation: &str| println!("seed {seed}: {violation}");
-        Ok(summarize(&self.outcomes(seeds, keeps_going, report)?))
+        Ok(summarize(&self.outcomes(seeds, keeps_going, report)?, self.is_plain))
     }
 
     fn outcomes(
         self,
-        seeds: Range<u64>,
+        seeds: impl Iterator<Item = u64> + Send,
         keeps_going: bool,
         failed: impl Fn(u64, &str) + Sync,
     ) -> io::Result<Vec<Outcome>> {
-        let (seeds, outcomes) = (Mutex::new(seeds), Mutex::new(Vec::new()));
-        let next = || seeds.lock().next();
+        let (seeds, outcomes) = (Mutex::new(Some(seeds)), Mutex::new(Vec::new()));
+        let next = || seeds.lock().as_mut()?.next();
         let work = || {
             while let Some(seed) = next() {
                 let outcome = Outcome { events: Vec::new(), ..self.run(seed, None)? };
                 if let Some(violation) = &outcome.violation {
                     failed(seed, violation);
                     if !keeps_going {
-                        *seeds.lock() = 0..0;
+                        *seeds.lock() = None;
                     }
                 }
                 outcomes.lock().push(outcome);
@@ -94,7 +99,7 @@ impl Runner {
     pub fn shrink(self, failed: &Outcome) -> io::Result<()> {
         let invariant =
             |outcome: &Outcome| Some(outcome.violation.as_ref()?.split(':').next()?.to_owned());
-        let faults = Scenario::draw(failed.seed, self.stores).faults;
+        let faults = Scenario::draw(failed.seed, self.stores, self.is_plain).faults;
         let mut kept: Vec<usize> = (0..faults.len()).collect();
         let mut chunk = kept.len();
         while chunk > 0 {
@@ -125,11 +130,13 @@ impl Runner {
 pub fn find_bugs(part: &str) -> io::Result<bool> {
     let mut found = Vec::new();
     for bug in BUGS.iter().filter(|bug| bug.name.contains(part)) {
-        let runner = Runner { stores: None, bug: Some(bug.name), has_steps: false };
-        let outcomes = runner.outcomes(0..bug.within, false, |_, _| ())?;
+        let runner = Runner { bug: Some(bug.name), ..Runner::default() };
+        let (within, needs) = bug.seeds;
+        let seeds = (0..within).filter(|seed| has_all(&Scenario::draw(*seed, None, false), needs));
+        let outcomes = runner.outcomes(seeds, false, |_, _| ())?;
         let first = outcomes.into_iter().filter_map(|it| Some((it.seed, it.violation?))).min();
         let (is_found, verdict) = match first {
-            None => (false, format!("not found in {} seeds", bug.within)),
+            None => (false, format!("not found in {within} seeds")),
             Some((seed, _))
                 if (Runner { bug: None, ..runner }).run(seed, None)?.violation.is_some() =>
             {
@@ -148,8 +155,15 @@ pub fn find_bugs(part: &str) -> io::Result<bool> {
     Ok(!found.contains(&false))
 }
 
+/// Whether the description of a scenario and its faults has all of these phrases.
+fn has_all(scenario: &Scenario, phrases: &str) -> bool {
+    let text =
+        scenario.faults.iter().fold(scenario.to_string(), |text, it| format!("{text}; {it}"));
+    phrases.split(", ").all(|phrase| text.contains(phrase))
+}
+
 /// Prints the totals. Returns whether all passed.
-fn summarize(outcomes: &[Outcome]) -> bool {
+fn summarize(outcomes: &[Outcome], is_plain: bool) -> bool {
     let sum = |of: fn(&Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
     let (failed, simulated) = (sum(|it| it.violation.is_some().into()), sum(|it| it.simulated_ms));
     println!(
@@ -159,13 +173,14 @@ fn summarize(outcomes: &[Outcome]) -> bool {
         simulated / 1000,
         simulated as f64 / sum(|it| it.cpu_ms).max(1) as f64,
     );
-    let count = |name| outcomes.iter().filter_map(|outcome| outcome.rare.get(name)).sum::<usize>();
-    let counts: BTreeMap<&str, usize> =
-        RARE.iter().map(|(name, _)| (*name, count(*name))).collect();
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for (name, count) in outcomes.iter().flat_map(|outcome| &outcome.rare) {
+        *counts.entry(name).or_default() += count;
+    }
     counts.iter().for_each(|(name, count)| println!("{count:9} {name}"));
-    let is_covered = outcomes.len() < LONG || counts.values().all(|count| *count > 0);
+    let is_covered = is_plain || outcomes.len() < LONG || counts.values().all(|count| *count > 0);
     if !is_covered {
-        println!("some rare events were never reached");
+        println!("some rare events or marked places were never reached");
     }
     failed == 0 && is_covered
 }

@@ -18,10 +18,10 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::async_client::Connection;
-use crate::clock;
 use crate::machine::CLIENT_PORT;
-use crate::network::address;
-use crate::scenario::FAULTS;
+use crate::network::{self, address};
+use crate::scenario::{FAULTS, Scenario};
+use crate::{clock, pace};
 
 /// How long a client waits for a reply.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub const SHARED_KEYS: u8 = 8;
 
 /// Errors after which the command has had no effect.
-const REFUSALS: [&str; 3] = ["MOVED ", "TRYAGAIN ", "CLUSTERDOWN "];
+pub const REFUSALS: [&str; 5] = ["MOVED ", "TRYAGAIN ", "CLUSTERDOWN ", "BUSY ", "OOM "];
 
 /// `GETSET` as a script, which the leader evaluates before it proposes.
 const SWAP: &str =
@@ -44,6 +44,7 @@ pub struct Client {
     id: u64,
     rng: Rng,
     stores: Range<usize>,
+    avoids_evaluation: bool,
     history: History,
     connections: BTreeMap<SocketAddrV4, Connection<TcpStream>>,
     /// The store that has served a key last.
@@ -51,9 +52,10 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(id: u64, stores: Range<usize>, history: History) -> Client {
+    pub fn new(id: u64, scenario: &Scenario, history: History) -> Client {
+        let (stores, avoids_evaluation) = (scenario.stores(), scenario.data_path.avoids_evaluation);
         let (rng, (connections, leaders)) = (clock::draw(Rng::fork), Default::default());
-        Client { id, rng, stores, history, connections, leaders }
+        Client { id, rng, stores, avoids_evaluation, history, connections, leaders }
     }
 
     /// Reads and writes the shared keys for ever, with pauses of up to `rest_ms` after the faults.
@@ -97,7 +99,8 @@ impl Client {
 
     /// Runs a command, and follows a redirection.
     pub async fn run(&mut self, key: &str, command: Command) -> Option<Answer> {
-        let any = address(self.rng.usize(self.stores.clone()), CLIENT_PORT);
+        pace::unless_quiet().await;
+        let any = address(any_store(&mut self.rng, &self.stores), CLIENT_PORT);
         // Clients also ask stores that have led before: those must not answer from old data.
         let mut store = self.leaders.remove(key).filter(|_| self.rng.u8(..8) > 0).unwrap_or(any);
         for _ in 0..3 {
@@ -107,8 +110,8 @@ impl Client {
             };
             // Written down before it is sent: the run may end before the reply.
             let at = self.record(key, &command);
-            let reply =
-                timeout(TIMEOUT, call(&mut connection, &words(key, &command))).await.ok()?.ok()?;
+            let words = words(key, &command, !self.avoids_evaluation);
+            let reply = timeout(TIMEOUT, call(&mut connection, &words)).await.ok()?.ok()?;
             self.connections.insert(store, connection);
             let mut history = self.history.lock();
             let operation = history.get_mut(at)?;
@@ -140,10 +143,23 @@ impl Client {
     }
 }
 
-fn words<'a>(key: &'a str, command: &'a Command) -> Vec<&'a str> {
+/// A store to ask. After the faults, clients know which ones are lost for good.
+pub fn any_store(rng: &mut Rng, stores: &Range<usize>) -> usize {
+    let lost = if clock::now_ms() > FAULTS.end {
+        network::with(|it| it.powerless())
+    } else {
+        BTreeSet::new()
+    };
+    rng.choice(Vec::from_iter(stores.clone().filter(|host| !lost.contains(host))))
+        .unwrap_or(stores.start)
+}
+
+fn words<'a>(key: &'a str, command: &'a Command, has_scripts: bool) -> Vec<&'a str> {
     match command {
         Command::Set(value) => vec!["SET", key, value],
-        Command::Swap(value) if value.ends_with(['0', '5']) => vec!["EVAL", SWAP, "1", key, value],
+        Command::Swap(value) if has_scripts && value.ends_with(['0', '5']) => {
+            vec!["EVAL", SWAP, "1", key, value]
+        }
         Command::Swap(value) => vec!["GETSET", key, value],
         _ => vec!["GET", key],
     }

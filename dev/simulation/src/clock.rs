@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The wall time at the start. It is in the past: RocksDB derives deadlines from it on this thread
 /// and waits for them by the real clock.
-const EPOCH_MS: u64 = 1_700_000_000_000;
+pub const EPOCH_MS: u64 = 1_700_000_000_000;
 
 /// The monotonic time at the start, so that a server may subtract from it.
 const UPTIME: Duration = Duration::from_secs(1_000_000);
@@ -21,22 +21,31 @@ pub struct Context {
     pub offset_ms: i64,
     /// The longest time for a write of its Raft log.
     pub disk_ms: u64,
+    pub disk: Disk,
+}
+
+/// How much space a disk has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Disk {
+    #[default]
+    Free,
+    /// Less is free than the reserve.
+    Low,
+    /// Writes fail, except those of RocksDB's own threads.
+    Full,
 }
 
 thread_local! {
     static NOW: Cell<Option<Duration>> = const { Cell::new(None) };
     static ENTROPY: Cell<u64> = const { Cell::new(0) };
     static CONTEXT: Cell<Context> =
-        const { Cell::new(Context { host: 0, offset_ms: 0, disk_ms: 0 }) };
+        const { Cell::new(Context { host: 0, offset_ms: 0, disk_ms: 0, disk: Disk::Free }) };
 }
 
 /// Makes this thread the simulated one.
 pub fn start(seed: u64) {
     NOW.set(Some(Duration::ZERO));
     ENTROPY.set(seed);
-    neokv_engine::simulation::activate(|| {
-        Duration::from_millis(draw(|rng| rng.u64(..=context().disk_ms)))
-    });
 }
 
 /// Whether this is the simulated thread.

@@ -4,13 +4,13 @@
 use std::io;
 use std::path::Path;
 
-use crate::clock::{self, Context};
+use crate::clock::{self, Context, Disk};
 use crate::machine::Machine;
 use crate::network::{self, Links};
 use crate::operator::Operator;
 use crate::process::Process;
-use crate::scenario::{CLIENTS, FAULTS, Fault, Kind, METAS, Scenario, host_name};
-use crate::{clients, liveness, trace};
+use crate::scenario::{CLIENTS, FAULTS, Fault, Kind, METAS, Moment, Scenario, host_name};
+use crate::{clients, liveness, pace, places, recover, trace};
 
 /// The servers, and the faults that they are under.
 pub struct Cluster<'a> {
@@ -47,12 +47,20 @@ impl<'a> Cluster<'a> {
                 fault.hosts.iter().for_each(|host| clients.spawn(operator.clone().undo(*host)));
             }
         }
+        if let Some(loss) = operator.take_loss() {
+            recover::apply(&loss, &mut self.machines)?;
+            has_changed = true;
+        }
         for (number, mut fault) in self.take_due(now) {
             if fault.hosts.is_empty() {
                 fault.hosts.push(meta_leader());
             }
             clock::enter(Context::default());
             trace::note("fault", format!("#{number} {fault}"));
+            pace::burst();
+            if fault.kind == Kind::Recover {
+                clients.spawn(operator.clone().declare_lost(fault.hosts.clone()));
+            }
             for machine in
                 self.machines.iter_mut().filter(|it| fault.hosts.contains(&it.context.host))
             {
@@ -68,20 +76,40 @@ impl<'a> Cluster<'a> {
     fn take_due(&mut self, now: u64) -> Vec<(usize, Fault)> {
         let (mut due, (armed, seen)) = (Vec::new(), &mut self.armed);
         while let Some(next) = self.coming.pop_if(|(_, it)| it.during.start <= now) {
+            if let Some(Moment::Place(place)) = next.1.after {
+                places::set_trap(place);
+            }
             if next.1.after.is_some() { armed.push(next) } else { due.push(next) }
         }
+        let mut fire = |host: usize, is_it: &dyn Fn(Moment) -> bool| {
+            let at = armed.iter().position(|(_, it)| it.after.is_some_and(is_it));
+            let Some(at) = at.filter(|_| now < FAULTS.end) else { return };
+            let (number, mut fault) = armed.remove(at);
+            fault.during = now..FAULTS.end.min(now + fault.during.end - fault.during.start);
+            if fault.hosts.is_empty() {
+                fault.hosts.push(host);
+            }
+            due.push((number, fault));
+        };
+        if let Some((host, place)) = places::take_trapped() {
+            fire(host, &|moment| moment == Moment::Place(place));
+        }
         trace::with(|events| {
-            let new = events.get(std::mem::replace(seen, events.len())..).unwrap_or_default();
-            for event in new.iter().filter(|_| now < FAULTS.end) {
-                let host = self.scenario.stores().find(|host| host_name(*host) == event.host);
-                let at = armed.iter().position(|(_, it)| it.after.is_some_and(|it| event.is(it)));
-                let (Some(host), Some(at)) = (host, at) else { continue };
-                let (number, mut fault) = armed.remove(at);
-                fault.during = now..FAULTS.end.min(now + fault.during.end - fault.during.start);
-                if fault.hosts.is_empty() {
-                    fault.hosts.push(host);
+            for event in events.get(std::mem::replace(seen, events.len())..).unwrap_or_default() {
+                if event.is("SPLIT") {
+                    pace::force_burst();
+                } else if event.message == "operator started" || event.is("LEADS") {
+                    pace::burst();
                 }
-                due.push((number, fault));
+                if let Some(host) =
+                    self.scenario.stores().find(|host| host_name(*host) == event.host)
+                {
+                    fire(host, &|moment| match moment {
+                        Moment::Event(kind) => event.is(kind),
+                        Moment::JointChange => event.is_joint(),
+                        Moment::Place(_) => false,
+                    });
+                }
             }
         });
         due
@@ -97,6 +125,9 @@ impl<'a> Cluster<'a> {
                 Some(Err(why)) if machine.is_restored && why.contains("stale") => {
                     trace::note("operator", format!("wiped the directory after: {why}"));
                     machine.wipe()?;
+                }
+                Some(Err(why)) if machine.disk == Disk::Full && why.contains("No space") => {
+                    machine.crash(false)?
                 }
                 Some(Err(why)) => {
                     let name = host_name(machine.context.host);
@@ -116,18 +147,23 @@ impl<'a> Cluster<'a> {
         let mut links = Links { delay_ms, ..Links::default() };
         for machine in &mut self.machines {
             let (host, mut is_down) = (machine.context.host, false);
-            (machine.context, machine.is_paused) = (Context { host, offset_ms: 0, disk_ms }, false);
+            machine.context = Context { host, disk_ms, ..Context::default() };
+            (machine.disk, machine.is_paused) = (Disk::Free, false);
             for fault in self.active.iter().filter(|fault| fault.hosts.contains(&host)) {
                 match fault.kind {
                     Kind::Kill | Kind::Shutdown | Kind::RestoreDirectory => is_down = true,
                     Kind::PowerLoss => drop(links.off.insert(host)),
                     Kind::Pause => machine.is_paused = true,
+                    Kind::FullDisk(disk) => machine.disk = disk,
+                    Kind::Stall(place) => places::hold(host, place, &fault.during),
                     Kind::SlowNetwork(ms) => drop(links.slow_ms.insert(host, ms)),
                     Kind::SlowDisk(ms) => machine.context.disk_ms = ms,
                     Kind::ClockOffset(ms) => machine.context.offset_ms = ms,
                     _ => links.cut.extend(cuts(fault, host, self.scenario.stores().end)),
                 }
             }
+            // A server does not start on a full disk, and its supervisor tries again.
+            is_down |= machine.disk == Disk::Full;
             if !is_down && !links.off.contains(&host) && !machine.is_running() {
                 machine.start(self.scenario)?;
             }
@@ -137,7 +173,8 @@ impl<'a> Cluster<'a> {
         }
         let harmful = self.active.iter().filter(|fault| !fault.kind.is_command());
         liveness::set_faulty(harmful.flat_map(|fault| fault.hosts.clone()).collect());
-        network::set_links(links)
+        network::with(|it| it.set_links(links));
+        Ok(())
     }
 }
 
@@ -152,10 +189,14 @@ fn begin(
     match kind {
         Kind::Shutdown if !METAS.contains(&host) => clients.spawn(clients::shut_down(host)),
         Kind::Kill | Kind::Shutdown => machine.crash(false)?,
-        Kind::PowerLoss => machine.crash(true)?,
-        Kind::ResetConnections => network::reset(host)?,
+        Kind::PowerLoss => {
+            machine.crash(true)?;
+            network::with(|it| it.lose_sent(host));
+        }
+        Kind::ResetConnections => network::with(|it| it.reset(host)),
         Kind::CopyDirectory => machine.copy_directory()?,
         Kind::RestoreDirectory => machine.restore_directory()?,
+        Kind::LendLeader => clients.spawn(operator.clone().lend_leader()),
         _ if kind.is_command() => clients.spawn(operator.clone().command(kind, host)),
         _ => {}
     }

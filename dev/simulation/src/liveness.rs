@@ -25,6 +25,11 @@ pub fn set_faulty(hosts: BTreeSet<usize>) {
     }
 }
 
+/// The hosts that are under a fault now.
+pub fn faulty() -> BTreeSet<usize> {
+    FAULTY.lock().0.clone()
+}
+
 /// Since when the same quorum of every group has been healthy, if it is.
 fn healthy_since(scenario: &Scenario) -> Option<u64> {
     let (hosts, since) = &*FAULTY.lock();

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use neokv_redis::config::{Program, Request, load_for};
 
-use crate::clock::{self, Context};
+use crate::clock::{self, Context, Disk};
 use crate::network::address;
 use crate::process::{Exit, Process};
 use crate::scenario::{METAS, Scenario, host_name};
@@ -26,6 +26,7 @@ const DOWN_AFTER: u64 = 15;
 /// One machine.
 pub struct Machine {
     pub context: Context,
+    pub disk: Disk,
     pub is_paused: bool,
     /// Whether its directory is an old copy.
     pub is_restored: bool,
@@ -39,15 +40,15 @@ impl Machine {
     pub fn new(root: &Path, host: usize) -> io::Result<Machine> {
         let (context, root) = (Context { host, ..Context::default() }, root.join(host_name(host)));
         std::fs::create_dir_all(root.join("0"))?;
-        let (is_paused, is_restored, process, generation) = Default::default();
-        Ok(Machine { context, is_paused, is_restored, process, root, generation })
+        let (disk, is_paused, is_restored, process, generation) = Default::default();
+        Ok(Machine { context, disk, is_paused, is_restored, process, root, generation })
     }
 
     pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
 
-    fn dir(&self) -> PathBuf {
+    pub fn dir(&self) -> PathBuf {
         self.root.join(self.generation.to_string())
     }
 
@@ -69,8 +70,11 @@ impl Machine {
 
     /// Lets the process run, and returns its exit if it has ended.
     pub fn step(&mut self) -> Option<Exit> {
+        clock::enter(Context { disk: self.disk, ..self.context });
+        let exit = self.process.as_mut().filter(|_| !self.is_paused).and_then(Process::step);
+        // The simulator has files to write too.
         clock::enter(self.context);
-        self.process.as_mut().filter(|_| !self.is_paused)?.step()
+        exit
     }
 
     /// Ends the process at once.
@@ -130,17 +134,18 @@ fn store_flags(scenario: &Scenario, host: usize, zone: char) -> String {
     let ip = *address(host, 0).ip();
     format!(
         "neostore --meta {metas} --bind {ip} --port {CLIENT_PORT} --store-bind {ip} --store-port \
-         {RAFT_PORT} --labels zone={zone} --memory 256mb --disk-reserve 0 --raft-log-entries {} \
-         --raft-log-retention 0 --background-io-limit 0 --snapshot-io-limit 0 \
-         --hibernate-after 3s --proxy {}",
+         {RAFT_PORT} --labels zone={zone} --memory 256mb --disk-reserve 64mb \
+         --raft-log-entries {} --raft-log-retention 0 --background-io-limit 0 \
+         --snapshot-io-limit 0 --hibernate-after 3s --apply-threads 2 --proxy {} {}",
         scenario.log_entries,
         if scenario.is_proxy { "yes" } else { "no" },
+        scenario.data_path.flags,
     )
 }
 
 async fn store(arguments: Vec<OsString>) -> Exit {
     match load_for(Program::Neostore, arguments, []).map_err(|error| error.to_string())? {
-        Request::Serve(settings) => neokv_redis::programs::serve_in_cluster(settings)
+        Request::Serve(settings) => neokv_redis::programs::serve_in_cluster_boxed(settings)
             .await
             .map_err(|error| error.to_string()),
         _ => Ok(()),

@@ -7,12 +7,14 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | [`clock`], [`network`], [`disk`] | the simulated machine |
+//! | [`clock`], [`network`], [`disk`], [`threads`], [`process`] | the simulated machine |
 //! | [`system`] | the functions of the C library that lead there |
 //! | [`scenario`], [`trace`] | what a seed draws, and what is recorded |
-//! | [`process`], [`machine`] | a runtime, and a server with its directory |
-//! | [`clients`], [`operator`] | who uses the cluster, through the tests' [`async_client`] |
+//! | [`pace`], [`places`] | when clients send, and what happens at the servers' marked places |
+//! | [`machine`] | a server with its directory |
+//! | [`clients`], [`session`], [`operator`], [`recover`] | who uses the cluster, with [`async_client`] |
 //! | [`liveness`], [`invariants`], [`recovery`] | what is checked |
+//! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
 //! | [`run`], [`bugs`], [`campaign`] | one seed, seeded bugs, and many seeds |
@@ -31,12 +33,18 @@ mod liveness;
 mod machine;
 mod network;
 mod operator;
+mod pace;
+mod places;
 mod process;
+mod recover;
 mod recovery;
 mod run;
 mod scenario;
+mod session;
 mod system;
+mod threads;
 mod trace;
+mod workloads;
 
 use std::io::{self, Write};
 use std::ops::Range;
@@ -48,6 +56,9 @@ use clap::Parser;
 
 use crate::campaign::Runner;
 use crate::scenario::Scenario;
+
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 /// The real time after which a run counts as hung.
 const HUNG: Duration = Duration::from_secs(500);
@@ -64,6 +75,9 @@ struct Options {
     /// Number of stores, instead of the one that the seed draws
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(3..=9))]
     stores: Option<u8>,
+    /// Test only placement: no workloads, marked places or plots
+    #[arg(long)]
+    plain: bool,
     /// Run one seed. If it fails, find a small set of its faults that still does
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     seed: Option<u64>,
@@ -96,7 +110,7 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 fn main() -> ExitCode {
     let options = Options::parse();
     let stores = options.stores.map(usize::from);
-    let runner = Runner { stores, bug: None, has_steps: options.json };
+    let runner = Runner { stores, bug: None, has_steps: options.json, is_plain: options.plain };
     let passed = match (options.seed, &options.root) {
         _ if let Some(copy) = &options.plant => bugs::plant(copy).map(|()| true),
         _ if let Some(name) = &options.bugs => campaign::find_bugs(name),
@@ -119,7 +133,7 @@ fn be_one_run(seed: u64, runner: Runner, only: Option<&[usize]>, root: &Path) ->
         eprintln!("it has not ended within {HUNG:?}");
         system::exit(1);
     });
-    let scenario = Scenario::draw(seed, runner.stores);
+    let scenario = Scenario::draw(seed, runner.stores, runner.is_plain);
     let outcome = run::run(seed, scenario, only, root, runner.has_steps)?;
     writeln!(io::stdout(), "{}", serde_json::to_string(&outcome)?)?;
     system::exit(0)

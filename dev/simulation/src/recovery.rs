@@ -12,9 +12,9 @@ use neokv_raftstore::ReplicaDigest;
 use tokio::time::sleep;
 
 use crate::clients::Client;
-use crate::operator::{KEY_BYTES, Operator, regions};
+use crate::operator::{KEY_BYTES, Operator, regions, store_on};
 use crate::scenario::Scenario;
-use crate::{clock, trace};
+use crate::{clock, liveness, trace};
 
 /// How long the cluster may take to come to rest.
 const BOUND_MS: u64 = 240_000;
@@ -36,6 +36,9 @@ pub async fn check(
     operator: &Operator,
     reader: Client,
 ) -> Result<BTreeMap<u64, String>, String> {
+    if scenario.plot.is_some() {
+        check_replaced(&operator.describe().await)?;
+    }
     let mut last = "the meta servers do not answer".to_owned();
     let resting = wait_for_rest(scenario, operator, &mut last);
     let Ok(known) = tokio::time::timeout(Duration::from_millis(BOUND_MS), resting).await else {
@@ -47,6 +50,19 @@ pub async fn check(
         Some((it.id, it.store.as_ref()?.labels.first()?.value.clone()))
     };
     Ok(known.stores.iter().filter_map(zone).collect())
+}
+
+/// A plot loses its stores so early that they must have no voters by the end of the faults.
+fn check_replaced(known: &DescribeReply) -> Result<(), String> {
+    let lost =
+        Vec::from_iter(liveness::faulty().into_iter().filter_map(|host| store_on(known, host)));
+    for (region, _) in regions(known) {
+        let is_lost = |peer: &&Peer| peer.role == PeerRole::Voter && lost.contains(&peer.store);
+        if let Some(Peer { store, .. }) = region.peers.iter().find(is_lost) {
+            return Err(format!("a lost store is not replaced: {store} in Region {}", region.id));
+        }
+    }
+    Ok(())
 }
 
 /// Compares the replicas on all live stores. A merge or a move may get in the way of one attempt.
@@ -75,7 +91,8 @@ async fn compare_replicas(operator: &Operator) -> Result<(), String> {
 }
 
 fn live_stores(known: &DescribeReply) -> Vec<u64> {
-    known.stores.iter().filter(|it| it.silent_ms < 3000).map(|it| it.id).collect()
+    let members = known.stores.iter().filter(|it| it.store.as_ref().is_some_and(|it| !it.left));
+    members.filter(|it| it.silent_ms < 3000).map(|it| it.id).collect()
 }
 
 async fn wait_for_rest(
@@ -138,6 +155,8 @@ fn region_trouble(
         Some("has no leader".into())
     } else if healthy != wanted || region.peers.len() > scenario.replicas {
         Some(format!("has {healthy} healthy voters of {wanted}, and {} peers", region.peers.len()))
+    } else if is_joint(region) {
+        Some("is still in a joint configuration".into())
     } else if region.state != RegionState::Normal {
         Some("is frozen for a merge".into())
     } else if size > scenario.split_keys * KEY_BYTES && region.slots.len() > 1 {
@@ -145,4 +164,14 @@ fn region_trouble(
     } else {
         None
     }
+}
+
+/// The meta servers cannot see that.
+fn is_joint(region: &Descriptor) -> bool {
+    let is_current = |it: &&trace::Event| {
+        it.host.starts_with("node")
+            && it.field("region").parse() == Ok(region.id)
+            && it.field("conf_ver").parse() == Ok(region.epoch.conf_ver)
+    };
+    trace::with(|events| events.iter().filter(|it| it.is_joint()).any(|it| is_current(&it)))
 }

@@ -1,7 +1,7 @@
 //! One run, which takes over the process that it is in.
 //!
 //! ```text
-//!   every 2 ms:  faults ─▶ each meta server, each store, the clients: until idle ─▶ the network
+//!   every 2 ms:  faults ─▶ each process that has work, until it is idle ─▶ the network
 //! ```
 
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ use crate::operator::Operator;
 use crate::process::{Exit, Process};
 use crate::scenario::{FAULTS, Scenario};
 use crate::trace::{self, Event};
-use crate::{invariants, liveness, network, recovery, system};
+use crate::{invariants, liveness, network, pace, places, recovery, session, system, workloads};
 
 /// The step of the clock, and so the shortest delay of a message.
 const TICK_MS: u64 = 2;
@@ -36,7 +36,7 @@ const ADMINISTRATOR_COUNT: usize = 2;
 type Matcher = fn(&Event) -> bool;
 
 /// Events that a long run must reach, or it has not tested them.
-pub const RARE: [(&str, Matcher); 12] = [
+const RARE: [(&str, Matcher); 14] = [
     ("elections", |it| it.is("LEADS")),
     ("truncated logs", |it| it.is("TRUNCATED")),
     ("snapshots", |it| it.is("SNAPSHOT_INSTALLED")),
@@ -46,6 +46,8 @@ pub const RARE: [(&str, Matcher); 12] = [
     ("repairs", |it| it.message == "operator started" && it.field("reason").contains("been down")),
     ("interrupted joint changes", |it| it.message.contains("interrupted membership change")),
     ("stalled disks", |it| it.message.starts_with("disk stalled")),
+    ("full disks", |it| it.message.starts_with("no disk space")),
+    ("recovered Regions", |it| it.message.starts_with("recovered Region")),
     ("stale directories", |it| it.message.starts_with("wiped the directory")),
     ("ended catalog leases", |it| it.message.contains("the catalog's lease")),
     ("unknown catalog changes", |it| it.level == "catalog" && it.message.contains("unknown")),
@@ -81,6 +83,8 @@ pub fn run(
     has_steps: bool,
 ) -> io::Result<Outcome> {
     clock::start(seed);
+    places::start(&scenario);
+    pace::start(&scenario);
     trace::start(root, has_steps);
     let (scenario, history, zones) = (Arc::new(scenario), History::default(), Zones::default());
     let exit = drive(&scenario, only, root, (&history, &zones))?;
@@ -93,7 +97,8 @@ pub fn run(
         exit.err(),
     ];
     let mut digest = DefaultHasher::new();
-    (&events, format!("{history:?}")).hash(&mut digest);
+    let (calls, calls_digest) = session::totals();
+    (&events, format!("{history:?}"), calls_digest).hash(&mut digest);
     let count = |matcher: Matcher| events.iter().filter(|event| matcher(event)).count();
     Ok(Outcome {
         seed,
@@ -101,9 +106,13 @@ pub fn run(
         violation: violations.into_iter().flatten().next(),
         simulated_ms: clock::now_ms(),
         cpu_ms: u64::try_from(system::cpu_time().as_millis()).unwrap_or(u64::MAX),
-        commands: history.iter().filter(|operation| operation.answer.is_some()).count(),
+        commands: calls + history.iter().filter(|operation| operation.answer.is_some()).count(),
         digest: format!("{:016x}", digest.finish()),
-        rare: RARE.iter().map(|(name, matcher)| ((*name).into(), count(*matcher))).collect(),
+        rare: RARE
+            .iter()
+            .map(|(name, matcher)| ((*name).into(), count(*matcher)))
+            .chain(places::counts())
+            .collect(),
         events: trace::with_steps(events),
     })
 }
@@ -123,6 +132,7 @@ fn drive(
         Arc::clone(history),
         Arc::clone(zones),
     );
+    clock::enter(Context::default());
     let mut clients = Process::start(main)?;
     let exit = loop {
         if let Some(operator) = operator.get() {
@@ -135,7 +145,7 @@ fn drive(
         if let Some(exit) = clients.step() {
             break exit;
         }
-        network::step()?;
+        network::with(network::Network::step);
         clock::advance(TICK_MS);
     };
     // The process ends next, and closing the engines would only take time.
@@ -152,14 +162,16 @@ async fn use_cluster(
 ) -> Exit {
     let operator = Operator::new().map_err(|error| error.to_string())?;
     let operator = shared.get_or_init(|| operator);
-    let client = |id| Client::new(id, scenario.stores(), Arc::clone(&history));
-    tokio::spawn(operator.clone().set_split_keys(scenario.split_keys));
+    let client = |id| Client::new(id, &scenario, Arc::clone(&history));
+    tokio::spawn(operator.clone().configure(Arc::clone(&scenario)));
     tokio::spawn(client(0).add_keys());
-    for id in 1..=CLIENT_COUNT {
+    // A seed with several workloads spends its time on those.
+    let is_busy = scenario.data_path.workloads.len() > 1;
+    for id in 1..=if is_busy { 1 } else { CLIENT_COUNT } {
         tokio::spawn(client(id).share_keys(scenario.rest_ms));
     }
     let names = Names::default();
-    for id in 0..ADMINISTRATOR_COUNT {
+    for id in (0..ADMINISTRATOR_COUNT).filter(|_| !is_busy) {
         tokio::spawn(names.clone().administer(id, scenario.stores()));
     }
     let recovering = async {
@@ -169,11 +181,12 @@ async fn use_cluster(
         names.converged(scenario.stores()).await.map(|()| zones)
     };
     let watching = liveness::watch(&scenario, client(CLIENT_COUNT + 2));
+    let checking = async { tokio::try_join!(biased; recovering, workloads::run(&scenario)) };
     let found = tokio::select! {
         biased;
-        found = recovering => found?,
+        found = checking => found?.0,
         violation = watching => return Err(violation),
-        violation = names.watch(&scenario) => return Err(violation),
+        violation = names.watch(&scenario), if !is_busy => return Err(violation),
     };
     zones.get_or_init(|| found);
     Ok(())

@@ -3,10 +3,18 @@
 //! Each seed first picks the kinds of fault that it uses, so that some runs have a single kind
 //! (swarm testing). Everything is drawn before the run, so a run can leave some faults out.
 
+mod data_path;
+mod plots;
+
 use std::fmt;
 use std::ops::Range;
 
 use fastrand::Rng;
+use neokv_engine::simulation::Place;
+
+pub use self::data_path::{DataPath, Workload};
+pub use self::plots::Plot;
+use crate::clock::Disk;
 
 /// The host of the clients and the operator. The meta servers follow, then the stores.
 pub const CLIENTS: usize = 0;
@@ -35,6 +43,8 @@ pub struct Scenario {
     pub rest_ms: u64,
     /// Ordered by their start.
     pub faults: Vec<Fault>,
+    pub data_path: DataPath,
+    pub plot: Option<Plot>,
 }
 
 /// Something that happens to some hosts for a while.
@@ -44,8 +54,19 @@ pub struct Fault {
     pub kind: Kind,
     /// None: the meta server that leads at the start, or the store that has the event.
     pub hosts: Vec<usize>,
-    /// The kind of replica event that it waits for, because chance rarely hits such a moment.
-    pub after: Option<&'static str>,
+    /// What it waits for, because chance rarely hits such a moment.
+    pub after: Option<Moment>,
+}
+
+/// What a fault is aimed at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// A replica's event of this kind.
+    Event(&'static str),
+    /// The first of the two entries that change the voters.
+    JointChange,
+    /// Work that stands at a marked place.
+    Place(Place),
 }
 
 impl Fault {
@@ -55,9 +76,8 @@ impl Fault {
 }
 
 /// What happens.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    #[default]
     Kill,
     PowerLoss,
     Shutdown,
@@ -73,6 +93,9 @@ pub enum Kind {
     SlowNetwork(u64),
     SlowDisk(u64),
     ClockOffset(i64),
+    FullDisk(Disk),
+    /// Whatever comes to the place waits there.
+    Stall(Place),
     CopyDirectory,
     /// The last copy takes the place of the directory.
     RestoreDirectory,
@@ -83,10 +106,17 @@ pub enum Kind {
     Merge(usize),
     MoveReplica(usize),
     TransferLeader(usize),
+    /// The slot that a workload has used last goes to another Region, by a split or a merge.
+    Reshape,
+    /// The leadership of that slot goes to another store, and back.
+    LendLeader,
+    /// The hosts are declared lost, and their Regions restart from the survivors.
+    Recover,
 }
 
 impl Scenario {
-    pub fn draw(seed: u64, stores: Option<usize>) -> Scenario {
+    /// Draws a scenario. One that `is_plain` has no workloads, marked places or plot.
+    pub fn draw(seed: u64, stores: Option<usize>, is_plain: bool) -> Scenario {
         let rng = &mut Rng::with_seed(seed);
         let count = stores.unwrap_or(pick(rng, [3, 3, 3, 4, 4, 4, 5, 5, 6, 9]));
         let replicas = pick(rng, [1, 2, 3, 3, 3, 3, 3, 3, 4, 5]).min(count);
@@ -103,6 +133,8 @@ impl Scenario {
             disk_ms: pick(rng, [0, 2, 10]),
             rest_ms: pick(rng, [1000, 1000, 1000, 200]),
             faults: Vec::new(),
+            data_path: DataPath::default(),
+            plot: None,
         };
         // One replica at most is lost for good, and only where a quorum remains.
         let (is_rollback, is_loss) = match rng.u8(..8) {
@@ -121,6 +153,16 @@ impl Scenario {
         }
         scenario.draw_commands(rng);
         scenario.draw_blackout(rng);
+        if !is_plain {
+            scenario.data_path = DataPath::draw(rng, scenario.is_proxy);
+            if !is_rollback {
+                scenario.draw_aimed_faults(rng);
+                scenario.draw_aimed_commands(rng);
+            }
+            if stores.is_none() {
+                scenario.draw_plot(seed, rng);
+            }
+        }
         scenario.faults.sort_by_key(|fault| fault.during.start);
         scenario
     }
@@ -161,10 +203,10 @@ impl Scenario {
         for _ in 0..pick(rng, [0, 2, 6]) {
             let kind =
                 pick(rng, [Kind::Kill, Kind::PowerLoss, Kind::Pause, Kind::Mute, Kind::Deafen]);
-            let after = Some(pick(
+            let after = Some(Moment::Event(pick(
                 rng,
                 ["FROZEN", "FROZEN", "MERGED", "SPLIT", "MEMBERSHIP", "SNAPSHOT_SENT"],
-            ));
+            )));
             let start = rng.u64(within.start..within.end / 2);
             let hosts = if rng.bool() { Vec::new() } else { vec![rng.usize(self.stores())] };
             self.faults.push(Fault {
@@ -252,13 +294,22 @@ impl Kind {
         use Kind::{Drain, EvictLeaders, Merge, MoveReplica, Split, TransferLeader};
         matches!(
             self,
-            Drain | EvictLeaders | Split(_) | Merge(_) | MoveReplica(_) | TransferLeader(_)
+            Drain
+                | EvictLeaders
+                | Split(_)
+                | Merge(_)
+                | MoveReplica(_)
+                | TransferLeader(_)
+                | Kind::Reshape
+                | Kind::LendLeader
         )
     }
 }
 
-fn pick<T: Copy + Default, const N: usize>(rng: &mut Rng, choices: [T; N]) -> T {
-    rng.choice(choices).unwrap_or_default()
+/// One of the choices.
+pub fn pick<T, const N: usize>(rng: &mut Rng, choices: [T; N]) -> T {
+    const { assert!(N > 0) };
+    rng.choice(choices).unwrap_or_else(|| unreachable!("there is a choice"))
 }
 
 /// The name of a host. A store's id may differ from it: the meta servers give that.
@@ -277,10 +328,12 @@ impl fmt::Display for Scenario {
             f,
             "stores in zones {}{}; replicas: {replicas}; initial Regions: {regions}; split above \
              {split_keys} keys; purge above {log_entries} entries; network up to {delay_ms} ms, \
-             disks up to {disk_ms} ms",
+             disks up to {disk_ms} ms{}",
             String::from_iter(&self.zones),
-            if self.is_proxy { ", as proxies" } else { "" }
-        )
+            if self.is_proxy { ", as proxies" } else { "" },
+            self.data_path
+        )?;
+        self.plot.map_or(Ok(()), |plot| write!(f, "; plot: {plot:?}"))
     }
 }
 
@@ -289,8 +342,11 @@ impl fmt::Display for Fault {
         let names: Vec<String> = self.hosts.iter().copied().map(host_name).collect();
         let chosen = if self.after.is_some() { "its store" } else { "the meta leader" };
         let hosts = if names.is_empty() { chosen.into() } else { names.join(", ") };
-        if let Some(event) = self.after {
-            write!(f, "on the next {event}, ")?;
+        match self.after {
+            Some(Moment::Event(event)) => write!(f, "on the next {event}, ")?,
+            Some(Moment::JointChange) => write!(f, "in the next joint change, ")?,
+            Some(Moment::Place(place)) => write!(f, "during {}, ", place.name())?,
+            None => {}
         }
         match self.kind {
             Kind::Kill => write!(f, "kill {hosts}"),
@@ -305,6 +361,12 @@ impl fmt::Display for Fault {
             Kind::SlowNetwork(ms) => write!(f, "delay the traffic of {hosts} by up to {ms} ms"),
             Kind::SlowDisk(ms) => write!(f, "delay the log writes of {hosts} by up to {ms} ms"),
             Kind::ClockOffset(ms) => write!(f, "shift the clock of {hosts} by {ms} ms"),
+            Kind::FullDisk(Disk::Full) => write!(f, "fill the disk of {hosts}"),
+            Kind::FullDisk(_) => write!(f, "nearly fill the disk of {hosts}"),
+            Kind::Stall(place) => write!(f, "give {hosts} {}", place.name()),
+            Kind::Reshape => write!(f, "split or merge at a busy slot"),
+            Kind::LendLeader => write!(f, "transfer a busy leader and take it back"),
+            Kind::Recover => write!(f, "recover from the loss of {hosts}"),
             Kind::CopyDirectory => write!(f, "copy the directory of {hosts}"),
             Kind::RestoreDirectory => write!(f, "restore the copy on {hosts}"),
             Kind::Drain => write!(f, "drain {hosts}"),

@@ -4,8 +4,10 @@
 //! | function | on the simulated thread |
 //! | --- | --- |
 //! | `clock_gettime`, `getrandom` | answers from [`clock`] |
-//! | `bind`, `connect` | puts a Unix socket of the [`network`] in place of the TCP socket |
-//! | `accept4`, `getsockname`, `setsockopt` | lets that pass for a TCP socket |
+//! | `getpid` | returns a constant |
+//! | `nanosleep`, `clock_nanosleep` | suspends one of the simulated [`threads`] |
+//! | those in [`sockets`] | use the [`network`](crate::network) |
+//! | `write` | wakes a [`process`], or fails on a full disk |
 //! | `fsync`, `fdatasync` | tells [`disk`] what a power loss keeps, on every thread |
 //! | `fallocate` | does nothing, on every thread: on tmpfs it would fill memory with zeros |
 //!
@@ -16,16 +18,15 @@
 
 #![allow(unsafe_code, clippy::cast_possible_truncation)]
 
-use std::io;
+mod sockets;
+
 use std::mem::ManuallyDrop;
-use std::net::{Ipv4Addr, SocketAddrV4};
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
-use std::os::unix::net::UnixListener;
+use std::os::fd::FromRawFd;
 use std::time::Duration;
 
-use libc::{c_int, c_uint, c_void, clockid_t, off_t, sockaddr, sockaddr_in, socklen_t, timespec};
+use libc::{c_int, c_uint, c_void, clockid_t, off_t, timespec};
 
-use crate::{clock, disk, network};
+use crate::{clock, disk, process, threads};
 
 #[unsafe(no_mangle)]
 unsafe extern "C" fn clock_gettime(id: clockid_t, time: *mut timespec) -> c_int {
@@ -53,65 +54,61 @@ unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, flags: c_uint
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn bind(fd: c_int, address: *const sockaddr, length: socklen_t) -> c_int {
-    match unsafe { simulated(address) } {
-        Some(address) => unsafe { replace(fd, network::listen(address)) },
-        None => (unsafe { libc::syscall(libc::SYS_bind, fd, address, length) }) as c_int,
+unsafe extern "C" fn nanosleep(time: *const timespec, left: *mut timespec) -> c_int {
+    match unsafe { clock_nanosleep(libc::CLOCK_MONOTONIC, 0, time, left) } {
+        0 => 0,
+        _ => -1,
     }
 }
 
 #[unsafe(no_mangle)]
-unsafe extern "C" fn connect(fd: c_int, address: *const sockaddr, length: socklen_t) -> c_int {
-    match unsafe { simulated(address) } {
-        Some(address) => unsafe { replace(fd, network::connect(address)) },
-        None => (unsafe { libc::syscall(libc::SYS_connect, fd, address, length) }) as c_int,
-    }
-}
-
-#[unsafe(no_mangle)]
-unsafe extern "C" fn accept4(
-    fd: c_int,
-    address: *mut sockaddr,
-    length: *mut socklen_t,
+unsafe extern "C" fn clock_nanosleep(
+    id: clockid_t,
     flags: c_int,
+    time: *const timespec,
+    left: *mut timespec,
 ) -> c_int {
-    let local = unsafe { local_address(fd) };
-    let accepted = unsafe { libc::syscall(libc::SYS_accept4, fd, address, length, flags) } as c_int;
-    if local.is_some() && accepted >= 0 && !address.is_null() {
-        unsafe { write_address(SocketAddrV4::new(Ipv4Addr::LOCALHOST, 1), address, length) };
-    }
-    accepted
-}
-
-#[unsafe(no_mangle)]
-unsafe extern "C" fn getsockname(
-    fd: c_int,
-    address: *mut sockaddr,
-    length: *mut socklen_t,
-) -> c_int {
-    // Only a caller with room for any address gets a simulated one. `local_address` has less.
-    let is_general = unsafe { *length } as usize >= size_of::<libc::sockaddr_storage>();
-    match is_general.then(|| unsafe { local_address(fd) }).flatten() {
-        Some(local) => {
-            unsafe { write_address(local, address, length) };
-            0
-        }
-        None => (unsafe { libc::syscall(libc::SYS_getsockname, fd, address, length) }) as c_int,
-    }
-}
-
-#[unsafe(no_mangle)]
-unsafe extern "C" fn setsockopt(
-    fd: c_int,
-    level: c_int,
-    name: c_int,
-    value: *const c_void,
-    length: socklen_t,
-) -> c_int {
-    if clock::is_simulated() && level == libc::IPPROTO_TCP {
+    let timespec { tv_sec, tv_nsec } = unsafe { time.read() };
+    let ms = (tv_sec.saturating_mul(1000) + tv_nsec / 1_000_000).cast_unsigned();
+    // RocksDB sleeps for less when it waits for its own threads, which are real.
+    if clock::is_simulated() && flags == 0 && ms >= 10 && threads::sleep(ms) {
         return 0;
     }
-    (unsafe { libc::syscall(libc::SYS_setsockopt, fd, level, name, value, length) }) as c_int
+    match unsafe { libc::syscall(libc::SYS_clock_nanosleep, id, flags, time, left) } {
+        0 => 0,
+        _ => unsafe { libc::__errno_location().read() },
+    }
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn write(fd: c_int, bytes: *const c_void, length: usize) -> isize {
+    if clock::is_simulated() && fd > libc::STDERR_FILENO {
+        if process::wake(fd) {
+            return length.cast_signed();
+        } else if clock::context().disk == clock::Disk::Full {
+            return returned(Err(libc::ENOSPC));
+        }
+    }
+    (unsafe { libc::syscall(libc::SYS_write, fd, bytes, length) }) as isize
+}
+
+/// The servers mix it into their random numbers.
+#[unsafe(no_mangle)]
+extern "C" fn getpid() -> libc::pid_t {
+    if clock::is_simulated() {
+        libc::pid_t::MAX
+    } else {
+        (unsafe { libc::syscall(libc::SYS_getpid) }) as libc::pid_t
+    }
+}
+
+/// Reports a result as the C library does.
+fn returned(result: Result<usize, c_int>) -> isize {
+    result.map(usize::cast_signed).unwrap_or_else(|error| {
+        // SAFETY: the pointer is to this thread's `errno`.
+        unsafe { libc::__errno_location().write(error) };
+        -1
+    })
 }
 
 #[unsafe(no_mangle)]
@@ -138,43 +135,6 @@ pub fn cpu_time() -> Duration {
         libc::syscall(libc::SYS_clock_gettime, libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut time)
     };
     Duration::new(time.tv_sec.cast_unsigned(), time.tv_nsec as u32)
-}
-
-/// The address, if it is one of the simulated network.
-unsafe fn simulated(address: *const sockaddr) -> Option<SocketAddrV4> {
-    let is_inet =
-        clock::is_simulated() && c_int::from(unsafe { (*address).sa_family }) == libc::AF_INET;
-    let address = is_inet.then(|| unsafe { address.cast::<sockaddr_in>().read_unaligned() })?;
-    let ip = Ipv4Addr::from(u32::from_be(address.sin_addr.s_addr));
-    Some(SocketAddrV4::new(ip, u16::from_be(address.sin_port)))
-}
-
-/// The simulated address that a socket is bound to.
-unsafe fn local_address(fd: c_int) -> Option<SocketAddrV4> {
-    let socket = ManuallyDrop::new(unsafe { UnixListener::from_raw_fd(fd) });
-    network::address_of(&socket.local_addr().ok()?)
-}
-
-unsafe fn write_address(from: SocketAddrV4, address: *mut sockaddr, length: *mut socklen_t) {
-    let from = sockaddr_in {
-        sin_family: libc::AF_INET as libc::sa_family_t,
-        sin_port: from.port().to_be(),
-        sin_addr: libc::in_addr { s_addr: from.ip().to_bits().to_be() },
-        sin_zero: [0; 8],
-    };
-    unsafe { address.cast::<sockaddr_in>().write_unaligned(from) };
-    unsafe { length.write(size_of::<sockaddr_in>() as socklen_t) };
-}
-
-/// Makes `fd` another socket, or reports the error as the C library does.
-unsafe fn replace(fd: c_int, socket: io::Result<OwnedFd>) -> c_int {
-    match socket {
-        Ok(socket) => unsafe { libc::dup2(socket.as_raw_fd(), fd) }.min(0),
-        Err(error) => {
-            unsafe { libc::__errno_location().write(error.raw_os_error().unwrap_or(libc::EIO)) };
-            -1
-        }
-    }
 }
 
 /// Ends the process without running the destructors of RocksDB's globals under its threads.

@@ -147,6 +147,11 @@ impl Event {
         self.message == REPLICA_EVENT && self.field("kind") == kind
     }
 
+    /// Whether a replica has applied a configuration with two sets of voters.
+    pub fn is_joint(&self) -> bool {
+        self.message == CONFIGURATION && self.field("voters").contains("], [")
+    }
+
     /// Whether a person wants to read it: every follower repeats most events of a Region.
     pub fn is_notable(&self) -> bool {
         const KINDS: [&str; 5] = ["LEADS", "SNAPSHOT_INSTALLED", "TRUNCATED", "MERGED", "THAWED"];

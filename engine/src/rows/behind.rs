@@ -21,6 +21,7 @@ use super::sorted::Behind;
 use super::{Order, Place, RowTable};
 use crate::range::{FamilyRanges, KeyRange};
 use crate::readers::Readers;
+use crate::simulation;
 use neokv_encoding::family::Family;
 
 /// The state of one write, on its way into RocksDB.
@@ -153,7 +154,7 @@ impl RowTable {
 
     /// Lets clean rows leave. Returns whether all have.
     pub(crate) fn release_clean(&self, readers: &Readers) -> bool {
-        let _one_at_a_time = self.drain.lock();
+        let _one_at_a_time = simulation::lock(&self.drain);
         self.leave(readers)
     }
 
@@ -166,7 +167,7 @@ impl RowTable {
         readers: &Readers,
         write: impl FnOnce(&Behind<'_>) -> Result<(), E>,
     ) -> Result<bool, E> {
-        let _one_at_a_time = self.drain.lock();
+        let _one_at_a_time = simulation::lock(&self.drain);
         self.drain_alone(readers, write)
     }
 
@@ -303,6 +304,9 @@ impl RowTable {
         // Whoever takes a write back waits for the list.
         drop(leaving);
         self.make_room(LOOKS * gone);
+        if simulation::chooses(simulation::Place::Eviction) {
+            self.evict_all();
+        }
         is_empty
     }
 
@@ -351,7 +355,7 @@ impl RowTable {
         drain: impl Fn(&Behind<'_>) -> Result<(), E>,
         direct: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
-        let _one_at_a_time = self.drain.lock();
+        let _one_at_a_time = simulation::lock(&self.drain);
         // Most of it while others write on; the rest while they wait.
         self.drain_alone(readers, &drain)?;
         let mut order = self.order.lock();
@@ -423,7 +427,7 @@ impl RowTable {
     /// Forgets the rows of ranges whose data are being replaced in RocksDB, and what was noted of
     /// them. The caller keeps writers out of the ranges, and discards concurrent reads of them.
     pub(crate) fn forget(&self, ranges: &[(Family, KeyRange)]) {
-        let _no_drain = self.drain.lock();
+        let _no_drain = simulation::lock(&self.drain);
         let mut order = self.order.lock();
         // It counts as a write past the table, so that nobody keeps a row that was read before.
         order.last += 1;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use foldhash::fast::RandomState;
+use foldhash::fast::SeedableRandomState;
 use hashbrown::HashTable;
 use neokv_encoding::family::Family;
 use smallvec::SmallVec;
@@ -204,7 +204,7 @@ impl Groups {
         &self,
         family: Family,
         of: GroupOf<'_>,
-        hasher: &RandomState,
+        hasher: &SeedableRandomState,
     ) -> Option<&Group> {
         match of {
             GroupOf::Slot(slot) => {
@@ -222,7 +222,7 @@ impl Groups {
         &mut self,
         family: Family,
         (key, place): (&[u8], u32),
-        hasher: &RandomState,
+        hasher: &SeedableRandomState,
         key_of: impl Fn(u32) -> &'k [u8],
     ) {
         match GroupOf::of(family, key) {
@@ -254,7 +254,7 @@ impl Groups {
         &mut self,
         family: Family,
         (key, place): (&[u8], u32),
-        hasher: &RandomState,
+        hasher: &SeedableRandomState,
     ) {
         match GroupOf::of(family, key) {
             GroupOf::Slot(slot) => {

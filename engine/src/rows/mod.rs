@@ -82,6 +82,7 @@ use parking_lot::{Condvar, Mutex, RwLock};
 use crate::families;
 use crate::range::{Direction, KeyRange};
 use crate::readers::{ReaderTicket, Readers};
+use crate::simulation;
 pub(crate) use behind::Direct;
 use behind::Leaving;
 use body::Body;
@@ -337,6 +338,7 @@ impl RowTable {
         if !Self::keeps(family) || is_absent_v1 || is_long || self.room.most() == 0 {
             return;
         }
+        simulation::stall(simulation::Place::Miss);
         let hash = self.shards.hash(family, key);
         let mut shard = self.shards.of(family, key);
         let through = self.through.load(Ordering::Acquire);

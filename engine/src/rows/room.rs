@@ -100,6 +100,14 @@ impl RowTable {
         }
     }
 
+    /// Takes out all rows that may leave, as a flood of other rows would.
+    pub(super) fn evict_all(&self) {
+        // The first round only clears the marks of rows that were touched.
+        for part in (0..SHARDS).chain(0..SHARDS) {
+            self.shards.lock(part.into()).evict(usize::MAX, || true);
+        }
+    }
+
     /// Takes rows out if there are too many, and looks at `looks` rows at most for that. To be
     /// called without the lock of a part.
     pub(super) fn make_room(&self, looks: usize) {

@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use foldhash::fast::RandomState;
+use foldhash::fast::SeedableRandomState;
 use hashbrown::HashTable;
 use neokv_encoding::family::Family;
 use parking_lot::{Mutex, MutexGuard};
@@ -50,7 +50,7 @@ pub(crate) struct Looked {
 /// One part.
 #[derive(Debug)]
 pub(crate) struct Shard {
-    hasher: RandomState,
+    hasher: SeedableRandomState,
     index: HashTable<u32>,
     rows: Slab,
     groups: Groups,
@@ -67,7 +67,7 @@ pub(crate) struct Shard {
 
 impl Shard {
     /// A part without rows. All parts share a way to hash, and count their memory together.
-    fn new(hasher: RandomState, held: Arc<Held>) -> Shard {
+    fn new(hasher: SeedableRandomState, held: Arc<Held>) -> Shard {
         Shard {
             hasher,
             index: HashTable::new(),
@@ -275,7 +275,7 @@ fn wide(hash: u32) -> u64 {
 
 /// The hash of a key or prefix of a family.
 #[inline]
-pub(crate) fn hash_of(hasher: &RandomState, family: Family, bytes: &[u8]) -> u64 {
+pub(crate) fn hash_of(hasher: &SeedableRandomState, family: Family, bytes: &[u8]) -> u64 {
     hasher.hash_one((family, bytes))
 }
 
@@ -283,7 +283,7 @@ pub(crate) fn hash_of(hasher: &RandomState, family: Family, bytes: &[u8]) -> u64
 #[derive(Debug)]
 pub(crate) struct Shards {
     shards: Box<[Mutex<Shard>]>,
-    hasher: RandomState,
+    hasher: SeedableRandomState,
     held: Arc<Held>,
     /// Slots that may have rows in `metadata`, in `expire` and in `slot_stats`, a bit for each.
     slots: [Box<[AtomicU64]>; 3],
@@ -292,7 +292,12 @@ pub(crate) struct Shards {
 impl Shards {
     pub(crate) fn new() -> Shards {
         let bits = || (0..=u16::MAX / BITS).map(|_| AtomicU64::new(0)).collect();
-        let (hasher, held) = (RandomState::default(), Arc::new(Held::default()));
+        // The hash decides which rows are evicted, and a random one depends on addresses.
+        let hasher = match crate::simulation::is_active() {
+            true => SeedableRandomState::fixed(),
+            false => SeedableRandomState::random(),
+        };
+        let held = Arc::new(Held::default());
         let part = |_| Mutex::new(Shard::new(hasher.clone(), Arc::clone(&held)));
         Shards {
             shards: (0..SHARDS).map(part).collect(),
@@ -445,7 +450,7 @@ mod tests {
     #[test]
     fn rows_that_come_and_go_leave_nothing_for_walks() {
         const KEY: &[u8] = b"\0\x01key";
-        let mut shard = Shard::new(RandomState::default(), Arc::default());
+        let mut shard = Shard::new(SeedableRandomState::default(), Arc::default());
         let hasher = shard.hasher.clone();
         let row = |key: &[u8]| {
             let hash = short(hash_of(&hasher, Family::Metadata, key));

@@ -6,6 +6,7 @@ use std::time::Instant;
 use std::vec;
 
 use neokv_engine::Engine;
+use neokv_engine::simulation;
 use openraft::storage::ApplyResponder;
 use tokio::sync::oneshot;
 
@@ -66,7 +67,8 @@ impl<M: StateMachine> Chunk<M> {
     fn next<'e>(&mut self, engine: &'e Engine) -> Result<Option<Part<'e>>, ApplyError> {
         while let Some(entry) = self.rest().first() {
             let Some(change) = change_of(entry) else {
-                let (batch, staged) = self.applier.stage(engine, self.rest())?;
+                let (batch, staged) =
+                    simulation::with_stalls(|| self.applier.stage(engine, self.rest()))?;
                 let (entries, bytes) = (staged.entries(), staged.bytes);
                 self.staged = Some(staged);
                 return Ok(Some(Part { batch, entries, bytes }));

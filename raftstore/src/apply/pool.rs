@@ -25,14 +25,18 @@
 //!
 //! A chunk that fails, or that has a defect, ends its own Region; the others of the write go on.
 
+mod simulated;
+
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
+use neokv_engine::simulation::{self, Place};
 use neokv_engine::{Batch, Engine, EngineError};
 use parking_lot::Mutex;
 
+use self::simulated::SimulatedThread;
 use crate::error::StoreError;
 use crate::mailbox::{Closed, Inbox, Mailbox, Taken, mailbox};
 use crate::metrics;
@@ -88,6 +92,7 @@ pub(crate) struct ApplyPool {
     /// Empty: jobs run on the caller's thread.
     queues: Arc<[Queue]>,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
+    simulated: [SimulatedThread; 2],
     /// Counts the lanes.
     lanes: Arc<()>,
 }
@@ -117,20 +122,27 @@ impl ApplyPool {
             queues.push(queue);
         }
         let threads = Arc::new(Mutex::new(handles));
-        Ok(ApplyPool { writer, queues: queues.into(), threads, lanes: Arc::default() })
+        Ok(ApplyPool { queues: queues.into(), threads, ..ApplyPool::inline(engine, write_bytes) })
     }
 
     /// A pool without threads: jobs run where they are handed in.
     pub(crate) fn inline(engine: &Engine, write_bytes: usize) -> ApplyPool {
         let writer = Writer::new(engine, write_bytes);
-        ApplyPool { writer, queues: Arc::from([]), threads: Arc::default(), lanes: Arc::default() }
+        ApplyPool {
+            writer,
+            queues: Arc::from([]),
+            threads: Arc::default(),
+            simulated: Default::default(),
+            lanes: Arc::default(),
+        }
     }
 
     /// A Region's way to its thread.
     pub(crate) fn lane(&self, region: u64) -> Lane {
         let queue = self.queues.get(place_of(region, self.queues.len())).cloned();
         let lanes = Arc::clone(&self.lanes);
-        Lane { queue, writer: self.writer.clone(), is_short_here: false, lanes }
+        let simulated = self.simulated.get(place_of(region, self.simulated.len())).cloned();
+        Lane { queue, simulated, writer: self.writer.clone(), is_short_here: false, lanes }
     }
 
     /// Ends the threads once their queues are empty.
@@ -148,6 +160,7 @@ impl ApplyPool {
 pub(crate) struct Lane {
     /// `None`: jobs run on the caller's thread.
     queue: Option<Queue>,
+    simulated: Option<SimulatedThread>,
     writer: Writer,
     /// Whether short jobs run on the caller's runtime.
     is_short_here: bool,
@@ -202,7 +215,10 @@ impl Lane {
         if let Some(queue) = &self.queue {
             return queue.send(job);
         }
-        self.run(job);
+        match simulation::simulator().zip(self.simulated.as_ref()) {
+            Some((simulator, thread)) => thread.send(simulator, &self.writer, job),
+            None => self.run(job),
+        }
         Ok(())
     }
 
@@ -286,6 +302,7 @@ impl Writer {
         if batches.is_empty() {
             return;
         }
+        simulation::with_stalls(|| simulation::stall(Place::Staged));
         // A panic here, too, must not end the thread: it serves other Regions.
         let outcome = match catch(move || self.engine.write_behind(batches)) {
             Ok(outcome) => outcome.map_err(NotWritten::from),
@@ -297,6 +314,7 @@ impl Writer {
         if outcome.is_ok() {
             metrics::applied(began.elapsed(), entries);
         }
+        simulation::with_stalls(|| simulation::stall(Place::Written));
         writing.iter_mut().for_each(|job| job.written(&self.engine, &outcome));
         for mut job in writing {
             job.answer();

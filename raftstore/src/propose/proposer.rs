@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::region::{Epoch, RegionState};
+use neokv_engine::simulation::Place;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -21,6 +22,7 @@ use super::queue::{AnswerSender, CommandTraits, Draft, EntryLimits, Queue, Retur
 use super::quota::QueueQuota;
 use super::round::{Floor, Round, Rounds};
 use super::window::Window;
+use crate::blocking::delay_at;
 use crate::config::Config;
 use crate::error::ProposeError;
 use crate::group::{self, Raft};
@@ -205,6 +207,7 @@ impl<M: StateMachine> Proposer<M> {
             metrics::proposed(draft.commands.len(), self.parts.quota.used());
             let Some(entry) = self.begin(epoch.version, draft, round) else { continue };
             let offer = Offer { epoch, command, retries: self.lease_retries, evaluated: None };
+            delay_at(Place::Stamped).await;
             Arc::clone(&self).offer_to_raft(raft.clone(), entry, offer).await;
         }
     }

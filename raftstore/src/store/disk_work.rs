@@ -5,7 +5,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use neokv_encoding::family::Family;
 use neokv_engine::reclaim::ReclaimState;
+use neokv_engine::simulation::{self, Place};
+use neokv_engine::{Engine, EngineError, KeyRange};
 
 use super::Inner;
 use crate::blocking::blocking;
@@ -25,10 +28,7 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
         drop(inner);
         let measured = blocking(move || {
             fence.as_deref().into_iter().for_each(save_marks);
-            if neokv_engine::simulation::is_active() {
-                // In place of the write-back thread.
-                engine.drain()?;
-            }
+
             engine.free_space()
         });
         if let (Ok(Ok(free)), Some(inner)) = (measured.await, store.upgrade()) {
@@ -60,4 +60,27 @@ pub(crate) async fn reclaim<M: StateMachine>(store: Weak<Inner<M>>, interval: Du
         }
         pause = interval.max(began.elapsed() * PAUSE_PER_WORK);
     }
+}
+
+/// Stands in for the write-back thread and RocksDB's compactions, by a simulation's clock.
+pub(crate) async fn simulate<M: StateMachine>(store: Weak<Inner<M>>) {
+    const LOOKS: u32 = 12;
+    for look in (1..=LOOKS).cycle() {
+        tokio::time::sleep(INTERVAL / LOOKS).await;
+        let Some(engine) = store.upgrade().map(|inner| inner.engine.clone()) else { return };
+        if look == LOOKS || simulation::chooses(Place::EarlyWriteBehind) {
+            // The engine's health reports a failure.
+            let _failed = blocking(move || write_back(&engine)).await;
+        }
+    }
+}
+
+fn write_back(engine: &Engine) -> Result<(), EngineError> {
+    simulation::with_stalls(|| engine.drain())?;
+    if simulation::chooses(Place::Compaction) {
+        for family in Family::DATA {
+            engine.compact_files(family, &KeyRange::all());
+        }
+    }
+    Ok(())
 }

@@ -34,6 +34,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use neokv_encoding::region::{Descriptor, ReplicaState};
+use neokv_engine::simulation::Place;
 use neokv_engine::{Engine, identity};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
 use openraft::storage::Snapshot;
@@ -42,7 +43,7 @@ use tokio::task::coop::unconstrained;
 use super::Inner;
 use super::directory::Directory;
 use crate::apply::Operations;
-use crate::blocking::{DroppedInBackground, blocking};
+use crate::blocking::{DroppedInBackground, blocking, delay_at};
 use crate::digest;
 use crate::error::StoreError;
 use crate::group::Raft;
@@ -350,6 +351,7 @@ impl<M: StateMachine> Handler<M> {
     ) -> Result<Bytes, TransportError> {
         // The place is held until the install is over, and so is the claim of the shape.
         let Arrived { vote, package, place: _place } = self.receiver.end(region.id, body).await?;
+        delay_at(Place::Received).await;
         // This runs in a task of its own, which no caller can cancel.
         region.installs.fetch_add(1, Ordering::AcqRel);
         let absorbed = self.end_absorbed(&package.manifest.descriptor).await;

@@ -64,6 +64,7 @@ impl Slots {
         let (sender, receiver) = sync_channel(1);
         state.waiting.push_back((namespace, sender));
         drop(state);
+        neokv_engine::simulation::hurry();
         if receiver.recv_timeout(timeout).is_ok() {
             return Some(Slot(self, namespace));
         }

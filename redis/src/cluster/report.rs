@@ -21,8 +21,8 @@ pub(super) async fn report(
     let reading = neokv_raftstore::spawn_blocking(move || {
         // Without the reserved blocks, so that `used / capacity` is the percentage that `df` shows.
         let space = store.engine().used_space().ok().zip(store.engine().free_space().ok());
-        let (used, free) =
-            if simulation::is_active() { (0, 1 << 40) } else { space.unwrap_or_default() };
+        let (used, free) = space.unwrap_or_default();
+        let used = if simulation::is_active() { (1 << 40) - free } else { used };
         let mut led = store.regions();
         led.retain(|region| region.is_serving());
         let statuses: Vec<Status> = led.iter().map(|region| region.status()).collect();

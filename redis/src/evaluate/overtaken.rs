@@ -1,6 +1,7 @@
 //! Evaluations that may take long, and so let reads overtake them: see [`Overtaking`].
 
 use neokv_engine::Unapplied;
+use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::{Evaluation, Outcome, Overtaking, Projection};
 use neokv_resp::Reply;
 
@@ -20,6 +21,7 @@ impl Run<'_> {
         let Some(now_ms) = overtaking.finish(self.draft.live_until_ms()) else {
             return self.finish(commands, outcomes);
         };
+        simulation::stall(Place::Repetition);
         // A request that was killed, or has exceeded a limit, must not start again.
         let aborted = self.aborted.take();
         let count = outcomes.len() - usize::from(aborted.is_some());

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use neokv_commands::command::server::check_flush;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_engine::Unapplied;
+use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::{Evaluation, EvaluationContext, Outcome, Projection};
 use neokv_resp::Reply;
 
@@ -199,6 +200,7 @@ impl<'e> Run<'e> {
         }
         self.note_read(statement);
         let result = self.run_and_notify(statement);
+        simulation::stall(Place::Command);
         if let Err(CommandError::CrossRegion(_)) = result {
             self.evaluator.services.count_cross_region();
         }

@@ -9,6 +9,7 @@
 //! client and refused by its timeout.
 
 use bytes::Bytes;
+use neokv_engine::simulation;
 use neokv_resp::Reply;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -77,7 +78,7 @@ impl Waiter {
 
     /// An evaluation holds this while it runs the command, so that it is not cancelled meanwhile.
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
+        simulation::lock(&self.state)
     }
 
     /// Whether serving it changes data.

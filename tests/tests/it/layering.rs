@@ -46,6 +46,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "neokv-check",
             "neokv-encoding",
             "neokv-engine",
+            "neokv-inspect",
             "neokv-meta",
             "neokv-raftstore",
             "neokv-redis",

@@ -32,6 +32,7 @@ use super::pace::Pace;
 use crate::error::{EngineError, Result};
 use crate::families::{self, BEHIND_DIR as DIR};
 use crate::rows::Behind;
+use crate::simulation::{self, Place};
 
 /// Where the rows of a family are on their way.
 fn path(engine: &Engine, family: Family) -> PathBuf {
@@ -125,6 +126,7 @@ fn take_in(engine: &Engine, family: Family, path: &Path) -> Result<()> {
     if !path.exists() {
         return Ok(());
     }
+    simulation::stall(Place::Ingest);
     let mut options = IngestExternalFileOptions::default();
     options.set_move_files(true);
     // RocksDB would flush the memtable while it holds up all writes of the store.

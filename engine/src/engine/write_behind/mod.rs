@@ -17,6 +17,7 @@ use super::{Durability, Engine, Inner};
 use crate::error::{EngineError, Result};
 use crate::families::level0_trigger;
 use crate::rows::Behind;
+use crate::simulation::{self, Place};
 
 /// How long a row waits at most, if the disk takes it.
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -54,7 +55,11 @@ impl Engine {
 
     /// Drains at a pace at which others hardly notice, unless somebody waits.
     fn drain_at_pace(&self) -> Result<()> {
-        self.0.rows.drain(&self.0.readers, |rows| self.write_rows(rows)).map(drop)
+        let write = |rows: &Behind<'_>| {
+            simulation::stall(Place::WriteBehind);
+            self.write_rows(rows).inspect(|()| simulation::stall(Place::WriteBehind))
+        };
+        self.0.rows.drain(&self.0.readers, write).map(drop)
     }
 
     /// Whether RocksDB has more files to merge than it should.
@@ -71,7 +76,7 @@ impl Engine {
         let note = |error: &EngineError| self.note_failure(error);
         // What a failure has left half done comes first: it is older.
         files::finish(self).inspect_err(note)?;
-        if rows.bytes() > FEW_BYTES || rows.len() > FEW_ROWS {
+        if rows.bytes() > FEW_BYTES || rows.len() > FEW_ROWS || simulation::chooses(Place::Files) {
             return files::write(self, rows).inspect_err(note);
         }
         let mut batch = self.log_batch();
@@ -135,7 +140,7 @@ fn guarded(engine: &Engine, work: impl FnOnce()) {
 fn run(engine: &Engine, stopping: &AtomicBool) {
     let is_over = || stopping.load(Ordering::Acquire);
     // A simulation drains by its own clock.
-    let interval = if crate::simulation::is_active() { INTERVAL * 100_000 } else { INTERVAL };
+    let interval = if simulation::is_active() { INTERVAL * 100_000 } else { INTERVAL };
     while !is_over() {
         let Inner { rows, readers, .. } = &**engine.0;
         if !rows.wait_for_work(interval, is_over) {

@@ -8,6 +8,8 @@ use neokv_engine::simulation;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::blocking::blocking;
+
 use super::{Batcher, LogWriter, Op, RunMode, Shared, WriterParts};
 
 /// What waits for the disk.
@@ -30,8 +32,11 @@ impl LogWriter {
             loop {
                 own.queued.notified().await;
                 progress.begin(0);
-                tokio::time::sleep(simulation::disk_delay()).await;
-                own.write();
+                let delay = simulation::simulator().map(|it| it.disk_delay());
+                tokio::time::sleep(delay.unwrap_or_default()).await;
+                // On a thread, because it waits while the disk is full.
+                let disk = Arc::clone(&own);
+                let _never_fails = blocking(move || disk.write()).await;
                 progress.end();
             }
         });
@@ -47,6 +52,10 @@ impl SimulatedDisk {
 
     /// Writes and syncs what waits.
     pub(super) fn end(&self) {
+        // A write that waits for space gives up at its next attempt.
+        while self.batcher.is_locked() {
+            std::thread::sleep(std::time::Duration::from_millis(10));
+        }
         self.write();
         self.batcher.lock().end();
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use neokv_encoding::hlc;
 use neokv_encoding::region::Epoch;
+use neokv_engine::simulation;
 use neokv_engine::{Engine, Unapplied};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -227,8 +228,9 @@ impl<M: StateMachine> Proposer<M> {
                 let refused = Evaluation { outcomes, payload: None, settle: Box::new(drop) };
                 return (commands, refused, None);
             };
-            let (evaluation, projection) =
-                evaluator.evaluate_after(&cx, earlier, &overtaking, &commands);
+            let (evaluation, projection) = simulation::with_stalls(|| {
+                evaluator.evaluate_after(&cx, earlier, &overtaking, &commands)
+            });
             // Large effects end the chain, and are freed on this thread.
             (commands, evaluation, projection.filter(|it| it.rows.bytes() <= limit))
         });

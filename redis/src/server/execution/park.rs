@@ -8,6 +8,8 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::DataType;
 use neokv_encoding::region::Epoch;
+use neokv_engine::simulation::Place;
+use neokv_raftstore::delay_at;
 use neokv_raftstore::{Done, ProposeError, Region};
 use neokv_resp::Reply;
 use tokio::sync::watch;
@@ -88,6 +90,7 @@ pub(crate) async fn attempt<I>(
     let unclaimed = match submitted.map(|mut progress| progress.done.pop()) {
         Ok(Some(Done::Reply(_))) if waiter.has_parked() => {
             (statement.args, terms.is_resumed) = (waiter.args(), true);
+            delay_at(Place::Parked).await;
             parked(waiter, until, interrupt).await
         }
         Ok(Some(Done::Reply(reply))) if terms.takes || reply.is_error() => {

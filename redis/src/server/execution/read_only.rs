@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use neokv_encoding::level;
 use neokv_encoding::region::Epoch;
+use neokv_engine::simulation;
 use neokv_raftstore::{Done, Progress, ProposeError, ReadError, ReadPoint, Region};
 use neokv_resp::Reply;
 use tokio::sync::oneshot;
@@ -113,7 +114,9 @@ async fn read(
         let owned = (Arc::clone(context), Arc::clone(region), point.clone(), Arc::clone(&requests));
         let ran = neokv_raftstore::spawn_blocking(move || {
             let (context, region, point, requests) = owned;
-            context.evaluator.read(&context.engine, (&region, &point), &requests)
+            simulation::with_stalls(|| {
+                context.evaluator.read(&context.engine, (&region, &point), &requests)
+            })
         });
         let Ok(ran) = ran.await else { return Ok(vec![Reply::error(CRASHED)]) };
         let (replies, expired_ms) = ran?;

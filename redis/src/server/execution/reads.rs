@@ -32,6 +32,7 @@ pub(crate) mod tests;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{Either, join_all};
+use neokv_engine::simulation;
 use neokv_raftstore::ReadError;
 use neokv_resp::Reply;
 use tokio::sync::Mutex;
@@ -318,7 +319,7 @@ async fn on_blocking_pool(
     let before = buffer.len();
     // Arguments and output buffer go to the other thread and come back with the outcome.
     let task = move || -> (Vec<Bytes>, BytesMut, Result<Option<String>, ReadError>) {
-        let failure = work(&context, &args).map(|outcome| {
+        let failure = simulation::with_stalls(|| work(&context, &args)).map(|outcome| {
             let reply = outcome.unwrap_or_else(|error| error_reply(&error));
             reply.write(protocol, &mut buffer);
             if let Reply::Error(text) = reply { Some(text.into_owned()) } else { None }

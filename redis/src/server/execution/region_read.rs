@@ -7,7 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use neokv_encoding::region::{Descriptor, Epoch};
+use neokv_engine::simulation::{self, Place};
 use neokv_engine::{Read, ReadBudget};
+use neokv_raftstore::delay_at;
 use neokv_raftstore::{ReadError, ReadPoint, Region};
 
 use crate::command::declare::{ReadHandler, ReadMode};
@@ -21,6 +23,10 @@ use crate::server::remote::Origin;
 /// The most that a budgeted read may read on the connection's thread, which other connections
 /// share.
 const BUDGET: ReadBudget = ReadBudget { rows: 1024, bytes: 256 << 10 };
+
+fn budget() -> ReadBudget {
+    if simulation::chooses(Place::SmallBudget) { ReadBudget { rows: 20, ..BUDGET } } else { BUDGET }
+}
 
 /// A read of one Region that may happen now.
 #[derive(Clone)]
@@ -56,6 +62,7 @@ impl RegionRead {
         } else {
             region.read_index(epoch).await?
         };
+        delay_at(Place::Permitted).await;
         Ok(RegionRead { region, point, slot: 0, namespace: origin.namespace, seed: 0 })
     }
 
@@ -115,7 +122,7 @@ impl RegionRead {
                 }
             }
             // Only what is in memory, and not more than the budget.
-            ReadMode::Budgeted => self.region.read_budgeted(&self.point, BUDGET, |read, now| {
+            ReadMode::Budgeted => self.region.read_budgeted(&self.point, budget(), |read, now| {
                 let (_meter, own) =
                     (tenants.meter(self.namespace), tenants.cursors(self.namespace));
                 let view =

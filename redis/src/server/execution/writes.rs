@@ -32,6 +32,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use neokv_encoding::slot::slot_of;
+use neokv_engine::simulation::Place;
+use neokv_raftstore::delay_at;
 use neokv_raftstore::{Done, Progress, ProposeError};
 use neokv_resp::Reply;
 
@@ -125,6 +127,7 @@ async fn round(
     exchange.session.has_unacknowledged = groups.iter().any(|group| {
         !group.destination.is_elsewhere() && exchange.context.services.may_publish(&group.commands)
     });
+    delay_at(Place::Routed).await;
     let is_progress = propose(exchange, writes, groups).await?;
     if is_last && !is_progress {
         for (place, _) in writes.take_open() {

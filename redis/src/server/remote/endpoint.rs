@@ -12,6 +12,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
+use neokv_engine::simulation::{self, Place};
+use neokv_raftstore::delay_at;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
 use neokv_raftstore::{Consistency, Done, Progress, ProposeError, Region, SplitMix64};
 use neokv_resp::Reply;
@@ -253,7 +255,7 @@ async fn read_one(
     read.renew();
     let context = Arc::clone(context);
     let work = move || read.run_on_snapshot(&context, handler, &args);
-    let ran = neokv_raftstore::spawn_blocking(work).await;
+    let ran = neokv_raftstore::spawn_blocking(|| simulation::with_stalls(work)).await;
     Ok(ran.unwrap_or_else(|_| Ok(Ok(Reply::error(CRASHED))))?)
 }
 
@@ -324,6 +326,7 @@ async fn write(context: &Context, head: Head, arrived: Vec<LogCommand>) -> Resul
     }
     let may_publish = context.services.may_publish(&commands);
     let count = commands.len();
+    delay_at(Place::Forwarded).await;
     let progress = match region.propose_some(epoch, commands).await {
         // A refusal would not carry the cause, and the proxy would try again.
         Err(error @ ProposeError::NotReady { .. }) if region.held_up_by().is_some() => {

@@ -1,0 +1,185 @@
+//! Series of faults that chance would rarely put together. A plot replaces a seed's other faults.
+
+use fastrand::Rng;
+use neokv_engine::simulation::Place;
+
+use super::{FAULTS, Fault, Kind, Moment, Scenario, Workload, pick};
+
+/// When the clients of [`Plot::LostQuorum`] fall silent.
+const QUIET_FROM_MS: u64 = 22_000;
+
+/// What happens. Stores that are lost must be replaced by the end of the faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Plot {
+    /// A store is lost, and the meta leader changes more often than `--down-after`.
+    RestlessMeta,
+    /// Most stores are lost, and the operator recovers their Regions.
+    LostQuorum,
+    /// A store catches up by slow snapshots while its Regions split.
+    SlowSnapshots,
+    /// Regions split and merge under requests that are half done.
+    Reshaping,
+    /// Leaders are paused in the middle of reads, for longer than a lease lasts.
+    PausedReads,
+    /// Rows leave the cache at once, and readers are slow.
+    ColdCache,
+    /// A store whose apply hangs is given leaders.
+    HungApply,
+    /// Leaders change, and change back, under watches, waiters and cached keys.
+    LentLeaders,
+    /// Leaders of quiet Regions are cut off from their peers, but not from clients.
+    DeposedLeaders,
+}
+
+impl Plot {
+    /// From when on no client sends. The survivors then have every write, so that `recover` may
+    /// lose none.
+    pub fn quiet_from_ms(self) -> Option<u64> {
+        (self == Plot::LostQuorum).then_some(QUIET_FROM_MS)
+    }
+}
+
+impl Scenario {
+    /// Gives about half of the seeds a plot. They take turns, so that a short run has each.
+    pub(super) fn draw_plot(&mut self, seed: u64, rng: &mut Rng) {
+        let (plot, stores, replicas) = match seed % 20 {
+            1 | 11 => (Plot::Reshaping, 3, 3),
+            3 | 13 => (Plot::ColdCache, 3, pick(rng, [1, 1, 3])),
+            5 => (Plot::LostQuorum, 5, 5),
+            7 => (Plot::PausedReads, 3, 3),
+            9 => (Plot::SlowSnapshots, 3, 3),
+            12 => (Plot::DeposedLeaders, 3, 3),
+            15 => pick(rng, [3, 5, 5].map(|count| (Plot::LostQuorum, count, count))),
+            17 => (Plot::HungApply, 3, 3),
+            18 => (Plot::LentLeaders, 3, 3),
+            19 => (Plot::RestlessMeta, 4, 3),
+            _ => return,
+        };
+        self.zones = ['a', 'b', 'c'].into_iter().cycle().take(stores).collect();
+        (self.plot, self.replicas, self.split_keys) = (Some(plot), replicas, 1000);
+        (self.regions, self.rest_ms) = (self.regions.min(3), 1000);
+        self.faults.clear();
+        match plot {
+            Plot::RestlessMeta => self.restless_meta(rng),
+            Plot::LostQuorum => self.lost_quorum(rng),
+            Plot::SlowSnapshots => self.slow_snapshots(rng),
+            Plot::Reshaping => {
+                self.data_path.workloads = vec![Workload::Append];
+                self.data_path.avoids_evaluation = rng.u8(..4) > 0;
+                every(3000).for_each(|at| self.draw_reshape(at, rng));
+            }
+            Plot::PausedReads => {
+                self.data_path.workloads = vec![Workload::Leases];
+                self.data_path.percent.clear();
+                for at in every(8000) {
+                    let after =
+                        Some(Moment::Place(pick(rng, [Place::Confirmed, Place::Permitted])));
+                    self.faults.push(Fault {
+                        after,
+                        ..Fault::new(at..at + 5000, Kind::Pause, Vec::new())
+                    });
+                }
+            }
+            Plot::ColdCache => self.cold_cache(rng),
+            Plot::HungApply => self.hung_apply(rng),
+            Plot::LentLeaders => self.lent_leaders(),
+            Plot::DeposedLeaders => self.deposed_leaders(),
+        }
+    }
+
+    fn restless_meta(&mut self, rng: &mut Rng) {
+        let lost = vec![rng.usize(self.stores())];
+        self.faults.push(Fault::new(FAULTS.start..u64::MAX, Kind::PowerLoss, lost));
+        let kill = |at| Fault::new(at..at + 1000, Kind::Kill, Vec::new());
+        self.faults.extend(every(rng.usize(8000..12_000)).map(kill));
+    }
+
+    fn lost_quorum(&mut self, rng: &mut Rng) {
+        let lost = rng.choose_multiple(self.stores(), self.replicas / 2 + 1);
+        let survivors = self.stores().filter(|host| !lost.contains(host)).collect();
+        let loss = QUIET_FROM_MS + rng.u64(12_000..16_000);
+        self.faults.extend([
+            Fault::new(loss..u64::MAX, Kind::PowerLoss, lost.clone()),
+            Fault::new(loss + 6000..loss + 6001, Kind::Recover, lost),
+        ]);
+        // The repair only adds a voter, so no later change completes one that is interrupted.
+        let cut = Fault::new(loss..loss + 500, Kind::PowerLoss, survivors);
+        let cuts = pick(rng, [0, 2]);
+        self.faults.extend(vec![Fault { after: Some(Moment::JointChange), ..cut }; cuts]);
+        // Every survivor leads a Region.
+        (self.regions, self.disk_ms) = (5, 10);
+    }
+
+    fn slow_snapshots(&mut self, rng: &mut Rng) {
+        (self.regions, self.log_entries) = (1, 100);
+        self.data_path.workloads = vec![Workload::Append];
+        self.data_path.percent.insert(Place::Received, 100);
+        let (slow, back) = (vec![rng.usize(self.stores())], 30_000);
+        self.faults.extend([
+            Fault::new(FAULTS.start..back, Kind::Partition, slow.clone()),
+            Fault::new(back..FAULTS.end, Kind::Stall(Place::Apply), slow.clone()),
+        ]);
+        for at in
+            [11_000, 13_000, 15_000].into_iter().chain((back + 4000..back + 14_000).step_by(700))
+        {
+            self.faults.push(Fault::new(at..at + 1, Kind::Split(rng.usize(..100)), slow.clone()));
+        }
+    }
+
+    fn hung_apply(&mut self, rng: &mut Rng) {
+        (self.regions, self.log_entries) = (3, 10_000);
+        // The partition takes its leaders away, and the scheduler brings one back.
+        let (hung, back) = (vec![rng.usize(self.stores())], FAULTS.start + 6000);
+        self.faults.extend([
+            Fault::new(FAULTS.start..back, Kind::Partition, hung.clone()),
+            Fault::new(back..FAULTS.end, Kind::Stall(Place::Apply), hung),
+        ]);
+    }
+
+    fn lent_leaders(&mut self) {
+        self.regions = 1;
+        self.data_path.workloads = vec![Workload::Transfers, Workload::Queues, Workload::Cache];
+        let hosts = vec![self.stores().start];
+        let lend = |at| Fault::new(at..at + 1, Kind::LendLeader, hosts.clone());
+        self.faults.extend(every(5000).map(lend));
+    }
+
+    fn deposed_leaders(&mut self) {
+        (self.regions, self.data_path.workloads) = (16, vec![Workload::Deposed]);
+        for (at, host) in every(10_000).zip(self.stores().cycle()) {
+            self.faults.push(Fault::new(at..at + 7000, Kind::Partition, vec![host]));
+        }
+    }
+
+    fn cold_cache(&mut self, rng: &mut Rng) {
+        use Place::{
+            Compaction, EarlyWriteBehind, Files, Ingest, Miss, Prefetch, SmallBudget, Snapshot,
+        };
+        self.data_path.workloads =
+            vec![Workload::Model, pick(rng, [Workload::Append, Workload::Cache])];
+        self.data_path.flags = format!("--row-table {}kb", pick(rng, [2, 16, 4096, 4096]));
+        self.data_path.avoids_evaluation = true;
+        self.data_path.percent = [
+            (EarlyWriteBehind, 100),
+            (Place::Eviction, 100),
+            (Compaction, 60),
+            (Files, 10),
+            (Ingest, 100),
+            (Prefetch, 100),
+            (SmallBudget, 100),
+            (Miss, 15),
+            (Snapshot, 30),
+        ]
+        .into();
+        for at in every(10_000) {
+            let crash =
+                Fault::new(at..at + 100, pick(rng, [Kind::Kill, Kind::PowerLoss]), Vec::new());
+            self.faults.push(Fault { after: Some(Moment::Place(Ingest)), ..crash });
+        }
+    }
+}
+
+/// Times at which short faults can begin.
+fn every(ms: usize) -> impl Iterator<Item = u64> {
+    (FAULTS.start + 2000..FAULTS.end - 3000).step_by(ms)
+}

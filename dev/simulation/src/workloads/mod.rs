@@ -1,0 +1,119 @@
+//! The clients of the data path. Each workload sends while the faults last, and then checks what it
+//! was told. A violation names the few calls that prove it.
+//!
+//! | module | what must hold |
+//! | --- | --- |
+//! | [`append`] | transactions and scripts over several lists are strictly serializable |
+//! | [`transfers`] | transfers with WATCH keep the total |
+//! | [`leases`] | a key or field lives while it is renewed, and never comes back |
+//! | [`queues`] | no job is lost or given twice, and no waiter sleeps beside one |
+//! | [`model`] | the commands of every type reply as a simple model does |
+//! | [`cache`] | a client's cache is invalidated in time |
+//! | [`flush`] | FLUSHDB removes what was written before it, and nothing else |
+
+mod append;
+mod cache;
+mod deposed;
+mod flush;
+mod leases;
+mod model;
+mod queues;
+mod transfers;
+
+use futures_util::future::try_join_all;
+use neokv_resp::client::Value;
+
+use crate::pace;
+use crate::scenario::{FAULTS, Scenario, Workload};
+use crate::session::Call;
+
+/// The longest that any fault holds up a request whose outcome is unknown.
+const IN_DOUBT_MS: u64 = 30_000;
+
+/// A result, or the invariant that does not hold.
+type Checked<T = ()> = Result<T, String>;
+
+/// Runs and checks the workloads of a scenario.
+pub async fn run(scenario: &Scenario) -> Checked {
+    pace::sleep_until(FAULTS.start - 1000).await;
+    let mut running = Vec::new();
+    for workload in &scenario.data_path.workloads {
+        running.push(run_one(*workload, scenario));
+    }
+    try_join_all(running).await.map(drop)
+}
+
+async fn run_one(workload: Workload, scenario: &Scenario) -> Checked {
+    match workload {
+        Workload::Append => append::run(scenario).await,
+        Workload::Transfers => transfers::run(scenario).await,
+        Workload::Leases => leases::run(scenario).await,
+        Workload::Queues => queues::run(scenario).await,
+        Workload::Model => model::run(scenario).await,
+        Workload::Cache => cache::run(scenario).await,
+        Workload::Flush => flush::run(scenario).await,
+        Workload::Deposed => deposed::run(scenario).await,
+    }
+}
+
+fn violation<'a, T>(what: &str, proof: impl IntoIterator<Item = &'a Call>) -> Checked<T> {
+    Err(proof.into_iter().fold(format!("{what}:"), |text, call| format!("{text}\n  {call}")))
+}
+
+fn unexpected<T>(call: &Call) -> Checked<T> {
+    violation("an unexpected reply", [call])
+}
+
+/// The strings and numbers in a reply, however they are nested. `None` stands for nil.
+fn leaves(call: &Call) -> Checked<Vec<Option<String>>> {
+    let (mut leaves, mut rest) = (Vec::new(), Vec::from_iter(call.value()));
+    while let Some(value) = rest.pop() {
+        match value {
+            Value::Error(_) => return unexpected(call),
+            Value::Array(items) => rest.extend(items.iter().rev()),
+            Value::Integer(number) => leaves.push(Some(number.to_string())),
+            other => leaves.push(other.as_text().map(String::from)),
+        }
+    }
+    Ok(leaves)
+}
+
+/// The numbers in a reply, with 0 for nil.
+fn numbers(call: &Call) -> Checked<Vec<i64>> {
+    let number =
+        |leaf: Option<String>| leaf.map_or(Ok(0), |it| it.parse().or_else(|_| unexpected(call)));
+    leaves(call)?.into_iter().map(number).collect()
+}
+
+#[cfg(test)]
+mod testing {
+    use std::ops::Range;
+
+    use super::*;
+    use crate::session::Reply;
+
+    /// A call whose reply is `?`, `refused`, or JSON.
+    pub fn call(during: Range<u64>, reply: &str) -> Call {
+        let reply = match reply {
+            "?" => Reply::Unknown,
+            "refused" => Reply::Refused("TRYAGAIN".into()),
+            json => Reply::Done(value(&serde_json::from_str(json).unwrap())),
+        };
+        Call { called: during.start, ended: during.end, reply, ..Call::default() }
+    }
+
+    fn value(json: &serde_json::Value) -> Value {
+        match json {
+            serde_json::Value::Array(items) => Value::Array(items.iter().map(value).collect()),
+            serde_json::Value::String(text) => Value::Bulk(text.clone().into()),
+            other => other.as_i64().map_or(Value::Nil, Value::Integer),
+        }
+    }
+
+    /// Asserts a violation, and the number of calls that prove it.
+    #[track_caller]
+    pub fn assert_violates(checked: Checked, what: &str, calls: usize) {
+        let text = checked.unwrap_err();
+        assert!(text.starts_with(what) && text.lines().count() == calls + 1, "{text}");
+    }
+}
