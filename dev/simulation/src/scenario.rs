@@ -159,7 +159,7 @@ impl Scenario {
                 scenario.draw_aimed_faults(rng);
                 scenario.draw_aimed_commands(rng);
             }
-            if stores.is_none() {
+            if stores.is_none() && !is_rollback {
                 scenario.draw_plot(seed, rng);
             }
         }
@@ -324,11 +324,12 @@ pub fn host_name(host: usize) -> String {
 impl fmt::Display for Scenario {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Scenario { replicas, regions, split_keys, log_entries, delay_ms, disk_ms, .. } = self;
+        let busy = if self.rest_ms < 1000 { "; busy clients" } else { "" };
         write!(
             f,
-            "stores in zones {}{}; replicas: {replicas}; initial Regions: {regions}; split above \
-             {split_keys} keys; purge above {log_entries} entries; network up to {delay_ms} ms, \
-             disks up to {disk_ms} ms{}",
+            "stores in zones {}{}{busy}; replicas: {replicas}; initial Regions: {regions}; split \
+             above {split_keys} keys; purge above {log_entries} entries; network up to {delay_ms} \
+             ms, disks up to {disk_ms} ms{}",
             String::from_iter(&self.zones),
             if self.is_proxy { ", as proxies" } else { "" },
             self.data_path
