@@ -21,8 +21,8 @@
 //! have been elected, and every acknowledged write has been applied here: the state of the engine
 //! is the latest. With more voters the vote alone proves nothing, and reads ask the majority.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -58,6 +58,8 @@ pub(crate) struct Published {
     /// Whether this replica works on a merge, as its source or its target.
     is_merging: AtomicBool,
     pub(crate) sleep: Sleep,
+    /// The snapshots that this replica is sending.
+    snapshots: Mutex<Vec<Weak<OutgoingSnapshot>>>,
     inputs: Mutex<Inputs>,
     /// Wakes those who wait for a change of `serving` or for the end.
     changed: Notify,
@@ -96,6 +98,13 @@ impl Drop for Merging {
     }
 }
 
+/// A snapshot on its way to a follower.
+pub(crate) struct OutgoingSnapshot {
+    pub(crate) peer: u64,
+    /// The follower will need the log after this entry.
+    pub(crate) index: u64,
+}
+
 /// Where a group stands when its replica starts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StartPoint {
@@ -131,11 +140,26 @@ impl Published {
             changes: AtomicUsize::new(0),
             is_merging: AtomicBool::new(false),
             sleep: Sleep::default(),
+            snapshots: Mutex::default(),
             inputs: Mutex::new(Inputs { applied_term: start.term, ..Inputs::default() }),
             changed: Notify::new(),
             watch: Box::new(watch),
             events: Arc::default(),
         }
+    }
+
+    /// Lists a snapshot until the result is dropped.
+    pub(crate) fn begin_snapshot(&self, peer: u64, index: u64) -> Arc<OutgoingSnapshot> {
+        let (snapshot, mut all) =
+            (Arc::new(OutgoingSnapshot { peer, index }), self.snapshots.lock());
+        all.retain(|other| other.strong_count() > 0);
+        all.push(Arc::downgrade(&snapshot));
+        snapshot
+    }
+
+    /// The snapshots that this replica is sending.
+    pub(crate) fn snapshots(&self) -> Vec<Arc<OutgoingSnapshot>> {
+        self.snapshots.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Whether this replica may answer reads without asking others.

@@ -293,7 +293,8 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let limit = option.hard_ttl();
+        let (limit, last) = (option.hard_ttl(), snapshot.meta.last_log_id);
+        let _listed = self.published.begin_snapshot(self.peer, last.map_or(0, |id| id.index));
         let sent = self.begin(Request::Snapshot, &vote, [None, None]);
         let sending = snapshot::send(&self.link, &self.sending, vote, snapshot.snapshot, limit);
         let answer = tokio::select! {

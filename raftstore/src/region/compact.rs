@@ -139,7 +139,11 @@ impl<M: StateMachine> Region<M> {
         let last = std::mem::replace(&mut filled.last, self.published.applied_index());
         filled.peers.retain(|peer| live.get(peer).is_some_and(|matched| *matched < last));
         filled.peers.extend(live.iter().filter(|(_, held)| **held < purged).map(|(peer, _)| *peer));
-        Followers { hold: live.into_values().min(), are_filled: !filled.peers.is_empty() }
+        // A snapshot may start before its receiver has answered a heartbeat.
+        let snapshots = self.published.snapshots();
+        filled.peers.extend(snapshots.iter().map(|it| it.peer));
+        let hold = live.into_values().chain(snapshots.iter().map(|it| it.index)).min();
+        Followers { hold, are_filled: !filled.peers.is_empty() }
     }
 
     /// The last entry that may be purged without costing a briefly absent store a snapshot; `None`

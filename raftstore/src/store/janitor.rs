@@ -134,11 +134,13 @@ impl<M: StateMachine> Inner<M> {
         let mut tasks = Vec::new();
         for (number, purge) in purges(&sizes, &limits) {
             let Some(region) = regions.get(number) else { continue };
+            // A snapshot that starts while the purge waits for the disk needs the log from here on.
+            let applied = region.published.applied_index();
             let followers = region.followers();
             let most = if followers.are_filled { WHILE_FILLED } else { WHILE_BEHIND };
             let live = followers.hold.filter(|_| may_retain || purge.times <= most);
             let absent = may_retain.then(|| region.hold_for_absent()).flatten();
-            let upto = live.into_iter().chain(absent).min().unwrap_or(u64::MAX);
+            let upto = live.into_iter().chain(absent).fold(applied, u64::min);
             tasks.push(self.handle.spawn(compact(Arc::clone(region), upto, purge, dirty)));
         }
         if !tasks.is_empty() {

@@ -209,7 +209,7 @@ async fn a_leader_knows_up_to_where_its_live_followers_hold_the_log() {
     two.shutdown().await;
 }
 
-/// Joins stores, and holds the end of every snapshot until there is a permit for it.
+/// Joins stores, loses heartbeats, and holds the end of every snapshot until it has a permit.
 struct HoldsSnapshots {
     network: Arc<dyn Transport>,
     offers: Arc<AtomicUsize>,
@@ -225,6 +225,9 @@ impl Transport for HoldsSnapshots {
         message: Message,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let kind = message.kind;
+        if kind == MessageKind::Heartbeat {
+            return Box::pin(std::future::pending());
+        }
         let passed = self.network.call(store, message);
         if kind == MessageKind::SnapshotOffer {
             self.offers.fetch_add(1, Ordering::SeqCst);
@@ -268,6 +271,8 @@ async fn while_a_follower_gets_a_snapshot_the_log_behind_it_stays() {
         async move { leader.add_learner(leader.descriptor().epoch, learner).await }
     });
     tokio::task::spawn_blocking(move || (is_held.recv().unwrap(), is_held)).await.unwrap();
+    // Nothing but the snapshot shows that the follower is alive.
+    tokio::time::sleep(one.0.config.election_max).await;
     // Four times what may stay.
     for _ in 0..40 {
         write(&leader).await;
