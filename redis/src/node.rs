@@ -362,7 +362,9 @@ async fn start_regions(
         // A store with a wrong clock goes on: it votes, and serves when the clock is right.
         let monitor = store.config().monitor.as_ref();
         let is_suspended = || monitor.is_some_and(|it| it.ineligible().is_some());
+        // The log of a neighbour may hold a merge that removes this Region.
         if let Err(error) = region.wait_serving().await
+            && !matches!(error, ReadError::StaleEpoch { .. })
             && (region.stopped().is_some() || !is_suspended())
         {
             return Err(NodeError::Region { region: region.id(), why: error.to_string() });
