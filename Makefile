@@ -164,8 +164,9 @@ previous-release: ## Build the previous release from git history, for the tests 
 	@dev/scripts/previous-release
 
 bench: setup build ## Compare NeoKV with Redis, or also with Valkey and Kvrocks: make bench ARGS=--peers
+	@dev/scripts/setup kvrocks
 	$(BUILD) --bin $@
-	@"$(BIN_DIR)/$@" $(ARGS)
+	@PATH="$$PATH:$$HOME/.cache/neokv/valkey/bin:$$HOME/.cache/neokv/kvrocks/bin" "$(BIN_DIR)/$@" $(ARGS)
 
 bench-cluster: build ## Compare a cluster with etcd in one run: make bench-cluster ARGS='--rtt 2ms'
 	@dev/scripts/setup etcd

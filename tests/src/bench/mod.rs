@@ -26,6 +26,7 @@
 //! | [`clients`] | clients of our own, for what follows |
 //! | [`larger`], `page_cache` | a data set larger than memory |
 //! | [`loading`] | loading such a data set, beside Kvrocks |
+//! | [`collections`] | small collections, a script and BullMQ, beside Valkey and Kvrocks |
 //! | [`cluster`] | a cluster beside etcd |
 //! | [`cost`] | instructions and other counts that repeat |
 
@@ -34,6 +35,7 @@ pub mod arguments;
 pub mod backup;
 pub mod clients;
 pub mod cluster;
+pub mod collections;
 mod columns;
 pub mod cost;
 pub mod figures;

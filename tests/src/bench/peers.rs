@@ -30,13 +30,20 @@ const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789a
 
 /// A system that NeoKV is compared with.
 pub(super) struct Peer {
-    name: &'static str,
+    pub(super) name: &'static str,
     /// Its program, which is looked up in PATH.
     program: &'static str,
     start: fn(&[&str]) -> io::Result<Server>,
     arguments: &'static [&'static str],
     /// The option that sets its thread count, and the counts that are tried.
     threads: (&'static str, &'static [&'static str]),
+}
+
+impl Peer {
+    /// Starts it with this thread count.
+    pub(super) fn start_with(&self, threads: &str) -> io::Result<Server> {
+        (self.start)(&[self.arguments, &[self.threads.0, threads]].concat())
+    }
 }
 
 /// A sync before every reply, and no rewrite of the append-only file to slow it down.
@@ -52,15 +59,17 @@ const PEERS: [Peer; 3] = [
         arguments: APPEND_ONLY,
         threads: ("--io-threads", &["1", "2"]),
     },
-    Peer {
-        name: "Valkey",
-        program: "valkey-server",
-        start: Server::valkey,
-        arguments: APPEND_ONLY,
-        threads: ("--io-threads", &["1", "2"]),
-    },
+    VALKEY,
     KVROCKS,
 ];
+
+pub(super) const VALKEY: Peer = Peer {
+    name: "Valkey",
+    program: "valkey-server",
+    start: Server::valkey,
+    arguments: APPEND_ONLY,
+    threads: ("--io-threads", &["1", "2"]),
+};
 
 /// A worker blocks during its sync, so only writes of different workers share one.
 pub(super) const KVROCKS: Peer = Peer {
@@ -176,11 +185,8 @@ pub fn measure(
                 continue;
             }
         }
-        let (option, counts) = peer.threads;
-        for &threads in counts {
-            let mut arguments = peer.arguments.to_vec();
-            arguments.extend([option, threads]);
-            let server = (peer.start)(&arguments)?;
+        for &threads in peer.threads.1 {
+            let server = peer.start_with(threads)?;
             instances.push(Instance { peer: Some(position), threads, server });
         }
     }

@@ -22,7 +22,7 @@ use neokv_tests::bench::syscalls::HOW_TO_COUNT;
 use neokv_tests::bench::table;
 use neokv_tests::bench::throughput::Servers;
 use neokv_tests::bench::workloads::{WORKLOADS, Workload};
-use neokv_tests::bench::{loading, queues, ranks, tenants};
+use neokv_tests::bench::{collections, loading, queues, ranks, tenants};
 use neokv_tests::process::prefer_programs_in;
 
 const USAGE: &str = "\
@@ -114,7 +114,7 @@ fn tests() -> Vec<&'static str> {
     let mut tests: Vec<_> = WORKLOADS.iter().map(|row| row.name).collect();
     tests.dedup();
     tests.extend(["applications", "single", "restart", "regions", "backup", "inserts", "samples"]);
-    tests.extend(["queue", "drain", "waiters", "ranks", "load", "tenants"]);
+    tests.extend(["queue", "drain", "waiters", "ranks", "load", "tenants", "collections"]);
     tests
 }
 
@@ -140,6 +140,10 @@ fn run(options: &Options) -> io::Result<()> {
     if is_wanted("applications") {
         println!();
         applications::measure(&neokv, size, print)?;
+    }
+    if is_wanted("collections") {
+        println!();
+        collections::measure(&neokv, size, print)?;
     }
     if is_wanted("single") {
         println!();

@@ -98,6 +98,18 @@ fn every_application_has_two_rates_and_a_target() {
 }
 
 #[test]
+fn collections_and_bullmq_have_a_rate_and_a_target() {
+    let text = bench(&["--rounds", "1", "--scale", "0.01", "--only", "collections"]);
+    let rows = text.lines().skip_while(|line| !line.starts_with("test ")).skip(1);
+    let rows: Vec<_> = rows.filter(|row| !row.contains("skipped")).collect();
+    assert_eq!(rows.len(), 12, "{text}");
+    for row in rows {
+        let cells: Vec<&str> = row.split_whitespace().rev().collect();
+        assert!([1, 6].iter().all(|at| cells[*at].parse::<f64>().unwrap() > 0.0), "{row}");
+    }
+}
+
+#[test]
 fn every_step_of_a_backup_has_two_times_and_its_memory() {
     let text = bench(&["--scale", "0.001", "--only", "backup"]);
     let lines: Vec<&str> = text.trim().lines().collect();

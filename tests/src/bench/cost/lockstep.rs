@@ -4,7 +4,8 @@ use std::io;
 use std::process::Command;
 
 use super::Workload;
-use super::subject::Subject;
+use super::subject::{Subject, disable_slow_log};
+use crate::bench::collections::{LIMIT, LIMITER};
 use crate::client::Connection;
 use crate::cluster::machine::run;
 
@@ -57,6 +58,9 @@ impl Clients {
                 random: fastrand::Rng::with_seed(number.into()),
             };
             let (command, times) = workload.fill;
+            if command == LIMIT {
+                client.connection.call(&["SCRIPT", "LOAD", LIMITER])?;
+            }
             for _ in 0..times {
                 (0..KEYS).for_each(|key| client.queue(command, Some(key)));
                 client.connection.flush()?;
@@ -71,9 +75,8 @@ impl Clients {
                 client.connection = server.connect()?;
             }
         }
-        for server in subject.servers()? {
-            // Under valgrind every command is slow.
-            server.connect()?.words("CONFIG SET slowlog-log-slower-than -1")?;
+        if let Subject::Alone(server) = subject {
+            disable_slow_log(server)?;
         }
         subject.pids()?.iter().try_for_each(|pid| pin(&["--all-tasks"], &pid.to_string()))?;
         Ok(Clients { workload: *workload, clients })

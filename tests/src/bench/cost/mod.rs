@@ -26,6 +26,7 @@ use std::path::Path;
 use self::callgrind::{Callgrind, Counts};
 use self::lockstep::Clients;
 use self::subject::{Shape, Subject};
+use super::collections::{HSET, LIMIT, RPUSH, SADD, ZADD};
 use super::columns::{self, Column, column};
 use super::procfs::{switches, switches_between};
 use super::workloads::scaled;
@@ -66,6 +67,11 @@ const fn sample(name: &'static str, times: u32) -> Workload {
     Workload { fill: ("SADD set +", times), is_cold: true, ..draw }
 }
 
+/// Reads collections that the warm-up has written.
+const fn scan(name: &'static str, fill: &'static str, command: &'static str) -> Workload {
+    Workload { fill: (fill, 1), ..workload((name, Shape::Alone), command, (10, 16, 25)) }
+}
+
 const MSET: &str = "MSET # $ # $ # $ # $ # $ # $ # $ # $ # $ # $";
 
 /// The rows.
@@ -82,6 +88,12 @@ pub const WORKLOADS: &[Workload] = &[
     workload(("hset", Shape::Alone), "HSET # field $", (50, 16, 25)),
     workload(("zadd", Shape::Alone), "ZADD # % member", (50, 16, 15)),
     workload(("mset", Shape::Alone), MSET, (50, 16, 8)),
+    scan("hgetall", HSET, "HGETALL #"),
+    scan("smembers", SADD, "SMEMBERS #"),
+    scan("lrange", RPUSH, "LRANGE # 0 -1"),
+    scan("zrevrange", ZADD, "ZREVRANGE # 0 9"),
+    workload(("hset10", Shape::Alone), HSET, (10, 16, 15)),
+    workload(("limiter", Shape::Alone), LIMIT, (10, 16, 15)),
     workload(("entry", Shape::Alone), "SET # $", (1, 1, 2000)),
     workload(("replicas", Shape::Cluster { regions: 1 }), "SET # $", (1, 1, 1000)),
     workload(("regions", Shape::Cluster { regions: 16 }), "SET # $", (64, 1, 60)),
@@ -113,7 +125,7 @@ impl Row {
 
 /// The columns, from left to right.
 const COLUMNS: &[Column<Row>] = &[
-    column("", "test", 8, |row| row.workload.name.into()),
+    column("", "test", 9, |row| row.workload.name.into()),
     column("", "clients", 7, |row| row.workload.clients.to_string()),
     column("", "pipe", 4, |row| row.workload.pipeline.to_string()),
     column(EACH, "instructions", 12, |row| row.each(row.counts.instructions, 0)),

@@ -16,6 +16,15 @@ const FIXED: [&str; 4] =
 /// What happens after a time would depend on the speed of the machine.
 const NO_TIMERS: [&str; 2] = ["--follower-pause=0ms", "--hibernate-after=0"];
 
+/// Under valgrind every command is slow.
+pub(super) fn disable_slow_log(server: &Server) -> io::Result<()> {
+    let reply = server.connect()?.words("CONFIG SET slowlog-log-slower-than -1")?;
+    if reply.is_error() {
+        return Err(io::Error::other(format!("failed to disable the slow log: {reply:?}")));
+    }
+    Ok(())
+}
+
 /// Which servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
@@ -52,6 +61,8 @@ impl Subject {
             ..Options::default()
         })?;
         cluster.wait_until_whole()?;
+        // A cluster's settings need its meta servers.
+        (0..cluster.stores()).try_for_each(|store| disable_slow_log(cluster.server(store)?))?;
         cluster.wait_until_at_rest(Duration::from_secs(3))?;
         let mut leaders = Vec::new();
         for store in 0..cluster.stores() {
