@@ -173,9 +173,16 @@ impl Reply {
 /// only a slice.
 pub(crate) fn put_bulk(value: &[u8], out: &mut BytesMut) {
     out.reserve(value.len() + HEADER_MAX + 2);
-    put_length(b'$', value.len(), out);
-    out.put_slice(value);
-    out.put_slice(b"\r\n");
+    // Most elements are short, and a header of a fixed size is a single store.
+    match u8::try_from(value.len()) {
+        Ok(len @ 0..10) => out.extend_from_slice(&[b'$', b'0' + len, b'\r', b'\n']),
+        Ok(len @ 10..100) => {
+            out.extend_from_slice(&[b'$', b'0' + len / 10, b'0' + len % 10, b'\r', b'\n'])
+        }
+        _ => put_length(b'$', value.len(), out),
+    }
+    out.extend_from_slice(value);
+    out.extend_from_slice(b"\r\n");
 }
 
 /// Appends a line, with the line ends inside it turned into blanks.

@@ -12,6 +12,17 @@ use crate::state::{Budget, check, check_at, note_limit};
 /// store forwards must fit the 64 levels of the decoder.
 const MAX_DEPTH: usize = 60;
 
+/// The bytes of a common reply, at least one for each value. Rare kinds count as large.
+pub(crate) fn input_bytes(reply: &Reply) -> usize {
+    match reply {
+        Reply::Ok | Reply::Integer(_) | Reply::Nil | Reply::NilArray | Reply::Double(_) => 1,
+        Reply::Bulk(bytes) => 1 + bytes.len(),
+        Reply::Bulks(_, strings) => 1 + strings.size(),
+        Reply::Array(items) => items.iter().map(input_bytes).fold(1, usize::saturating_add),
+        _ => usize::MAX,
+    }
+}
+
 /// Turns the replies of commands into Lua values.
 #[derive(Clone, Copy)]
 pub(crate) struct ToLua<'a> {

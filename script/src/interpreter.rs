@@ -15,8 +15,8 @@ use crate::library::{self, Library};
 use crate::limits::{Abort, KillSwitch, Limits};
 use crate::native::{error_value, refuse};
 use crate::redis::{self, Host, sha1_hex};
-use crate::sandbox::{LENT, Sandbox};
-use crate::state::{Budget, Run, arguments, check, guarded, with_run};
+use crate::sandbox::Sandbox;
+use crate::state::{Budget, Run, check, convert, guarded, host_call, with_run};
 use crate::{loader, numbers, shebang};
 
 /// Instructions between two looks at the limits. Making a long string causes one at once
@@ -52,8 +52,8 @@ pub struct Interpreter {
     generation: u64,
     cached_bytes: usize,
     sandbox: Sandbox,
-    /// `KEYS`, `ARGV` and the functions that borrow the host, which every run sets.
-    names: [LuaString; 5],
+    /// `KEYS`, `ARGV` and `call`, which every run sets.
+    names: [LuaString; 3],
     limits: Limits,
     lua: Lua,
 }
@@ -75,8 +75,7 @@ impl Interpreter {
         lua.set_app_data(Run::new(limits.memory));
         let sandbox = Sandbox::new(&lua)?;
         let name = |name: &str| lua.create_string(name);
-        let [call, pcall, check_acl] = LENT.map(name);
-        let names = [name("KEYS")?, name("ARGV")?, call?, pcall?, check_acl?];
+        let names = [name("KEYS")?, name("ARGV")?, name("call")?];
         // Only a global hook reaches coroutines.
         let triggers = HookTriggers::new().every_nth_instruction(HOOK_INSTRUCTIONS);
         lua.set_global_hook(triggers, |lua, _| check(lua).map(|()| VmState::Continue))?;
@@ -296,43 +295,40 @@ impl Interpreter {
         invocation: Invocation<'_>,
         host: &mut dyn Host,
     ) -> mlua::Result<Reply> {
-        let Interpreter { lua, sandbox, names: [keys, args, lent @ ..], .. } = self;
+        let Interpreter { lua, sandbox, names: [keys, args, call], .. } = self;
         if invocation.kill.is_killed() {
             check(lua)?;
         }
-        let to_lua = ToLua { lua, resp3: false };
-        let mut lists = (to_lua.strings(invocation.keys)?, to_lua.strings(invocation.args)?);
-        let (mut function, mut lender) = (function.clone(), &sandbox.redis);
-        if name.is_some() {
-            // A function gets the lists as arguments, and has no such globals.
-            let (keys, args) = std::mem::take(&mut lists);
-            function = sandbox.bind.call((function, keys, args))?;
-            lender = &sandbox.lent;
-            for (name, forwarder) in lent.iter().zip(&sandbox.forwarders) {
-                sandbox.redis.raw_set(name, forwarder)?;
-            }
-        }
-        sandbox.globals.raw_set(keys, lists.0)?;
-        sandbox.globals.raw_set(args, lists.1)?;
-        let (host, [call, pcall, check_acl]) = (&RefCell::new(host), lent);
+        let (host, to_lua) = (&RefCell::new(host), ToLua { lua, resp3: false });
+        let bytes = invocation.keys.iter().chain(invocation.args).map(|it| 1 + it.len()).sum();
         let (succeeded, value): (bool, Value) = lua.scope(|scope| {
-            for (name, raises) in [(call, true), (pcall, false)] {
-                let function = scope.create_function(move |lua, args| {
-                    let args = arguments(lua, args);
-                    guarded(lua, || redis::call(lua, &mut **host.borrow_mut(), args, raises))
+            let bound = convert(lua, bytes, || {
+                let lent = scope.create_function(move |lua, args| {
+                    let call = host_call(lua, args);
+                    guarded(lua, || redis::with_host(lua, &mut **host.borrow_mut(), call))
                 })?;
-                lender.raw_set(name, function)?;
-            }
-            let is_permitted = scope.create_function(move |lua, args| {
-                let args = arguments(lua, args);
-                guarded(lua, || redis::acl_check_cmd(lua, &**host.borrow(), args))
+                sandbox.lent.raw_seti(1, &lent)?;
+                sandbox
+                    .redis
+                    .raw_set(call, if name.is_some() { &sandbox.forwarder } else { &lent })?;
+                let mut lists =
+                    (to_lua.strings(invocation.keys)?, to_lua.strings(invocation.args)?);
+                // A function gets the lists as arguments, and has no such globals.
+                let taken = name.map(|_| std::mem::take(&mut lists));
+                sandbox.globals.raw_set(keys, lists.0)?;
+                sandbox.globals.raw_set(args, lists.1)?;
+                taken
+                    .map(|(keys, args)| sandbox.bind.call::<Function>((function, keys, args)))
+                    .transpose()
             })?;
-            lender.raw_set(check_acl, is_permitted)?;
-            sandbox.xpcall.call((function, &sandbox.handler))
+            sandbox.xpcall.call((bound.as_ref().unwrap_or(function), &sandbox.handler))
         })?;
         if succeeded {
             let resp3 = with_run(lua, |run| run.resp3);
-            return ToReply { budget: Budget::new(lua), resp3 }.reply(&value, 0);
+            // It makes only the names of the fields that it looks for.
+            return convert(lua, 0, || {
+                ToReply { budget: Budget::new(lua), resp3 }.reply(&value, 0)
+            });
         }
         let text = self.error_text(error_value(lua, value)?)?;
         let unknown = if name.is_some() { "@user_function:?" } else { "@user_script:?" };

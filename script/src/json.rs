@@ -10,7 +10,7 @@ use mlua::{Lua, Result, Table, Value};
 use neokv_resp::text;
 
 use crate::native::{Args, define};
-use crate::state::{JsonSettings, with_run};
+use crate::state::{JsonSettings, convert, with_run};
 
 /// Deepest nesting, whatever a script sets. Unoptimised, a level takes over a KiB of stack.
 const MAX_DEPTH: i64 = 256;
@@ -89,7 +89,8 @@ fn instance(lua: &Lua, settings: &Settings) -> Result<Table> {
     })?;
     define(lua, &cjson, "decode", move |args| {
         let settings = decoding.for_call(args)?;
-        decode::decode(args.lua, &args.string(1)?.as_bytes(), settings)
+        let text = args.string(1)?.as_bytes();
+        convert(args.lua, text.len(), || decode::decode(args.lua, &text, settings))
     })?;
     for (name, fields) in SETTINGS {
         let settings = settings.clone();

@@ -3,7 +3,7 @@
 use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
 
 use crate::native::{Args, MAX_RESULTS, define, fail, number, size, truncate};
-use crate::state::{Buffer, check, check_at, note_limit};
+use crate::state::{Buffer, check, check_at, convert, note_limit};
 
 /// Tables below this depth are packed as nil, as in Redis, which also ends cycles.
 const PACK_DEPTH: usize = 16;
@@ -89,12 +89,13 @@ fn put_table(out: &mut Buffer<'_>, table: &Table, depth: usize) -> Result<()> {
     let (mut count, mut greatest) = (0, 0);
     // Even an emptied table can take long to traverse, and a value may hold it many times.
     check(out.lua())?;
-    for pair in table.pairs::<Value, Value>() {
+    table.for_each(|key: Value, _: bool| {
         check_at(out.lua(), count)?;
-        let index = number(&pair?.0).filter(|key| *key >= 1.0 && *key < 1e18 && key.fract() == 0.0);
+        let index = number(&key).filter(|key| *key >= 1.0 && *key < 1e18 && key.fract() == 0.0);
         greatest = greatest.max(index.map_or(usize::MAX, |index| size(truncate(index))));
         count += 1;
-    }
+        Ok(())
+    })?;
     let is_array = greatest == count;
     match u8::try_from(count) {
         Ok(count @ 0..16) => out.put(&[count + if is_array { 0x90 } else { 0x80 }]),
@@ -103,8 +104,7 @@ fn put_table(out: &mut Buffer<'_>, table: &Table, depth: usize) -> Result<()> {
     if is_array {
         return (1..=count).try_for_each(|at| put_value(out, &table.raw_get(at)?, depth));
     }
-    table.pairs::<Value, Value>().try_for_each(|pair| {
-        let (key, value) = pair?;
+    table.for_each(|key: Value, value: Value| {
         put_value(out, &key, depth)?;
         put_value(out, &value, depth)
     })
@@ -133,7 +133,7 @@ fn unpack(args: &Args<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
                          unpack_limit instead.)",
             );
         }
-        values.push_back(reader.value(0)?);
+        values.push_back(convert(args.lua, reader.rest.len(), || reader.value(0))?);
     }
     if !takes_all {
         let left = reader.rest.len();

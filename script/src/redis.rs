@@ -3,19 +3,22 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use mlua::{Lua, MultiValue, Result, Table, Value};
 use neokv_resp::{Reply, format_double};
 
-use crate::convert::{ToLua, line};
+use crate::convert::{ToLua, input_bytes, line};
 use crate::limits::Abort;
 use crate::native::{Args, define, line_value, number, refuse, truncate};
-use crate::state::{Budget, abort, check, with_run};
+use crate::state::{Budget, HostCall, abort, check, convert, with_run};
 
 /// Most lines that the scripts of a process log in a second.
 const LOG_LINES: u32 = 100;
 /// Most bytes of a logged message.
 const LOG_BYTES: usize = 1024;
+
+/// Bytes of the buffer that the short arguments of a call share, for each argument.
+const ARGUMENT_BYTES: usize = 32;
 
 /// Runs the commands of a script.
 pub trait Host {
@@ -43,13 +46,20 @@ pub fn sha1_hex(body: &[u8]) -> String {
     sha1_smol::Sha1::from(body).digest().to_string()
 }
 
-/// `redis.call` if `raises`, else `redis.pcall`.
-pub(crate) fn call(
+/// Runs one of the functions that need the host.
+pub(crate) fn with_host(
     lua: &Lua,
     host: &mut dyn Host,
-    args: MultiValue,
-    raises: bool,
+    (kind, args): (HostCall, MultiValue),
 ) -> Result<Value> {
+    match kind {
+        HostCall::CheckAcl => acl_check_cmd(lua, host, args).map(Value::Boolean),
+        _ => call(lua, host, args, kind == HostCall::Call),
+    }
+}
+
+/// `redis.call` if `raises`, else `redis.pcall`.
+fn call(lua: &Lua, host: &mut dyn Host, args: MultiValue, raises: bool) -> Result<Value> {
     let mut budget = Budget::new(lua);
     let reply = match command(&mut budget, args)? {
         Ok(command) => host.call(command).map_err(|reason| abort(lua, reason))?,
@@ -59,11 +69,15 @@ pub(crate) fn call(
     check(lua)?;
     match reply {
         Reply::Error(text) if raises => refuse(&text),
-        reply => ToLua { lua, resp3: with_run(lua, |run| run.resp3) }.value(&reply),
+        Reply::Integer(integer) => Ok(Value::Number(integer as f64)),
+        reply => {
+            let to_lua = ToLua { lua, resp3: with_run(lua, |run| run.resp3) };
+            convert(lua, input_bytes(&reply), || to_lua.value(&reply))
+        }
     }
 }
 
-pub(crate) fn acl_check_cmd(lua: &Lua, host: &dyn Host, args: MultiValue) -> Result<bool> {
+fn acl_check_cmd(lua: &Lua, host: &dyn Host, args: MultiValue) -> Result<bool> {
     let command = command(&mut Budget::new(lua), args)?.or_else(refuse)?;
     let is_permitted = host.is_permitted(&command);
     // Matching patterns may have taken long.
@@ -79,14 +93,22 @@ fn command(
         return Ok(Err("ERR Please specify at least one argument for this redis lib call"));
     }
     let mut command = Vec::with_capacity(args.len());
+    let mut shared = BytesMut::with_capacity(args.len() * ARGUMENT_BYTES);
+    let mut copy = |bytes: &[u8]| {
+        if bytes.len() > shared.capacity() {
+            return Bytes::copy_from_slice(bytes);
+        }
+        shared.extend_from_slice(bytes);
+        shared.split().freeze()
+    };
     for value in args {
         command.push(match (&value, number(&value)) {
             (Value::String(text), _) => {
                 let bytes = text.as_bytes();
                 budget.charge(bytes.len())?;
-                Bytes::copy_from_slice(&bytes)
+                copy(&bytes)
             }
-            (_, Some(number)) => format_double(number).into(),
+            (_, Some(number)) => copy(format_double(number).as_bytes()),
             _ => return Ok(Err("ERR Lua redis lib command arguments must be strings or integers")),
         });
     }

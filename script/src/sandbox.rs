@@ -9,7 +9,7 @@ use neokv_resp::text;
 
 use crate::limits::Abort;
 use crate::native::{PCALL, define, error_value, fail};
-use crate::state::{abort, guarded, with_run};
+use crate::state::{HostCall, abort, guarded, with_run};
 use crate::{json, library, loader, msgpack, numbers, redis, strings, structs};
 
 /// The chunk name of [`GUARDS`].
@@ -167,9 +167,6 @@ local function bind(body, keys, args) return function() return (body(keys, args)
 return setmetatable({redis = library, server = library}, {__index = rust.missing}), bind
 "#;
 
-/// The functions of `redis` that borrow the host, and so are made anew for every run.
-pub(crate) const LENT: [&str; 3] = ["call", "pcall", "acl_check_cmd"];
-
 /// What scripts get of Lua's own globals without a guard.
 const PLAIN: &str = "_VERSION assert coroutine error gcinfo getmetatable ipairs math next \
                      rawequal select string table tonumber tostring type";
@@ -185,10 +182,10 @@ pub(crate) struct Sandbox {
     loading: Table,
     /// Gives a function its two arguments, which `xpcall` cannot pass.
     pub(crate) bind: Function,
-    /// The [`LENT`] functions during a run of a library's function, and for each a function that
-    /// calls it. A library may keep `redis.call` in a local variable from one run to the next.
+    /// Holds the one function that borrows the host, and so is made anew for every run.
     pub(crate) lent: Table,
-    pub(crate) forwarders: Vec<Function>,
+    /// The `redis.call` of libraries, which may keep it in a variable from one run to the next.
+    pub(crate) forwarder: Function,
     /// Lua's own `xpcall`, and the handler that notes where a script failed.
     pub(crate) xpcall: Function,
     pub(crate) handler: Function,
@@ -214,21 +211,23 @@ impl Sandbox {
         let (loading, bind) =
             guards.call((helpers(lua, proxy.clone())?, &globals, &proxy, library))?;
         let lent = lua.create_table()?;
-        let forwarders = LENT.iter().map(|name| {
+        let forwarder = |kind| {
             let lent = lent.clone();
             lua.create_function(move |lua, args: MultiValue| {
                 // Lua's stack may have no room for them a second time.
-                with_run(lua, |run| run.forwarded = Some(args));
-                lent.raw_get::<Function>(*name)?.call::<Value>(())
+                with_run(lua, |run| run.forwarded = Some((kind, args)));
+                lent.raw_get::<Function>(1)?.call::<Value>(())
             })
-        });
-        let forwarders = forwarders.collect::<Result<_>>()?;
+        };
+        redis.raw_set("pcall", forwarder(HostCall::ProtectedCall)?)?;
+        redis.raw_set("acl_check_cmd", forwarder(HostCall::CheckAcl)?)?;
+        let forwarder = forwarder(HostCall::Call)?;
         // An error in a handler would only call the handler again; an abort is noted in the run.
         let handler = lua.create_function(|lua, error| {
             Ok(guarded(lua, || note_failure(lua, error)).unwrap_or(Value::Nil))
         })?;
         let xpcall = own.raw_get("xpcall")?;
-        Ok(Sandbox { proxy, globals, redis, loading, bind, lent, forwarders, xpcall, handler })
+        Ok(Sandbox { proxy, globals, redis, loading, bind, lent, forwarder, xpcall, handler })
     }
 
     /// Runs the top level of a library with the few globals that it may use. Its functions keep

@@ -39,6 +39,14 @@ impl Default for JsonSettings {
     }
 }
 
+/// The functions of `redis` that need the host.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HostCall {
+    Call,
+    ProtectedCall,
+    CheckAcl,
+}
+
 /// The state of the script that is running.
 pub(crate) struct Run {
     pub(crate) kill: Option<KillSwitch>,
@@ -54,8 +62,8 @@ pub(crate) struct Run {
     pub(crate) json: JsonSettings,
     /// The source and line of the error that ended the script.
     pub(crate) failed_at: Option<String>,
-    /// The arguments that a forwarder of the sandbox is passing on.
-    pub(crate) forwarded: Option<MultiValue>,
+    /// The call that a forwarder of the sandbox is passing on.
+    pub(crate) forwarded: Option<(HostCall, MultiValue)>,
     memory_limit: usize,
     /// Bytes granted to the living [`Budget`]s.
     granted: usize,
@@ -88,9 +96,34 @@ pub(crate) fn with_run<T>(lua: &Lua, action: impl FnOnce(&mut Run) -> T) -> T {
     }
 }
 
-/// The arguments of a function that borrows the host: those of its forwarder, or else its `own`.
-pub(crate) fn arguments(lua: &Lua, own: MultiValue) -> MultiValue {
-    if own.is_empty() { with_run(lua, |run| run.forwarded.take()).unwrap_or(own) } else { own }
+/// What the function that borrows the host is asked: its forwarder's call, or else `redis.call`.
+pub(crate) fn host_call(lua: &Lua, own: MultiValue) -> (HostCall, MultiValue) {
+    let forwarded = own.is_empty().then(|| with_run(lua, |run| run.forwarded.take()));
+    forwarded.flatten().unwrap_or((HostCall::Call, own))
+}
+
+/// Maximum bytes of input for which [`convert`] checks the memory limit only at the end.
+const SMALL_INPUT: usize = 8 << 10;
+
+/// Makes Lua values from this many bytes of input. `make` must not run a script's code.
+///
+/// While Lua has a memory limit, `mlua` makes a protected call for each string and field, which
+/// costs more than they do. So the limit is lifted for a small input.
+pub(crate) fn convert<T>(lua: &Lua, bytes: usize, make: impl FnOnce() -> Result<T>) -> Result<T> {
+    /// Restores the limit, also after a panic.
+    struct Lifted<'a>(&'a Lua, usize);
+    impl Drop for Lifted<'_> {
+        fn drop(&mut self) {
+            // It fails only for a state whose limit could not be lifted either.
+            let _ = self.0.set_memory_limit(self.1);
+        }
+    }
+    if bytes > SMALL_INPUT {
+        return make();
+    }
+    let lifted = Lifted(lua, lua.set_memory_limit(0)?);
+    let made = make();
+    if lua.used_memory() > lifted.1 { Err(abort(lua, Abort::MemoryLimit)) } else { made }
 }
 
 /// Ends the script; the first reason counts.

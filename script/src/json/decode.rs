@@ -144,8 +144,13 @@ impl<'a> Decoder<'a> {
         self.at += 1;
         let fault = loop {
             let plain = self.rest().split(|byte| matches!(byte, b'"' | b'\\' | 0)).next();
-            out.put(plain.unwrap_or_default())?;
-            self.at += plain.map_or(0, <[u8]>::len);
+            let plain = plain.unwrap_or_default();
+            self.at += plain.len();
+            // Most strings have no escapes, and need no buffer.
+            if out.len() == 0 && self.rest().starts_with(b"\"") {
+                return Ok(Token::Scalar(Value::String(self.lua.create_string(plain)?)));
+            }
+            out.put(plain)?;
             let (character, length) = match self.rest() {
                 [b'"', ..] => return Ok(Token::Scalar(Value::String(out.finish()?))),
                 [b'\\', b'u', ..] => match unicode(self.rest()) {

@@ -40,6 +40,7 @@ impl Encoder<'_> {
 
     fn object(&mut self, table: &Table, depth: i64) -> Result<()> {
         let mut is_first = true;
+        // Not `for_each`, which takes one of Lua's 200 C calls for each level.
         for pair in table.pairs::<Value, Value>() {
             let (key, value) = pair?;
             self.key(&key, std::mem::take(&mut is_first))?;
@@ -117,7 +118,9 @@ impl Encoder<'_> {
 
     fn string(&mut self, text: &[u8]) -> Result<()> {
         self.out.put(b"\"")?;
-        for byte in text {
+        let is_escaped = |byte: &u8| matches!(byte, b'"' | b'\\' | b'/' | 0..32 | 127);
+        for (byte, plain) in text.split_inclusive(is_escaped).filter_map(<[u8]>::split_last) {
+            self.out.put(plain)?;
             match byte {
                 b'"' | b'\\' | b'/' => self.out.put(&[b'\\', *byte]),
                 8 => self.out.put(b"\\b"),
@@ -137,6 +140,11 @@ impl Encoder<'_> {
 fn general(number: f64, precision: i64) -> String {
     fn trimmed(text: &str) -> &str {
         if text.contains('.') { text.trim_end_matches('0').trim_end_matches('.') } else { text }
+    }
+    let integer = truncate(number);
+    let digits = integer.unsigned_abs().checked_ilog10();
+    if integer as f64 == number && digits.is_some_and(|digits| i64::from(digits) < precision) {
+        return integer.to_string();
     }
     let scientific = format!("{number:.*e}", size(precision - 1));
     let (digits, exponent) = scientific.split_once('e').unwrap_or_default();

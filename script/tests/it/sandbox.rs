@@ -144,6 +144,8 @@ fn memory_bombs_meet_the_memory_limit() {
         "return s:gsub('x', s)",
         "t = {} for i=1,1e9 do t[i] = cjson.new() end",
         "local t = {} for i=1,50 do t = {t, t} end return t",
+        // Only conversions allocate, for which the limit is lifted.
+        "local last while true do local t = cjson.decode('[0]') t[1] = last last = t end",
         "return cjson.decode('['..('{},'):rep(1e6)..'1]')",
     ] {
         let reply = run(&mut interpreter(), &format!("{wide} {body}"));

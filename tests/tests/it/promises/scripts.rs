@@ -78,6 +78,7 @@ fn a_limit_that_is_lower_than_in_redis_undoes_the_script_that_it_ends() {
         (format!("{deep} return t").as_str(), "stack limit"),
         (format!("{deep} cjson.encode(t)").as_str(), "excessive nesting"),
         (format!("{deep} return {{err=select(2, pcall(cjson.encode, t))}}").as_str(), "nesting"),
+        ("local t = {} for i = 1, 300 do t = {a = t} end cjson.encode(t)", "excessive nesting"),
         ("cjson.decode(('['):rep(300) .. (']'):rep(300))", "too many nested"),
         (r"cmsgpack.unpack(('\145'):rep(300) .. 'a')", "nested too deeply"),
         ("string.find(('a'):rep(300), ('a?'):rep(300))", "too complex"),
