@@ -24,6 +24,7 @@
 //! batch writes after. Reads through the batch do not see them.
 
 use std::io::IoSlice;
+use std::ops::Range;
 use std::sync::Arc;
 
 use neokv_encoding::family::Family;
@@ -105,6 +106,13 @@ impl<'a> Batch<'a> {
     pub fn delete_range(&mut self, family: Family, start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) {
         let range = KeyRange::new(start.as_ref(), end.as_ref());
         self.ranges.push(RangeDelete { family, range, writes: self.pending.writes() });
+    }
+
+    /// Promises that no collection with one of these versions has rows yet, in the store or in the
+    /// batch. The cache then holds such collections completely from their first write.
+    #[doc(hidden)]
+    pub fn set_new_versions(&mut self, versions: Range<u64>) {
+        self.pending.set_new_versions(versions);
     }
 
     /// Marks the state that [`Batch::rollback`] returns to, in place of an earlier savepoint: what
@@ -205,8 +213,14 @@ impl<'a> Batch<'a> {
 impl Read for Batch<'_> {
     #[inline]
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
+        if let Some(found) = self.table.get_in_range(family, key, Scanner::Batch(&self.pending)) {
+            return Ok(found.map(Slice::of_row));
+        }
         if let Some(found) = self.table.newest(family, key) {
             return Ok(found.into_value().map(Slice::of_row));
+        }
+        if self.pending.is_new(family, key) {
+            return Ok(None);
         }
         let at = self.table.last_published();
         let found = self.db.raw().get_pinned_cf_opt(self.db.handle(family), key, self.reads)?;
@@ -271,8 +285,13 @@ impl LogBatch {
     #[must_use]
     pub fn with_capacity(self, bytes: usize) -> LogBatch {
         assert!(self.is_empty(), "the writes of the batch would be lost");
+        LogBatch::sized(self.db, bytes)
+    }
+
+    pub(crate) fn sized(db: Arc<Db>, bytes: usize) -> LogBatch {
         // Keys, headers and the note of what is synced come on top.
-        LogBatch { raw: WriteBatch::with_capacity_bytes(bytes + bytes / 8 + 512), ..self }
+        let raw = WriteBatch::with_capacity_bytes(bytes + bytes / 8 + 512);
+        LogBatch { db, raw, changed: Direct::default() }
     }
 
     /// Sets `key` in family `raft_log` to `head` followed by `rest`, without joining them first.

@@ -14,21 +14,23 @@
 //! The bounds are given to RocksDB, so that a walk past the end never reads the next collection's
 //! blocks or tombstones.
 //!
-//! A cursor walks RocksDB's rows and those of the row table at once: see [`crate::stored`].
+//! [`crate::scan`] tells where the rows come from.
 
 mod overlaid;
+mod row_key;
 
 use neokv_encoding::family::Family;
 
-pub(crate) use self::overlaid::{OverlayRows, WrittenRow, split_gap};
+pub(crate) use self::overlaid::{OverlayRows, WrittenRow};
+pub(crate) use self::row_key::RowKey;
 use crate::budget::Remaining;
 use crate::db::Db;
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::readers::Readers;
 use crate::rows::{OpenRead, RowTable, Scanner};
+use crate::scan::Scan;
 use crate::source::{Caching, Source, State};
-use crate::stored::Stored;
 
 /// Where the cursor stands relative to what the caller has seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +47,7 @@ enum Position {
 
 /// A walk over the keys of a range. Opened by [`crate::Read::cursor`].
 pub struct Cursor<'a> {
-    stored: Stored<'a>,
+    stored: Scan<'a>,
     /// Keeps what the walk may still look for, if nobody else does.
     _open: Option<OpenRead<'a>>,
     range: KeyRange,
@@ -66,7 +68,7 @@ impl std::fmt::Debug for Cursor<'_> {
 impl<'a> Cursor<'a> {
     /// A cursor over the rows of RocksDB and of the table.
     pub(crate) fn new(source: Source<'a>, range: KeyRange, direction: Direction) -> Cursor<'a> {
-        Cursor::over(Stored::new(source, &range, direction), range, direction)
+        Cursor::over(Scan::new(source, None, &range, direction), range, direction)
     }
 
     /// A cursor over the last published state, which it keeps readable by itself.
@@ -80,19 +82,19 @@ impl<'a> Cursor<'a> {
             let (scanner, caching) = (Scanner::AsOf(at), Caching::Fill);
             Source { db, table, readers, family, state, scanner, caching }
         };
-        if table.tracks_gaps(family, &range) {
-            // A search opens further iterators, which must see the same state.
+        if table.tracks(family, &range) {
+            // It may open several iterators, which must see the same state.
             let (snapshot, open) = table.open(readers, || db.raw().snapshot());
             let cursor = Cursor::new(source(State::Owned(snapshot), open.at), range, direction);
             return Cursor { _open: Some(open), ..cursor };
         }
         let iterator = || source(State::Newest, 0).iterator(&range, direction, false);
         let (raw, open) = table.open(readers, iterator);
-        let stored = Stored::over(raw, source(State::Newest, open.at), &range, direction);
+        let stored = Scan::new(source(State::Newest, open.at), Some(raw), &range, direction);
         Cursor { _open: Some(open), ..Cursor::over(stored, range, direction) }
     }
 
-    fn over(stored: Stored<'a>, range: KeyRange, direction: Direction) -> Cursor<'a> {
+    fn over(stored: Scan<'a>, range: KeyRange, direction: Direction) -> Cursor<'a> {
         let position = if range.is_empty() { Position::End } else { Position::Edge };
         let remaining = stored.budget();
         Cursor { stored, _open: None, range, direction, position, remaining, overlay: None }
@@ -103,6 +105,14 @@ impl<'a> Cursor<'a> {
         Cursor { overlay: Some(Box::new(rows)), ..self }
     }
 
+    /// Brings the first rows of its range into the cache, which must be in one collection. What
+    /// fails here fails again for whoever reads them.
+    #[doc(hidden)]
+    pub fn read_ahead(mut self) {
+        self.stored.admit();
+        let _ = self.next_stored();
+    }
+
     /// The next key and its value in walking order, or `None` at the end of the range.
     ///
     /// # Errors
@@ -111,6 +121,7 @@ impl<'a> Cursor<'a> {
         clippy::should_implement_trait,
         reason = "the item borrows from the cursor, which Iterator cannot say"
     )]
+    #[inline]
     pub fn next(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         if self.overlay.is_some() { self.next_overlaid() } else { self.next_stored() }
     }

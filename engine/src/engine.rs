@@ -203,6 +203,12 @@ impl Engine {
         LogBatch::new(Arc::clone(&self.0.db))
     }
 
+    /// The same, with room for about this many bytes.
+    #[doc(hidden)]
+    pub fn sized_log_batch(&self, bytes: usize) -> LogBatch {
+        LogBatch::sized(Arc::clone(&self.0.db), bytes)
+    }
+
     /// Writes a batch: all of it or nothing, as one record of the write-ahead log.
     ///
     /// # Errors

@@ -54,6 +54,7 @@
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{ScoreRef, SubkeyFamilyRef, prefix_end};
+use neokv_encoding::side;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BlockBasedPinningTier, Cache, DBCompactionPri,
     DBCompressionType, DBRecoveryMode, DataBlockIndexType, EnvOptions, LogLevel, SliceTransform,
@@ -335,7 +336,12 @@ pub(crate) fn has_prefix_filter(family: Family) -> bool {
 pub(crate) fn in_one_collection(range: &KeyRange) -> bool {
     let Some(length) = collection_length(&range.start) else { return false };
     let Some(prefix) = range.start.get(..length) else { return false };
-    !range.end.is_empty() && (range.end.starts_with(prefix) || range.end == prefix_end(prefix))
+    // Without an allocation, unless the version ends with 0xff.
+    match (prefix.split_last(), range.end.split_last()) {
+        _ if range.end.starts_with(prefix) => true,
+        (Some((last @ ..=0xfe, head)), Some(end)) => end == (&(last + 1), head),
+        (_, end) => end.is_some() && range.end == prefix_end(prefix),
+    }
 }
 
 /// Bytes that a key shares with all rows of its collection, if the key reaches that far and is not
@@ -361,6 +367,14 @@ pub(crate) fn in_no_collection(key: &[u8]) -> bool {
 /// its whole key.
 pub(crate) fn collection_of(key: &[u8]) -> &[u8] {
     collection_length(key).and_then(|length| key.get(..length)).unwrap_or(key)
+}
+
+/// Whether a row belongs to a collection with one of these versions.
+#[inline]
+pub(crate) fn has_version_in(family: Family, key: &[u8], versions: &std::ops::Range<u64>) -> bool {
+    let version = || key.get(..collection_length(key)?)?.last_chunk().copied();
+    let is_inside = |version| versions.contains(&side::owner(u64::from_be_bytes(version)));
+    has_prefix_filter(family) && version().is_some_and(is_inside)
 }
 
 fn score_prefix(key: &[u8]) -> &[u8] {

@@ -19,7 +19,7 @@
 //! | how a write becomes durable without holding up the other writer | [`families`], [`Engine::write`] |
 //! | where applied rows are before they are in RocksDB, and which of them a read sees | [`rows`] |
 //! | how a thread that must not wait reads a short range | [`budgeted_read`] |
-//! | how a scan jumps over deleted rows | [`gaps`], [`source`] |
+//! | how a scan uses the cache, and jumps over deleted rows | [`scan`] |
 //! | how a deleted million-element collection disappears | [`orphans`], [`readers`] |
 //! | how a log torn by a crash is told from a damaged one | [`recovery`] |
 //! | whose directory it is | [`identity`] |
@@ -44,11 +44,11 @@
 //! | [`wal`], [`recovery`], `synced` | what of the log is on the disk, before and after a crash |
 //! | `padding` | zeros ahead of the log's writer, for cheaper syncs |
 //! | `migrate` | the migration of a directory from format 1 |
-//! | `gaps` | key ranges that hold only tombstones |
+//! | `deleted` | deleted rows that scans pass |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
-//! | `budget`, `source`, `stored`, `cursor`, `read`, `fetch` | reading |
+//! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
-//! | `batch`, `overlay` | writing, and writing tentatively |
+//! | `batch`, `row_writes`, `overlay` | writing, and writing tentatively |
 //! | [`orphans`], `health` | RocksDB's work in the background |
 //! | `engine` | all of them behind one type |
 //! | [`identity`], `maintenance`, `prefetch`, `size`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
@@ -84,6 +84,7 @@ mod budgeted_read;
 mod copy;
 mod cursor;
 mod db;
+mod deleted;
 mod deprecated;
 pub mod digest;
 #[cfg(test)]
@@ -93,7 +94,6 @@ mod engine;
 mod error;
 pub mod families;
 mod fetch;
-mod gaps;
 mod health;
 pub mod histogram;
 pub mod identity;
@@ -119,7 +119,9 @@ mod read;
 pub mod readers;
 pub mod reclaim;
 pub mod recovery;
+mod row_writes;
 pub mod rows;
+mod scan;
 #[doc(hidden)]
 pub mod simulation;
 mod size;
@@ -139,13 +141,13 @@ pub use budget::ReadBudget;
 pub use budgeted_read::BudgetedRead;
 pub use copy::copy_stopped;
 pub use cursor::Cursor;
+#[doc(hidden)]
+pub use deleted::tombstones_skipped;
 pub use deprecated::*;
 pub use digest::{Digest, FrozenEngine};
 pub use engine::{Durability, Engine};
 pub use error::{Action, EngineError, Result};
 pub use fetch::RowKeys;
-#[doc(hidden)]
-pub use gaps::tombstones_skipped;
 pub use health::Health;
 pub use options::{DamagedLog, Options};
 pub use orphans::{OrphanGuard, OrphanStats};
@@ -155,6 +157,8 @@ pub use overlay::{Overlay, Savepoint};
 pub use prefetch::Prefetcher;
 pub use range::{Direction, KeyRange};
 pub use read::{Read, Slice};
+#[doc(hidden)]
+pub use row_writes::RowWrites;
 pub use rows::RowStats;
 pub use size::Compression;
 pub use snapshot::Snapshot;

@@ -10,18 +10,20 @@
 //! script sees them before they are applied.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use neokv_encoding::family::Family;
 use parking_lot::Mutex;
 
-use crate::cursor::{Cursor, OverlayRows, WrittenRow, split_gap};
+use crate::cursor::{Cursor, OverlayRows, RowKey, WrittenRow};
+use crate::deleted::DeletedRuns;
 use crate::error::Result;
-use crate::gaps::GapSet;
+use crate::families::has_version_in;
 use crate::per_family::PerFamily;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
+use crate::row_writes::RowWrites;
 use crate::rows::pending::meter_write;
 use crate::snapshot::Snapshot;
 
@@ -29,14 +31,14 @@ use crate::snapshot::Snapshot;
 const WRITE: usize = 128;
 
 /// Rows by key.
-type Rows = BTreeMap<Vec<u8>, WrittenRow>;
+type Rows = BTreeMap<RowKey, WrittenRow>;
 
 /// A snapshot with private writes over it. See the module.
 pub struct Overlay<'a> {
     base: Snapshot<'a>,
     families: BTreeMap<Family, Rows>,
     /// The runs of rows that it has deleted, as far as walks have found them.
-    gaps: PerFamily<Mutex<GapSet>>,
+    runs: PerFamily<Mutex<DeletedRuns>>,
     /// The first write of each row after each savepoint, in order.
     undo: Vec<Undo>,
     now: Savepoint,
@@ -44,6 +46,8 @@ pub struct Overlay<'a> {
     first_serial: usize,
     /// The serial of the latest savepoint. Atomic, because taking one only borrows the overlay.
     saved: AtomicUsize,
+    /// The versions of collections that the snapshot cannot have.
+    new_versions: Range<u64>,
 }
 
 /// The rows that a series of overlays has written.
@@ -76,7 +80,7 @@ impl Unapplied {
 
 struct Undo {
     family: Family,
-    key: Vec<u8>,
+    key: RowKey,
     /// That of the write.
     serial: usize,
     /// `None`: the overlay did not have the row.
@@ -104,8 +108,8 @@ impl<'a> Overlay<'a> {
     #[must_use]
     pub fn after(base: Snapshot<'a>, Unapplied { families, serial }: Unapplied) -> Overlay<'a> {
         let (now, saved) = (Savepoint { serial, ..Savepoint::default() }, AtomicUsize::new(serial));
-        let (gaps, undo) = Default::default();
-        Overlay { base, families, gaps, undo, now, first_serial: serial, saved }
+        let (runs, undo) = Default::default();
+        Overlay { base, families, runs, undo, now, first_serial: serial, saved, new_versions: 0..0 }
     }
 
     /// Its writes, and those of earlier overlays.
@@ -115,16 +119,35 @@ impl<'a> Overlay<'a> {
         Unapplied { families: self.families, serial: self.now.serial }
     }
 
+    /// Its own writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn writes(&self) -> RowWrites {
+        let mut writes = RowWrites::default();
+        for (family, rows) in &self.families {
+            let own = rows.iter().filter(|(_, row)| row.serial >= self.first_serial);
+            own.for_each(|(key, row)| writes.push(*family, key, row.value.as_deref()));
+        }
+        writes.metered = self.metered();
+        writes
+    }
+
+    /// Promises that the snapshot has no rows of collections with these versions.
+    #[doc(hidden)]
+    pub fn set_new_versions(&mut self, versions: Range<u64>) {
+        self.new_versions = versions;
+    }
+
     /// Sets a row; `None` deletes it.
     pub fn write(&mut self, family: Family, key: &[u8], value: Option<Vec<u8>>) {
         let Savepoint { serial, written, metered } = self.now;
         let length = |row: &WrittenRow| row.value.as_ref().map_or(0, Vec::len);
         if value.is_some() {
-            split_gap(self.gaps.get_mut(family).get_mut(), key);
+            self.runs.get_mut(family).get_mut().split(key);
         }
         let row = WrittenRow { value, serial };
         let bytes = length(&row);
-        let before = self.families.entry(family).or_default().insert(key.to_vec(), row);
+        let before = self.families.entry(family).or_default().insert(RowKey::new(key), row);
         let counted = before.as_ref().filter(|row| row.serial >= self.first_serial);
         self.now = Savepoint {
             serial: serial + 1,
@@ -132,7 +155,7 @@ impl<'a> Overlay<'a> {
             metered: meter_write(metered, key.len(), bytes, counted.map(length)),
         };
         if is_needed(before.as_ref(), *self.saved.get_mut()) {
-            self.undo.push(Undo { family, key: key.to_vec(), serial, before });
+            self.undo.push(Undo { family, key: RowKey::new(key), serial, before });
         }
     }
 
@@ -173,7 +196,7 @@ impl<'a> Overlay<'a> {
         }
         let first = self.first_undo(to);
         for Undo { family, key, before, .. } in self.undo.drain(first..).rev() {
-            split_gap(self.gaps.get_mut(family).get_mut(), &key);
+            self.runs.get_mut(family).get_mut().split(&key);
             let rows = self.families.entry(family).or_default();
             match before {
                 Some(row) => rows.insert(key, row),
@@ -186,7 +209,8 @@ impl<'a> Overlay<'a> {
 
     /// The place in `undo` of the first write after a savepoint.
     fn first_undo(&self, after: Savepoint) -> usize {
-        self.undo.partition_point(|undo| undo.serial < after.serial)
+        // From the end, because the caller goes through those writes anyway.
+        self.undo.iter().rposition(|undo| undo.serial < after.serial).map_or(0, |last| last + 1)
     }
 }
 
@@ -198,24 +222,21 @@ fn is_needed(before: Option<&WrittenRow>, savepoint: usize) -> bool {
 
 impl Read for Overlay<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
-        match self.families.get(&family).and_then(|rows| rows.get(key)) {
+        match self.families.get(&family).and_then(|rows| rows.get(&RowKey::new(key))) {
             Some(row) => Ok(row.value.as_deref().map(Slice::borrowed)),
+            None if has_version_in(family, key, &self.new_versions) => Ok(None),
             None => self.base.get(family, key),
         }
     }
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
-        let end = match range.end.as_slice() {
-            [] => Bound::Unbounded,
-            end => Bound::Excluded(end),
-        };
         let rows = self.families.get(&family).filter(|rows| {
-            let bounds = (Bound::Included(range.start.as_slice()), end);
-            !range.is_empty() && rows.range::<[u8], _>(bounds).next().is_some()
+            let first = rows.range(RowKey::new(&range.start)..).next();
+            first.is_some_and(|(key, _)| range.is_before_end(key))
         });
         let cursor = self.base.cursor(family, range, direction)?;
         Ok(match rows {
-            Some(rows) => cursor.under(OverlayRows::new(rows, self.gaps.get(family))),
+            Some(rows) => cursor.under(OverlayRows::new(rows, self.runs.get(family))),
             None => cursor,
         })
     }

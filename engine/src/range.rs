@@ -1,7 +1,25 @@
 //! Ranges of keys, and the two directions of a walk.
+//!
+//! A *boundary* is a position between keys, written as the smallest key after it.
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::prefix_end;
+
+/// Maximum bytes of a boundary that is kept in memory.
+const MAX_BOUNDARY: usize = 16 << 10;
+
+/// The boundary directly after a key.
+pub(crate) fn after(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+/// The nearest boundaries before and after a key that are short enough to be kept.
+pub(crate) fn around(key: &[u8]) -> (&[u8], Vec<u8>) {
+    match key.get(..MAX_BOUNDARY) {
+        Some(prefix) => (prefix, KeyRange::prefix(prefix).closed_end().to_vec()),
+        None => (key, after(key)),
+    }
+}
 
 /// Keys from `start` to before `end`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +63,43 @@ impl KeyRange {
         if self.end.is_empty() { &[0xff; 32] } else { &self.end }
     }
 
+    /// The boundary at which a scan enters it.
+    pub(crate) fn entry(&self, direction: Direction) -> &[u8] {
+        if direction == Direction::Forward { &self.start } else { self.closed_end() }
+    }
+
+    /// Whether a scan that has reached a boundary has keys left.
+    pub(crate) fn has_keys_ahead(&self, from: &[u8], direction: Direction) -> bool {
+        if direction == Direction::Forward { from < self.closed_end() } else { *from > *self.start }
+    }
+
+    /// Shortens it to what a scan meets before a key.
+    pub(crate) fn end_before(&mut self, key: &[u8], direction: Direction) {
+        match direction {
+            Direction::Forward => self.end = key.to_vec(),
+            Direction::Reverse => self.start = after(key),
+        }
+    }
+
+    /// The same, including the key.
+    pub(crate) fn end_after(&mut self, key: &[u8], direction: Direction) {
+        match direction {
+            Direction::Forward => self.end = after(key),
+            Direction::Reverse => self.start = key.to_vec(),
+        }
+    }
+
+    /// The largest part of a closed range whose bounds are short enough to be kept, if any.
+    pub(crate) fn with_short_bounds(mut self) -> Option<KeyRange> {
+        if self.start.len() > MAX_BOUNDARY {
+            self.start = around(&self.start).1;
+        }
+        if self.end.len() > MAX_BOUNDARY {
+            self.end = around(&self.end).0.to_vec();
+        }
+        (self.start < self.end).then_some(self)
+    }
+
     /// Whether no key can be in the range.
     pub fn is_empty(&self) -> bool {
         !self.end.is_empty() && self.start >= self.end
@@ -80,6 +135,13 @@ impl FamilyRanges {
         self.ranges.is_empty()
     }
 
+    /// Whether one of them overlaps the keys from `start` to before `end`.
+    pub(crate) fn overlap(&self, family: Family, start: &[u8], end: &[u8]) -> bool {
+        let begins = |(of, range): &(Family, KeyRange)| (*of, &range.start[..]) < (family, end);
+        let last = self.ranges.split_at(self.ranges.partition_point(begins)).0.last();
+        last.is_some_and(|(of, range)| *of == family && range.is_before_end(start))
+    }
+
     pub(crate) fn contain(&self, family: Family, key: &[u8]) -> bool {
         let begins =
             |(of, range): &(Family, KeyRange)| (*of, range.start.as_slice()) <= (family, key);
@@ -96,6 +158,12 @@ pub enum Direction {
     Forward,
     /// From the largest key down.
     Reverse,
+}
+
+impl Direction {
+    pub(crate) fn opposite(self) -> Direction {
+        if self == Direction::Forward { Direction::Reverse } else { Direction::Forward }
+    }
 }
 
 #[cfg(test)]

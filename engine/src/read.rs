@@ -112,8 +112,8 @@ pub trait Read {
     }
 
     /// Keeps a row in memory that a walk of this read has found, for the next
-    /// [`get_cached`](Read::get_cached). Walks keep nothing on their own: a long one would displace
-    /// what others use.
+    /// [`get_cached`](Read::get_cached). On its own, a walk keeps only rows that are walked
+    /// repeatedly.
     fn keep(&self, _family: Family, _key: &[u8], _value: &[u8]) {}
 
     /// Tells how many rows are going to be read, where that is known, so that a reader that may not

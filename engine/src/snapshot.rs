@@ -120,8 +120,8 @@ impl Read for Snapshot<'_> {
         len: usize,
         show: &mut dyn FnMut(&[u8]),
     ) -> Result<bool> {
-        let keys = keys.chunks_exact(len.max(1));
-        Ok(self.rows.get_all(family, keys, self.open.at, show))
+        let get = |key| self.rows.get(family, key, self.open.at).flatten();
+        Ok(keys.chunks_exact(len.max(1)).all(|key| get(key).map(|value| show(&value)).is_some()))
     }
 
     fn keep(&self, family: Family, key: &[u8], value: &[u8]) {

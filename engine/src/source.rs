@@ -1,27 +1,16 @@
-//! What a scan reads from, and how it finds the next row beyond a long run of tombstones.
-//!
-//! RocksDB skips tombstones inside one step of an iterator, so it cannot be told of a
-//! [gap](crate::gaps) on the way. Instead, the iterator of a scan gives up after [`MAX_SKIPPED`]
-//! records. Then [`Source::search`] jumps over the known gaps, reads what is between them with
-//! iterators that end where the next gap starts, and adds what it finds empty to the gaps.
-//!
-//! ```text
-//! ──gap────────────▶ probe ▶──gap──────▶ probe ▶ row       the first search
-//! ──gap────────────────────────────────────────▶ row       later ones
-//! ```
+//! What a scan reads from, and how it finds the next row in a long run of tombstones.
 
 use neokv_encoding::family::Family;
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, ReadTier};
 
 use crate::budget::Remaining;
 use crate::db::Db;
+use crate::deleted::count_tombstone;
 use crate::error::{EngineError, Result};
 use crate::families;
-use crate::gaps::{self, MIN_TOMBSTONES};
 use crate::range::{Direction, KeyRange};
 use crate::readers::Readers;
 use crate::rows::{RowTable, Scanner, TableWalk};
-use crate::simulation::{self, Place};
 
 pub(crate) type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, DB>;
 
@@ -29,7 +18,7 @@ pub(crate) type RawIterator<'a> = DBRawIteratorWithThreadMode<'a, DB>;
 const MAX_SKIPPED: u64 = 100;
 
 /// Deleted rows of the table that one probe covers. Bounds how far it looks beyond the next row of
-/// RocksDB, and how long the new gap is checked under a lock.
+/// RocksDB, and how long the new range is checked under a lock.
 const PROBE_ROWS: usize = 64;
 
 /// The state of RocksDB that a scan reads.
@@ -61,7 +50,7 @@ pub(crate) struct Source<'a> {
     pub(crate) caching: Caching<'a>,
 }
 
-/// An iterator that stands on the row that a search has found.
+/// An iterator that stands on the row that a probe has found.
 pub(crate) enum Hit<'a> {
     RocksDb(RawIterator<'a>),
     Table(Box<TableWalk<'a>>),
@@ -111,67 +100,26 @@ impl<'a> Source<'a> {
         self.db.raw().raw_iterator_cf_opt(self.db.handle(self.family), options)
     }
 
-    /// The boundary that the scan can jump to, if a gap is directly ahead of it.
-    pub(crate) fn jump(&self, from: &[u8], direction: Direction) -> Option<Vec<u8>> {
-        self.table.jump(self.family, (from, direction), self.scanner)
-    }
-
     /// Counts a deleted row of the table, and pays for it.
     pub(crate) fn skip_deleted(&self) -> Result<()> {
-        gaps::count_tombstone();
+        count_tombstone();
         self.budget().map_or(Ok(()), |budget| budget.charge(1, 0))
     }
 
-    /// Why an iterator stands on no row: it is at its end, or has failed.
-    pub(crate) fn status(&self, raw: &RawIterator<'_>) -> Result<()> {
-        raw.status().map_err(|error| match self.budget() {
+    /// The error for an iterator that has failed.
+    pub(crate) fn failure(&self, error: rocksdb::Error) -> EngineError {
+        match self.budget() {
             Some(budget) => budget.refusal(error),
             None => EngineError::from(error),
-        })
-    }
-
-    /// Finds the first row of a range after a boundary, however many tombstones come before it.
-    pub(crate) fn search(
-        &self,
-        range: &KeyRange,
-        direction: Direction,
-        mut from: Vec<u8>,
-    ) -> Result<Option<Hit<'a>>> {
-        let mut follows_gap = false;
-        loop {
-            if let Some(to) = self.jump(&from, direction) {
-                (from, follows_gap) = (to, true);
-            }
-            let mut part = match direction {
-                Direction::Forward => KeyRange::new(from.clone(), range.closed_end()),
-                Direction::Reverse => KeyRange::new(range.start.clone(), from.clone()),
-            };
-            if part.start >= part.end {
-                return Ok(None);
-            }
-            let edge = self.table.next_gap(self.family, &from, direction);
-            let edge = edge.filter(|edge| part.start <= *edge && *edge <= part.end);
-            if let Some(edge) = &edge {
-                far_end(&mut part, direction).clone_from(edge);
-            }
-            let (survey, before) =
-                (self.table.survey(self.readers, self.scanner), gaps::tombstones_skipped());
-            let hit = self.probe(&mut part, direction)?;
-            let found = gaps::tombstones_skipped().wrapping_sub(before);
-            from.clone_from(far_end(&mut part, direction));
-            follows_gap |= found >= MIN_TOMBSTONES || edge.is_some_and(|edge| edge == from);
-            if let Some(survey) = survey.filter(|_| follows_gap && part.start < part.end) {
-                simulation::stall(Place::Gap);
-                self.table.add_gap(&survey, self.family, &part, found);
-            }
-            if hit.is_some() {
-                return Ok(hit);
-            }
         }
     }
 
     /// Looks for the first row of a range, and shortens the range to a part that has none.
-    fn probe(&self, part: &mut KeyRange, direction: Direction) -> Result<Option<Hit<'a>>> {
+    pub(crate) fn probe(
+        &self,
+        part: &mut KeyRange,
+        direction: Direction,
+    ) -> Result<Option<Hit<'a>>> {
         self.budget().map_or(Ok(()), Remaining::charge_seek)?;
         let sight = self.scanner.sight();
         let mut rows = self.table.walk(self.family, part, direction, sight);
@@ -181,37 +129,21 @@ impl<'a> Source<'a> {
             rows.step();
         }
         if let Some((key, _)) = rows.row() {
-            end_before(part, direction, key);
+            part.end_before(key, direction);
         }
         if part.start < part.end {
             let mut raw = self.iterator(part, direction, false);
             seek_edge(&mut raw, part, direction);
             while let Some(key) = raw.key() {
                 if !self.table.is_deleted(self.family, key, sight) {
-                    end_before(part, direction, key);
+                    part.end_before(key, direction);
                     return Ok(Some(Hit::RocksDb(raw)));
                 }
                 step(&mut raw, direction);
             }
-            self.status(&raw)?;
+            raw.status().map_err(|error| self.failure(error))?;
         }
         Ok(matches!(rows.row(), Some((_, Some(_)))).then(|| Hit::Table(Box::new(rows))))
-    }
-}
-
-/// The bound of a range that a scan reaches last.
-fn far_end(range: &mut KeyRange, direction: Direction) -> &mut Vec<u8> {
-    match direction {
-        Direction::Forward => &mut range.end,
-        Direction::Reverse => &mut range.start,
-    }
-}
-
-/// Shortens a range to what a scan meets before a key.
-fn end_before(range: &mut KeyRange, direction: Direction, key: &[u8]) {
-    match direction {
-        Direction::Forward => range.end = key.to_vec(),
-        Direction::Reverse => range.start = gaps::after(key),
     }
 }
 

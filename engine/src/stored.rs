@@ -1,19 +1,16 @@
 //! The rows that are stored, in one walk: those of RocksDB, and those of the row table over them.
 //!
 //! Where both have a key, the table's row stands for it, and one that does not exist hides it. A
-//! walk with a budget pays for each of those that it passes. A long run of tombstones on either
-//! side is left to [`Source::search`].
+//! walk with a budget pays for each of those that it passes.
 
 use std::cmp::Ordering;
 
 use rocksdb::ErrorKind;
-use smallvec::SmallVec;
 
-use crate::budget::Remaining;
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::rows::TableWalk;
-use crate::source::{self, Hit, RawIterator, Source};
+use crate::source::{self, RawIterator, Source};
 
 /// Deleted rows of the table that one step may skip.
 const MAX_DELETED: usize = 32;
@@ -24,100 +21,76 @@ enum Side {
     RocksDb,
     Table,
     Both,
-    /// Neither: the walk is at its end, or on the hit of a search.
     Neither,
 }
 
-/// See the module. It stands on a row or at the end.
+/// What a move has reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reached {
+    Row,
+    End,
+    /// A long run of tombstones, in which it has given up.
+    Tombstones,
+}
+
+/// See the module.
 pub(crate) struct Stored<'a> {
     raw: RawIterator<'a>,
-    hit: Option<Hit<'a>>,
     rows: TableWalk<'a>,
-    /// After the iterators, which may refer to its snapshot.
-    source: Source<'a>,
     direction: Direction,
     side: Side,
-    uses_gaps: bool,
-    /// The boundary at which the current step has started, if the walk uses gaps.
-    from: SmallVec<[u8; 96]>,
+    gives_up: bool,
 }
 
 impl<'a> Stored<'a> {
-    /// A walk that stands nowhere.
-    pub(crate) fn new(source: Source<'a>, range: &KeyRange, direction: Direction) -> Stored<'a> {
-        let uses_gaps = source.table.tracks_gaps(source.family, range);
-        let raw = source.iterator(range, direction, uses_gaps);
-        Stored { uses_gaps, ..Stored::over(raw, source, range, direction) }
+    /// A walk that stands nowhere, and gives up in a long run of tombstones.
+    pub(crate) fn new(source: &Source<'a>, range: &KeyRange, direction: Direction) -> Stored<'a> {
+        let raw = source.iterator(range, direction, true);
+        Stored { gives_up: true, ..Stored::over(raw, source, range, direction) }
     }
 
-    /// A walk that uses no gaps, and no other iterator than `raw`.
+    /// A walk with this iterator, which never gives up.
     pub(crate) fn over(
         raw: RawIterator<'a>,
-        source: Source<'a>,
+        source: &Source<'a>,
         range: &KeyRange,
         direction: Direction,
     ) -> Stored<'a> {
-        let Source { table, family, scanner, .. } = source;
+        let Source { table, family, scanner, .. } = *source;
         let rows = TableWalk::new(table, family, range, direction, scanner.sight());
-        let (side, from) = (Side::Neither, SmallVec::new());
-        Stored { raw, hit: None, rows, source, direction, side, uses_gaps: false, from }
+        Stored { raw, rows, direction, side: Side::Neither, gives_up: false }
     }
 
-    /// What the walk may still read; `None` for as much as there is.
-    pub(crate) fn budget(&self) -> Option<&'a Remaining> {
-        self.source.budget()
-    }
-
-    /// Moves to the first row of `range` in walking order.
-    pub(crate) fn seek_edge(&mut self, range: &KeyRange) -> Result<()> {
-        let edge = match self.direction {
-            Direction::Forward => &range.start,
-            Direction::Reverse => range.closed_end(),
-        };
-        self.from = SmallVec::from_slice(edge);
-        if self.jump() {
-            return self.seek_boundary(range);
-        }
-        source::seek_edge(&mut self.raw, range, self.direction);
-        self.rows.seek_edge();
-        self.settle(range)
-    }
-
-    /// Moves to the first row that is not before `target` in walking order.
-    pub(crate) fn seek(&mut self, range: &KeyRange, target: &[u8]) -> Result<()> {
-        self.from = SmallVec::from_slice(target);
-        if self.direction == Direction::Reverse {
-            self.from.push(0);
-        }
-        self.jump();
-        self.seek_boundary(range)
-    }
-
-    /// Moves to the next row.
-    pub(crate) fn step(&mut self, range: &KeyRange) -> Result<()> {
-        if self.uses_gaps {
-            let key = match self.side {
-                Side::RocksDb => self.raw.key(),
-                Side::Table | Side::Both => self.rows.row().map(|(key, _)| key),
-                Side::Neither => self.hit.as_ref().and_then(Hit::item).map(|(key, _)| key),
-            };
-            self.from.clear();
-            self.from.extend_from_slice(key.unwrap_or_default());
-            if self.direction == Direction::Forward {
-                self.from.push(0);
+    /// Moves to the first row after a boundary in its range.
+    pub(crate) fn seek(
+        &mut self,
+        source: &Source<'a>,
+        range: &KeyRange,
+        from: &[u8],
+    ) -> Result<Reached> {
+        if from == range.entry(self.direction) {
+            source::seek_edge(&mut self.raw, range, self.direction);
+            self.rows.seek_edge();
+        } else if self.direction == Direction::Forward {
+            self.raw.seek(from);
+            self.rows.seek(from);
+        } else {
+            self.raw.seek_for_prev(from);
+            if self.raw.key() == Some(from) {
+                self.raw.prev();
+            }
+            self.rows.seek(from);
+            if self.rows.row().is_some_and(|(key, _)| key == from) {
+                self.rows.step();
             }
         }
-        if self.side == Side::Neither {
-            self.jump();
-            return self.seek_boundary(range);
-        }
-        self.pass(self.side);
-        self.settle(range)
+        self.settle(source)
     }
 
-    /// Whether it stands on a row.
-    pub(crate) fn is_on_row(&self) -> bool {
-        self.side != Side::Neither || self.hit.is_some()
+    /// Moves from a row to the next.
+    pub(crate) fn step(&mut self, source: &Source<'a>) -> Result<Reached> {
+        self.pass(self.side);
+        self.settle(source)
     }
 
     /// The row it stands on.
@@ -129,40 +102,13 @@ impl<'a> Stored<'a> {
             Side::Table | Side::Both => {
                 self.rows.row().and_then(|(key, value)| Some((key, value?)))
             }
-            Side::Neither => self.hit.as_ref()?.item(),
+            Side::Neither => None,
         }
     }
 
-    /// Moves `from` over the gap that is directly ahead of it. False if there is none.
-    fn jump(&mut self) -> bool {
-        let to = self.uses_gaps.then(|| self.source.jump(&self.from, self.direction)).flatten();
-        to.map(|to| self.from = SmallVec::from_vec(to)).is_some()
-    }
-
-    /// Moves to the first row after the boundary `from`.
-    fn seek_boundary(&mut self, range: &KeyRange) -> Result<()> {
-        let from = &self.from[..];
-        match self.direction {
-            Direction::Forward if range.is_before_end(from) => {
-                self.raw.seek(from);
-                self.rows.seek(from);
-            }
-            Direction::Reverse if *from > *range.start => {
-                self.raw.seek_for_prev(from);
-                if self.raw.key() == Some(from) {
-                    self.raw.prev();
-                }
-                self.rows.seek(from);
-                if self.rows.row().is_some_and(|(key, _)| key == from) {
-                    self.rows.step();
-                }
-            }
-            Direction::Forward | Direction::Reverse => {
-                (self.side, self.hit) = (Side::Neither, None);
-                return Ok(());
-            }
-        }
-        self.settle(range)
+    /// The key of that row.
+    pub(crate) fn key(&self) -> Option<&[u8]> {
+        if self.side == Side::RocksDb { self.raw.key() } else { self.item().map(|(key, _)| key) }
     }
 
     fn pass(&mut self, side: Side) {
@@ -175,20 +121,20 @@ impl<'a> Stored<'a> {
     }
 
     /// Finds the side with the next row, passing over rows that do not exist.
-    fn settle(&mut self, range: &KeyRange) -> Result<()> {
-        (self.side, self.hit) = (Side::Neither, None);
+    fn settle(&mut self, source: &Source<'a>) -> Result<Reached> {
+        self.side = Side::Neither;
         let mut deleted = 0;
         while deleted < MAX_DELETED {
             let is_valid = self.raw.valid();
             if !is_valid && let Err(error) = self.raw.status() {
-                if self.uses_gaps && error.kind() == ErrorKind::Incomplete {
+                if self.gives_up && error.kind() == ErrorKind::Incomplete {
                     break;
                 }
-                return self.source.status(&self.raw);
+                return Err(source.failure(error));
             }
             let Some((key, value)) = self.rows.row() else {
                 self.side = if is_valid { Side::RocksDb } else { Side::Neither };
-                return Ok(());
+                return Ok(if is_valid { Reached::Row } else { Reached::End });
             };
             let order = match self.raw.key() {
                 Some(raw) if self.direction == Direction::Forward => raw.cmp(key),
@@ -202,13 +148,12 @@ impl<'a> Stored<'a> {
             };
             if side == Side::RocksDb || value.is_some() {
                 self.side = side;
-                return Ok(());
+                return Ok(Reached::Row);
             }
-            self.source.skip_deleted()?;
+            source.skip_deleted()?;
             self.pass(side);
-            deleted += usize::from(self.uses_gaps);
+            deleted += usize::from(self.gives_up);
         }
-        self.hit = self.source.search(range, self.direction, self.from.to_vec())?;
-        Ok(())
+        Ok(Reached::Tombstones)
     }
 }

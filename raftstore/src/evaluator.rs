@@ -13,6 +13,9 @@
 //! which every entry moves: if they are equal, so are the states. If nothing was written, a
 //! ReadIndex round replaces the entry.
 //!
+//! The leader's apply is handed the rows of the evaluation, so only followers and recovery run the
+//! commands again.
+//!
 //! # Evaluated entries overlap
 //!
 //! An evaluator that can tell the state after its entry skips step 1 for the next one. That is
@@ -24,7 +27,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::region::Descriptor;
-use neokv_engine::{Engine, Unapplied};
+use neokv_engine::{Engine, RowWrites, Unapplied};
 
 use crate::machine::{Outcome, Stamp, StateMachine};
 use crate::overtaking::Overtaking;
@@ -64,6 +67,8 @@ pub struct Projection {
     pub clock: u64,
     /// The rows that they write.
     pub rows: Unapplied,
+    /// Those of the last entry alone, if apply may write them instead of running its commands.
+    pub writes: Option<Arc<RowWrites>>,
     /// Bytes that the last evaluation holds until its replies are released.
     pub held: usize,
     /// Whether the replies of the last evaluation may show data. If they do not and nothing was

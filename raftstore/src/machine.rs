@@ -44,7 +44,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::region::{Descriptor, Epoch, RegionState};
-use neokv_engine::{Batch, Engine, EngineError, KeyRange, RowKeys};
+use neokv_engine::{Batch, Engine, EngineError, KeyRange, RowKeys, RowWrites};
 
 use crate::changes::DataChange;
 
@@ -198,6 +198,9 @@ pub struct ApplyContext<'e, P = ()> {
     /// it does may depend on this.
     #[doc(hidden)]
     pub changes: Option<Vec<DataChange>>,
+    /// The rows that this entry writes if it takes effect, if this replica has evaluated it.
+    #[doc(hidden)]
+    pub evaluated: Option<Arc<RowWrites>>,
     pub(crate) fresh: bool,
     pub(crate) sealed: bool,
 }
@@ -214,6 +217,7 @@ impl<'e, P: Default> ApplyContext<'e, P> {
             answered: 0,
             pending: P::default(),
             changes: None,
+            evaluated: None,
             fresh: true,
             sealed: false,
         }

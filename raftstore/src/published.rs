@@ -24,6 +24,8 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use bytes::Bytes;
+use neokv_engine::RowWrites;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -59,7 +61,9 @@ pub(crate) struct Published {
     is_merging: AtomicBool,
     pub(crate) sleep: Sleep,
     /// The snapshots that this replica is sending.
-    snapshots: Mutex<Vec<Weak<OutgoingSnapshot>>>,
+    pub(crate) snapshots: WeakList<OutgoingSnapshot>,
+    /// The entries in flight that this replica has evaluated.
+    pub(crate) evaluated: WeakList<EvaluatedEntry>,
     inputs: Mutex<Inputs>,
     /// Wakes those who wait for a change of `serving` or for the end.
     changed: Notify,
@@ -105,6 +109,37 @@ pub(crate) struct OutgoingSnapshot {
     pub(crate) index: u64,
 }
 
+/// The payload of an evaluated entry, and the rows that it writes.
+pub(crate) struct EvaluatedEntry {
+    pub(crate) payload: Bytes,
+    pub(crate) rows: Arc<RowWrites>,
+}
+
+/// A list whose items stay only as long as their owners hold them.
+pub(crate) struct WeakList<T>(Mutex<Vec<Weak<T>>>);
+
+impl<T> WeakList<T> {
+    fn new() -> WeakList<T> {
+        WeakList(Mutex::default())
+    }
+
+    /// Lists an item until the result is dropped.
+    pub(crate) fn add(&self, item: T) -> Arc<T> {
+        let (item, mut all) = (Arc::new(item), self.0.lock());
+        all.retain(|other| other.strong_count() > 0);
+        all.push(Arc::downgrade(&item));
+        item
+    }
+
+    pub(crate) fn all(&self) -> Vec<Arc<T>> {
+        self.0.lock().iter().filter_map(Weak::upgrade).collect()
+    }
+
+    pub(crate) fn find(&self, is_it: impl Fn(&T) -> bool) -> Option<Arc<T>> {
+        self.0.lock().iter().filter_map(Weak::upgrade).find(|item| is_it(item))
+    }
+}
+
 /// Where a group stands when its replica starts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StartPoint {
@@ -140,26 +175,13 @@ impl Published {
             changes: AtomicUsize::new(0),
             is_merging: AtomicBool::new(false),
             sleep: Sleep::default(),
-            snapshots: Mutex::default(),
+            snapshots: WeakList::new(),
+            evaluated: WeakList::new(),
             inputs: Mutex::new(Inputs { applied_term: start.term, ..Inputs::default() }),
             changed: Notify::new(),
             watch: Box::new(watch),
             events: Arc::default(),
         }
-    }
-
-    /// Lists a snapshot until the result is dropped.
-    pub(crate) fn begin_snapshot(&self, peer: u64, index: u64) -> Arc<OutgoingSnapshot> {
-        let (snapshot, mut all) =
-            (Arc::new(OutgoingSnapshot { peer, index }), self.snapshots.lock());
-        all.retain(|other| other.strong_count() > 0);
-        all.push(Arc::downgrade(&snapshot));
-        snapshot
-    }
-
-    /// The snapshots that this replica is sending.
-    pub(crate) fn snapshots(&self) -> Vec<Arc<OutgoingSnapshot>> {
-        self.snapshots.lock().iter().filter_map(Weak::upgrade).collect()
     }
 
     /// Whether this replica may answer reads without asking others.

@@ -1,5 +1,41 @@
 //! Deprecated names of earlier releases. `docs/upgrading.md` lists their replacements.
 
+use neokv_encoding::family::Family;
+
+use super::{Collection, View};
+use crate::error::CommandError;
+
+#[allow(clippy::needless_lifetimes, reason = "the released signatures name it")]
+impl<'a> View<'a> {
+    /// Shows the values of subkeys, in their order, if memory has all of them: see
+    /// [`neokv_engine::Read::get_cached`]. False if their keys together are long.
+    #[deprecated(note = "use `View::subkeys_between`: scans use and fill the cache")]
+    pub fn subkeys_cached<const LEN: usize>(
+        &self,
+        c: &Collection,
+        subkeys: impl Iterator<Item = [u8; LEN]>,
+        show: &mut dyn FnMut(&[u8]),
+    ) -> Result<bool, CommandError> {
+        const MOST_BYTES: usize = 256 << 10;
+        let row = c.prefix.len() + LEN;
+        let mut keys = Vec::new();
+        for subkey in subkeys {
+            if keys.len() + row > MOST_BYTES {
+                return Ok(false);
+            }
+            keys.extend_from_slice(&c.prefix);
+            keys.extend_from_slice(&subkey);
+        }
+        Ok(self.read().get_cached(Family::Subkey, &keys, row, show)?)
+    }
+
+    /// Keeps a subkey's value in memory: see [`neokv_engine::Read::keep`].
+    #[deprecated(note = "use `View::subkeys_between`: scans use and fill the cache")]
+    pub fn keep_subkey(&self, c: &Collection, subkey: &[u8], value: &[u8]) {
+        self.read().keep(Family::Subkey, &c.row(subkey), value);
+    }
+}
+
 /// Former name of `neokv_raftstore::SplitMix64`.
 #[deprecated(note = "use `neokv_raftstore::SplitMix64`")]
 pub type SplitMix64 = neokv_raftstore::SplitMix64;

@@ -87,6 +87,11 @@ impl<'a> Subkeys<'a> {
         Ok(rows)
     }
 
+    /// Only brings the first rows into the cache.
+    pub(super) fn read_ahead(self) {
+        self.cursor.read_ahead();
+    }
+
     /// The next subkey and its value, borrowed until the following call.
     pub fn next_ref(&mut self) -> Result<Option<RowRef<'_>>, CommandError> {
         if let Some(filter) = &mut self.filter {

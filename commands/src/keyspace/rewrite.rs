@@ -108,6 +108,9 @@ impl Tx<'_> {
         // The header is written too.
         let left = self.left().saturating_sub(2 * row);
         let bytes = row.checked_mul(most)?.min(left);
+        if bytes == left {
+            self.note_limited();
+        }
         Some(Survivors { rows: Vec::new(), row, copies, bytes })
     }
 

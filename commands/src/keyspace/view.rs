@@ -358,31 +358,22 @@ impl<'a> View<'a> {
         Subkeys::visible(self, c, Some(start), Some(end), direction)
     }
 
-    /// Shows the values of subkeys, in their order, if memory has all of them: see
-    /// [`Read::get_cached`]. Not asked where the rows' keys together are long: each has the user's
-    /// key in it, which may be long itself.
-    pub fn subkeys_cached<const LEN: usize>(
+    /// The value of a list's subkey. If the cache lacked it, the next ones are loaded too.
+    pub(crate) fn subkey_and_ahead(
         &self,
         c: &Collection,
-        subkeys: impl Iterator<Item = [u8; LEN]>,
-        show: &mut dyn FnMut(&[u8]),
-    ) -> Result<bool, CommandError> {
-        const MOST_BYTES: usize = 256 << 10;
-        let row = c.prefix.len() + LEN;
-        let mut keys = Vec::new();
-        for subkey in subkeys {
-            if keys.len() + row > MOST_BYTES {
-                return Ok(false);
-            }
-            keys.extend_from_slice(&c.prefix);
-            keys.extend_from_slice(&subkey);
+        subkey: &[u8],
+        direction: Direction,
+    ) -> Result<Option<Bytes>, CommandError> {
+        let Some(value) = self.source.read.get(Family::Subkey, &c.row(subkey))? else {
+            return Ok(None);
+        };
+        if value.was_missed()
+            && let Ok(rows) = self.subkeys_from(c, subkey, direction)
+        {
+            rows.read_ahead();
         }
-        Ok(self.source.read.get_cached(Family::Subkey, &keys, row, show)?)
-    }
-
-    /// Keeps a subkey's value in memory that a walk has found: see [`Read::keep`].
-    pub fn keep_subkey(&self, c: &Collection, subkey: &[u8], value: &[u8]) {
-        self.source.read.keep(Family::Subkey, &c.row(subkey), value);
+        Ok(Some(Bytes::copy_from_slice(&value)))
     }
 
     /// A stretch of a sorted set's score index.

@@ -35,6 +35,9 @@ pub trait WriteBatch: Read {
     /// Counts hash fields that are removed or replaced because their time has come.
     #[doc(hidden)]
     fn note_expired_fields(&mut self, _count: u64) {}
+    /// Notes that the command's limit may change which rows it writes. Only evaluation listens.
+    #[doc(hidden)]
+    fn note_limited(&self) {}
     /// The batch as something to read from.
     fn as_read(&self) -> &dyn Read;
 }

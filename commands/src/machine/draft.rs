@@ -4,26 +4,28 @@
 //! Each of these gets the time, version and seed that apply will give it, so apply repeats exactly
 //! what the evaluation did. [`neokv_raftstore::Evaluator`] describes the protocol.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::{
-    Cursor, Direction, EngineError, KeyRange, Overlay, Read, Savepoint, Slice, Unapplied,
-};
+use neokv_engine::{Overlay, Savepoint, Unapplied};
 use neokv_raftstore::{EvaluationContext, Projection, SplitMix64};
 use neokv_resp::Reply;
 
 use super::request::{self, Head};
+use super::scratch::Scratch;
 use super::{Bounds, EntryContext, ExpiredKey, LogCommand, Purged, Statement};
 use crate::command::declare::events::{Before, Event};
 use crate::command::{CommandResult, Handler};
 use crate::error::CommandError;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::keyspace::{CursorTable, Lookups, RankDemand, View, ViewSource, WriteBatch};
+
+/// Maximum bytes of rows, as metered, that are copied for the leader's apply.
+const MAX_HANDED_OVER: u64 = 16 << 20;
 
 /// See the module.
 pub struct Draft<'e> {
@@ -40,8 +42,6 @@ pub struct Draft<'e> {
     positions: u64,
     /// Bytes of the replies that wait for the entry.
     answered: u64,
-    /// The most that was in use after a write.
-    peak: u64,
     /// What does not count against the client's current request.
     exempt: Usage,
     /// For reads; a write's seed follows from its position.
@@ -83,22 +83,6 @@ pub struct Mark {
     logged_bytes: u64,
 }
 
-/// The overlay as a command writes to it.
-struct Scratch<'e> {
-    overlay: Overlay<'e>,
-    /// The keys that have changed, in order; one may be there several times.
-    changes: Vec<UserKey>,
-    /// How many of them earlier commands have made.
-    earlier: usize,
-    /// See [`WriteBatch::note_signal`].
-    signals: Vec<UserKey>,
-    earlier_signals: usize,
-    /// See [`WriteBatch::note_wakeup`].
-    wakeups: Vec<UserKey>,
-    /// See [`WriteBatch::note_expired_fields`].
-    expired_fields: u64,
-}
-
 impl<'e> Draft<'e> {
     /// An entry without commands.
     pub fn new(cx: &'e EvaluationContext, bounds: Bounds, cursors: &'e CursorTable) -> Draft<'e> {
@@ -114,15 +98,7 @@ impl<'e> Draft<'e> {
         cursors: &'e CursorTable,
     ) -> Draft<'e> {
         Draft {
-            scratch: Scratch {
-                overlay: Overlay::after(cx.engine.snapshot(), earlier),
-                changes: Vec::new(),
-                earlier: 0,
-                signals: Vec::new(),
-                earlier_signals: 0,
-                wakeups: Vec::new(),
-                expired_fields: 0,
-            },
+            scratch: Scratch::new(Overlay::after(cx.engine.snapshot(), earlier)),
             head: Head {
                 stamp: cx.stamp,
                 bounds: bounds.for_next_entry(),
@@ -136,7 +112,6 @@ impl<'e> Draft<'e> {
             logged_bytes: 0,
             positions: 0,
             answered: 0,
-            peak: 0,
             exempt: Usage::default(),
             seeds: SplitMix64::new(!cx.stamp.seed),
             expired: AtomicU64::new(0),
@@ -270,8 +245,8 @@ impl<'e> Draft<'e> {
             }
         };
         let (mark, entry, position) = (self.mark(), self.entry(), self.position());
-        self.scratch.earlier = mark.changes;
-        self.scratch.earlier_signals = mark.signals;
+        self.scratch.begin_command();
+        self.scratch.overlay.set_new_versions(entry.base..self.next_version().saturating_add(1));
         let mut tx = entry.tx(&mut self.scratch, self.slots, position, *namespace);
         tx.live = Some(&self.live);
         let result = handler(&mut tx, args);
@@ -313,7 +288,7 @@ impl<'e> Draft<'e> {
         keys: &[ExpiredKey],
     ) -> Result<Purged, CommandError> {
         let (mark, entry, position) = (self.mark(), self.entry(), self.position());
-        self.scratch.earlier_signals = mark.signals;
+        self.scratch.begin_command();
         let removed = entry.purge(&mut self.scratch, self.slots, (position, namespace), keys);
         match &removed {
             Ok(_) if !self.has_written_since(mark) => {}
@@ -381,16 +356,22 @@ impl<'e> Draft<'e> {
     #[doc(hidden)]
     pub fn project(self) -> (Option<Bytes>, Option<Projection>) {
         // Near its limit a bulk removal deletes row by row, where apply, which has no limit, may
-        // rewrite the collection (`Tx::survivors`). That leaves a third of the limit used, or more.
-        let is_exact = self.peak < self.head.bounds.command_bytes / 4;
+        // rewrite the collection (`Tx::survivors`).
+        let is_exact = !self.scratch.is_limited.load(Ordering::Relaxed);
         let held = self.logged_bytes.saturating_add(self.answered);
         let held = usize::try_from(held).unwrap_or(usize::MAX / 2);
         let Draft { head, logged, scratch, positions, .. } = self;
         let payload = (!logged.is_empty()).then(|| request::encode(&head, &logged));
         let unchanged = head.evaluated_at.filter(|_| logged.is_empty());
         let clock = unchanged.unwrap_or(head.stamp.hlc + positions);
+        let is_handed_over = is_exact
+            && payload.is_some()
+            && !scratch.has_expired_fields
+            && scratch.metered() <= MAX_HANDED_OVER;
+        let writes = is_handed_over.then(|| Arc::new(scratch.overlay.writes()));
+        let held = held + writes.as_ref().map_or(0, |writes| writes.bytes());
         let rows = is_exact.then(|| scratch.overlay.into_unapplied());
-        (payload, rows.map(|rows| Projection { clock, rows, held, shows_data: true }))
+        (payload, rows.map(|rows| Projection { clock, rows, writes, held, shows_data: true }))
     }
 
     fn has_written_since(&self, mark: Mark) -> bool {
@@ -404,7 +385,6 @@ impl<'e> Draft<'e> {
             _ => 1,
         };
         self.logged.push(command);
-        self.peak = self.peak.max(self.usage().above(Usage::default()));
     }
 
     /// The version that the next write gets.
@@ -421,69 +401,5 @@ impl<'e> Draft<'e> {
     fn entry(&self) -> EntryContext {
         let Head { stamp, level, .. } = self.head;
         EntryContext { base: stamp.hlc, seed: stamp.seed, level, command_bytes: self.left() }
-    }
-}
-
-impl WriteBatch for Scratch<'_> {
-    fn put(&mut self, family: Family, key: &[u8], value: Vec<u8>) {
-        self.overlay.write(family, key, Some(value));
-    }
-
-    fn delete(&mut self, family: Family, key: &[u8]) {
-        self.overlay.write(family, key, None);
-    }
-
-    fn delete_range(&mut self, _: Family, _: &[u8], _: &[u8]) {
-        unreachable!("a command that deletes ranges is never evaluated");
-    }
-
-    /// Before the first write of a command. [`Draft::run`] has its own mark to return to.
-    fn savepoint(&mut self) {}
-
-    fn rollback(&mut self) -> Result<(), CommandError> {
-        Ok(())
-    }
-
-    fn metered(&self) -> u64 {
-        self.overlay.metered() as u64
-    }
-
-    fn note_change(&mut self, key: &UserKey) {
-        if self.changes.len() <= self.earlier || self.changes.last() != Some(key) {
-            self.changes.push(key.clone());
-        }
-    }
-
-    fn note_signal(&mut self, key: &UserKey) {
-        if self.signals.len() <= self.earlier_signals || self.signals.last() != Some(key) {
-            self.signals.push(key.clone());
-        }
-    }
-
-    fn note_wakeup(&mut self, key: &UserKey) {
-        self.wakeups.push(key.clone());
-    }
-
-    fn note_expired_fields(&mut self, count: u64) {
-        self.expired_fields = self.expired_fields.saturating_add(count);
-    }
-
-    fn as_read(&self) -> &dyn Read {
-        &self.overlay
-    }
-}
-
-impl Read for Scratch<'_> {
-    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>, EngineError> {
-        self.overlay.get(family, key)
-    }
-
-    fn cursor(
-        &self,
-        family: Family,
-        range: KeyRange,
-        direction: Direction,
-    ) -> Result<Cursor<'_>, EngineError> {
-        self.overlay.cursor(family, range, direction)
     }
 }

@@ -43,10 +43,12 @@
 mod bounds;
 mod decoded;
 mod draft;
+mod evaluated;
 mod flush;
 mod purge;
 mod request;
 mod restore;
+mod scratch;
 mod transaction;
 
 use bytes::Bytes;
@@ -173,14 +175,14 @@ impl StateMachine for RedisMachine {
         };
         let (seed, level) = (request.seed, level::of_field(request.level));
         let entry = EntryContext { base, seed, level, command_bytes: bounds.command_bytes };
-        let keeps_replies = request.evaluated_at.is_none();
         // Before the commands, because restored rows move it further.
         cx.clock = clock;
-        let outcomes = entry.apply(cx, &decoded, bounds.entry_bytes, keeps_replies)?;
-        Ok(match request.evaluated_at {
-            None => outcomes,
-            Some(_) => vec![Outcome::Reply(Reply::Ok)],
-        })
+        cx.batch.set_new_versions(base..clock);
+        if request.evaluated_at.is_none() {
+            return entry.apply(cx, &decoded, bounds.entry_bytes, true);
+        }
+        entry.apply_evaluated(cx, &decoded)?;
+        Ok(vec![Outcome::Reply(Reply::Ok)])
     }
 
     fn ranges(&self, descriptor: &Descriptor) -> Vec<(Family, KeyRange)> {

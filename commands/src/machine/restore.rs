@@ -23,6 +23,8 @@ fn write(cx: &mut ApplyContext<'_>, restore: &RestoreRows) -> Result<Outcome<Rep
             return Ok(Outcome::Misrouted);
         }
     }
+    // These rows have versions of their own.
+    cx.batch.set_new_versions(0..0);
     for row in rows::iter(&restore.rows).flatten() {
         cx.batch.put(family, row.key, row.value);
     }

@@ -341,9 +341,36 @@ pub const BUGS: &[Bug] = &[
         edits: &[["engine/src/rows/behind.rs", "!ranges.is_empty()", "false"]],
     },
     Bug {
-        name: "a put leaves its gap whole",
+        name: "a put misses its complete range",
         seeds: (100, "model"),
-        edits: &[["engine/src/rows/pending.rs", "self.split_gap(family, key)", "()"]],
+        edits: &[[
+            "engine/src/rows/ranges/set.rs",
+            "found.ok().map(|row| range.block.row(row).1) == value",
+            "found.is_err()",
+        ]],
+    },
+    Bug {
+        name: "an old read uses a newer range",
+        seeds: (100, "model"),
+        edits: &[[
+            "engine/src/rows/ranges/set.rs",
+            "since <= at",
+            "since != PENDING || at == PENDING",
+        ]],
+    },
+    Bug {
+        name: "a new range misses a concurrent write",
+        seeds: (100, "model"),
+        edits: &[["engine/src/rows/row.rs", "self.made.0 > at && !is_own", "false"]],
+    },
+    Bug {
+        name: "an old collection counts as new",
+        seeds: (100, "model"),
+        edits: &[[
+            "commands/src/machine/mod.rs",
+            "base..clock",
+            "base.saturating_sub(1 << 20)..clock",
+        ]],
     },
     Bug {
         name: "write-behind cleans a row that has changed",

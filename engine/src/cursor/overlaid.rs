@@ -7,13 +7,13 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use parking_lot::Mutex;
 
-use super::{Cursor, Position};
+use super::{Cursor, Position, RowKey};
+use crate::deleted::{DeletedRuns, count_tombstone};
 use crate::error::Result;
-use crate::gaps::{self, GapSet, MIN_TOMBSTONES};
-use crate::range::{Direction, KeyRange};
+use crate::range::{Direction, KeyRange, after};
 
-/// Maximum bytes of an overlay's gaps in one column family.
-const MAX_GAP_BYTES: usize = 256 << 10;
+/// Minimum deleted rows for a run of their own. Skipping fewer costs no more than a seek.
+const MIN_RUN: usize = 16;
 
 /// A key and its value; `None` if the overlay has deleted it.
 type Row<'a> = (&'a [u8], Option<&'a [u8]>);
@@ -28,20 +28,20 @@ pub(crate) struct WrittenRow {
 
 /// The overlay's side of a walk.
 pub(crate) struct OverlayRows<'a> {
-    rows: &'a BTreeMap<Vec<u8>, WrittenRow>,
-    gaps: &'a Mutex<GapSet>,
+    rows: &'a BTreeMap<RowKey, WrittenRow>,
+    runs: &'a Mutex<DeletedRuns>,
     /// Where the walk begins, if not at the edge of its range.
     target: Option<Vec<u8>>,
     /// The rows that are left, once the walk has begun.
-    left: Option<Range<'a, Vec<u8>, WrittenRow>>,
+    left: Option<Range<'a, RowKey, WrittenRow>>,
 }
 
 impl<'a> OverlayRows<'a> {
     pub(crate) fn new(
-        rows: &'a BTreeMap<Vec<u8>, WrittenRow>,
-        gaps: &'a Mutex<GapSet>,
+        rows: &'a BTreeMap<RowKey, WrittenRow>,
+        runs: &'a Mutex<DeletedRuns>,
     ) -> OverlayRows<'a> {
-        OverlayRows { rows, gaps, target: None, left: None }
+        OverlayRows { rows, runs, target: None, left: None }
     }
 
     pub(super) fn seek(&mut self, target: &[u8]) {
@@ -65,7 +65,7 @@ impl<'a> OverlayRows<'a> {
     }
 
     /// The rows from the target on. The far end stays open, so the bounds can never cross.
-    fn begin(&self, range: &KeyRange, direction: Direction) -> Range<'a, Vec<u8>, WrittenRow> {
+    fn begin(&self, range: &KeyRange, direction: Direction) -> Range<'a, RowKey, WrittenRow> {
         let (start, end) = (range.start.as_slice(), range.end.as_slice());
         let bounds = match (direction, self.target.as_deref()) {
             (Direction::Forward, target) => {
@@ -77,19 +77,7 @@ impl<'a> OverlayRows<'a> {
             (Direction::Reverse, _) if end.is_empty() => (Unbounded, Unbounded),
             (Direction::Reverse, _) => (Unbounded, Excluded(end)),
         };
-        self.rows.range::<[u8], _>(bounds)
-    }
-}
-
-/// Splits an overlay's gap around a row that may exist now.
-pub(crate) fn split_gap(gaps: &mut GapSet, key: &[u8]) {
-    gaps.split(key);
-    limit(gaps);
-}
-
-fn limit(gaps: &mut GapSet) {
-    while gaps.bytes() > MAX_GAP_BYTES {
-        gaps.evict();
+        self.rows.range((bounds.0.map(RowKey::new), bounds.1.map(RowKey::new)))
     }
 }
 
@@ -102,27 +90,24 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Passes the rows that the overlay has deleted, and keeps a long run of them as a gap. Returns
+    /// Passes the rows that the overlay has deleted, and remembers a long run of them. Returns
     /// the next row if the overlay has it.
     fn skip_deleted(&mut self) -> Result<Option<Row<'a>>> {
         let mut row = self.take_overlaid()?;
         let (Some((first, None)), Some(overlay)) = (row, &self.overlay) else { return Ok(row) };
-        let (gaps, mut last, mut found, mut has_jumped) = (overlay.gaps, first, 0, false);
+        let (runs, mut last, mut found, mut has_jumped) = (overlay.runs, first, 0, false);
         while let Some((key, None)) = row {
-            gaps::count_tombstone();
+            count_tombstone();
             (last, found) = (key, found + 1);
-            let to = gaps.lock().jump((key, self.direction), 0, |_, _| true);
+            let to = runs.lock().jump(key, self.direction);
             if let Some(to) = to {
                 self.seek(&to)?;
                 has_jumped = true;
             }
             row = self.take_overlaid()?;
         }
-        if has_jumped || found >= MIN_TOMBSTONES {
-            let range = KeyRange::new(first.min(last), gaps::after(first.max(last)));
-            let gaps = &mut *gaps.lock();
-            gaps.insert(&range, (0, found), |_, _| true);
-            limit(gaps);
+        if has_jumped || found >= MIN_RUN {
+            runs.lock().insert(KeyRange::new(first.min(last), after(first.max(last))));
         }
         Ok(row)
     }

@@ -240,7 +240,7 @@ impl RowTable {
     /// The rows of a cut are in RocksDB. Returns those that were written again meanwhile.
     fn settle(&self, mut cut: Cut, readers: &Readers) -> Cut {
         // Before the mark: a survey either sees this, or holds the rows.
-        self.gaps.written_back.store(cut.at, Ordering::SeqCst);
+        self.ranges.written_back.store(cut.at, Ordering::SeqCst);
         let (mark, needed) = (readers.mark(), self.needed());
         let round = self.leaving.lock().next_round();
         let rows = std::mem::take(&mut cut.rows);
@@ -290,7 +290,7 @@ impl RowTable {
                 let leaves = seen.is_none_or(|at| row.is_younger_than(at));
                 shard.weigh(freed, 0);
                 if leaves {
-                    shard.hide(place.at);
+                    shard.release(place.at);
                 } else {
                     left.push(place);
                 }
@@ -303,6 +303,7 @@ impl RowTable {
         let is_empty = leaving.marked.is_empty();
         // Whoever takes a write back waits for the list.
         drop(leaving);
+        self.trim_ranges(u64::MAX, &needed);
         self.make_room(LOOKS * gone);
         if simulation::chooses(simulation::Place::Eviction) {
             self.evict_all();
@@ -385,6 +386,7 @@ impl RowTable {
         let mut clean = Vec::new();
         let ranges = FamilyRanges::new(&changed.ranges);
         if !ranges.is_empty() {
+            self.forget_ranges(&ranges);
             for (number, mut shard) in self.shards.each() {
                 for place in shard.places_in(&ranges) {
                     note_row(&mut shard, place, None, at);
@@ -400,9 +402,7 @@ impl RowTable {
                 clean.push(Place { shard: number, at: place });
             }
             drop(shard);
-            if value.is_some() {
-                self.split_gap_untracked(*family, key);
-            }
+            self.cut_key(*family, key);
         }
         // They have older versions, which go when the rows leave the next time.
         self.leaving.lock().clean.append(&mut clean);
@@ -410,6 +410,7 @@ impl RowTable {
 
     /// What a batch has written is in RocksDB.
     fn note_batch(&self, at: u64, pending: &Pending) {
+        pending.ranges.end(at);
         let mut clean = Vec::new();
         self.shards.at_places(pending.places(), |shard, place| {
             let Some(row) = shard.at(place.at) else { return };
@@ -430,9 +431,9 @@ impl RowTable {
         let _no_drain = simulation::lock(&self.drain);
         let mut order = self.order.lock();
         // It counts as a write past the table, so that nobody keeps a row that was read before.
+        let _no_read_opens = self.gate.write();
         order.last += 1;
         self.through.store(order.last, Ordering::SeqCst);
-        self.published.store(order.last, Ordering::Release);
         let mut leaving = self.leaving.lock();
         let mut gone = HashSet::new();
         let replaced = FamilyRanges::new(ranges);
@@ -442,7 +443,9 @@ impl RowTable {
                 gone.insert(Place { shard: number, at: place });
             }
         }
-        ranges.iter().for_each(|(family, range)| self.forget_gaps(*family, range));
+        self.forget_ranges(&replaced);
+        // Only now, or a scan could cache what the old rows have hidden from it.
+        self.published.store(order.last, Ordering::Release);
         order.dirty.retain(|place| !gone.contains(place));
         if order.dirty.is_empty() {
             order.dirty_bytes = 0;

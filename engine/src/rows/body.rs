@@ -135,6 +135,12 @@ enum Bytes {
 }
 
 impl Value {
+    /// A copy of a value, without its key.
+    #[inline]
+    pub(crate) fn copy_of(value: &[u8]) -> Value {
+        Value { bytes: Bytes::Copied(SmallVec::from_slice(value)), start: 0 }
+    }
+
     #[inline]
     fn bytes(&self) -> &[u8] {
         match &self.bytes {

@@ -46,25 +46,26 @@
 //! ([`RowTable::write_through`]). They wait until everything before them is there, and no read
 //! opens while they are made.
 //!
-//! # Deleted rows
+//! # Complete ranges
 //!
-//! A deleted row is a tombstone here and then in RocksDB. Scans remember long runs of them as
-//! [`gaps`], and jump over those.
+//! Single rows cannot tell what lies between them. So the table also has packed copies of key
+//! [`ranges`], for scans and for look-ups of elements.
 //!
 //! # Bounds
 //!
 //! Rows that RocksDB lacks take a bounded number of bytes: beyond it, writers wait. Of the others
 //! those stay that are touched again and again ([`room`]); one walk over many rows displaces none
-//! of them: walks keep nothing, unless they are told to.
+//! of them: the [`doorkeeper`] admits only what is scanned twice.
 
 mod behind;
 mod body;
 mod cost;
-mod gaps;
+mod doorkeeper;
 mod group;
 pub(crate) mod needed;
 mod page;
 pub(crate) mod pending;
+mod ranges;
 pub(crate) mod room;
 mod row;
 mod shard;
@@ -85,15 +86,14 @@ use crate::readers::{ReaderTicket, Readers};
 use crate::simulation;
 pub(crate) use behind::Direct;
 use behind::Leaving;
-use body::Body;
 pub(crate) use body::Value;
 use cost::FetchCost;
-use gaps::Gaps;
-pub(crate) use gaps::Scanner;
-use group::GroupOf;
+use doorkeeper::Doorkeeper;
 use needed::{Needed, OpenReads};
 use page::Seen;
 use pending::Pending;
+use ranges::Ranges;
+pub(crate) use ranges::{Block, Scanner, SetName, Survey};
 use room::{LOOKS, Room, RoomBounds};
 pub(crate) use row::Found;
 use row::{Made, Row, Version};
@@ -162,7 +162,8 @@ pub(crate) struct RowTable {
     drained: Condvar,
     /// Told when rows should be.
     wanted: Condvar,
-    gaps: Gaps,
+    ranges: Ranges,
+    pub(crate) doorkeeper: Doorkeeper,
     counts: Counts,
     pub(crate) fetch_cost: FetchCost,
 }
@@ -189,8 +190,9 @@ pub(crate) enum Sight {
     AsOf(u64),
     /// The batch that is writing in the range.
     Batch,
-    /// The check of a new gap, which sees only the rows that contradict it.
-    Against(Made),
+    /// The check of a new range. It sees the rows that were written after a write, except by the
+    /// batch with this number.
+    After(u64, Option<u32>),
 }
 
 impl Sight {
@@ -199,7 +201,7 @@ impl Sight {
         match self {
             Sight::AsOf(at) => row.see_as_of(at),
             Sight::Batch => Some(row.see_newest()),
-            Sight::Against(since) => row.may_exist_after(since).then(|| row.see_newest()),
+            Sight::After(at, batch) => row.is_written_after(at, batch).then(|| row.see_newest()),
         }
     }
 }
@@ -221,7 +223,8 @@ impl RowTable {
             leaving: Mutex::default(),
             drained: Condvar::new(),
             wanted: Condvar::new(),
-            gaps: Gaps::default(),
+            ranges: Ranges::new(),
+            doorkeeper: Doorkeeper::new(bounds.rows.most),
             counts: Counts::default(),
             fetch_cost: FetchCost::default(),
         }
@@ -267,6 +270,9 @@ impl RowTable {
     /// A row's value as of write `at`; `None` if only RocksDB knows.
     #[inline]
     pub(crate) fn get(&self, family: Family, key: &[u8], at: u64) -> Option<Option<Value>> {
+        if let found @ Some(_) = self.get_in_range(family, key, Scanner::AsOf(at)) {
+            return found;
+        }
         let hash = self.shards.hash(family, key);
         let mut shard = self.shards.of(family, key);
         let row = shard.row(family, key, hash)?;
@@ -274,52 +280,13 @@ impl RowTable {
         row.as_of(at).map(Found::into_value)
     }
 
-    /// Shows the values of rows as of write `at`, in order. False: of one of them the table does
-    /// not know the value, or knows that it has none.
-    pub(crate) fn get_all<'k>(
-        &self,
-        family: Family,
-        keys: impl Iterator<Item = &'k [u8]>,
-        at: u64,
-        show: &mut dyn FnMut(&[u8]),
-    ) -> bool {
-        let mut part = None;
-        for key in keys {
-            let (number, hash) = (
-                self.shards.number(family, GroupOf::of(family, key)),
-                self.shards.hash(family, key),
-            );
-            // Mostly they are in one group, so in one part.
-            let mut shard = match part.take() {
-                Some((locked, shard)) if locked == number => shard,
-                // The other one is let go before.
-                other => {
-                    drop(other);
-                    self.shards.lock(number)
-                }
-            };
-            let Some(row) = shard.row(family, key, hash) else { return false };
-            row.set_touched();
-            let Some(seen) = row.see_as_of(at).filter(|seen| seen.exists) else { return false };
-            match seen.body {
-                Body::Short(_) => {
-                    show(seen.body.value());
-                    part = Some((number, shard));
-                }
-                Body::Long(_) => {
-                    let value = seen.body.read();
-                    drop(shard);
-                    show(&value);
-                }
-            }
-        }
-        true
-    }
-
     /// A row's value as of the last published write, or the number of that write if only RocksDB
     /// knows.
     #[inline]
     pub(crate) fn get_last(&self, family: Family, key: &[u8]) -> Result<Option<Value>, u64> {
+        if let Some(found) = self.get_in_range(family, key, Scanner::AsOf(self.last_published())) {
+            return Ok(found);
+        }
         let hash = self.shards.hash(family, key);
         let mut shard = self.shards.of(family, key);
         // Under the lock: what was published before is not forgotten meanwhile.
@@ -331,15 +298,18 @@ impl RowTable {
 
     /// Keeps what a read as of `at` found in RocksDB for those who look for it next.
     pub(crate) fn keep(&self, family: Family, key: &[u8], value: Option<&[u8]>, at: u64) {
-        // Nobody asks twice for the older format of a string that does not exist.
         let is_absent_v1 =
             family == Family::Subkey && value.is_none() && families::in_no_collection(key);
         let is_long = !Self::fits(key.len() + value.map_or(0, <[u8]>::len));
-        if !Self::keeps(family) || is_absent_v1 || is_long || self.room.most() == 0 {
+        if !Self::keeps(family) || is_long || self.room.most() == 0 {
             return;
         }
-        simulation::stall(simulation::Place::Miss);
         let hash = self.shards.hash(family, key);
+        // Every absent key is also looked up in the older format of strings, but few of them twice.
+        if is_absent_v1 && !self.doorkeeper.take(hash) {
+            return self.doorkeeper.note(hash);
+        }
+        simulation::stall(simulation::Place::Miss);
         let mut shard = self.shards.of(family, key);
         let through = self.through.load(Ordering::Acquire);
         let is_stale = at < through || at < shard.departed;
@@ -384,6 +354,7 @@ impl RowTable {
         let at = order.last + 1;
         for pending in &*batches {
             order.dirty_bytes += pending.memory();
+            pending.ranges.end(at);
             self.shards.at_places(pending.places(), |shard, place| {
                 let Some(row) = shard.at(place.at) else { return };
                 row.stamp(at);
@@ -412,8 +383,8 @@ impl RowTable {
                 let freed = shard.at(place.at).map_or(0, |row| row.trim(&needed));
                 shard.weigh(freed, 0);
             });
+            self.trim_ranges(pending.ranges.shards, &needed);
             self.make_room(LOOKS * pending.len());
-            self.publish_gaps(pending);
             pending.close();
         }
     }

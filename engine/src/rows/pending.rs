@@ -22,13 +22,16 @@
 //! counted once with its newest value. Unlike [`Pending::memory`] it does not depend on what the
 //! batch held before.
 
+use std::ops::Range;
+
 use neokv_encoding::family::Family;
 
 use super::RowTable;
-use super::gaps::FoundGaps;
 use super::group::GroupOf;
+use super::ranges::BatchRanges;
 use super::row::{Found, Made, Replaced, Row, Version};
 use super::shard::{Place, short};
+use crate::families;
 use crate::range::KeyRange;
 
 /// Bytes that a row takes in memory besides key and value, about.
@@ -70,7 +73,7 @@ pub(crate) struct Pending {
     /// Bytes of the rows' keys and values.
     size: usize,
     meter: Meter,
-    pub(super) gaps: FoundGaps,
+    pub(super) ranges: BatchRanges,
 }
 
 /// Counts the rows written since it was started.
@@ -111,13 +114,24 @@ impl Pending {
             has_foreign: false,
             size: 0,
             meter: Meter::default(),
-            gaps: FoundGaps::default(),
+            ranges: BatchRanges::default(),
         }
     }
 
-    /// Its first write, which stands for the batch.
-    pub(super) fn first_write(&self) -> Made {
-        Made::pending(self.batch, 0)
+    /// The number of the batch.
+    pub(super) fn number(&self) -> u32 {
+        self.batch
+    }
+
+    /// See [`crate::Batch::set_new_versions`].
+    pub(crate) fn set_new_versions(&mut self, versions: Range<u64>) {
+        self.ranges.new_versions = versions;
+        self.ranges.created.clear();
+    }
+
+    /// Whether a row belongs to a collection with one of those versions.
+    pub(crate) fn is_new(&self, family: Family, key: &[u8]) -> bool {
+        families::has_version_in(family, key, &self.ranges.new_versions)
     }
 
     /// Number of rows written.
@@ -201,8 +215,8 @@ impl RowTable {
         shard.show(at);
         self.shards.note_slot(family, key);
         drop(shard);
-        if value.is_some() {
-            self.split_gap(family, key);
+        if self.write_ranges(&mut pending.ranges, family, (key, value)) && found.is_none() {
+            self.shards.lock(number).at(at).into_iter().for_each(Row::set_copied);
         }
         pending.wrote(
             Place { shard: number, at },
@@ -231,7 +245,9 @@ impl RowTable {
             self.take_back(place, None);
         }
         pending.undo.clear();
-        self.publish_gaps(pending);
+        if pending.ranges.is_open() {
+            pending.ranges.end(self.order.lock().last);
+        }
     }
 
     /// Whether the table keeps all rows that a batch has written.
@@ -276,7 +292,7 @@ impl RowTable {
         let mut shard = self.shards.lock(place.shard);
         let Some(row) = shard.at(place.at) else { return };
         let weight = row.weight();
-        let deleted = (!row.see_newest().exists).then(|| (row.family, row.key().to_vec()));
+        let (family, key) = (row.family, row.key().to_vec());
         let (is_left, is_written) = (row.undo(before), row.is_written());
         if is_left {
             let now = row.weight();
@@ -285,9 +301,7 @@ impl RowTable {
             shard.remove(place.at);
         }
         drop(shard);
-        if let Some((family, key)) = deleted {
-            self.split_gap_untracked(family, &key);
-        }
+        self.cut_taken_back(family, &key);
         if is_left && !is_written {
             self.leaving.lock().clean.push(place);
         }

@@ -14,7 +14,14 @@
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 
 use super::RowTable;
-use super::shard::SHARDS;
+use super::shard::{Looked, SHARDS};
+
+/// What the hand goes round: each shard of rows, followed by the shard of ranges with its number.
+const PARTS: u32 = 2 * SHARDS as u32;
+
+/// Ranges are not evicted while they take less than the room divided by this. One that covers many
+/// tombstones is small, but expensive to find again.
+const RANGE_SHARE: usize = 8;
 
 /// Rows that are looked at for each that comes. More than one, so that nobody has to wait for many.
 pub(super) const LOOKS: usize = 4;
@@ -80,7 +87,7 @@ impl Room {
 
     /// The hand has passed all rows of a part.
     fn pass(&self, part: u32) {
-        let next = (part + 1) % u32::from(SHARDS);
+        let next = (part + 1) % PARTS;
         // Whoever was faster has moved it already.
         let _ = self.hand.compare_exchange(part, next, Ordering::Relaxed, Ordering::Relaxed);
     }
@@ -105,6 +112,19 @@ impl RowTable {
         // The first round only clears the marks of rows that were touched.
         for part in (0..SHARDS).chain(0..SHARDS) {
             self.shards.lock(part.into()).evict(usize::MAX, || true);
+            self.evict_ranges(part.into(), usize::MAX, usize::MAX);
+        }
+    }
+
+    /// Looks at up to `most` rows or ranges of a part.
+    fn evict_in(&self, part: u32, most: usize) -> Looked {
+        let room = self.room.bytes();
+        if part.is_multiple_of(2) {
+            self.shards.lock(part / 2).evict(most, || self.is_full())
+        } else if self.ranges.held.bytes() > room / RANGE_SHARE {
+            self.evict_ranges(part / 2, most, self.shards.held().saturating_sub(room))
+        } else {
+            Looked { rows: 0, has_passed_all: true }
         }
     }
 
@@ -115,10 +135,9 @@ impl RowTable {
         const AT_ONCE: usize = 256;
         let (mut left, mut passed) = (looks, 0);
         // After a whole round there is nothing more to be had.
-        while left > 0 && passed <= SHARDS && self.is_full() {
+        while left > 0 && passed <= PARTS && self.is_full() {
             let part = self.room.hand.load(Ordering::Relaxed);
-            let mut shard = self.shards.lock(part);
-            let looked = shard.evict(left.min(AT_ONCE), || self.is_full());
+            let looked = self.evict_in(part, left.min(AT_ONCE));
             left -= looked.rows;
             if looked.has_passed_all {
                 self.room.pass(part);

@@ -62,11 +62,6 @@ impl Made {
         Made(Made::PENDING | u64::from(batch) << 32 | u64::from(serial))
     }
 
-    /// A number that orders writes. Pending ones come after all that are committed.
-    pub(crate) fn number(self) -> u64 {
-        self.0
-    }
-
     fn is_pending(self) -> bool {
         self.0 & Made::PENDING != 0
     }
@@ -140,6 +135,8 @@ impl Marks {
     const ARRIVED: u8 = 1 << 4;
     /// Its place is in its group.
     const GROUPED: u8 = 1 << 5;
+    /// A complete range got a copy of it.
+    const COPIED: u8 = 1 << 6;
 
     fn has(self, bit: u8) -> bool {
         self.0 & bit != 0
@@ -208,6 +205,16 @@ impl Row {
     #[inline]
     pub(crate) fn set_touched(&mut self) {
         self.marks.set(Marks::TOUCHED, true);
+    }
+
+    /// Notes that a complete range got a copy of it.
+    pub(crate) fn set_copied(&mut self) {
+        self.marks.set(Marks::COPIED, true);
+    }
+
+    /// Whether a complete range got a copy of it. The range may be gone since.
+    pub(crate) fn is_copied(&self) -> bool {
+        self.marks.has(Marks::COPIED)
     }
 
     /// Its place comes into the list of those that have arrived. False: it is listed already, there
@@ -302,16 +309,10 @@ impl Row {
         self.see_as_of(at).map(Found::of)
     }
 
-    /// Whether it may exist in a state after a write. If that is pending, the states are the one
-    /// that its batch sees and those after the batch.
-    pub(crate) fn may_exist_after(&self, since: Made) -> bool {
-        let exists = self.marks.has(Marks::EXISTS);
-        if since.is_pending() {
-            // Another batch may commit its delete later than this one.
-            return exists || self.made.is_pending() && self.made.0 >> 32 != since.0 >> 32;
-        }
-        exists && self.made.0 > since.0
-            || self.older().any(|version| version.exists && version.made.0 > since.0)
+    /// Whether its newest version is after a write, and not of this batch.
+    pub(crate) fn is_written_after(&self, at: u64, batch: Option<u32>) -> bool {
+        let is_own = batch.is_some_and(|it| self.made.0 >> 32 == Made::pending(it, 0).0 >> 32);
+        self.made.0 > at && !is_own
     }
 
     /// Whether it has something that RocksDB lacks.
@@ -409,7 +410,7 @@ impl Row {
         }
         let is_touched = self.marks.has(Marks::TOUCHED);
         self.marks.set(Marks::TOUCHED, false);
-        !is_touched || self.body.len() > super::LONG
+        !is_touched || self.is_copied() || self.body.len() > super::LONG
     }
 
     /// Whether a read as of `at` finds nothing here: it is older than all that is known of the row.

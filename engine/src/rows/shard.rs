@@ -150,6 +150,18 @@ impl Shard {
         }
     }
 
+    /// Hides a clean row, and takes it out if a complete range has it in less memory.
+    pub(crate) fn release(&mut self, place: u32) {
+        self.hide(place);
+        if let Some(row) = self.rows.get_mut(place)
+            && row.is_copied()
+            && row.may_leave()
+        {
+            self.departed = self.departed.max(row.last_write());
+            self.remove(place);
+        }
+    }
+
     /// Keeps the list of arrived rows from growing by places that it has already, or whose rows
     /// have left.
     fn bound_arrived(&mut self) {
@@ -200,7 +212,7 @@ impl Shard {
             let Some(row) = self.rows.get_mut(place) else { continue };
             if row.may_leave() {
                 self.departed = self.departed.max(row.last_write());
-                self.lookups.evicted();
+                self.lookups.evicted(1);
                 self.remove(place);
             }
         }

@@ -13,7 +13,7 @@ use super::RowTable;
 /// The row table at one instant. Sizes in bytes, counts since the store was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RowStats {
-    /// Rows in memory.
+    /// Rows in memory. A dirty row in a complete range counts twice.
     pub rows: u64,
     /// Memory that they take, about.
     pub bytes: u64,
@@ -52,7 +52,7 @@ pub struct RowStats {
 }
 
 /// What a part of the table counts.
-#[derive(Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lookups {
     hits: u64,
     misses: u64,
@@ -67,9 +67,9 @@ impl Lookups {
         self.misses += u64::from(!is_hit);
     }
 
-    /// A row was evicted.
-    pub(crate) fn evicted(&mut self) {
-        self.evicted += 1;
+    /// Rows were evicted.
+    pub(crate) fn evicted(&mut self, rows: usize) {
+        self.evicted += wide(rows);
     }
 }
 
@@ -173,6 +173,11 @@ impl RowTable {
             stats.hits += shard.lookups.hits;
             stats.misses += shard.lookups.misses;
             stats.evicted += shard.lookups.evicted;
+        }
+        for (rows, lookups) in self.ranges.counts() {
+            stats.rows += wide(rows);
+            stats.hits += lookups.hits;
+            stats.evicted += lookups.evicted;
         }
         let counted = self.counts.0.lock();
         RowStats {

@@ -2,6 +2,8 @@
 //! time.
 
 #[cfg(test)]
+mod admission;
+#[cfg(test)]
 mod batches;
 #[cfg(test)]
 mod budgeted_reads;
@@ -18,8 +20,6 @@ mod directories;
 #[cfg(test)]
 mod full_disk;
 #[cfg(test)]
-mod gaps;
-#[cfg(test)]
 #[path = "../../../tests/tests/it/length.rs"]
 mod length;
 #[cfg(test)]
@@ -32,6 +32,8 @@ mod orphans;
 mod padding;
 #[cfg(test)]
 mod power_loss;
+#[cfg(test)]
+mod ranges;
 #[cfg(test)]
 mod reclaim;
 #[cfg(test)]

@@ -53,7 +53,7 @@ pub(crate) struct ApplierParts<M: StateMachine> {
 
 /// What has been prepared for one write, besides the rows.
 pub(crate) struct Staged<P> {
-    /// The applied record as of the write.
+    /// The applied record as of the write, without its membership, which stays as it is.
     applied: Applied,
     /// The answer to each entry.
     answers: Vec<Answer>,
@@ -111,7 +111,8 @@ impl<M: StateMachine> Applier<M> {
         entries: &[Entry],
     ) -> Result<(Batch<'e>, Staged<M::Pending>), ApplyError> {
         let ApplierParts { region, shape, clock, apply_bytes, .. } = &self.parts;
-        let mut applied = self.applied();
+        // Copying the membership would take three allocations.
+        let mut applied = Applied { membership: Default::default(), ..*self.applied.lock() };
         let mut cx = ApplyContext::new(engine.batch(), shape.descriptor(), applied.clock);
         cx.changes = self.parts.changes.list();
         let (began, mut answers) = (Instant::now(), Vec::new());
@@ -145,10 +146,23 @@ impl<M: StateMachine> Applier<M> {
             "Region {region}: an apply batch must contain at least one entry"
         );
         clock.observe(applied.clock);
-        cx.batch.put(Family::Region, key::region(*region, RegionKind::Applied), applied.encode());
+        cx.batch.put(
+            Family::Region,
+            key::region(*region, RegionKind::Applied),
+            self.record(&mut applied),
+        );
         let nanos = u64::try_from(began.elapsed().as_nanos()).unwrap_or(0);
         self.busy_nanos.fetch_add(nanos, Ordering::Relaxed);
         Ok((cx.batch, Staged { applied, answers, pending: cx.pending, changes: cx.changes, bytes }))
+    }
+
+    /// The bytes of an applied record, with the current membership.
+    fn record(&self, applied: &mut Applied) -> Vec<u8> {
+        let mut current = self.applied.lock();
+        std::mem::swap(&mut applied.membership, &mut current.membership);
+        let record = applied.encode();
+        std::mem::swap(&mut applied.membership, &mut current.membership);
+        record
     }
 
     /// The batch is written. Memory first, then the index: a reader that has seen it finds the
@@ -157,7 +171,9 @@ impl<M: StateMachine> Applier<M> {
         self.parts.machine.committed(self.parts.region, staged.pending);
         let slots = || self.parts.shape.descriptor().slots;
         self.parts.changes.report(staged.changes.as_deref(), slots);
-        self.publish(staged.applied);
+        let mut current = self.applied.lock();
+        (current.log_id, current.clock) = (staged.applied.log_id, staged.applied.clock);
+        self.announce(&current);
         staged.answers
     }
 
@@ -170,6 +186,8 @@ impl<M: StateMachine> Applier<M> {
         match &entry.payload {
             EntryPayload::Normal(Data::Command { epoch, command }) => {
                 cx.proposed = *epoch;
+                let own = self.parts.published.evaluated.find(|it| it.payload == *command);
+                cx.evaluated = own.map(|it| Arc::clone(&it.rows));
                 let outcomes = self.parts.machine.apply(cx, command)?;
                 // The stamp comes from a peer. Each replica finds the same.
                 let counted = Origin::Peer.clock(cx.clock);
@@ -277,16 +295,22 @@ impl<M: StateMachine> Applier<M> {
 
     /// The engine holds this state now: readers may see it.
     pub(crate) fn publish(&self, applied: Applied) {
-        let ApplierParts { published, clock, peer, .. } = &self.parts;
+        let ApplierParts { published, peer, .. } = &self.parts;
         let mut current = self.applied.lock();
         let id = applied.log_id.unwrap_or_default();
         if current.membership != applied.membership {
             let sole = is_sole_voter(&applied.membership.configs, *peer);
             published.membership_applied(id.index, sole);
         }
-        clock.observe(applied.clock);
-        published.applied(id.term, id.index, applied.clock);
+        self.announce(&applied);
         *current = applied;
+    }
+
+    /// Tells readers the applied position. The caller holds the lock of the record.
+    fn announce(&self, applied: &Applied) {
+        let id = applied.log_id.unwrap_or_default();
+        self.parts.clock.observe(applied.clock);
+        self.parts.published.applied(id.term, id.index, applied.clock);
     }
 }
 

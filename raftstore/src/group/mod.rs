@@ -32,6 +32,7 @@
 //!   The transfers that bypass Raft (`operation::takeover`, `operation::step_down`) are off where
 //!   reads rely on leases.
 
+mod known;
 mod log_store;
 mod network;
 mod pace;

@@ -35,10 +35,11 @@ use openraft::raft::{
 };
 use parking_lot::Mutex;
 
+use super::known::Known;
 use super::pace::Pace;
 use crate::backoff::Backoff;
 use crate::inspection::{EventKind, Outcome, Recorder, Request, Sent};
-use crate::published::Published;
+use crate::published::{OutgoingSnapshot, Published};
 use crate::snapshot::{self, SendError, SendLimits, SnapshotData};
 use crate::transport::link::{Link, Sender};
 use crate::transport::{MessageKind, TransportError, wire};
@@ -70,6 +71,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerConnections {
             link,
             appends: MessageKind::Append,
             peer: target,
+            known: Known::new(),
             pace: Arc::clone(&self.pace),
             events: Arc::clone(&self.published.events),
             published: Arc::clone(&self.published),
@@ -130,6 +132,7 @@ pub(crate) struct PeerConnection {
     /// What its appends are.
     appends: MessageKind,
     peer: u64,
+    known: Known,
     pace: Arc<Pace>,
     events: Arc<Recorder>,
     published: Arc<Published>,
@@ -174,6 +177,34 @@ impl PeerConnection {
             Err(error) => failure(error),
         });
         answer.map_err(rpc_error)
+    }
+
+    /// Asks whether the follower has the entries of an append, if that is worth it.
+    async fn ask_about(&self, request: &AppendEntriesRequest<TypeConfig>) {
+        while let Some(id) = self.known.question(request) {
+            let (prev_log_id, entries) = (Some(id), Vec::new());
+            let answer =
+                self.append(&AppendEntriesRequest { prev_log_id, entries, ..*request }).await;
+            self.known.note(id, matches!(answer, Ok(AppendEntriesResponse::Success)));
+        }
+    }
+
+    /// Sends one append of a stream, without the entries that the follower is known to have.
+    async fn append_next(&self, mut request: AppendEntriesRequest<TypeConfig>) -> AppendOutcome {
+        let prev = request.prev_log_id;
+        self.known.strip(&mut request);
+        let answer = self.append(&request).await?;
+        if request.prev_log_id != prev && matches!(answer, AppendEntriesResponse::Conflict) {
+            self.known.forget();
+            let why = "the follower has lost entries";
+            return Err(RPCError::Network(NetworkError::from_string(why)));
+        }
+        let result = answer.into_stream_result(prev, last_of(&request));
+        if let (MessageKind::Append, Ok(Some(matched))) = (self.appends, &result) {
+            self.pace.acknowledged(self.peer, matched.index);
+            self.events.step(EventKind::Acknowledged, matched.index, Some(self.peer));
+        }
+        Ok(result)
     }
 
     /// Asks for a vote, or whether there would be one.
@@ -248,22 +279,17 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
             }
             _ => requests.right_stream(),
         };
-        let sent = requests.map(move |request| {
+        // One at a time, so that a question does not let later appends overtake.
+        let requests = requests.then(move |request| {
             unanswered.lock().push_back(!request.entries.is_empty());
             async move {
-                let answer = connection.append(&request).await?;
-                let result = answer.into_stream_result(request.prev_log_id, last_of(&request));
-                if let (MessageKind::Append, Ok(Some(matched))) = (connection.appends, &result) {
-                    connection.pace.acknowledged(connection.peer, matched.index);
-                    connection.events.step(
-                        EventKind::Acknowledged,
-                        matched.index,
-                        Some(connection.peer),
-                    );
+                if Known::concerns(&request) {
+                    Box::pin(connection.ask_about(&request)).await;
                 }
-                Ok(result)
+                request
             }
         });
+        let sent = requests.map(|request| connection.append_next(request));
         let told = sent.buffered(IN_FLIGHT).scan(answers, |answers, answer: AppendOutcome| {
             ready((!answers.is_over).then(|| answers.tell(answer)))
         });
@@ -294,7 +320,8 @@ impl RaftNetworkV2<TypeConfig> for PeerConnection {
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let (limit, last) = (option.hard_ttl(), snapshot.meta.last_log_id);
-        let _listed = self.published.begin_snapshot(self.peer, last.map_or(0, |id| id.index));
+        let (peer, index) = (self.peer, last.map_or(0, |id| id.index));
+        let _listed = self.published.snapshots.add(OutgoingSnapshot { peer, index });
         let sent = self.begin(Request::Snapshot, &vote, [None, None]);
         let sending = snapshot::send(&self.link, &self.sending, vote, snapshot.snapshot, limit);
         let answer = tokio::select! {

@@ -345,7 +345,7 @@ impl Batcher {
     }
 
     fn write_once(&mut self, ops: &[Op]) -> Result<(), WriteError> {
-        let mut batch = self.parts.engine.log_batch().with_capacity(ops.iter().map(weight).sum());
+        let mut batch = self.parts.engine.sized_log_batch(ops.iter().map(weight).sum());
         let overdue = self.parts.sync == SyncMode::EverySecond
             && self.unsynced.is_some_and(|since| since.elapsed() >= SYNC_INTERVAL);
         let mut must_sync = overdue;

@@ -140,7 +140,7 @@ impl<M: StateMachine> Region<M> {
         filled.peers.retain(|peer| live.get(peer).is_some_and(|matched| *matched < last));
         filled.peers.extend(live.iter().filter(|(_, held)| **held < purged).map(|(peer, _)| *peer));
         // A snapshot may start before its receiver has answered a heartbeat.
-        let snapshots = self.published.snapshots();
+        let snapshots = self.published.snapshots.all();
         filled.peers.extend(snapshots.iter().map(|it| it.peer));
         let hold = live.into_values().chain(snapshots.iter().map(|it| it.index)).min();
         Followers { hold, are_filled: !filled.peers.is_empty() }

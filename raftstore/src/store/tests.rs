@@ -2,6 +2,7 @@
 
 mod confirmations;
 mod janitor;
+mod new_leader;
 mod openraft_faults;
 mod panics;
 mod removed_peers;

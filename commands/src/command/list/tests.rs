@@ -351,28 +351,28 @@ fn random_edit(random: &mut SplitMix64, key: &str, model: &mut VecDeque<String>)
 }
 
 #[test]
-fn a_run_is_the_same_whether_it_is_looked_up_or_walked_over() {
+fn a_long_list_is_read_ahead_at_both_ends() {
     let mut bench = Bench::new();
-    let elements = |from: u32, to: u32| {
-        (from..to).map(|element| format!("e{element}")).collect::<Vec<_>>().join(" ")
-    };
-    bench.run(&format!("RPUSH l {}", elements(0, 300)));
-    bench.engine.drain().unwrap();
-    bench.run(&format!("LPUSH l {}", elements(300, 400)));
-    bench.run("LSET l 120 other");
-    for (start, stop) in [(0, -1), (0, 99), (50, 305), (50, 306), (-10, -1), (150, 150), (7, 3)] {
-        let line = format!("LRANGE l {start} {stop}");
-        let snapshot = bench.engine.snapshot();
-        let args: Vec<Bytes> =
-            line.split(' ').map(|word| Bytes::copy_from_slice(word.as_bytes())).collect();
-        let looked_up = super::read::lrange(&bench.view_over(&snapshot), &args).unwrap();
-        // A read of the engine itself knows of no look-up of many.
-        let walked = super::read::lrange(&bench.view_over(&bench.engine), &args).unwrap();
-        assert_eq!(looked_up, walked, "{line}");
+    let elements: String = (0..3000).map(|element| format!(" {element}")).collect();
+    bench.run(&format!("RPUSH l{elements}"));
+    // The same rows in a store whose cache has never seen them.
+    let mut cold = Bench::new();
+    let mut copy = cold.engine.log_batch();
+    for family in neokv_encoding::family::Family::DATA {
+        bench.rows(family).into_iter().for_each(|(key, value)| copy.put(family, key, value));
     }
+    cold.engine.write_log(copy, neokv_engine::Durability::Buffered).unwrap();
+    cold.clock = bench.clock;
+    for element in 0..1000 {
+        assert_eq!(cold.run("LPOP l"), format!("\"{element}\""));
+        assert_eq!(cold.run("RPOP l"), format!("\"{}\"", 2999 - element));
+    }
+    let misses = cold.engine.stats().rows.misses;
+    assert!(misses < 50, "{misses}");
 }
 
 #[test]
+#[expect(deprecated, reason = "it must keep working")]
 fn a_long_key_is_not_copied_for_each_of_many_elements() {
     let mut bench = Bench::new();
     for (key, is_asked) in [("k".repeat(500), true), ("k".repeat(5000), false)] {

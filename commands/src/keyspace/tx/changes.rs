@@ -34,6 +34,11 @@ impl Tx<'_> {
         }
     }
 
+    /// Notes that the command might write other rows if it had no limit.
+    pub(in crate::keyspace) fn note_limited(&self) {
+        self.source.batch.note_limited();
+    }
+
     /// Notes that a key is removed after it has expired. A watch knows that by itself.
     pub(super) fn note_expiry(&mut self, user: &UserKey) {
         self.list_change(user);

@@ -152,12 +152,22 @@ fn drafts_on_entries_in_flight_see_what_they_would_after_their_apply() {
         rows = projection.rows;
         if let Some(payload) = payload {
             assert_eq!(prompt.apply_entry(&payload).unwrap(), [Reply::Ok]);
-            in_flight.push_back((payload, rows.writes()));
+            in_flight.push_back((payload, projection.writes.unwrap(), rows.writes()));
         }
         assert_eq!(projection.clock, prompt.clock, "round {round}");
         while random.u8(..5) < 2
-            && let Some((payload, writes)) = in_flight.pop_front()
+            && let Some((payload, own, writes)) = in_flight.pop_front()
         {
+            // The rows that are handed to apply are those that the commands write.
+            for is_run in [true, false] {
+                let mut cx = lagging.context();
+                assert!(!own.are_those_of(&cx.batch).unwrap());
+                match is_run {
+                    true => drop(RedisMachine::default().apply(&mut cx, &payload).unwrap()),
+                    false => own.write_to(&mut cx.batch),
+                }
+                assert!(own.are_those_of(&cx.batch).unwrap(), "round {round}");
+            }
             assert_eq!(lagging.apply_entry(&payload).unwrap(), [Reply::Ok]);
             rows.forget(if random.bool() { writes } else { 0 });
         }
@@ -178,6 +188,18 @@ fn a_draft_whose_limit_changed_its_rows_projects_nothing() {
         draft.project().1
     };
     assert!(project(1 << 20).is_none() && project(1 << 30).is_some());
+}
+
+#[test]
+fn a_limit_can_change_the_rows_of_a_draft_that_writes_little() {
+    let mut bench = Bench::new();
+    let fields = (0..3000).map(|n| format!(" {n} v{}", "v".repeat(usize::from(n >= 1024) * 1000)));
+    bench.run(&format!("HSET h{}", fields.collect::<String>()));
+    let named: String = (-9000..1024).map(|n| format!(" {n}")).collect();
+    let (cx, bounds) = (bench.evaluation(), Bounds { command_bytes: 2 << 20, ..Bounds::default() });
+    let mut draft = Draft::new(&cx, bounds, &bench.cursors);
+    draft.run(&statement(0, &format!("HDEL h{named}"))).unwrap();
+    assert!(draft.left() > 3 << 19 && draft.project().1.is_none());
 }
 
 #[test]

@@ -73,7 +73,7 @@ impl DataPath {
 /// The rarer a place is, the more often it misbehaves.
 fn percentages(place: Place) -> [u8; 4] {
     match place {
-        Place::Repetition | Place::Gap | Place::WriteBehind | Place::Ingest => [0, 50, 100, 100],
+        Place::Repetition | Place::Range | Place::WriteBehind | Place::Ingest => [0, 50, 100, 100],
         Place::SmallBudget | Place::SmallEntry | Place::Prefetch => [0, 0, 20, 80],
         Place::EarlyWriteBehind | Place::Files | Place::Compaction => [0, 0, 10, 30],
         Place::Command | Place::Snapshot | Place::Miss => [0, 2, 10, 25],

@@ -119,7 +119,7 @@ mod tests {
         std::array::from_fn(|_| {
             let before = chain.take_end(TENURE).map(|end| end.last);
             let rows = Unapplied::default();
-            let projection = Projection { clock: 0, rows, held: 0, shows_data: true };
+            let projection = Projection { clock: 0, rows, writes: None, held: 0, shows_data: true };
             Arc::clone(chain).add(before, Some(projection))
         })
     }

@@ -24,6 +24,7 @@ use crate::machine::{Outcome, StateMachine};
 use crate::metrics;
 use crate::propose::queue::Draft;
 use crate::propose::round::Round;
+use crate::published::EvaluatedEntry;
 use crate::read::ReadRounds;
 
 /// How often the log is checked while it holds an entry that the proposer did not make.
@@ -82,6 +83,8 @@ struct Pending<M: StateMachine> {
     /// See [`Projection::shows_data`].
     shows_data: bool,
     link: Link,
+    /// Keeps its rows where apply finds them.
+    _listed: Option<Arc<EvaluatedEntry>>,
 }
 
 impl<M: StateMachine> Proposer<M> {
@@ -238,14 +241,18 @@ impl<M: StateMachine> Proposer<M> {
         let failed = |_| ProposeError::NotReady { region: self.parts.region, why };
         let evaluated = evaluated.await;
         self.overtaking.reset();
-        let (commands, evaluation, projection) = evaluated.map_err(failed)?;
+        let (commands, evaluation, mut projection) = evaluated.map_err(failed)?;
         state.projects = projection.is_some();
         // No later entry may leave the clock at a value that a link of this chain expects.
         projection.iter().for_each(|projection| stamps.skip_to(projection.clock));
         let held = projection.as_ref().map_or(0, |projection| projection.held);
         let shows_data = projection.as_ref().is_none_or(|projection| projection.shows_data);
+        let rows = projection.as_mut().and_then(|projection| projection.writes.take());
+        let entry = evaluation.payload.clone().zip(rows);
+        let listed = &self.parts.published.evaluated;
+        let _listed = entry.map(|(payload, rows)| listed.add(EvaluatedEntry { payload, rows }));
         let link = chain.add(before, projection);
-        Ok(Pending { commands, evaluation, term, now_ms, held, shows_data, link })
+        Ok(Pending { commands, evaluation, term, now_ms, held, shows_data, link, _listed })
     }
 
     /// Ends an evaluation that wrote nothing. It counts if this replica still led then, and if what

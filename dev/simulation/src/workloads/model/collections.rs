@@ -16,7 +16,7 @@ pub type Set = BTreeSet<usize>;
 #[derive(Clone, Default)]
 pub struct SortedSet(BTreeMap<usize, usize>);
 
-/// Neighbours, so that their removal leaves a gap.
+/// Neighbours, so that their removal leaves a run of tombstones.
 fn draw_members(rng: &mut Rng) -> Range<usize> {
     let first = rng.usize(1000..1500);
     first..first + draw_count(rng)

@@ -1,5 +1,5 @@
 //! Random commands of every type, compared with simple models. Values grow large enough for
-//! chunks, gaps and rank indexes.
+//! chunks, complete ranges and rank indexes.
 //!
 //! Each key has one writer. After an unknown outcome it copies the value to a new key, where a late
 //! command cannot reach it, and looks which of the possible values it has. Another client reads the

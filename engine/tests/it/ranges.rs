@@ -1,4 +1,4 @@
-//! Scans jump over tombstones: they return what a map returns, and skip few tombstones one by one.
+//! Complete ranges: reads return what a map returns, and scans skip few tombstones one by one.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,8 +24,18 @@ type Model = BTreeMap<u32, u8>;
 fn key(family: Family, number: u32) -> Vec<u8> {
     match family {
         Family::Expire => [&(number / 8).to_be_bytes()[2..], &number.to_be_bytes()].concat(),
+        // Some keys are too long for a range, and one for a boundary.
+        Family::Subkey => {
+            let length = if number == 300 { 20_000 } else { usize::from(number % 190 == 7) * 5000 };
+            user("queue").subkey(1, &[&number.to_be_bytes()[..], &vec![0xff; length]].concat())
+        }
         _ => user("queue").subkey(1, &number.to_be_bytes()),
     }
+}
+
+/// Values have many lengths, and some are too long for a range.
+fn bytes(value: u8) -> Vec<u8> {
+    vec![value; if value > 245 { 5000 } else { value.into() }]
 }
 
 fn everything(family: Family) -> KeyRange {
@@ -52,7 +62,7 @@ trait Write: Read {
 impl Write for Batch<'_> {
     fn set(&mut self, family: Family, number: u32, value: Option<u8>) {
         match value {
-            Some(value) => self.put(family, key(family, number), [value]),
+            Some(value) => self.put(family, key(family, number), bytes(value)),
             None => self.delete(family, key(family, number)),
         }
     }
@@ -60,7 +70,7 @@ impl Write for Batch<'_> {
 
 impl Write for Overlay<'_> {
     fn set(&mut self, family: Family, number: u32, value: Option<u8>) {
-        self.write(family, &key(family, number), value.map(|value| vec![value]));
+        self.write(family, &key(family, number), value.map(bytes));
     }
 }
 
@@ -96,7 +106,7 @@ impl Dice {
         }
     }
 
-    /// Compares a scan with seeks with the model.
+    /// Compares look-ups and a scan with seeks with the model.
     fn check(&mut self, read: &dyn Read, model: &Model) {
         let (family, direction) = (self.family, DIRECTIONS[self.random.usize(..2)]);
         let (low, high) = (self.random.u32(..Dice::KEYS), self.random.u32(..Dice::KEYS));
@@ -104,12 +114,17 @@ impl Dice {
             true => everything(family),
             false => KeyRange::new(key(family, low), key(family, high)),
         };
-        let mut rows: Vec<_> = model.iter().map(|(at, it)| (key(family, *at), [*it])).collect();
+        let mut rows: Vec<_> =
+            model.iter().map(|(at, it)| (key(family, *at), bytes(*it))).collect();
         rows.retain(|(key, _)| range.contains(key));
         if direction == Direction::Reverse {
             rows.reverse();
         }
         let mut scan = || -> Result<(), EngineError> {
+            for number in [low, high] {
+                let found = read.get(family, &key(family, number))?.map(|value| value.to_vec());
+                assert_eq!(found, model.get(&number).copied().map(bytes), "{family:?} {number}");
+            }
             let (mut cursor, mut next) = (read.cursor(family, range.clone(), direction)?, 0_usize);
             for _ in 0..3 {
                 for _ in 0..[1, 5, rows.len() + 1][self.random.usize(..3)] {
@@ -132,11 +147,22 @@ impl Dice {
     /// A batch with rollbacks, which is committed in one of two ways or dropped.
     fn batch(&mut self, engine: &Engine, committed: &mut Model) {
         let (mut batch, mut model) = (engine.batch(), committed.clone());
+        if committed.is_empty() && self.random.bool() {
+            batch.set_new_versions(1..2);
+        }
         for _ in 0..self.random.usize(1..5) {
-            let saved = model.clone();
+            let mut saved = model.clone();
             batch.savepoint();
             self.change(&mut batch, &mut model);
             self.check(&batch, &model);
+            // Another batch ends first, with a key that this one never writes.
+            if self.random.u8(..8) == 0 && !committed.is_empty() {
+                let (number, value) = (Dice::KEYS, self.random.u8(..));
+                commit(engine, self.family, number..=number, Some(value));
+                for model in [&mut *committed, &mut model, &mut saved] {
+                    model.insert(number, value);
+                }
+            }
             self.check(engine, committed);
             if self.random.u8(..4) == 0 {
                 batch.rollback().unwrap();
@@ -166,10 +192,10 @@ impl Dice {
 
 fn run_model(seed: u64) {
     let dir = tempfile::tempdir().unwrap();
-    // With little memory, gaps are evicted all the time.
+    // With little memory, ranges are evicted all the time.
     let row_bytes = if seed % 4 == 3 { 8 << 10 } else { 8 << 20 };
     let engine = Engine::open(dir.path(), &Options { row_bytes, ..options() }).unwrap();
-    let family = FAMILIES[usize::from(seed.is_multiple_of(3))];
+    let family = [Family::Expire, Family::ZsetScore, Family::Subkey][(seed % 3) as usize];
     let (mut dice, mut model) = (Dice { random: Rng::with_seed(seed), family }, Model::new());
     let mut snapshots = VecDeque::new();
     let mut overlay = (Overlay::new(engine.snapshot()), Model::new());
@@ -179,13 +205,20 @@ fn run_model(seed: u64) {
             2 if dice.random.bool() => engine.flush_family(family).unwrap(),
             3 => {
                 let (mut batch, number) = (engine.log_batch(), dice.random.u32(..Dice::KEYS));
-                batch.put(family, key(family, number), [0]);
+                batch.put(family, key(family, number), bytes(0));
                 engine.write_log(batch, Durability::Buffered).unwrap();
                 model.insert(number, 0);
             }
             4..8 => snapshots.push_front((engine.snapshot(), model.clone())),
             8 => overlay = (Overlay::new(engine.snapshot()), model.clone()),
-            9..16 => dice.overlay(&mut overlay.0, &mut overlay.1),
+            9 => {
+                let (mut batch, start) = (engine.batch(), dice.random.u32(..Dice::KEYS));
+                let gone = if dice.random.bool() { start..start + 50 } else { 0..Dice::KEYS + 1 };
+                batch.delete_range(family, key(family, gone.start), key(family, gone.end));
+                engine.write_behind(vec![batch]).unwrap();
+                model.retain(|number, _| !gone.contains(number));
+            }
+            10..16 => dice.overlay(&mut overlay.0, &mut overlay.1),
             _ => dice.batch(&engine, &mut model),
         }
         snapshots.truncate(3);
@@ -197,7 +230,7 @@ fn run_model(seed: u64) {
 
 #[test]
 fn batches_snapshots_and_overlays_read_like_maps() {
-    for seed in 0..crate::length::short_or_long(4, 400) {
+    for seed in 0..crate::length::short_or_long(12, 400) {
         println!("seed {seed}");
         run_model(seed);
     }
@@ -205,7 +238,7 @@ fn batches_snapshots_and_overlays_read_like_maps() {
 
 /// A writer moves two rows about in a range of tombstones. Every state has both.
 #[test]
-fn no_reader_misses_a_row_that_is_put_into_a_gap_meanwhile() {
+fn no_reader_misses_a_row_that_is_put_into_a_range_meanwhile() {
     for family in FAMILIES {
         let dir = tempfile::tempdir().unwrap();
         let (engine, is_over) = (&open(dir.path()), &AtomicBool::new(false));
@@ -285,7 +318,7 @@ fn draining_from_either_end_is_linear_wherever_the_tombstones_are() {
                 }
             }
         });
-        // Readers get the gaps that batches have found.
+        // Readers get the ranges that batches have found.
         assert_linear(1, 200, || assert_eq!(first(&engine, family, direction), None));
     }
 }
@@ -310,7 +343,7 @@ fn rows_that_land_among_the_tombstones_do_not_bring_them_back() {
 
 /// As on a follower: the writes never scan, and each read is a little behind them.
 #[test]
-fn readers_find_gaps_by_themselves_after_a_restart() {
+fn readers_find_ranges_by_themselves_after_a_restart() {
     let (dir, family) = (tempfile::tempdir().unwrap(), Family::ZsetScore);
     let engine = open(dir.path());
     commit(&engine, family, 0..2 * ROWS, Some(0));
@@ -328,7 +361,7 @@ fn readers_find_gaps_by_themselves_after_a_restart() {
             assert_eq!(first(&behind, family, Direction::Forward), Some(head));
         }
     });
-    // Once its blocks are cached, the gap fits into a small budget.
+    // Once its blocks are cached, the scan fits into a small budget.
     engine.drain().unwrap();
     settle_files(&engine);
     first(&engine, family, Direction::Forward);

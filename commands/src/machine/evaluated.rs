@@ -1,0 +1,33 @@
+//! Applying an evaluated entry. The leader already has its rows, and need not run it twice.
+
+use neokv_engine::simulation;
+use neokv_raftstore::{ApplyContext, ApplyError};
+
+use super::EntryContext;
+use super::decoded::Decoded;
+
+impl EntryContext {
+    /// Applies an evaluated entry whose clock is the Region's.
+    pub(super) fn apply_evaluated(
+        &self,
+        cx: &mut ApplyContext<'_>,
+        entry: &Decoded,
+    ) -> Result<(), ApplyError> {
+        let rows = cx.evaluated.take();
+        // Only the commands can tell an observer which keys change.
+        if let Some(rows) = rows.as_ref().filter(|_| cx.changes.is_none() && !self.compares()) {
+            rows.write_to(&mut cx.batch);
+            return Ok(());
+        }
+        self.apply(cx, entry, u64::MAX, false)?;
+        if let Some(rows) = rows.filter(|_| self.compares()) {
+            assert!(rows.are_those_of(&cx.batch)?, "apply and evaluation wrote different rows");
+        }
+        Ok(())
+    }
+
+    /// Whether the leader computes both and compares: in tests, and for half of a simulation.
+    fn compares(&self) -> bool {
+        if simulation::is_active() { self.seed.is_multiple_of(2) } else { cfg!(debug_assertions) }
+    }
+}
