@@ -232,6 +232,14 @@ impl Transport for HoldsSnapshots {
         if kind == MessageKind::SnapshotOffer {
             self.offers.fetch_add(1, Ordering::SeqCst);
         }
+        // The answers to commit notices would show that the follower is alive.
+        if kind == MessageKind::Append && self.offers.load(Ordering::SeqCst) > 0 {
+            let ends = Arc::clone(&self.ends);
+            return Box::pin(async move {
+                drop(ends.acquire().await);
+                passed.await
+            });
+        }
         if kind != MessageKind::SnapshotEnd {
             return passed;
         }
