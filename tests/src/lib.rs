@@ -17,6 +17,7 @@
 //! | [`process`] | a server |
 //! | [`oracle`], [`ledger`] | what is done with one |
 //! | [`cluster`] | meta servers and stores, and faults |
+//! | [`slow_disk`] | a disk that takes time, or hangs |
 //! | [`mod@bench`] | how fast one or many are |
 //! | [`chaos`] | a cluster under load and faults |
 //! | [`migration`] | a move from Redis into a cluster, under load and faults |
@@ -34,3 +35,4 @@ pub mod ledger;
 pub mod migration;
 pub mod oracle;
 pub mod process;
+pub mod slow_disk;

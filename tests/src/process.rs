@@ -130,9 +130,9 @@ impl Server {
         Server::start(Program::Valkey(program.into()), &[], extra, None)
     }
 
-    /// Starts `kvrocks` with these further arguments (`--workers 8`, ...).
-    pub fn kvrocks(extra: &[&str]) -> io::Result<Server> {
-        Server::start(Program::Kvrocks, &[], extra, None)
+    /// Starts `kvrocks` with these variables and further arguments (`--workers 8`, ...).
+    pub fn kvrocks(environment: &[(&str, &OsStr)], extra: &[&str]) -> io::Result<Server> {
+        Server::start(Program::Kvrocks, environment, extra, None)
     }
 
     /// Starts `etcd` as a member of a cluster, which these further arguments describe. It listens
@@ -302,7 +302,7 @@ impl Server {
         let port = self.kept_port()?.to_string();
         let mut command = Command::new("kvrocks");
         command.args(["--port", &port, "--bind", "127.0.0.1", "--log-dir", "stdout", "--dir"]);
-        command.arg(&self.data);
+        command.arg(&self.data).envs(self.environment.iter().cloned());
         self.start_silent(command, "kvrocks")
     }
 

@@ -79,18 +79,14 @@ impl Row {
     }
 }
 
-fn cell(number: Option<f64>, decimals: usize) -> String {
-    number.map_or_else(|| "-".into(), |number| format!("{number:.decimals$}"))
-}
-
 const COLUMNS: &[Column<Row>] = &[
     column("", "test", 21, |row| row.name.into()),
-    column("per second", "NeoKV", 7, |row| cell(row.rate(0), 0)),
-    column("per second", "Valkey", 7, |row| cell(row.rate(1), 0)),
-    column("per second", "Kvrocks", 7, |row| cell(row.rate(2), 0)),
-    column("NeoKV / peer", "Kvrocks", 7, |row| cell(row.ratio(2), 2)),
-    column("NeoKV / peer", "Valkey", 6, |row| cell(row.ratio(1), 2)),
-    column("", "target", 6, |row| cell(Some(row.target), 2)),
+    column("per second", "NeoKV", 7, |row| columns::number(row.rate(0), 0)),
+    column("per second", "Valkey", 7, |row| columns::number(row.rate(1), 0)),
+    column("per second", "Kvrocks", 7, |row| columns::number(row.rate(2), 0)),
+    column("NeoKV / peer", "Kvrocks", 7, |row| columns::number(row.ratio(2), 2)),
+    column("NeoKV / peer", "Valkey", 6, |row| columns::number(row.ratio(1), 2)),
+    column("", "target", 6, |row| columns::number(Some(row.target), 2)),
     column("", "verdict", 7, |row| row.ratio(1).map_or("-", |it| verdict(it >= row.target)).into()),
 ];
 

@@ -48,3 +48,8 @@ fn cells<R>(columns: &[Column<R>], cell: impl Fn(&Column<R>) -> String) -> Strin
     });
     cells.collect::<Vec<_>>().join(GAP)
 }
+
+/// A cell with a number, or a dash.
+pub fn number(number: Option<f64>, decimals: usize) -> String {
+    number.map_or_else(|| "-".into(), |number| format!("{number:.decimals$}"))
+}

@@ -33,7 +33,7 @@ pub fn measure(neokv: &[&str], size: Size, mut print: impl FnMut(&str)) -> io::R
     for _ in 0..size.rounds {
         ours.push(load(&Server::neokv(&[&["--memory", &memory], neokv].concat())?, batches)?);
         if kvrocks.is_ok() {
-            theirs.push(load(&Server::kvrocks(KVROCKS)?, batches)?);
+            theirs.push(load(&Server::kvrocks(&[], KVROCKS)?, batches)?);
         }
     }
     let keys = u64::from(batches) * u64::from(BATCH);

@@ -26,6 +26,7 @@
 //! | [`clients`] | clients of our own, for what follows |
 //! | [`larger`], `page_cache` | a data set larger than memory |
 //! | [`loading`] | loading such a data set, beside Kvrocks |
+//! | [`disk`] | such a data set on a disk that takes time, beside Kvrocks |
 //! | [`collections`] | small collections, a script and BullMQ, beside Valkey and Kvrocks |
 //! | [`cluster`] | a cluster beside etcd |
 //! | [`cost`] | instructions and other counts that repeat |
@@ -38,6 +39,7 @@ pub mod cluster;
 pub mod collections;
 mod columns;
 pub mod cost;
+pub mod disk;
 pub mod figures;
 pub mod larger;
 pub mod loading;

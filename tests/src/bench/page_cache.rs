@@ -29,6 +29,9 @@ fn drop_files(folder: &Path) -> io::Result<usize> {
     let mut dropped = 0;
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
+        if path.is_dir() {
+            dropped += drop_files(&path).unwrap_or(0);
+        }
         if path.extension().is_none_or(|extension| extension != "sst") {
             continue;
         }

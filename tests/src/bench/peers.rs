@@ -75,7 +75,7 @@ pub(super) const VALKEY: Peer = Peer {
 pub(super) const KVROCKS: Peer = Peer {
     name: "Kvrocks",
     program: "kvrocks",
-    start: Server::kvrocks,
+    start: |arguments| Server::kvrocks(&[], arguments),
     arguments: &["--rocksdb.write_options.sync", "yes", "--rocksdb.block_cache_size", "4096"],
     threads: ("--workers", &["2", "8", "50", "128"]),
 };

@@ -136,7 +136,9 @@ impl Client {
     /// The median milliseconds of a query at random ranks in the middle half of a set.
     fn turn(&mut self, query: Query, size: u32) -> io::Result<f64> {
         let (end, mut times) = (Instant::now() + TURN.mul_f64(self.scale), Vec::new());
-        while times.is_empty() || Instant::now() < end {
+        // However short the turn, the first queries after the restart must not be its median.
+        let latest = end.max(Instant::now() + TURN);
+        while times.is_empty() || Instant::now() < if times.len() < 25 { latest } else { end } {
             let (line, expected) = query(size, size / 4 + self.random.u32(..size / 2));
             let began = Instant::now();
             let reply = self.connection.words(&line)?;

@@ -8,6 +8,7 @@
 use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use neokv_tests::bench::applications;
 use neokv_tests::bench::arguments::{names, positive, scale, value};
@@ -22,7 +23,7 @@ use neokv_tests::bench::syscalls::HOW_TO_COUNT;
 use neokv_tests::bench::table;
 use neokv_tests::bench::throughput::Servers;
 use neokv_tests::bench::workloads::{WORKLOADS, Workload};
-use neokv_tests::bench::{collections, loading, queues, ranks, tenants};
+use neokv_tests::bench::{collections, disk, loading, queues, ranks, tenants};
 use neokv_tests::process::prefer_programs_in;
 
 const USAGE: &str = "\
@@ -32,6 +33,7 @@ usage: bench [--peers] [OPTIONS] [-- NEOKV ARGUMENTS]
   --only TEST,...  tests to run
   --rounds N       turns of each system, of which the median is shown [5]
   --minutes N      length of the test `queue` [5]
+  --disk-latency MS  time of a read in the tests `disk` and `disk-cluster`; 0 is the real disk [0.5]
   --scale X        factor for all times and sizes [1]
   --programs DIR   directory of neokv and neoctl [that of this program]";
 
@@ -39,6 +41,7 @@ struct Options {
     rounds: usize,
     scale: f64,
     minutes: u32,
+    disk_latency: Duration,
     only: Option<Vec<&'static str>>,
     peers: bool,
     larger: Option<Larger>,
@@ -57,6 +60,7 @@ fn options() -> Result<Options, String> {
         rounds: 5,
         scale: 1.0,
         minutes: 5,
+        disk_latency: Duration::from_micros(500),
         only: None,
         peers: false,
         larger: None,
@@ -69,6 +73,7 @@ fn options() -> Result<Options, String> {
         match (option, &mut options.larger) {
             ("--rounds", _) => options.rounds = value(option, words, positive)?,
             ("--minutes", _) => options.minutes = value(option, words, positive)?,
+            ("--disk-latency", _) => options.disk_latency = value(option, words, milliseconds)?,
             ("--scale", _) => options.scale = value(option, words, scale)?,
             ("--only", _) => options.only = Some(value(option, words, |it| names(it, &tests()))?),
             ("--programs", _) => value(option, words, prefer_programs_in)?,
@@ -90,6 +95,12 @@ fn options() -> Result<Options, String> {
         return Err(format!("the tests of --peers are {}", peers::tests().join(", ")));
     }
     Ok(options)
+}
+
+fn milliseconds(text: &str) -> Result<Duration, &'static str> {
+    let number = text.trim_end_matches("ms").parse::<f64>().ok();
+    let number = number.filter(|it| (0.0..=1000.0).contains(it));
+    number.map(|it| Duration::from_secs_f64(it / 1e3)).ok_or("expected 0 to 1000 milliseconds")
 }
 
 fn main() -> ExitCode {
@@ -115,6 +126,7 @@ fn tests() -> Vec<&'static str> {
     tests.dedup();
     tests.extend(["applications", "single", "restart", "regions", "backup", "inserts", "samples"]);
     tests.extend(["queue", "drain", "waiters", "ranks", "load", "tenants", "collections"]);
+    tests.extend(["disk", "disk-cluster"]);
     tests
 }
 
@@ -178,13 +190,23 @@ fn run(options: &Options) -> io::Result<()> {
     if is_wanted("load") {
         loading::measure(&neokv, size, print)?;
     }
-    // It needs a cluster, whose stores take other arguments than neokv.
-    if options.only.is_some() && is_wanted("tenants") {
-        tenants::measure(&neokv, size, print)?;
-    }
+    named_tests(&neokv, size, options)?;
     if is_wanted("backup") {
         println!();
         backup::measure(&neokv, options.scale, print)?;
+    }
+    Ok(())
+}
+
+/// The tests that run only if they are named: they take long, or need a cluster.
+fn named_tests(neokv: &[&str], size: Size, options: &Options) -> io::Result<()> {
+    for name in options.only.iter().flatten() {
+        let plan = disk::Plan { latency: options.disk_latency, is_cluster: *name != "disk" };
+        match *name {
+            "tenants" => tenants::measure(neokv, size, print)?,
+            "disk" | "disk-cluster" => disk::measure(neokv, plan, size, print)?,
+            _ => {}
+        }
     }
     Ok(())
 }

@@ -110,6 +110,16 @@ fn collections_and_bullmq_have_a_rate_and_a_target() {
 }
 
 #[test]
+fn a_slow_disk_has_seven_rates_and_the_memory() {
+    let text = bench(&["--rounds", "1", "--scale", "0.001", "--only", "disk"]);
+    let mut lines = text.lines().skip_while(|line| !line.starts_with("test ")).skip(1);
+    for row in lines.by_ref().take(7) {
+        assert!(row.split_whitespace().nth_back(8).unwrap().parse::<f64>().unwrap() > 0.0, "{row}");
+    }
+    assert!(lines.next().unwrap().ends_with("MiB resident"), "{text}");
+}
+
+#[test]
 fn every_step_of_a_backup_has_two_times_and_its_memory() {
     let text = bench(&["--scale", "0.001", "--only", "backup"]);
     let lines: Vec<&str> = text.trim().lines().collect();
