@@ -29,6 +29,7 @@ pub(crate) struct Remaining {
     rows: Cell<u32>,
     bytes: Cell<usize>,
     spent: Cell<bool>,
+    is_incomplete: Cell<bool>,
 }
 
 impl Remaining {
@@ -38,6 +39,7 @@ impl Remaining {
             rows: Cell::new(budget.rows),
             bytes: Cell::new(budget.bytes),
             spent: Cell::new(false),
+            is_incomplete: Cell::new(false),
         }
     }
 
@@ -71,6 +73,11 @@ impl Remaining {
         self.spent.get()
     }
 
+    /// Whether it was RocksDB that refused.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.is_incomplete.get()
+    }
+
     pub(crate) fn rows_used(&self) -> u32 {
         // What is left was taken off the whole.
         self.whole - self.rows.get()
@@ -80,6 +87,7 @@ impl Remaining {
     /// records.
     pub(crate) fn refusal(&self, error: rocksdb::Error) -> EngineError {
         if error.kind() == ErrorKind::Incomplete {
+            self.is_incomplete.set(true);
             self.exceeded()
         } else {
             EngineError::from_rocksdb(error)

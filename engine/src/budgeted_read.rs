@@ -18,7 +18,7 @@
 //! state, which makes no difference to a client that has no answer yet.
 
 use neokv_encoding::family::Family;
-use rocksdb::{ReadOptions, ReadTier};
+use rocksdb::ReadTier;
 
 use crate::budget::{ReadBudget, Remaining};
 use crate::cursor::Cursor;
@@ -31,24 +31,26 @@ use crate::source::Caching;
 /// A snapshot that reads only what is in memory, within a [`ReadBudget`]. From
 /// [`crate::Engine::budgeted_read`].
 pub struct BudgetedRead<'a> {
-    options: ReadOptions,
-    // After the options, which refer to it.
     snapshot: Snapshot<'a>,
     remaining: Remaining,
 }
 
 impl<'a> BudgetedRead<'a> {
-    pub(crate) fn take(snapshot: Snapshot<'a>, budget: ReadBudget) -> BudgetedRead<'a> {
-        let mut options = ReadOptions::default();
-        snapshot.bind(&mut options);
-        options.set_read_tier(ReadTier::BlockCache);
-        BudgetedRead { options, snapshot, remaining: Remaining::new(budget) }
+    pub(crate) fn take(mut snapshot: Snapshot<'a>, budget: ReadBudget) -> BudgetedRead<'a> {
+        snapshot.options.set_read_tier(ReadTier::BlockCache);
+        BudgetedRead { snapshot, remaining: Remaining::new(budget) }
     }
 
     /// Whether something was refused with [`crate::EngineError::BudgetExceeded`]. Then no answer
     /// built from this read counts.
     pub fn is_spent(&self) -> bool {
         self.remaining.is_spent()
+    }
+
+    /// Whether it was refused for a block on the disk, or else for a long run of tombstones.
+    #[doc(hidden)]
+    pub fn needs_disk(&self) -> bool {
+        self.remaining.is_incomplete()
     }
 
     /// How much of [`ReadBudget::rows`] has been used.
@@ -62,7 +64,7 @@ impl Read for BudgetedRead<'_> {
         self.remaining.charge_look_up(key.len())?;
         let found = self
             .snapshot
-            .get_with(family, key, &self.options)
+            .get_with(family, key, &self.snapshot.options)
             .map_err(|error| self.remaining.refusal(error))?;
         self.remaining.charge(0, found.as_ref().map_or(0, |value| value.len()))?;
         Ok(found)

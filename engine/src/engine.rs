@@ -43,6 +43,7 @@ use crate::families::{self, Shared};
 use crate::health::{Health, HealthState, Listener};
 use crate::marker::{self, DirLock};
 use crate::migrate;
+use crate::misses::Credit;
 use crate::options::Options;
 use crate::orphans::{self, OrphanControl, OrphanGuard};
 use crate::padding::Padding;
@@ -102,6 +103,8 @@ pub(crate) struct Inner {
     // Dropped in this order: the database before the lock on its directory.
     pub(crate) db: Arc<Db>,
     pub(crate) reads: ReadOptions,
+    pub(crate) cached_reads: ReadOptions,
+    pub(crate) credit: Credit,
     writes: WriteOptions,
     /// What each batch says in the log; `None` in a store that is open for reading only.
     pub(crate) notes: Option<SyncedNotes>,
@@ -438,6 +441,8 @@ impl Parts {
         let inner = Arc::new(Inner {
             db,
             reads: ReadOptions::default(),
+            cached_reads: families::cached_reads(),
+            credit: Credit::default(),
             writes: WriteOptions::default(),
             notes: lock.as_ref().map(|lock| SyncedNotes::new(lock.tag)),
             log_finder: LogFinder::new(dir.to_path_buf()),

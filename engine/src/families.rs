@@ -325,6 +325,13 @@ pub(crate) fn for_new_rows(family: Family, shared: &Shared, bytes: usize) -> roc
     options
 }
 
+/// Options of a read that reports *incomplete* instead of reading a file.
+pub(crate) fn cached_reads() -> rocksdb::ReadOptions {
+    let mut options = rocksdb::ReadOptions::default();
+    options.set_read_tier(rocksdb::ReadTier::BlockCache);
+    options
+}
+
 /// Whether the family's filter knows collections.
 pub(crate) fn has_prefix_filter(family: Family) -> bool {
     matches!(family, Family::Subkey | Family::ZsetScore)

@@ -44,13 +44,14 @@
 //! | [`wal`], [`recovery`], `synced` | what of the log is on the disk, before and after a crash |
 //! | `padding` | zeros ahead of the log's writer, for cheaper syncs |
 //! | `migrate` | the migration of a directory from format 1 |
-//! | `deleted` | deleted rows that scans pass |
+//! | `deleted`, `misses` | deleted rows that scans pass, and blocks that they read |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
 //! | `batch`, `row_writes`, `overlay` | writing, and writing tentatively |
 //! | [`orphans`], `health` | RocksDB's work in the background |
 //! | `engine` | all of them behind one type |
+//! | `cached_read`, `read_pool`, `dry_read` | leaving the wait for the disk to other threads |
 //! | [`identity`], `maintenance`, `prefetch`, `size`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
 //! | [`reclaim`] | giving back the space of deleted data |
 //! | `deprecated` | names of earlier releases |
@@ -81,6 +82,7 @@
 mod batch;
 mod budget;
 mod budgeted_read;
+mod cached_read;
 mod copy;
 mod cursor;
 mod db;
@@ -90,6 +92,7 @@ pub mod digest;
 #[cfg(test)]
 #[path = "../tests/it/disk_trace.rs"]
 mod disk_trace;
+mod dry_read;
 mod engine;
 mod error;
 pub mod families;
@@ -106,6 +109,7 @@ mod log_bytes;
 mod maintenance;
 mod marker;
 mod migrate;
+mod misses;
 mod options;
 pub mod orphans;
 mod overlay;
@@ -116,6 +120,8 @@ pub mod permissions;
 mod prefetch;
 mod range;
 mod read;
+#[doc(hidden)]
+pub mod read_pool;
 pub mod readers;
 pub mod reclaim;
 pub mod recovery;
@@ -139,12 +145,16 @@ pub mod wal;
 pub use batch::{Batch, LogBatch};
 pub use budget::ReadBudget;
 pub use budgeted_read::BudgetedRead;
+#[doc(hidden)]
+pub use cached_read::CachedRead;
 pub use copy::copy_stopped;
 pub use cursor::Cursor;
 #[doc(hidden)]
 pub use deleted::tombstones_skipped;
 pub use deprecated::*;
 pub use digest::{Digest, FrozenEngine};
+#[doc(hidden)]
+pub use dry_read::DryRead;
 pub use engine::{Durability, Engine};
 pub use error::{Action, EngineError, Result};
 pub use fetch::RowKeys;

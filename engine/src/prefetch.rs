@@ -1,22 +1,22 @@
-//! Threads that load rows into the row cache while their commands wait for the log.
+//! Loads rows into the row cache while their commands wait for the log.
 //!
-//! Apply runs on one thread per Region, so look-ups that miss the cache would wait for RocksDB, and
-//! for the disk, one after the other. Here they run in parallel, and earlier.
+//! A look-up in RocksDB takes microseconds even if it needs no disk, and apply has one thread per
+//! Region. So the [`ReadPool`] makes them on other cores, and earlier. Nobody waits for it.
 //!
 //! All decisions follow one measure, the recent time in RocksDB per fetched row. While the cache
-//! has the rows it is zero, and nothing is queued. Otherwise a thread is woken for every [`SHARE`]
-//! of queued work: for a few dozen rows in the page cache, or for a single one on a slow disk.
+//! has the rows it is zero, and nothing is queued. Otherwise there is a load for every [`SHARE`] of
+//! queued work.
 //!
 //! The newest keys are served first. Apply fetches from the oldest on, so the two rarely repeat
-//! each other's work. Nothing depends on these threads, and a full queue drops its keys.
+//! each other's work. A full queue drops its keys.
 
 use std::sync::Arc;
-use std::thread::{self, JoinHandle};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use crate::engine::Engine;
 use crate::fetch::{RowKeys, fetch};
+use crate::read_pool::{Load, Purpose, ReadPool};
 use crate::simulation::{self, Place};
 
 /// Nanoseconds per row below which queueing a key costs more than it saves.
@@ -25,11 +25,8 @@ const WORTHWHILE: u64 = 250;
 /// Nanoseconds of work for which a thread is woken, and which it takes at once.
 const SHARE: u64 = 100_000;
 
-/// Maximum number of queued [`Source`]s.
+/// Maximum number of queued sources of keys.
 const MAX_SOURCES: usize = 64;
-
-/// Work that yields keys, such as decoding a log entry.
-type Source = Box<dyn FnOnce(&mut RowKeys) + Send>;
 
 impl Engine {
     /// Loads rows into the row cache, on this thread. See [`Batch::fetch`](crate::Batch::fetch).
@@ -38,33 +35,44 @@ impl Engine {
             fetch(&self.0.db, &self.0.reads, &self.0.rows, family, keys);
         });
     }
+
+    /// The same for those of the rows that need no disk read.
+    #[doc(hidden)]
+    pub fn fetch_cached(&self, keys: &RowKeys) {
+        keys.by_family(|family, keys| {
+            fetch(&self.0.db, &self.0.cached_reads, &self.0.rows, family, keys);
+        });
+    }
 }
 
 /// A pool of prefetch threads, which start when they are first needed and end with it.
-pub struct Prefetcher(Arc<Shared>);
-
-struct Shared {
-    engine: Engine,
-    queue: Mutex<Queue>,
-    wake: Condvar,
+pub struct Prefetcher {
+    pool: ReadPool,
+    queue: Arc<Queue>,
+    /// Each queued source holds a clone.
+    sources: Arc<()>,
 }
 
-#[derive(Default)]
 struct Queue {
-    keys: RowKeys,
-    sources: Vec<Source>,
-    threads: Vec<JoinHandle<()>>,
-    /// Zero once the pool has stopped.
-    max_threads: usize,
-    /// Threads that wait and have not been woken.
-    idle: usize,
+    keys: Mutex<RowKeys>,
+    /// Each load that takes keys holds a clone.
+    takers: Arc<()>,
+    max_takers: usize,
 }
 
 impl Prefetcher {
     /// A pool of up to this many threads. With none it does nothing.
     pub fn new(engine: &Engine, max_threads: usize) -> Prefetcher {
-        let queue = Mutex::new(Queue { max_threads, ..Queue::default() });
-        Prefetcher(Arc::new(Shared { engine: engine.clone(), queue, wake: Condvar::new() }))
+        let (pool, (keys, takers, sources)) = (ReadPool::new(engine, max_threads), <_>::default());
+        let queue = Arc::new(Queue { keys, takers, max_takers: 2 * pool.cores() });
+        Prefetcher { pool, queue, sources }
+    }
+
+    /// Its threads.
+    #[doc(hidden)]
+    #[inline]
+    pub fn pool(&self) -> &ReadPool {
+        &self.pool
     }
 
     /// Whether enough look-ups miss the row cache for prefetching to pay.
@@ -72,110 +80,85 @@ impl Prefetcher {
     pub fn is_worthwhile(&self) -> bool {
         match simulation::simulator() {
             Some(simulator) => simulator.chooses(Place::Prefetch),
-            None => self.0.cost() >= WORTHWHILE,
+            None => cost(self.pool.engine()) >= WORTHWHILE,
         }
     }
 
     /// Queues rows.
     pub fn submit(&self, keys: RowKeys) {
-        if let Some(simulator) = simulation::simulator() {
-            let engine = self.0.engine.clone();
-            let fetch = move || simulation::with_stalls(|| engine.fetch_all(&keys));
-            return simulator.spawn(Box::new(fetch));
-        }
-        self.0.add(&mut self.0.queue.lock(), keys);
+        self.start(self.queue.add(self.pool.engine(), keys));
     }
 
     /// Queues the rows that `source` names, which runs on one of the threads. `rows` estimates
     /// their number.
     pub fn submit_with(&self, rows: usize, source: impl FnOnce(&mut RowKeys) + Send + 'static) {
-        let mut queue = self.0.queue.lock();
-        // A source that is not worth a thread would hold its memory for an unknown time.
-        if rows >= self.0.share() && queue.max_threads > 0 && queue.sources.len() < MAX_SOURCES {
-            queue.sources.push(Box::new(source));
-            self.0.wake(&mut queue);
+        if rows >= share(self.pool.engine()) && Arc::strong_count(&self.sources) <= MAX_SOURCES {
+            let (queue, counted) = (Arc::clone(&self.queue), Arc::clone(&self.sources));
+            self.start(vec![Load::new(move |engine| {
+                let (mut keys, _counted) = (RowKeys::default(), counted);
+                source(&mut keys);
+                queue.add(engine, keys)
+            })]);
+        }
+    }
+
+    fn start(&self, loads: Vec<Load>) {
+        if !loads.is_empty() {
+            self.pool.submit((ReadPool::STORE, Purpose::Hint), loads, ());
         }
     }
 
     /// Drops what is queued, and waits for the threads to exit.
     pub fn stop(&self) {
-        for thread in self.0.close() {
-            // A thread that has panicked has only failed to load rows.
-            let _ = thread.join();
-        }
+        self.pool.stop();
     }
 }
 
 impl Drop for Prefetcher {
     fn drop(&mut self) {
-        self.0.close();
+        self.queue.keys.lock().clear();
     }
 }
 
-impl Shared {
-    fn cost(&self) -> u64 {
-        self.engine.0.rows.fetch_cost.nanos()
-    }
+fn cost(engine: &Engine) -> u64 {
+    engine.0.rows.fetch_cost.nanos()
+}
 
-    /// The number of rows in a [`SHARE`].
-    fn share(&self) -> usize {
-        usize::try_from(SHARE / self.cost().max(WORTHWHILE)).unwrap_or(1).max(1)
-    }
+/// The number of rows in a [`SHARE`].
+fn share(engine: &Engine) -> usize {
+    usize::try_from(SHARE / cost(engine).max(WORTHWHILE)).unwrap_or(1).max(1)
+}
 
-    fn add(self: &Arc<Self>, queue: &mut Queue, mut keys: RowKeys) {
-        if queue.keys.is_full() {
+impl Queue {
+    /// Adds keys, and returns the further loads with which each has about one share.
+    fn add(self: &Arc<Self>, engine: &Engine, mut keys: RowKeys) -> Vec<Load> {
+        let mut queued = self.keys.lock();
+        if queued.is_full() {
             // Apply has passed most of them.
-            queue.keys.clear();
+            queued.clear();
         }
-        if queue.max_threads > 0 {
-            keys.move_last(keys.len(), &mut queue.keys);
-            self.wake(queue);
-        }
+        keys.move_last(keys.len(), &mut queued);
+        let wanted = (queued.len() / share(engine)).min(self.max_takers);
+        let missing = (wanted + 1).saturating_sub(Arc::strong_count(&self.takers));
+        // A simulation has few keys, and must not depend on the machine.
+        (0..if simulation::is_active() { 1 } else { missing }).map(|_| self.taker()).collect()
     }
 
-    /// Wakes or starts threads until each has about one share of the queue.
-    fn wake(self: &Arc<Self>, queue: &mut Queue) {
-        let wanted = (queue.keys.len() / self.share() + queue.sources.len()).min(queue.max_threads);
-        for _ in queue.threads.len().saturating_sub(queue.idle)..wanted {
-            if queue.idle > 0 {
-                queue.idle -= 1;
-                self.wake.notify_one();
-            } else {
-                let (shared, builder) = (Arc::clone(self), thread::Builder::new());
-                // Without the thread, apply loads the rows.
-                queue.threads.extend(builder.name("prefetch".into()).spawn(move || shared.work()));
-            }
-        }
-    }
-
-    fn work(self: Arc<Self>) {
-        let (mut queue, mut keys) = (self.queue.lock(), RowKeys::default());
-        while queue.max_threads > 0 {
-            if let Some(source) = queue.sources.pop() {
-                let mut named = RowKeys::default();
-                MutexGuard::unlocked(&mut queue, || source(&mut named));
-                self.add(&mut queue, named);
-            } else if queue.keys.is_empty() {
-                queue.idle += 1;
-                self.wake.wait(&mut queue);
-            } else {
-                queue.keys.move_last(self.share(), &mut keys);
-                MutexGuard::unlocked(&mut queue, || self.engine.fetch_all(&keys));
-                keys.clear();
-            }
-        }
-    }
-
-    fn close(&self) -> Vec<JoinHandle<()>> {
-        let queue = std::mem::take(&mut *self.queue.lock());
-        self.wake.notify_all();
-        queue.threads
+    /// A load of the newest share of the keys. Another follows it while there are any.
+    fn taker(self: &Arc<Self>) -> Load {
+        let (queue, counted) = (Arc::clone(self), Arc::clone(&self.takers));
+        Load::new(move |engine| {
+            let (mut keys, _counted) = (RowKeys::default(), counted);
+            queue.keys.lock().move_last(share(engine), &mut keys);
+            engine.fetch_all(&keys);
+            Vec::from_iter((!queue.keys.lock().is_empty()).then(|| queue.taker()))
+        })
     }
 }
 
 impl std::fmt::Debug for Prefetcher {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Prefetcher({} ns per row)", self.0.cost())
+        write!(f, "Prefetcher({} ns per row)", cost(self.pool.engine()))
     }
 }
 

@@ -80,7 +80,7 @@ impl<'a> Scan<'a> {
             let raw = raw.unwrap_or_else(|| source.iterator(range, direction, false));
             Box::new(Stored::over(raw, &source, range, direction))
         });
-        let loads = matches!(source.caching, Caching::Bypass).then_some(0);
+        let loads = matches!(source.caching, Caching::Bypass | Caching::Warm(_)).then_some(0);
         let key = Vec::with_capacity(range.start.len() + 48);
         Scan { at: At::Nowhere, stored, source, direction, uses_ranges, key, loads, miss: None }
     }

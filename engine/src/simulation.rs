@@ -50,6 +50,7 @@ places! {
     Repetition: "a delay of an overtaken evaluation",
     Snapshot: "a delay with an open snapshot",
     Miss: "a delay between a cache miss and its fill",
+    Load: "a delay before a load",
     Range: "a delay before a complete range is added",
     WriteBehind: "a delay of write-behind",
     Ingest: "a delay between the files of a write-behind",

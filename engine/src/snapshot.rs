@@ -24,7 +24,7 @@ use crate::source::{Caching, Source, State};
 /// A view of the store as it was when the snapshot was taken. From [`crate::Engine::snapshot`].
 pub struct Snapshot<'a> {
     db: &'a Db,
-    options: ReadOptions,
+    pub(crate) options: ReadOptions,
     // Dropped in this order: RocksDB's snapshot first, then the registration that protects it.
     raw: rocksdb::Snapshot<'a>,
     rows: &'a RowTable,

@@ -37,6 +37,8 @@ pub(crate) enum Caching<'a> {
     Bypass,
     /// It reads nothing else, and stays within a budget.
     Only(&'a Remaining),
+    /// It fills it for a later scan, within a budget. The row cache does not count that as a use.
+    Warm(&'a Remaining),
 }
 
 /// One column family in one state.
@@ -70,7 +72,7 @@ impl<'a> Source<'a> {
     /// What the scan may still read; `None` for as much as there is.
     pub(crate) fn budget(&self) -> Option<&'a Remaining> {
         match self.caching {
-            Caching::Only(budget) => Some(budget),
+            Caching::Only(budget) | Caching::Warm(budget) => Some(budget),
             Caching::Fill | Caching::Bypass => None,
         }
     }
@@ -90,7 +92,7 @@ impl<'a> Source<'a> {
             State::Owned(snapshot) => options.set_snapshot(snapshot),
         }
         match self.caching {
-            Caching::Fill => {}
+            Caching::Fill | Caching::Warm(_) => {}
             Caching::Bypass => options.fill_cache(false),
             Caching::Only(_) => options.set_read_tier(ReadTier::BlockCache),
         }

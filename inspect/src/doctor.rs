@@ -5,6 +5,7 @@
 use neokv_encoding::hlc;
 use neokv_encoding::region::ReplicaState;
 
+use crate::online::{DiskReads, Session};
 use crate::records::RegionRecords;
 use crate::scan::Problems;
 use crate::source::Source;
@@ -60,6 +61,8 @@ pub fn examine(source: &Source) -> Vec<Finding> {
                   this problem";
     let mut findings: Vec<Finding> =
         source.problems.iter().map(|problem| Severity::Error.finding(problem, replay)).collect();
+    // First, because a disk that hangs may end the session.
+    findings.extend(source.session.as_ref().and_then(|it| disk_reads("the server", it)));
     let mut damage = Problems::default();
     verify::check_records(source, &mut damage);
     findings
@@ -68,6 +71,41 @@ pub fn examine(source: &Source) -> Vec<Finding> {
     findings.extend(stopped(source));
     findings.extend([slots, clock, disk, log].iter().filter_map(|look| look(source)));
     findings
+}
+
+/// How a running server's disk keeps up with the reads that miss memory.
+#[doc(hidden)]
+pub fn disk_reads(server: &str, session: &Session) -> Option<Finding> {
+    of_reads(server, &session.metrics_and_reads(false).ok()?.1?)
+}
+
+/// The same, from what the server has reported.
+#[doc(hidden)]
+pub fn of_reads(server: &str, reads: &DiskReads) -> Option<Finding> {
+    const SECOND: u64 = 1_000_000;
+    let DiskReads { commands, missed_commands, wait_us, queued, running, oldest_us, .. } = *reads;
+    let numbers = format!(
+        "{:.1}% of commands were served from memory, a disk read takes {:.2} ms, {running} are in \
+         progress and {queued} queued",
+        100.0 * commands.saturating_sub(missed_commands) as f64 / commands.max(1) as f64,
+        wait_us as f64 / 1000.0
+    );
+    let grow = "raise --memory, use a faster disk, or add stores";
+    Some(if oldest_us > 3 * SECOND {
+        let what = format!("{server} has waited {} s for a disk read", oldest_us / SECOND);
+        let next = "check the disk and the kernel's log; commands that need it get BUSY";
+        Severity::Error.finding(format!("{what}: {numbers}"), next)
+    } else if reads.refused_us.is_some_and(|age| age < 60 * SECOND) {
+        let what = format!("{server} has refused commands because its disk is too slow: {numbers}");
+        Severity::Warning.finding(what, grow)
+    } else if queued.saturating_mul(wait_us) > running.max(1).saturating_mul(SECOND) {
+        Severity::Warning.finding(format!("the disk of {server} is saturated: {numbers}"), grow)
+    } else if missed_commands >= 1000 {
+        let what = format!("{server} reads from its disk: {numbers}");
+        Severity::Note.finding(what, format!("for lower latency, {grow}"))
+    } else {
+        return None;
+    })
 }
 
 /// Replicas that a running server has given up.

@@ -63,6 +63,7 @@
 //! | [`monitor`] | what other stores report, and whether this one may lead |
 //! | `config`, `error` | settings, errors |
 //! | `changes` | what apply has changed, for an observer |
+//! | `loads` | waiting for the read pool |
 //! | `machine`, `evaluator` | the seams to the state machine |
 //! | `runtime` | the tasks, timers and channels that openraft runs on |
 //! | `types` | openraft's types, and the bridge to stored ones |
@@ -112,6 +113,8 @@ pub mod fence;
 pub(crate) mod group;
 pub mod inspection;
 mod level;
+#[doc(hidden)]
+pub mod loads;
 pub(crate) mod log;
 mod machine;
 mod mailbox;

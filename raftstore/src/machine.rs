@@ -139,6 +139,14 @@ pub trait StateMachine: Send + Sync + 'static {
         let _ = (command, keys);
     }
 
+    /// Adds the loads that bring this command's rows into memory. Apply waits for them while the
+    /// disk is slow, but must not depend on them.
+    #[doc(hidden)]
+    fn add_loads(&self, command: &Self::Command, loads: &mut crate::loads::Loads<'_>) {
+        let _ = command;
+        loads.add([]);
+    }
+
     /// The key ranges that hold the data of a Region of this shape, in every family of the machine.
     /// Regions whose slots do not overlap must have ranges that do not overlap.
     fn ranges(&self, descriptor: &Descriptor) -> Vec<(Family, KeyRange)>;

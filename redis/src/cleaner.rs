@@ -28,11 +28,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use neokv_commands::machine::loads::add_request;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{ExpireKey, slot_bounds};
 use neokv_encoding::region::Epoch;
 use neokv_encoding::slot::{SlotRange, slot_of};
+use neokv_engine::read_pool::{Purpose, ReadPool};
 use neokv_engine::{Direction, KeyRange, Read};
+use neokv_raftstore::loads::LoadRequest;
 use neokv_raftstore::{Done, Region, Store};
 use neokv_resp::Reply;
 use tokio::time::Instant;
@@ -181,7 +184,7 @@ pub(crate) async fn run_touched(
             // A follower leaves its keys to the leader's scan.
             let purges = purges(&context.store, keys.collect()).into_values();
             let led = purges.filter(|it| it.region.is_serving() && context.may_purge());
-            let removed = propose_all(led).await.keys;
+            let removed = propose_all(&context.store, led).await.keys;
             context.stats.expired_keys.fetch_add(removed, std::sync::atomic::Ordering::Relaxed);
         }
     };
@@ -286,7 +289,7 @@ async fn remove(
     unfinished: &mut BTreeSet<u16>,
 ) -> PurgeCounts {
     let slots: Vec<u16> = keys.iter().map(|expired| expired.slot).collect();
-    let counts = propose_all(purges(store, keys).into_values()).await;
+    let counts = propose_all(store, purges(store, keys).into_values()).await;
     if counts.is_cut {
         unfinished.extend(slots);
     }
@@ -321,8 +324,11 @@ fn purges(store: &Store<RedisMachine>, keys: Vec<Expired>) -> BTreeMap<u64, Purg
 }
 
 /// Proposes purges at the same time, and adds up their replies.
-async fn propose_all(purges: impl Iterator<Item = Purge>) -> PurgeCounts {
-    let outcomes = join_all(purges.map(Purge::propose)).await;
+async fn propose_all(
+    store: &Store<RedisMachine>,
+    purges: impl Iterator<Item = Purge>,
+) -> PurgeCounts {
+    let outcomes = join_all(purges.map(|purge| purge.propose(store))).await;
     outcomes.iter().flatten().fold(PurgeCounts::default(), |counts, outcome| match outcome {
         Done::Reply(reply) => counts.plus(reply),
         _ => counts,
@@ -331,10 +337,24 @@ async fn propose_all(purges: impl Iterator<Item = Purge>) -> PurgeCounts {
 
 impl Purge {
     /// Proposes it; returns the outcomes, or none if they are not known.
-    async fn propose(self) -> Vec<Done<LogCommand, Reply>> {
+    async fn propose(self, store: &Store<RedisMachine>) -> Vec<Done<LogCommand, Reply>> {
         let commands = self.by_namespace.into_iter();
         let commands = commands.map(|(namespace, keys)| LogCommand::Purge { namespace, keys });
-        let (region, commands) = (self.region, commands.collect());
+        let (region, commands) = (self.region, Vec::from_iter(commands));
+        if store.read_pool().loads_in_advance() {
+            let request = LoadRequest {
+                pool: store.read_pool(),
+                tenant: ReadPool::STORE,
+                purpose: Purpose::Apply,
+                now_ms: region.now_ms(),
+                level: store.config().level.get(),
+                deadline: tokio::time::Instant::now() + PROPOSAL,
+            };
+            let loading = request.run(|to| commands.iter().for_each(|it| add_request(to, it)));
+            if loading.await.is_err() {
+                return Vec::new();
+            }
+        }
         let proposed = tokio::time::timeout(PROPOSAL, region.propose(self.epoch, commands)).await;
         match proposed {
             Ok(Ok(outcomes)) => outcomes,

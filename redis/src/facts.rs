@@ -47,6 +47,7 @@ pub struct Activity {
     pub(crate) pause: Option<(std::time::Duration, bool)>,
     /// Keys that have waiters in the Regions led here, and those with waiters of a consumer group.
     pub blocking_keys: [usize; 2],
+    pub(crate) read_pool: neokv_engine::read_pool::ReadPoolStats,
     /// What the clients of the namespace track.
     pub(crate) tracking: crate::tracking::Counts,
     /// Requests refused because they need several Regions, and the age of the last one.

@@ -6,6 +6,7 @@
 use neoctl::survey::{Region, SourceKind, Survey};
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::slot::SLOTS;
+use neokv_inspect::doctor::{Severity, of_reads};
 
 use crate::history::Snapshot;
 use crate::model::Model;
@@ -61,6 +62,7 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
     let mut found = of_regions(snapshot);
     for (store, clients) in &snapshot.stores {
         let disk = snapshot.usage.get(store).and_then(|usage| usage.disk);
+        let reads = snapshot.sample.reads.get(store).and_then(|it| of_reads("", it));
         found.push(match clients {
             None => (Level::Degraded, format!("store {store} is unreachable")),
             Some(clients) if !clients.restoring.is_empty() => {
@@ -68,6 +70,9 @@ pub(crate) fn findings(snapshot: &Snapshot) -> Vec<Finding> {
             }
             _ if disk.is_some_and(|disk| disk.low || disk.full) => {
                 (Level::Degraded, format!("store {store} is low on disk space"))
+            }
+            _ if reads.is_some_and(|it| it.severity != Severity::Note) => {
+                (Level::Degraded, format!("the disk of store {store} does not keep up with reads"))
             }
             _ => continue,
         });

@@ -9,7 +9,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use neoctl::survey::Survey;
-use neokv_inspect::online::{Bucket, Metrics, Usage};
+use neokv_inspect::online::{Bucket, DiskReads, Metrics, Usage};
 
 use crate::poll::Sample;
 
@@ -25,6 +25,8 @@ pub(crate) struct Snapshot {
     /// Of all stores together.
     pub(crate) total: Timings,
     pub(crate) timings: BTreeMap<u64, Timings>,
+    /// By store, the percentage of its commands since the last poll that needed no disk read.
+    pub(crate) hit_rates: BTreeMap<u64, u64>,
     /// By store, as last reported.
     pub(crate) usage: BTreeMap<u64, Arc<Usage>>,
     /// Pairs of a store and a peer that does not answer a leader on it.
@@ -83,6 +85,13 @@ impl Snapshot {
                 }
             }
         }
+        let hit_rate = |(store, now): (&u64, &DiskReads)| {
+            let before = previous?.sample.reads.get(store)?;
+            let all = now.commands.checked_sub(before.commands)?;
+            let hits = all.saturating_sub(now.missed_commands.checked_sub(before.missed_commands)?);
+            Some((*store, hits.saturating_mul(100).checked_div(all)?))
+        };
+        snapshot.hit_rates = snapshot.sample.reads.iter().filter_map(hit_rate).collect();
         Snapshot { total: Timings::of(&total), ..snapshot }
     }
 }

@@ -11,7 +11,7 @@ use neoctl::target::{About, Target};
 use neokv_encoding::meta::proto::Step;
 use neokv_encoding::meta::proto::step::Kind;
 use neokv_encoding::region::Descriptor;
-use neokv_inspect::online::{Metrics, Session, Usage};
+use neokv_inspect::online::{DiskReads, Metrics, Session, Usage};
 use neokv_inspect::storage;
 
 /// Counting a store's keys is repeated after this many times its own duration.
@@ -29,6 +29,9 @@ const HEARTBEAT_OVERDUE_MS: u64 = 5000;
 pub struct Sample {
     /// By store. A store that did not answer is absent.
     pub metrics: BTreeMap<u64, Metrics>,
+    /// The read pools, by store.
+    #[doc(hidden)]
+    pub reads: BTreeMap<u64, DiskReads>,
     /// Stores that are being drained or whose leaders are evicted, with a word for that state.
     pub states: BTreeMap<u64, &'static str>,
     /// The number of keys that each Region's leader last reported to the meta servers.
@@ -53,6 +56,7 @@ struct Connected {
     session: Session,
     /// When to request the store's usage again, in milliseconds since 1970.
     usage_due_ms: u64,
+    reads: Option<DiskReads>,
 }
 
 impl Poller {
@@ -87,6 +91,7 @@ impl Poller {
             SourceKind::Files => self.of_files(&survey),
             SourceKind::Server | SourceKind::Cluster => self.of_servers(&survey),
         };
+        sample.reads = self.sessions.iter().filter_map(|(id, it)| Some((*id, it.reads?))).collect();
         if survey.kind == SourceKind::Cluster && survey.problem.is_none() {
             self.add_schedule(&survey, &mut sample);
         }
@@ -169,7 +174,8 @@ fn measure(
 ) -> Option<(Connected, Option<Metrics>)> {
     let ask = |mut connected: Connected| {
         let (began, with_usage) = (Instant::now(), connected.usage_due_ms <= now_ms);
-        let metrics = connected.session.metrics(with_usage).ok()?;
+        let (metrics, reads) = connected.session.metrics_and_reads(with_usage).ok()?;
+        connected.reads = reads;
         if with_usage {
             let delay_ms = u64::try_from((began.elapsed() * USAGE_BACKOFF).as_millis());
             connected.usage_due_ms = now_ms + delay_ms.unwrap_or(u64::MAX).min(USAGE_MAX_DELAY_MS);
@@ -177,7 +183,11 @@ fn measure(
         Some((connected, metrics))
     };
     connected.and_then(ask).or_else(|| {
-        ask(Connected { session: target.session(About::Store).ok()??, usage_due_ms: 0 })
+        ask(Connected {
+            session: target.session(About::Store).ok()??,
+            usage_due_ms: 0,
+            reads: None,
+        })
     })
 }
 

@@ -9,6 +9,7 @@ use neokv_encoding::lineage;
 use neokv_encoding::meta::proto::LineageFile;
 use neokv_inspect::Source;
 use neokv_inspect::doctor::{self, Finding, Severity};
+use neokv_inspect::online::Session;
 use neokv_redis::cluster::kept::KeptFile;
 use neokv_redis::{catalog, databases};
 use serde::Serialize;
@@ -73,7 +74,14 @@ fn unreadable_files(source: &Source) -> Vec<Finding> {
 /// Tells why there is nothing to examine.
 #[must_use]
 pub fn of_failure(error: &CliError) -> Findings {
-    Findings::new(vec![failure(error)], &["No further checks could be run."])
+    of_unreadable(error, None)
+}
+
+/// The same for a server, whose records may be unreadable because its disk hangs.
+pub(super) fn of_unreadable(error: &CliError, session: Option<Session>) -> Findings {
+    let cause = session.and_then(|session| doctor::disk_reads("the server", &session));
+    let findings = cause.into_iter().chain([failure(error)]).collect();
+    Findings::new(findings, &["No further checks could be run."])
 }
 
 /// An error as a finding.

@@ -148,7 +148,10 @@ fn run_doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, Cl
         Ok((source, header)) => {
             print(&doctor::of(&source), Some(&header), &args.output, environment)
         }
-        Err(error) => print(&doctor::of_failure(&error), None, &args.output, environment),
+        Err(error) => {
+            let session = args.target.session(About::Store).ok().flatten();
+            print(&doctor::of_unreadable(&error, session), None, &args.output, environment)
+        }
     }
 }
 

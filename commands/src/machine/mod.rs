@@ -45,6 +45,8 @@ mod decoded;
 mod draft;
 mod evaluated;
 mod flush;
+#[doc(hidden)]
+pub mod loads;
 mod purge;
 mod request;
 mod restore;
@@ -148,6 +150,10 @@ impl StateMachine for RedisMachine {
             }
             LogCommand::Blocking { .. } | LogCommand::Purge { .. } | LogCommand::Restore(_) => {}
         }
+    }
+
+    fn add_loads(&self, command: &LogCommand, loads: &mut neokv_raftstore::loads::Loads<'_>) {
+        loads::add_request(loads, command);
     }
 
     fn apply(

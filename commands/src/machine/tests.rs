@@ -3,6 +3,7 @@
 mod draft;
 mod fetch;
 mod levels;
+mod loads;
 mod removed;
 mod split;
 mod transaction;

@@ -341,6 +341,19 @@ pub const BUGS: &[Bug] = &[
         edits: &[["engine/src/rows/behind.rs", "!ranges.is_empty()", "false"]],
     },
     Bug {
+        name: "a late load overwrites a newer row",
+        seeds: (100, "ColdCache"),
+        edits: &[[
+            "engine/src/engine.rs",
+            "self.0.rows.keep(family, key, found.as_deref(), at)",
+            "{ crate::simulation::stall(crate::simulation::Place::Miss);
+               if self.peek(family, key).is_some_and(|it| it.as_deref() != found.as_deref()) {
+                   self.0.rows.forget(&[(family, KeyRange::new(key, [key, &[0]].concat()))]);
+               }
+               self.0.rows.keep(family, key, found.as_deref(), self.0.rows.last_published()) }",
+        ]],
+    },
+    Bug {
         name: "a put misses its complete range",
         seeds: (100, "model"),
         edits: &[[

@@ -29,7 +29,7 @@ fn wait_until_cached(engine: &Engine) {
     let give_up = Instant::now() + Duration::from_secs(60);
     while !(0..ROWS).all(|it| engine.0.rows.has(Family::Metadata, &it.to_be_bytes())) {
         assert!(Instant::now() < give_up, "the rows were not loaded");
-        thread::yield_now();
+        std::thread::yield_now();
     }
 }
 
@@ -106,7 +106,7 @@ fn after_the_stop_nothing_holds_the_directory_or_starts_a_thread() {
     prefetcher.submit_with(ROWS.into(), name_all);
     prefetcher.stop();
     prefetcher.submit_with(ROWS.into(), |_| unreachable!());
-    assert!(prefetcher.0.queue.lock().threads.is_empty());
+    assert_eq!(prefetcher.pool().stats().queued, 0);
     drop((prefetcher, engine));
     Engine::open(dir.path(), &Options::default()).unwrap();
 }

@@ -2,9 +2,9 @@
 
 use neokv_encoding::family::Family;
 
-use super::RowTable;
 use super::group::GroupOf;
 use super::shard::SHARDS;
+use super::{Found, RowTable, Value};
 
 impl RowTable {
     /// Reads what look-ups of these rows will read. Each look-up waits for memory several times,
@@ -46,6 +46,13 @@ impl RowTable {
         std::hint::black_box(read);
         missing.sort_unstable();
         (missing, absent)
+    }
+
+    /// A single row's last published value, without counting or touching it.
+    pub(crate) fn peek(&self, family: Family, key: &[u8]) -> Option<Option<Value>> {
+        let mut shard = self.shards.of(family, key);
+        let place = shard.find(family, key, self.shards.hash(family, key))?;
+        shard.at(place)?.as_of(self.last_published()).map(Found::into_value)
     }
 
     /// Whether the table probably has a row.

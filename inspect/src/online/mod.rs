@@ -33,7 +33,7 @@ use crate::proto::inspection_client::InspectionClient;
 use crate::proto::question::Kind;
 use crate::proto::{Answer, Empty, Failure, Question, Range, ReadWal};
 #[doc(hidden)]
-pub use crate::proto::{AskProcess, ProcessReport, Readiness};
+pub use crate::proto::{AskProcess, DiskReads, ProcessReport, Readiness};
 pub use crate::proto::{
     Bucket, Clients, Disk, Event, EventKind, Exchange, FamilyStats, Metrics, Outcome,
     ReplicaStatus, Request, Restore, SlotCounts, StoreStatus, Usage,
@@ -216,8 +216,18 @@ impl Session {
     /// # Errors
     /// There is no answer.
     pub fn metrics(&self, with_usage: bool) -> Result<Option<Metrics>, InspectError> {
+        Ok(self.metrics_and_reads(with_usage)?.0)
+    }
+
+    /// The same, with the state of the store's read pool if its release has one.
+    #[doc(hidden)]
+    pub fn metrics_and_reads(
+        &self,
+        with_usage: bool,
+    ) -> Result<(Option<Metrics>, Option<DiskReads>), InspectError> {
         let answer = self.exchange(Kind::Metrics(with_usage));
-        Ok(answer.map_err(|error| error.of("the metrics", &self.place))?.metrics)
+        let answer = answer.map_err(|error| error.of("the metrics", &self.place))?;
+        Ok((answer.metrics, answer.disk_reads))
     }
 
     /// Has the server change its log level if that is asked, and describe its process.

@@ -1,12 +1,13 @@
 //! The metrics of `neokv`, `neostore` and `neometa` alike.
 
 use neokv_encoding::catalog::Catalog;
+use neokv_engine::read_pool::ReadPoolStats;
 use neokv_raftstore::monitor::Ineligible;
 use neokv_raftstore::{StateMachine, Store};
 
 use super::certificates::Certificates;
 use super::replicas::Replicas;
-use super::table::Read::{Gauge, Gauges};
+use super::table::Read::{Counter, Gauge, Gauges};
 use super::table::{self, Metric, Series};
 use crate::observe::health;
 
@@ -17,6 +18,7 @@ pub struct ServerFacts {
     replicas: Replicas,
     clock_offset_ms: i64,
     is_disk_stalled: bool,
+    reads: ReadPoolStats,
     /// NaN if the file system does not answer.
     disk_used_ratio: f64,
     last_backup_ms: u64,
@@ -65,9 +67,39 @@ pub const METRICS: &[Metric<ServerFacts>] = &[
     },
     Metric {
         name: "neokv_disk_stalled",
-        help: "1 if a Raft log write has taken more than 3 s within the last 10 s. Always 0 on a \
-            standalone server.",
+        help: "1 if a Raft log write has taken more than 3 s within the last 10 s, or the disk \
+            has finished no read for 3 s. A standalone server watches only reads.",
         read: Gauge(|f| f64::from(f.is_disk_stalled)),
+    },
+    Metric {
+        name: "neokv_disk_read_commands_total",
+        help: "Commands that have waited while the read pool read a file.",
+        read: Counter(|f| f.reads.missed_commands),
+    },
+    Metric {
+        name: "neokv_disk_read_blocks_total",
+        help: "Blocks that the read pool has read from files.",
+        read: Counter(|f| f.reads.blocks),
+    },
+    Metric {
+        name: "neokv_disk_read_wait_seconds",
+        help: "Time that the read pool has recently taken per block.",
+        read: Gauge(|f| f.reads.wait.as_secs_f64()),
+    },
+    Metric {
+        name: "neokv_disk_read_running",
+        help: "Loads in progress in the read pool.",
+        read: Gauge(|f| f.reads.running as f64),
+    },
+    Metric {
+        name: "neokv_disk_read_queued",
+        help: "Loads that wait for a thread of the read pool.",
+        read: Gauge(|f| f.reads.queued as f64),
+    },
+    Metric {
+        name: "neokv_disk_read_refusals_total",
+        help: "Requests refused with BUSY because the disk was too slow.",
+        read: Counter(|f| f.reads.refusals),
     },
     Metric {
         name: "neokv_disk_used_ratio",
@@ -100,7 +132,7 @@ pub fn page<M: StateMachine>(
     catalog: &Catalog,
 ) -> String {
     let (config, engine) = (store.config(), store.engine());
-    let monitor = config.monitor.as_deref();
+    let (monitor, reads) = (config.monitor.as_deref(), store.read_pool().stats());
     // Servers compare their steady clocks, which follow a jump of the wall clock only slowly.
     let steady_offset_ms = monitor.map_or(0, |monitor| monitor.median_offset_ms());
     let space = engine.used_space().ok().zip(engine.free_space().ok());
@@ -109,7 +141,9 @@ pub fn page<M: StateMachine>(
         is_ready: health::is_ready(),
         replicas: Replicas::of(store),
         clock_offset_ms: steady_offset_ms.saturating_add(config.clock.offset_ms()),
-        is_disk_stalled: monitor.and_then(|it| it.ineligible()) == Some(Ineligible::StalledDisk),
+        is_disk_stalled: monitor.and_then(|it| it.ineligible()) == Some(Ineligible::StalledDisk)
+            || reads.stalled > config.stall_timeout,
+        reads,
         disk_used_ratio: space.map_or(f64::NAN, ratio),
         last_backup_ms: catalog.last_backup_ms,
         importing_namespaces: catalog.importing().len(),

@@ -40,6 +40,7 @@ pub(crate) mod applier;
 pub(crate) mod chunk;
 pub(crate) mod operations;
 pub(crate) mod pool;
+mod preload;
 #[cfg(test)]
 mod tests;
 
@@ -47,3 +48,4 @@ pub(crate) use applier::{Applier, ApplierParts};
 pub(crate) use chunk::{Chunk, ChunkEnd};
 pub(crate) use operations::{AdminOutcome, AdminRefusal, Change, OperationContext, Operations};
 pub(crate) use pool::{ApplyPool, Job, Lane};
+pub(crate) use preload::Preloader;

@@ -286,7 +286,7 @@ impl Writer {
         // Before anything is prepared: it would be in memory already. What fails here fails again
         // when the write is made, and is reported there.
         let _ = self.engine.wait_for_room();
-        let began = Instant::now();
+        let (began, _misses) = (Instant::now(), self.engine.count_misses());
         let (mut batches, mut writing) = (Vec::new(), Vec::new());
         let (mut bytes, mut entries) = (0, 0);
         while bytes < self.write_bytes

@@ -15,13 +15,14 @@
 use std::io;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt};
 use openraft::RaftSnapshotBuilder;
 use openraft::alias::SnapshotOf;
 use openraft::storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot};
 use tokio::sync::oneshot;
 
-use crate::apply::{Applier, Chunk, ChunkEnd, Job, Lane};
+use crate::apply::{Applier, Chunk, ChunkEnd, Job, Lane, Preloader};
 use crate::blocking::blocking;
 use crate::error::StoreError;
 use crate::inspection::EventKind;
@@ -50,6 +51,8 @@ trait Replica: Send + Sync {
     fn snapshot(&self) -> SnapshotOf<TypeConfig, SnapshotData>;
     /// The job that applies these entries, and its result.
     fn chunk(&self, entries: Vec<Entry>, responders: Responders) -> (Box<dyn Job>, ChunkEnd);
+    /// Brings the rows of these entries into memory.
+    fn load<'a>(&'a self, with: &'a Preloader, entries: &'a [Entry]) -> BoxFuture<'a, ()>;
     /// Replaces the Region's data with a snapshot. Blocks on disk.
     fn install(&self, data: SnapshotData, expected: Option<LogId>) -> Result<(), StoreError>;
     /// Stops the Region.
@@ -82,6 +85,10 @@ impl<M: StateMachine> Replica for ReplicaOf<M> {
         self.snapshots.install(self.snapshots.received(data)?, expected, &self.applier)
     }
 
+    fn load<'a>(&'a self, with: &'a Preloader, entries: &'a [Entry]) -> BoxFuture<'a, ()> {
+        Box::pin(with.load(&self.applier, entries))
+    }
+
     fn stop(&self, why: &str) {
         self.applier.stop(why);
     }
@@ -93,6 +100,7 @@ pub(crate) struct Adapter {
     published: Arc<Published>,
     writer: LogWriter,
     lane: Lane,
+    preloader: Option<Preloader>,
     /// Dropped with the adapter: Raft's worker drains its queue before it lets go, and a store that
     /// ends must wait.
     _alive: Option<oneshot::Sender<()>>,
@@ -110,7 +118,12 @@ impl Adapter {
     ) -> Adapter {
         let published = Arc::clone(&applier.parts().published);
         let replica = Arc::new(ReplicaOf { applier, snapshots });
-        Adapter { replica, published, writer, lane, _alive: alive }
+        Adapter { replica, published, writer, lane, preloader: None, _alive: alive }
+    }
+
+    /// The same adapter, which loads the rows of entries that were not proposed here.
+    pub(crate) fn with_preloader(self, preloader: Preloader) -> Adapter {
+        Adapter { preloader: Some(preloader), ..self }
     }
 
     /// Applies one chunk of so many bytes: on the Region's thread, unless it is short.
@@ -151,7 +164,10 @@ impl RaftStateMachine<TypeConfig> for Adapter {
             let mut chunk = Vec::new();
             let mut responders = Vec::new();
             let mut bytes = 0;
-            while chunk.len() < CHUNK_ENTRIES && bytes < CHUNK_BYTES {
+            let preloader =
+                self.preloader.as_ref().filter(|it| !self.published.serving() && it.is_wanted());
+            let limit = preloader.map_or(CHUNK_BYTES, |_| Preloader::CHUNK_BYTES);
+            while chunk.len() < CHUNK_ENTRIES && bytes < limit {
                 let Some(item) = entries.next().await else {
                     more = false;
                     break;
@@ -160,6 +176,9 @@ impl RaftStateMachine<TypeConfig> for Adapter {
                 bytes += entry_weight(&entry);
                 chunk.push(entry);
                 responders.push(responder);
+            }
+            if let Some(preloader) = preloader {
+                self.replica.load(preloader, &chunk).await;
             }
             if !chunk.is_empty() {
                 self.apply_chunk(chunk, bytes, responders).await?;

@@ -109,7 +109,10 @@ impl<'a> Session<'a> {
                 answer.failure = failed.map(|why| Failure { why, is_damage: false });
             }
             Kind::StateFile(name) => read_state_file(engine, &name, answer)?,
-            Kind::Metrics(with_usage) => answer.metrics = Some(self.metrics(with_usage)),
+            Kind::Metrics(with_usage) => {
+                answer.metrics = Some(self.metrics(with_usage));
+                answer.disk_reads = Some(self.disk_reads());
+            }
             Kind::Process(asked) => self.report(&asked, answer)?,
             Kind::Readiness(_) => answer.readiness = Some(self.readiness()),
         }
@@ -153,6 +156,20 @@ impl<'a> Session<'a> {
                 families: Family::ALL.map(|family| family_stats(engine, family)).into(),
                 disk: disk(engine),
             }),
+        }
+    }
+
+    fn disk_reads(&self) -> proto::DiskReads {
+        let stats = self.store.read_pool().stats();
+        let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
+        proto::DiskReads {
+            commands: self.traffic().map_or(0, |traffic| traffic.clients().commands),
+            missed_commands: stats.missed_commands,
+            wait_us: micros(stats.wait),
+            queued: stats.queued as u64,
+            running: stats.running as u64,
+            oldest_us: micros(stats.oldest),
+            refused_us: stats.last_refusal.map(micros),
         }
     }
 

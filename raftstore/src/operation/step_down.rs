@@ -42,7 +42,8 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, monitor: Arc<Mon
         if tick % TICKS_PER_PROBE == 0 {
             probe_all(&inner, &monitor);
         }
-        if inner.writer.overdue() > inner.config.stall_timeout {
+        let reads = inner.prefetcher.pool().stats();
+        if inner.writer.overdue().max(reads.stalled) > inner.config.stall_timeout {
             monitor.disk_stalled();
         }
         // While the store stays eligible there is nothing to change, so a rare look is enough.

@@ -1,4 +1,4 @@
-//! Tells the prefetch threads which rows apply will read, as early as this replica knows.
+//! Tells the prefetcher which rows apply will read, as early as this replica knows.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ impl<M: StateMachine> Region<M> {
 
     /// On a follower: entries that are about to be appended. Raft's thread does not decode them.
     pub(crate) fn prefetch_entries(&self, entries: &[Entry]) {
-        if !self.prefetcher.is_worthwhile() {
+        if !self.prefetcher.is_worthwhile() || self.prefetcher.pool().loads_in_advance() {
             return;
         }
         let (mut payloads, mut bytes) = (Vec::new(), 0);

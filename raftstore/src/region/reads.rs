@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use neokv_encoding::hlc;
 use neokv_encoding::region::{Epoch, RegionState};
-use neokv_engine::{BudgetedRead, Read, ReadBudget};
+use neokv_engine::{BudgetedRead, CachedRead, Read, ReadBudget};
 use tokio::time::Instant;
 
 use super::Region;
@@ -224,6 +224,17 @@ impl<M: StateMachine> Region<M> {
         self.confirm(point).map(|()| result)
     }
 
+    /// Like [`Region::read_latest`], for a thread that must not wait for the disk.
+    #[doc(hidden)]
+    pub fn read_cached<T>(
+        &self,
+        point: &ReadPoint,
+        work: impl FnOnce(&CachedRead<'_>, u64) -> T,
+    ) -> Result<T, ReadError> {
+        let result = work(&self.engine.cached_read(), self.instant(point));
+        self.confirm(point).map(|()| result)
+    }
+
     /// Reads one state: for several look-ups that must agree. `work` gets the instant at which it
     /// decides expiry, which fits that state, milliseconds since 1970.
     ///
@@ -236,7 +247,7 @@ impl<M: StateMachine> Region<M> {
         point: &ReadPoint,
         work: impl FnOnce(&dyn Read, u64) -> T,
     ) -> Result<T, ReadError> {
-        let snapshot = self.engine.snapshot();
+        let (snapshot, _misses) = (self.engine.snapshot(), self.engine.count_misses());
         let result = work(&snapshot, self.instant(point));
         self.confirm(point).map(|()| result)
     }

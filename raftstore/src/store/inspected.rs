@@ -23,6 +23,10 @@ impl<M: StateMachine> Inspected for Inner<M> {
         self.config.store_id
     }
 
+    fn read_pool(&self) -> &neokv_engine::read_pool::ReadPool {
+        self.prefetcher.pool()
+    }
+
     fn engine(&self) -> &Engine {
         &self.engine
     }

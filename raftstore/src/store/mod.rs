@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use neokv_encoding::region::{Descriptor, ReplicaState};
+use neokv_engine::read_pool::ReadPool;
 use neokv_engine::{Engine, Prefetcher};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::{Handle, Runtime};
@@ -88,7 +89,7 @@ pub(crate) struct Inner<M: StateMachine> {
     confirmations: Arc<Confirmations>,
     pub(crate) space: Arc<SpaceAlarm>,
     pool: ApplyPool,
-    prefetcher: Arc<Prefetcher>,
+    pub(crate) prefetcher: Arc<Prefetcher>,
     pub(crate) receiver: Arc<Receiver>,
     sending: Arc<SendLimits>,
     pub(crate) digesting: DigestLimits,
@@ -162,6 +163,13 @@ impl<M: StateMachine> Store<M> {
         &self.0.engine
     }
 
+    /// The threads that wait for the disk.
+    #[doc(hidden)]
+    #[inline]
+    pub fn read_pool(&self) -> &ReadPool {
+        self.0.prefetcher.pool()
+    }
+
     /// The state machine.
     pub fn machine(&self) -> &Arc<M> {
         &self.0.machine
@@ -226,10 +234,10 @@ impl<M: StateMachine> Store<M> {
         let (fence, prefetcher) = (self.0.config.fence.clone(), Arc::clone(&self.0.prefetcher));
         let runtime = self.0.runtime.lock().take();
         let threads = crate::blocking::spawn_blocking(move || {
-            prefetcher.stop();
             pool.stop();
             writer.stop();
             fence.as_deref().into_iter().for_each(disk_work::save_marks);
+            prefetcher.stop();
             // Waited for: its tasks hold the engine, and a process must not exit while another
             // thread closes it.
             if let Some(runtime) = runtime {
@@ -338,8 +346,7 @@ fn apply_threads(engine: &Engine, config: &Config) -> Result<(ApplyPool, Prefetc
         return Ok((ApplyPool::inline(engine, config.apply_bytes), Prefetcher::new(engine, 0)));
     }
     let pool = ApplyPool::start(config.apply_threads, engine, config.apply_bytes)?;
-    // More than there are to apply, because they mostly wait for the disk.
-    Ok((pool, Prefetcher::new(engine, config.apply_threads.saturating_mul(2))))
+    Ok((pool, Prefetcher::new(engine, ReadPool::MAX_THREADS)))
 }
 
 /// The runtime of the groups: one of their own, or the caller's.

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{Inner, SHUT_DOWN};
-use crate::apply::{Applier, ApplierParts};
+use crate::apply::{Applier, ApplierParts, Preloader};
 use crate::blocking::blocking;
 use crate::config::Execution;
 use crate::digest::Digests;
@@ -253,7 +253,9 @@ impl<M: StateMachine> Inner<M> {
         let (applier, snapshots) = (Arc::clone(&region.applier), Arc::clone(&region.snapshots));
         let lane = self.pool.lane(id).with_short_here(config.stands_alone);
         let writer = self.writer.clone();
-        let adapter = Adapter::new(applier, snapshots, writer, lane, Some(alive));
+        let (prefetcher, level) = (Arc::clone(&self.prefetcher), config.level.clone());
+        let adapter = Adapter::new(applier, snapshots, writer, lane, Some(alive))
+            .with_preloader(Preloader { prefetcher, level });
         let links = PeerConnections {
             sender: region.sender.clone(),
             sending: Arc::clone(&self.sending),

@@ -41,6 +41,8 @@ pub struct Admin {
     pub(crate) keyspace: KeyspaceStats,
     pub(crate) readiness: Readiness,
     pub(crate) cross_region: refusals::Refusals,
+    /// Held while INFO counts keys, so that a disk that hangs takes only one thread.
+    pub(crate) counting: std::sync::Arc<tokio::sync::Mutex<()>>,
     /// Notified by SHUTDOWN. Whoever runs the node stops it then.
     pub shutdown: Notify,
 }

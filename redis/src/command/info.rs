@@ -66,6 +66,11 @@ pub(crate) fn for_bundle(host: &dyn Host) -> String {
 
 /// Whether INFO with these arguments shows the number of keys.
 pub(crate) fn shows_keys(args: &Args) -> bool {
+    shows("Keyspace", args)
+}
+
+/// Whether INFO with these arguments shows the section with this title.
+pub(crate) fn shows(title: &str, args: &Args) -> bool {
     let is_shown = |section: &Section| section.is_chosen(args::rest(args, 1));
-    SECTIONS.iter().any(|section| section.title == "Keyspace" && is_shown(section))
+    SECTIONS.iter().any(|section| section.title == title && is_shown(section))
 }

@@ -184,6 +184,11 @@ impl Context {
         self.store.config().level.get()
     }
 
+    /// Whether the disk has had reads for seconds, and finished none.
+    pub(crate) fn is_disk_stalled(&self) -> bool {
+        self.store.read_pool().stats().stalled > self.store.config().stall_timeout
+    }
+
     /// Whether a Region that is led here takes a write now.
     ///
     /// # Errors

@@ -122,7 +122,7 @@ impl Traffic for Context {
     }
 
     fn keys(&self) -> Option<u64> {
-        report::all_keys(&self.engine)
+        (!self.is_disk_stalled()).then(|| report::all_keys(&self.engine))?
     }
 
     fn memory(&self) -> Option<u64> {

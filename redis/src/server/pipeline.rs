@@ -328,13 +328,18 @@ impl Pipeline {
         let route = if how.1 == ReadMode::Blocking || !self.waiting.is_empty() {
             reads::route(&mut self.exchange, call)
         } else {
-            match immediate::read_immediately(&mut self.exchange, call, how) {
+            let exchange = &mut self.exchange;
+            let mut attempt = immediate::read_immediately(exchange, call, how);
+            if matches!(attempt, Attempt::Missed) {
+                attempt = Box::pin(immediate::read_after_load(exchange, call, how)).await?;
+            }
+            match attempt {
                 Attempt::Answered => {
                     reads::take_turns(&mut self.exchange).await;
                     return Ok(());
                 }
                 Attempt::Routed(route) => route,
-                Attempt::TooLarge => {
+                Attempt::TooLarge | Attempt::Missed => {
                     how.1 = ReadMode::Blocking;
                     reads::route(&mut self.exchange, call)
                 }

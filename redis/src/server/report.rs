@@ -31,10 +31,17 @@ const COUNTED_EXPIRES: u64 = 1_000;
 /// keys of all replicas here, and counters since the start, with a row for every command.
 #[must_use]
 pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
-    let engine = context.engine.stats();
+    let facts = facts_without_keys(context, namespace);
     let slots = if namespace.is_some() { scope::counted_slots(context) } else { SlotSet::all() };
     let counted = Counted { slots, namespace };
     let keys = keys(&context.engine, &counted).unwrap_or_default();
+    let expires = expires(&context.engine, &facts.engine, &counted, keys).0;
+    Facts { expires, keys: keys.counted, ..facts }
+}
+
+/// The facts that need no disk read.
+pub(crate) fn facts_without_keys(context: &Context, namespace: Option<u32>) -> Facts {
+    let engine = context.engine.stats();
     Facts {
         uptime_seconds: context.started.elapsed().as_secs(),
         time_usec: clock::now_us(),
@@ -43,9 +50,9 @@ pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
         disk: context.disk.state(engine.disk_bytes),
         server: server(context, namespace),
         raft: raft(context),
-        expires: expires(&context.engine, &engine, &counted, keys).0,
+        expires: ExpiryFacts::default(),
         engine,
-        keys: keys.counted,
+        keys: 0,
     }
 }
 
@@ -62,6 +69,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         blocking_keys: context.evaluator.interests().awaited_keys(),
         tracking: services.tracking().counts(namespace),
         cross_region: services.admin.cross_region.seen(),
+        read_pool: context.store.read_pool().stats(),
         replica_of: crate::command::sentinel::replica_of(context),
         pubsub_clients: clients.iter().filter(|client| client.is_subscribed()).count(),
         channels: services.pubsub.names(namespace, ChannelKind::Channel).len(),

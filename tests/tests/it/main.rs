@@ -76,6 +76,8 @@ mod promises;
 #[cfg(test)]
 mod ranks;
 #[cfg(test)]
+mod read_pool;
+#[cfg(test)]
 mod readme;
 #[cfg(test)]
 mod refusals;

@@ -77,7 +77,7 @@ fn leaders_and_followers_prefetch_cold_rows_and_apply_the_same() {
         assert!(increment(&mut connection, first..first + 500).iter().all(|reply| reply == "2"));
     }
     let prefetches =
-        |store| !threads_named(cluster.server(store).unwrap(), "prefetch").unwrap().is_empty();
+        |store| !threads_named(cluster.server(store).unwrap(), "disk-read").unwrap().is_empty();
     until("every store has prefetched", || {
         next += 1000;
         increment(&mut connection, next..next + 1000);

@@ -1,6 +1,6 @@
-//! `doctor`: what it costs to keep one Region, and what it costs to have several.
+//! `doctor`: what growing data costs: one large Region, several Regions, and disk reads.
 
-use neokv_inspect::doctor::{Finding, Severity};
+use neokv_inspect::doctor::{Finding, Severity, disk_reads};
 use neokv_inspect::online::AskProcess;
 use neokv_meta::api::DescribeReply;
 use neokv_meta::cluster::Settings;
@@ -33,20 +33,22 @@ pub(super) fn of_sizes(known: &DescribeReply) -> Option<Finding> {
     (!ids.is_empty()).then(|| Severity::Warning.finding(what, next))
 }
 
-/// Requests across Regions that the running stores have refused lately.
+/// What the running stores report: their disk reads, and refused requests across Regions.
 pub(super) fn of_stores(target: &Target, known: &DescribeReply) -> Vec<Finding> {
-    // With one Region, the cause of earlier refusals is gone.
-    if known.regions.len() < 2 {
-        return Vec::new();
+    let mut found = Vec::new();
+    for id in known.stores.iter().filter(|it| is_heard(it)).map(|it| it.id) {
+        let Ok(session) = target.session_with(known, id) else { continue };
+        found.extend(disk_reads(&format!("store {id}"), &session));
+        // With one Region, the cause of earlier refusals is gone.
+        if known.regions.len() > 1 {
+            let asked = AskProcess { log_level: String::new(), with_details: true };
+            found.extend(session.process(asked).ok().and_then(|it| of_refusals(id, &it.info)));
+        }
     }
-    let of_store = |id| {
-        let asked = AskProcess { log_level: String::new(), with_details: true };
-        of_refusals(id, &target.session_with(known, id).ok()?.process(asked).ok()?.info)
-    };
-    known.stores.iter().filter(|it| is_heard(it)).filter_map(|it| of_store(it.id)).collect()
+    found
 }
 
-/// The same for one store, by its reply to INFO.
+/// The requests across Regions that a store has refused lately, by its reply to INFO.
 fn of_refusals(store: u64, info: &str) -> Option<Finding> {
     let field = |name| info.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok());
     let count = field("cross_region_refusals:")?;

@@ -123,7 +123,7 @@ pub enum ReadMode {
     /// Looks up one record: reads the newest state, without a snapshot. What has to read more, as
     /// of a string in chunks, is read again as [`ReadMode::Budgeted`].
     Latest,
-    /// A few look-ups, whatever the arguments and the data: on a snapshot.
+    /// A few look-ups, whatever the arguments and the data. It runs as [`ReadMode::Budgeted`].
     Snapshot,
     /// As many rows as the arguments or the data ask for, and little work besides: on the
     /// connection's thread while they are few and in memory, on the blocking pool otherwise.

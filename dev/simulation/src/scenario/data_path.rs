@@ -64,8 +64,11 @@ impl DataPath {
             flags.push("--cluster-mode no");
         }
         let places = Place::ALL.iter().filter(|place| !ONLY_IN_PLOTS.contains(place));
+        let places = places.filter(|place| **place != Place::Load);
         let percent = places.map(|place| (*place, pick(rng, percentages(*place))));
-        let (percent, flags) = (percent.collect(), flags.join(" "));
+        let (mut percent, flags) = (BTreeMap::from_iter(percent), flags.join(" "));
+        // Both stand for a slow disk.
+        percent.extend(percent.get(&Place::Miss).map(|it| (Place::Load, *it)));
         DataPath { workloads, flags, percent, avoids_evaluation: rng.u8(..3) == 0 }
     }
 }

@@ -168,6 +168,7 @@ impl Scenario {
             (Prefetch, 100),
             (SmallBudget, 100),
             (Miss, 15),
+            (Place::Load, 5),
             (Snapshot, 30),
         ]
         .into();

@@ -231,6 +231,7 @@ impl<M: StateMachine> Proposer<M> {
                 let refused = Evaluation { outcomes, payload: None, settle: Box::new(drop) };
                 return (commands, refused, None);
             };
+            let _misses = cx.engine.count_misses();
             let (evaluation, projection) = simulation::with_stalls(|| {
                 evaluator.evaluate_after(&cx, earlier, &overtaking, &commands)
             });

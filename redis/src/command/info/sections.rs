@@ -122,6 +122,13 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
             if let Some((_, age)) = activity.cross_region {
                 out.put("cross_region_refusal_age_seconds", age.as_secs());
             }
+            let reads = &activity.read_pool;
+            out.put("disk_read_commands", reads.missed_commands);
+            out.put("disk_read_blocks", reads.blocks);
+            out.put("disk_read_wait_usec", reads.wait.as_micros());
+            out.put("disk_read_running", reads.running);
+            out.put("disk_read_queued", reads.queued);
+            out.put("disk_read_refusals", reads.refusals);
             out.put("ready", u8::from(activity.not_ready.is_empty()));
             out.put("not_ready_reasons", activity.not_ready.join(","));
         }

@@ -15,9 +15,9 @@ pub(super) const GENERAL: &[(&str, &str)] = &[
     ),
     (
         "Retryable errors",
-        "`TRYAGAIN`, `CLUSTERDOWN`, `BUSY` (too many queued writes, or a slow script), `OOM` (the \
-         disk is nearly full, or the memory for clients or scripts is used up) and `THROTTLED` (a \
-         namespace quota) mean that the command was not executed.",
+        "`TRYAGAIN`, `CLUSTERDOWN`, `BUSY` (too many queued writes, a slow script or disk), \
+         `OOM` (the disk is nearly full, or the memory for clients or scripts is used up) and \
+         `THROTTLED` (a namespace quota) mean that the command was not executed.",
     ),
     (
         "Large commands",

@@ -7,15 +7,14 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::BytesMut;
 use neokv_engine::RowKeys;
-use neokv_resp::Parser;
 
+use super::loads;
 use super::reads::{Routed, RoutedRead};
 use super::region_read::{Ran, RegionRead};
 use crate::command::declare::{ReadHandler, ReadMode};
-use crate::command::{Handler, table};
 use crate::server::admission::dispatch::Call;
+use crate::server::connection::link::CloseReason;
 use crate::server::exchange::Exchange;
 use crate::server::routing::destination::Replica;
 use crate::server::routing::{NoRoute, Route};
@@ -23,9 +22,6 @@ use crate::stats::Use;
 
 /// How long a permission is shared. Its reads decide expiry by the time at which it was given.
 const PERMISSION_LIFETIME: Duration = Duration::from_millis(1);
-
-/// Bytes of input that are searched for further keys after a cache miss.
-const LOOK_AHEAD_BYTES: usize = 4 << 10;
 
 /// What consecutive reads of a connection share.
 #[derive(Default)]
@@ -52,6 +48,8 @@ pub(crate) enum Attempt {
     Routed(Result<Routed, NoRoute>),
     /// It has exceeded its budget.
     TooLarge,
+    /// A row is not in memory.
+    Missed,
 }
 
 /// Routes the read in `args`, and answers it if that needs no waiting.
@@ -85,12 +83,17 @@ pub(crate) fn read_immediately(
     }
     let Some(permission) = &mut immediate.permission else { return long_way() };
     permission.read.reuse(namespace, session.seed());
-    let Ok(Ran { outcome, rows, has_missed }) = permission.read.run(how.1, context, how.0, args)
+    let Ok(Ran { outcome, rows, has_missed, needs_disk }) =
+        permission.read.run(how.1, context, how.0, args)
     else {
         return long_way();
     };
     execution.rows_read += rows;
-    let Some(outcome) = outcome else { return Attempt::TooLarge };
+    let Some(outcome) = outcome else {
+        // The next attempt comes after a wait.
+        permission.next_command = 0;
+        return if needs_disk { Attempt::Missed } else { Attempt::TooLarge };
+    };
     permission.next_command = *commands + 1;
     let slot = place.slot;
     exchange.count_slot(call, slot, Use::Read);
@@ -103,21 +106,28 @@ pub(crate) fn read_immediately(
     Attempt::Answered
 }
 
-/// Fetches the records of the single look-ups that follow in the input, in one batch.
+/// Tries a read again that has missed, once its rows are loaded.
+pub(crate) async fn read_after_load(
+    exchange: &mut Exchange,
+    call: Call,
+    how: (ReadHandler, ReadMode),
+) -> Result<Attempt, CloseReason> {
+    Ok(match loads::of_pipeline(exchange, call).await? {
+        Ok(()) => read_immediately(exchange, call, how),
+        Err(reply) => Attempt::Routed(Err(NoRoute::Refused(reply))),
+    })
+}
+
+/// Fetches the records of the commands that follow in the input from the block cache, in one batch.
 #[cold]
 fn fetch_ahead(exchange: &mut Exchange, namespace: u32) {
-    let input = &exchange.link.input;
-    let mut copy = BytesMut::from(input.get(..LOOK_AHEAD_BYTES).unwrap_or(input));
-    let mut parser = Parser::new(exchange.context.limits.parser);
-    let (mut args, mut rows) = (Vec::new(), RowKeys::default());
-    while parser.parse(&mut copy, &mut args) == Ok(true)
-        && let Ok((_, command)) = table::find(&args)
-        && matches!(command.handler, Handler::Read(_, ReadMode::Latest))
-    {
-        command.records(namespace, &args, &mut rows);
-        exchange.execution.immediate.fetched += 1;
-    }
+    let (mut rows, mut commands) = (RowKeys::default(), 0);
+    loads::look_ahead(exchange, |command, args| {
+        command.records(namespace, args, &mut rows);
+        commands += 1;
+    });
+    exchange.execution.immediate.fetched = commands;
     if rows.len() > 1 {
-        exchange.context.store.engine().fetch_all(&rows);
+        exchange.context.store.engine().fetch_cached(&rows);
     }
 }

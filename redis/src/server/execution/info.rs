@@ -1,4 +1,4 @@
-//! INFO for the whole keyspace: adds the keys of Regions that have no replica in this store.
+//! INFO, whose counts of keys may have to wait: for the disk, and for other stores.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use neokv_resp::Reply;
 
 use crate::command::info;
+use crate::facts::{Activity, Facts};
 use crate::host::Host;
 use crate::namespace::DATABASES;
 use crate::server::connection::link::CloseReason;
@@ -16,6 +17,8 @@ use crate::server::exchange::Exchange;
 use crate::server::remote::format::{Head, Kind};
 use crate::server::remote::{Origin, RemoteLeader};
 use crate::server::routing::destination::descriptor_of;
+use crate::server::routing::scope;
+use crate::server::{Context, report};
 
 /// How long INFO waits for another store. Monitoring needs an answer most when stores are down, so
 /// a Region that takes longer is left out of the count.
@@ -25,11 +28,51 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// database 0 and those that have keys in this store are asked for.
 const FEW_REGIONS: usize = 16;
 
-/// The reply to the INFO in `args`, with the keys of all Regions whose leaders answer.
-pub(crate) async fn whole_info(exchange: &mut Exchange) -> Result<Reply, CloseReason> {
+/// How long INFO waits for this store's disk, before it leaves out the keys.
+const DISK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The reply to the INFO in `args`.
+pub(crate) async fn reply(exchange: &mut Exchange) -> Result<Reply, CloseReason> {
     let (context, owner) = (Arc::clone(&exchange.context), exchange.session.namespace());
-    let meter = context.services.tenants().meter(owner);
-    let (mut facts, mut activity) = (context.facts(owner), context.activity(owner, true));
+    let shows_keys = info::shows_keys(&exchange.args);
+    let counting = tokio::time::timeout(DISK_TIMEOUT, count(&context, owner, shows_keys));
+    let counted = match shows_keys || info::shows("NeoKV", &exchange.args) {
+        true => exchange.link.while_open(counting).await?.ok().flatten(),
+        false => None,
+    };
+    let (mut facts, mut activity) = counted.unwrap_or_else(|| {
+        let _meter = context.services.tenants().meter(owner);
+        let stored = context.services.databases.stored(owner, 0);
+        (report::facts_without_keys(&context, Some(stored)), context.activity(owner, false))
+    });
+    if shows_keys && scope::is_whole(&context) {
+        add_other_stores(exchange, &mut facts, &mut activity).await?;
+    }
+    let _meter = context.services.tenants().meter(owner);
+    Ok(info::reply(&*context, &facts, &activity, &exchange.args))
+}
+
+/// Collects the facts on a thread that may wait for the disk. `None` if that has stalled.
+async fn count(context: &Arc<Context>, owner: u32, with_keys: bool) -> Option<(Facts, Activity)> {
+    if context.is_disk_stalled() {
+        return None;
+    }
+    let turn = Arc::clone(&context.services.admin.counting).lock_owned().await;
+    let context = Arc::clone(context);
+    let counting = neokv_raftstore::spawn_blocking(move || {
+        let (_turn, _meter) = (turn, context.services.tenants().meter(owner));
+        (context.facts(owner), context.activity(owner, with_keys))
+    });
+    counting.await.ok()
+}
+
+/// Adds the keys of the Regions without a replica here, as far as their leaders answer.
+async fn add_other_stores(
+    exchange: &Exchange,
+    facts: &mut Facts,
+    activity: &mut Activity,
+) -> Result<(), CloseReason> {
+    let (context, owner) = (&exchange.context, exchange.session.namespace());
     let mut regions = context.topology.regions();
     regions.retain(|info| !info.is_here && !info.is_led_here);
     let (databases, dbsize) = (&context.services.databases, [Bytes::from_static(b"dbsize")]);
@@ -42,12 +85,10 @@ pub(crate) async fn whole_info(exchange: &mut Exchange) -> Result<Reply, CloseRe
             let Some(store) = info.leader else { continue };
             let descriptor = descriptor_of(info);
             let head = Head::new(Kind::Read, &descriptor, origin);
-            let read = RemoteLeader::new(store, &context).read(&descriptor, head, &[&dbsize]);
+            let read = RemoteLeader::new(store, context).read(&descriptor, head, &[&dbsize]);
             asking.push(tokio::time::timeout(TIMEOUT, read).map(move |answer| (index, answer)));
         }
     }
-    // Waiting for other stores is not run time.
-    drop(meter);
     for (index, answer) in exchange.link.while_open(join_all(asking)).await? {
         let Ok(Ok(replies)) = answer else { continue };
         let Some(Reply::Integer(keys)) = replies.into_iter().next() else { continue };
@@ -57,6 +98,5 @@ pub(crate) async fn whole_info(exchange: &mut Exchange) -> Result<Reply, CloseRe
         };
         *sum = sum.saturating_add(u64::try_from(keys).unwrap_or(0));
     }
-    let _meter = context.services.tenants().meter(owner);
-    Ok(info::reply(&*context, &facts, &activity, &exchange.args))
+    Ok(())
 }

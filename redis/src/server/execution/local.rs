@@ -15,7 +15,6 @@ use crate::server::admission;
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::CloseReason;
 use crate::server::exchange::Exchange;
-use crate::server::routing::scope;
 use crate::server::tracking;
 
 /// Runs the command in `args` and answers it.
@@ -78,12 +77,8 @@ pub(crate) async fn session_outcome(
         _ if call.command.is(Role::SwapsDatabases) => {
             Box::pin(swap::swap_databases(exchange)).await
         }
-        _ if call.command.is(Role::CountsKeys)
-            && !exchange.session.client.is_for_sentinel
-            && scope::is_whole(&exchange.context)
-            && crate::command::info::shows_keys(&exchange.args) =>
-        {
-            Ok(Box::pin(info::whole_info(exchange)).await?)
+        _ if call.command.is(Role::CountsKeys) && !exchange.session.client.is_for_sentinel => {
+            Ok(Box::pin(info::reply(exchange)).await?)
         }
         Handler::Session(handler) => {
             let (session, host) = (&mut exchange.session, &*exchange.context);

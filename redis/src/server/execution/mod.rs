@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | [`reads`], [`immediate`], [`waiting`], [`region_read`] | reads |
 //! | [`writes`], [`gathered`], [`round`] | writes |
+//! | [`loads`] | waiting until rows are in memory |
 //! | [`transaction`], [`statement`] | MULTI and WATCH; scripts |
 //! | [`libraries`] | FUNCTION LOAD and the other changes of function libraries |
 //! | [`read_only`] | transactions and scripts that only read, on a snapshot |
@@ -22,6 +23,7 @@ pub(crate) mod immediate;
 pub(crate) mod indexer;
 pub(crate) mod info;
 pub(crate) mod libraries;
+pub(crate) mod loads;
 pub(crate) mod local;
 pub(crate) mod messages;
 pub(crate) mod park;
@@ -48,6 +50,7 @@ use crate::server::routing::scope::SlotSet;
 #[derive(Default)]
 pub(crate) struct State {
     immediate: Immediate,
+    loaded: loads::Loaded,
     /// While a SCAN runs that does not cover the whole keyspace: its slots.
     scan_slots: Option<SlotSet>,
     /// The slots of the Regions that this connection has sent writes to, for WAIT.
@@ -62,5 +65,6 @@ impl State {
     /// Forgets what holds for one batch of commands only.
     pub(crate) fn end_batch(&mut self) {
         self.immediate = Immediate::default();
+        self.loaded = loads::Loaded::default();
     }
 }

@@ -8,6 +8,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::DataType;
 use neokv_encoding::region::Epoch;
+use neokv_engine::Read;
 use neokv_engine::simulation::Place;
 use neokv_raftstore::delay_at;
 use neokv_raftstore::{Done, ProposeError, Region};
@@ -86,7 +87,12 @@ pub(crate) async fn attempt<I>(
     {
         return Attempt::Served { reply: error.reply(), waited: false };
     }
-    let submitted = region.propose_some(epoch, vec![command]).await;
+    let commands = vec![command];
+    if let Err(error) = super::loads::of_requests(context, statement.namespace, &commands).await {
+        let refused = Attempt::Served { reply: error.reply(), waited: false };
+        return if takes && !is_resumed { refused } else { Attempt::Retry };
+    }
+    let submitted = region.propose_some(epoch, commands).await;
     let unclaimed = match submitted.map(|mut progress| progress.done.pop()) {
         Ok(Some(Done::Reply(_))) if waiter.has_parked() => {
             (statement.args, terms.is_resumed) = (waiter.args(), true);
@@ -205,7 +211,10 @@ async fn offer(context: Arc<Context>, region: u64, statement: &Statement) -> Opt
     keys.find(|key| {
         let key = UserKey::new(statement.namespace, (*key).clone());
         context.evaluator.interests().is_awaited(region.id(), &key)
-            && !matches!(context.engine.get(Family::Metadata, &key.metadata()), Ok(None))
+            && !matches!(
+                context.engine.cached_read().get(Family::Metadata, &key.metadata()),
+                Ok(None)
+            )
     })?;
     // No waiter has this id, so the evaluator treats it as one whose client has gone.
     let gone = LogCommand::Blocking { waiter: 0, statement: Box::new(statement.clone()) };

@@ -84,7 +84,7 @@ pub(crate) async fn run_here(
         let turn = async {
             match requests.iter().any(has_script) {
                 true => tenants.script_turn(namespace, &context.evaluator.read_only_scripts).await,
-                false => tenants.read_turn(namespace, &context.blocking_reads).await,
+                false => super::loads::read_turn(&context, namespace).await,
             }
         };
         let turn = tokio::select! {
@@ -114,6 +114,7 @@ async fn read(
         let owned = (Arc::clone(context), Arc::clone(region), point.clone(), Arc::clone(&requests));
         let ran = neokv_raftstore::spawn_blocking(move || {
             let (context, region, point, requests) = owned;
+            let _misses = context.engine.count_misses();
             simulation::with_stalls(|| {
                 context.evaluator.read(&context.engine, (&region, &point), &requests)
             })

@@ -1,13 +1,14 @@
 //! Reads: when they happen, on which threads, and over which Regions.
 //!
 //! ```text
-//!             ┌─ Snapshot ───────────────────────────────────────► here
-//!             ├─ Latest ── one look-up? ── yes ──────────────────► here
+//!             ┌─ Latest ── one look-up? ── yes ──────────────────► here
 //!             │              no: a string in chunks, as Budgeted
-//! route ─ read┼─ Budgeted ── within the budget, in memory? ─ yes ─► here
+//! route ─ read┼─ Snapshot, Budgeted ── within the budget? ─ yes ─► here
 //!  point      │                    no: discarded, again ───┐
 //!             └─ Blocking ─────────────────────────────────┴────► blocking pool, a few at a time
 //! ```
+//!
+//! A read that misses memory here waits for [`loads`], and tries once more.
 //!
 //! A Region with several voters asks its majority before it permits a read. The connection waits
 //! for the permission before it waits for a place on the blocking pool, so a Region without its
@@ -32,6 +33,7 @@ pub(crate) mod tests;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::{Either, join_all};
+use neokv_engine::read_pool::Purpose;
 use neokv_engine::simulation;
 use neokv_raftstore::ReadError;
 use neokv_resp::Reply;
@@ -40,9 +42,9 @@ use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::region_read::{Ran, RegionRead};
-use super::scan;
+use super::{loads, scan};
 use crate::command::declare::{Merge, ReadHandler, ReadMode};
-use crate::command::{Args, CommandResult};
+use crate::command::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::host::Host;
 use crate::keyspace::reply_limit::reply_bytes;
@@ -109,19 +111,20 @@ async fn try_read(
     match routed {
         Routed::One(part) => {
             let part = permitted(exchange, call, part).await?;
-            run_read(exchange, call, how, part).await
+            run_read(exchange, call, how, part, Vec::new).await
         }
         Routed::Every(regions, merge) => read_every(exchange, call, how, regions, merge).await,
     }
 }
 
 /// Runs a read that its Region has permitted, or hands on the reply of the node that has run
-/// it.
-pub(crate) async fn run_read(
+/// it. If it misses, `following` names the reads that are loaded with it.
+pub(crate) async fn run_read<'a>(
     exchange: &mut Exchange,
     call: Call,
     (handler, mode): (ReadHandler, ReadMode),
     part: Part,
+    following: impl FnOnce() -> Vec<(&'static Command, &'a Args)>,
 ) -> Result<(), Failed> {
     let read = match part {
         Part::Here(read) => read,
@@ -138,7 +141,11 @@ pub(crate) async fn run_read(
     if mode == ReadMode::Blocking {
         return read_blocking(exchange, call, handler, read).await;
     }
-    let ran = read.run(mode, &exchange.context, handler, &exchange.args);
+    let mut ran = read.run(mode, &exchange.context, handler, &exchange.args);
+    if ran.as_ref().is_ok_and(|ran| ran.needs_disk) {
+        Box::pin(loads::of_read(exchange, (call, Purpose::Miss), &following())).await?;
+        ran = read.run(mode, &exchange.context, handler, &exchange.args);
+    }
     let Ran { outcome, rows, .. } =
         ran.map_err(|error| no_read(exchange, call, read.slot, &error))?;
     exchange.execution.rows_read += rows;
@@ -244,6 +251,9 @@ async fn read_blocking(
     mut read: RegionRead,
 ) -> Result<(), Failed> {
     let context = exchange.context.clone();
+    if loads::in_advance(&context) {
+        Box::pin(loads::of_read(exchange, (call, Purpose::Advance), &[])).await?;
+    }
     let _permit = permit(exchange, &context).await?;
     // Time has passed since the Region permitted the read, so the read sees newer rows, and
     // decides expiry by a later instant. If the Region has changed meanwhile, it says so
@@ -349,7 +359,7 @@ async fn on_blocking_pool(
 
 /// Waits for a place on the blocking pool, behind those that asked for one before.
 async fn permit<'c>(exchange: &Exchange, context: &'c Context) -> Result<ReadTurn<'c>, Failed> {
-    let turn = context.services.tenants().read_turn(exchange.keyspace(), &context.blocking_reads);
+    let turn = Box::pin(loads::read_turn(context, exchange.keyspace()));
     let turn = exchange.link.while_open(turn).await?;
     Ok(turn.map_err(|error| NoRoute::Refused(error.reply()))?)
 }

@@ -48,6 +48,8 @@ pub struct Ran {
     pub rows: u32,
     /// Whether a single look-up has missed the row cache.
     pub has_missed: bool,
+    /// Whether it has no outcome because a row is not in memory.
+    pub needs_disk: bool,
 }
 
 impl RegionRead {
@@ -95,7 +97,7 @@ impl RegionRead {
         self.region.renew(&mut self.point);
     }
 
-    /// Runs a handler here, on the rows that its mode names.
+    /// Runs a handler here, on rows that are in memory.
     pub fn run(
         &self,
         mode: ReadMode,
@@ -107,13 +109,17 @@ impl RegionRead {
         let ran = match mode {
             // One look-up: the newest state is one state. A string in chunks takes more.
             ReadMode::Latest => {
-                let outcome = self.region.read_latest(&self.point, |read, now| {
+                let outcome = self.region.read_cached(&self.point, |read, now| {
                     let (latest, lookups) = (Latest::new(read), Lookups::default());
                     let view = self.view(context, &context.cursors, &latest, now);
                     let outcome = handler(&view.noting(&expired).counting(&lookups), args);
                     (!latest.has_refused()).then(|| {
+                        let (needs_disk, has_missed) = (read.needs_disk(), latest.has_missed());
+                        if needs_disk {
+                            return Ran { outcome: None, rows: 0, has_missed, needs_disk };
+                        }
                         context.services.admin.keyspace.add(&lookups);
-                        Ran { outcome: Some(outcome), rows: 0, has_missed: latest.has_missed() }
+                        Ran { outcome: Some(outcome), rows: 0, has_missed, needs_disk }
                     })
                 })?;
                 match outcome {
@@ -122,7 +128,7 @@ impl RegionRead {
                 }
             }
             // Only what is in memory, and not more than the budget.
-            ReadMode::Budgeted => self.region.read_budgeted(&self.point, budget(), |read, now| {
+            _ => self.region.read_budgeted(&self.point, budget(), |read, now| {
                 let (_meter, own) =
                     (tenants.meter(self.namespace), tenants.cursors(self.namespace));
                 let view =
@@ -133,12 +139,9 @@ impl RegionRead {
                     context.services.admin.keyspace.add(&lookups);
                     outcome
                 });
-                Ran { outcome, rows: read.rows_read(), has_missed: false }
+                let needs_disk = read.needs_disk();
+                Ran { outcome, rows: read.rows_read(), has_missed: false, needs_disk }
             }),
-            ReadMode::Snapshot | ReadMode::Blocking => {
-                let outcome = self.run_on_snapshot(context, handler, args)?;
-                Ok(Ran { outcome: Some(outcome), rows: 0, has_missed: false })
-            }
         }?;
         self.found_expired(context, args, expired.into_inner()).map(|()| ran)
     }
@@ -172,7 +175,7 @@ impl RegionRead {
         self.region.check_expiry(&self.point, by_ms)?;
         if let Ok((_, command)) = table::find(args) {
             context.evaluator.purge_touched(
-                &context.engine,
+                &context.engine.cached_read(),
                 (self.namespace, command, args),
                 by_ms,
             );

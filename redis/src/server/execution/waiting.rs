@@ -24,6 +24,7 @@ use futures_util::future::{Either, join_all};
 use neokv_resp::Reply;
 use tokio::time::Instant;
 
+use super::loads::LOOK_AHEAD;
 use super::reads;
 use super::reads::{Part, RoutedRead};
 use super::region_read::RegionRead;
@@ -119,6 +120,8 @@ pub(crate) async fn answer_in_turn(
     let next_args = std::mem::take(&mut exchange.args);
     let WaitingReads { mut reads, .. } = waiting;
     let mut granted = Granted::new();
+    // How many reads at the end of the queue have not been loaded ahead.
+    let mut unloaded = reads.len();
     while let Some(region) = reads.front().map(WaitingRead::region) {
         // One that the batch has waited for long enough refuses each read at once.
         if !granted.contains_key(&region) && exchange.wait.unready(region).is_none() {
@@ -127,9 +130,15 @@ pub(crate) async fn answer_in_turn(
         let Some(WaitingRead { call, how, args, part }) = reads.pop_front() else { break };
         exchange.args = args;
         let answer = granted.remove(&region);
+        let following = || {
+            let count = if reads.len() < unloaded { LOOK_AHEAD } else { 0 };
+            unloaded = unloaded.min(reads.len().saturating_sub(count));
+            let here = reads.iter().take(count).filter(|it| !it.part.destination.is_elsewhere());
+            here.map(|it| (it.call.command, &it.args[..])).collect()
+        };
         let is_answered = match next_part(exchange, &mut granted, &part, answer) {
             None => false,
-            Some(part) => match reads::run_read(exchange, call, how, part).await {
+            Some(part) => match reads::run_read(exchange, call, how, part, following).await {
                 Ok(()) => true,
                 Err(Failed::Close(reason)) => return Err(reason),
                 Err(Failed::NoRoute(_)) => false,

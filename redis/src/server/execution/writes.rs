@@ -38,6 +38,7 @@ use neokv_raftstore::{Done, Progress, ProposeError};
 use neokv_resp::Reply;
 
 use super::gathered::{Group, Terms, Write, WriteAnswer, WritesInOrder};
+use super::loads;
 use super::read_only::is_for_snapshot;
 use super::round::{self, ReplyRoom, RoundPart as _};
 use crate::command::declare::Role;
@@ -123,6 +124,13 @@ async fn round(
         }
     };
     let groups = groups(exchange, writes, is_last, spent);
+    if loads::in_advance(&exchange.context)
+        && let Err(reply) = Box::pin(loads::of_writes(exchange, &groups)).await?
+    {
+        let places = groups.into_iter().flat_map(|group| group.places);
+        places.for_each(|place| writes.answer(place, WriteAnswer::Rejected(reply.clone())));
+        return Ok(None);
+    }
     // Another store that leads waits for its own messages before it answers.
     exchange.session.has_unacknowledged = groups.iter().any(|group| {
         !group.destination.is_elsewhere() && exchange.context.services.may_publish(&group.commands)

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
+use neokv_engine::read_pool::Purpose;
 use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::delay_at;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
@@ -33,9 +34,10 @@ use crate::machine::{LogCommand, RedisMachine, Statement};
 use crate::notice::Batch;
 use crate::server::Context;
 use crate::server::exchange::error_reply;
+use crate::server::execution::loads::{self, Loaded};
 use crate::server::execution::park::{self, Attempt, WaitTerms};
 use crate::server::execution::read_only;
-use crate::server::execution::region_read::RegionRead;
+use crate::server::execution::region_read::{Ran, RegionRead};
 use crate::server::routing::refusals::write_refused;
 use crate::stats::Use;
 
@@ -217,9 +219,10 @@ async fn read(
     let permitted = RegionRead::permitted(region(context, id)?, epoch, origin).await?;
     let mut seeds = SplitMix64::new(head.seed);
     let (mut replies, mut bytes) = (Vec::new(), 0);
-    for arrived in arrived {
+    let mut loaded = Loaded::default();
+    for at in 0..arrived.len() {
         let read = permitted.clone().of(0, seeds.next_u64());
-        let outcome = read_one(context, read, arrived).await?;
+        let outcome = read_one(context, read, (&arrived, at), &mut loaded).await?;
         let mut reply = outcome.unwrap_or_else(|error| error_reply(&error));
         if reply_bytes(&reply) > MOST_BYTES {
             reply = CommandError::LimitExceeded.reply();
@@ -235,25 +238,39 @@ async fn read(
     Ok(Answer::Done(replies))
 }
 
-/// Runs a read on the threads that its mode names.
+/// Runs one of the reads, on the threads that its mode names.
 async fn read_one(
     context: &Arc<Context>,
     mut read: RegionRead,
-    Arrived { command, args }: Arrived,
+    (all, at): (&[Arrived], usize),
+    loaded: &mut Loaded,
 ) -> Result<CommandResult, Refusal> {
+    let Arrived { command, args } = all.get(at).ok_or(Refusal::NotReady)?;
     let Handler::Read(handler, mode) = command.handler else { return Err(Refusal::NotReady) };
-    if mode != ReadMode::Blocking
-        && let Some(outcome) = read.run(mode, context, handler, &args)?.outcome
-    {
-        return Ok(outcome);
+    let try_memory =
+        || (mode != ReadMode::Blocking).then(|| read.run(mode, context, handler, args));
+    let purpose = match try_memory().transpose()? {
+        Some(Ran { outcome: Some(outcome), .. }) => return Ok(outcome),
+        Some(Ran { needs_disk: true, .. }) => Some(Purpose::Miss),
+        _ => loads::in_advance(context).then_some(Purpose::Advance),
+    };
+    if let Some(purpose) = purpose {
+        let calls = all.iter().skip(at).take(loaded.window(at));
+        let calls: Vec<_> = calls.map(|it| (it.command, &it.args[..])).collect();
+        let loading = loads::of_forwarded(context, (read.namespace, purpose), &calls, loaded);
+        if let Err(error) = loading.await {
+            return Ok(Err(error));
+        }
+        if let Some(outcome) = try_memory().transpose()?.and_then(|ran| ran.outcome) {
+            return Ok(outcome);
+        }
     }
-    let turn = context.services.tenants().read_turn(read.namespace, &context.blocking_reads).await;
-    let _turn = match turn {
+    let _turn = match loads::read_turn(context, read.namespace).await {
         Ok(turn) => turn,
         Err(error) => return Ok(Err(error)),
     };
     read.renew();
-    let context = Arc::clone(context);
+    let (context, args) = (Arc::clone(context), args.clone());
     let work = move || read.run_on_snapshot(&context, handler, &args);
     let ran = neokv_raftstore::spawn_blocking(|| simulation::with_stalls(work)).await;
     Ok(ran.unwrap_or_else(|_| Ok(Ok(Reply::error(CRASHED))))?)
@@ -267,6 +284,9 @@ async fn read_snapshot(
 ) -> Result<Answer, Refusal> {
     let origin = Origin { namespace, protocol, is_proxied: false, is_readonly: false };
     let region = region(context, id)?;
+    if let Err(error) = loads::of_requests(context, namespace, &requests).await {
+        return Ok(Answer::Done(vec![Some(error.reply()); requests.len()]));
+    }
     let replies = read_only::run_here(context, (&region, epoch), origin, requests);
     Ok(Answer::Done(replies.await?.into_iter().map(Some).collect()))
 }
@@ -313,6 +333,10 @@ async fn write(context: &Context, head: Head, arrived: Vec<LogCommand>) -> Resul
         Ok(share) => share,
         Err(error) => return Ok(Answer::Done(vec![Some(error.reply()); arrived.len()])),
     };
+    if region.is_serving() && loads::of_requests(context, head.namespace, &arrived).await.is_err() {
+        // Not an error reply, which would end the attempts to put back a popped element.
+        return Err(Refusal::Busy(arrived.iter().map(LogCommand::weight).sum()));
+    }
     // If another store leads the Region, its disk counts.
     let refusal = |command: &LogCommand| {
         let refusal = context.admit(id, command).err().filter(|_| region.is_serving());

@@ -77,7 +77,9 @@ pub fn write_refused(topology: &dyn Topology, slot: u16, error: &ProposeError) -
     match error {
         ProposeError::NotLeader { leader, .. } => moved(topology, slot, *leader),
         ProposeError::NotReady { .. } => Reply::error(format!("TRYAGAIN {error}")),
-        ProposeError::Busy { .. } => Reply::error(format!("BUSY {error}")),
+        ProposeError::Busy { .. } => {
+            Reply::error(format!("BUSY {error}; its leader's disk or quorum does not keep up"))
+        }
         ProposeError::NoSpace => Reply::error(format!("OOM {error}")),
         ProposeError::Stopped { .. } => Reply::error(format!("CLUSTERDOWN {error}")),
         ProposeError::Unknown { why } => Reply::error(format!(

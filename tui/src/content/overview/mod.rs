@@ -20,7 +20,7 @@ use crate::theme::Look;
 
 /// The right-aligned columns of a store: the title, its least width, and the least width of a
 /// screen that shows it.
-const NUMBERS: [(&str, usize, u16); 9] = [
+const NUMBERS: [(&str, usize, u16); 12] = [
     ("leads", 5, 0),
     ("keys", 5, 0),
     ("memory", 8, 0),
@@ -29,6 +29,9 @@ const NUMBERS: [(&str, usize, u16); 9] = [
     ("cmd/s", 5, 0),
     ("p99", 6, 100),
     ("fsync", 6, 100),
+    ("hits", 4, 150),
+    ("read", 6, 150),
+    ("queue", 5, 150),
     ("lag", 3, 0),
 ];
 
@@ -102,10 +105,12 @@ fn state(model: &Model, snapshot: &Snapshot, store: u64) -> Span<'static> {
 }
 
 /// The cells of [`NUMBERS`].
-fn numbers_of(model: &Model, snapshot: &Snapshot, store: u64) -> [Span<'static>; 9] {
+fn numbers_of(model: &Model, snapshot: &Snapshot, store: u64) -> [Span<'static>; 12] {
     let usage = snapshot.usage.get(&store);
     let timings = snapshot.timings.get(&store).copied().unwrap_or_default();
     let p99 = |times: Option<Percentiles>| or_dash(times.map(|it| duration(it.p99))).into();
+    let reads = snapshot.sample.reads.get(&store);
+    let wait = reads.map(|it| it.wait_us.saturating_mul(1000)).filter(|nanos| *nanos > 0);
     let leads = model.regions().filter(|region| region.leader() == Some(store)).count();
     let lags = model.regions().filter_map(|region| Some(region.lag(region.replicas.get(&store)?)));
     let lag = lags.max();
@@ -120,6 +125,9 @@ fn numbers_of(model: &Model, snapshot: &Snapshot, store: u64) -> [Span<'static>;
         or_dash(commands(model, store).next().flatten().map(count)).into(),
         p99(timings.latency),
         p99(timings.fsync),
+        or_dash(snapshot.hit_rates.get(&store).map(|percent| format!("{percent}%"))).into(),
+        or_dash(wait.map(duration)).into(),
+        or_dash(reads.map(|it| count(it.queued))).into(),
         model.theme.span(lag_look, or_dash(lag.map(count))),
     ]
 }

@@ -1,0 +1,77 @@
+//! What the loads of a command bring into memory.
+
+use neokv_engine::{Engine, Options};
+use neokv_raftstore::loads::Loads;
+
+use crate::command::table;
+use crate::machine::loads::{NOW, add_call};
+use crate::testing::{Bench, words};
+
+/// A store with large and small collections in files.
+fn filled() -> Bench {
+    let (mut bench, value) = (Bench::new(), "v".repeat(200));
+    for at in 0..2000 {
+        let lines = format!(
+            "HSET hash f{at} {value},ZADD zset {at} m{at},RPUSH list {value},SET s{at} {value},\
+             XADD stream {at}-1 f {value},SADD set m{at},HSET small{} f{} v",
+            at / 10,
+            at % 10
+        );
+        lines.split(',').for_each(|line| drop(bench.run(line)));
+    }
+    bench
+}
+
+/// Opens the store again, so that nothing is cached but the few blocks with the counts of keys.
+/// Apply fetches those for every key of an entry that creates one.
+fn reopen(bench: &mut Bench) {
+    let (dir, other) = (bench.engine.dir().to_owned(), tempfile::tempdir().unwrap());
+    bench.engine.flush().unwrap();
+    bench.engine = Engine::open(other.path(), &Options::default()).unwrap();
+    bench.engine = Engine::open(&dir, &Options { statistics: true, ..Options::default() }).unwrap();
+    bench.view().key_count().unwrap();
+}
+
+/// Runs the loads of a command, and returns how many could run at once in each step.
+fn load(bench: &Bench, line: &str) -> Vec<usize> {
+    let (args, mut steps) = (words(line), Vec::new());
+    let mut loads = Loads::new(&bench.engine, bench.now_ms, bench.level);
+    add_call(&mut loads, (bench.namespace, table::find(&args).unwrap().1, &args), NOW);
+    let mut loads = loads.into_list();
+    while !loads.is_empty() {
+        steps.push(loads.len());
+        loads = loads.into_iter().flat_map(|load| load.run(&bench.engine)).collect();
+    }
+    steps
+}
+
+#[test]
+fn after_its_loads_a_command_reads_no_file() {
+    let mut bench = filled();
+    for (line, reply) in [
+        ("HSET hash f1 a f500 b f900 c f1300 d f1700 e f777 f new g", "1"),
+        ("ZADD zset 5 m1500", "0"),
+        ("ZREMRANGEBYSCORE zset 1000 1009", "10"),
+        ("LREM small7 0 a", "WRONGTYPE"),
+        ("LMOVE list other RIGHT LEFT", "vvv"),
+        ("XDEL stream 1000-1", "1"),
+        ("SMOVE set others m900", "1"),
+        ("EXISTS s1 s2 none s3", "3"),
+        ("SINTERCARD 1 others", "1"),
+    ] {
+        reopen(&mut bench);
+        load(&bench, line);
+        let before = bench.engine.stats().block_cache_misses;
+        assert!(bench.run(line).contains(reply), "{line}");
+        assert_eq!(bench.engine.stats().block_cache_misses, before, "{line}");
+    }
+
+    reopen(&mut bench);
+    assert_eq!(load(&bench, "MGET s1 s2 s3"), [3]);
+    assert_eq!(load(&bench, "MGET s1 s2 s3 s4"), [1]);
+    assert!(load(&bench, "SET s1 new").is_empty());
+    let fields: String = (20..40).map(|at| format!(" f{}", at * 50)).collect();
+    let steps = load(&bench, &format!("HDEL hash{fields}"));
+    assert!(matches!(steps[..], [1, 8..=16]), "{steps:?}");
+    assert!(bench.run("HLEN hash").contains("2001"), "a dry run writes nothing");
+}

@@ -1,0 +1,70 @@
+//! Look-ups in the newest state that never wait for the disk.
+
+use std::cell::Cell;
+
+use neokv_encoding::family::Family;
+use rocksdb::ErrorKind;
+
+use crate::cursor::Cursor;
+use crate::engine::{Engine, Inner};
+use crate::error::{EngineError, Result};
+use crate::range::{Direction, KeyRange};
+use crate::read::{Read, Slice};
+use crate::simulation::{self, Place};
+
+/// Looks up single rows in the row cache, the memtables and the block cache. It refuses everything
+/// else with [`EngineError::BudgetExceeded`].
+pub struct CachedRead<'a> {
+    engine: &'a Inner,
+    needs_disk: Cell<bool>,
+}
+
+impl Engine {
+    /// The newest state, as far as it is in memory.
+    #[doc(hidden)]
+    #[inline]
+    pub fn cached_read(&self) -> CachedRead<'_> {
+        CachedRead { engine: &self.0, needs_disk: Cell::new(false) }
+    }
+
+    /// What the row cache knows of a row. It counts neither as a look-up nor as a use.
+    #[doc(hidden)]
+    pub fn peek(&self, family: Family, key: &[u8]) -> Option<Option<Slice<'_>>> {
+        self.0.rows.peek(family, key).map(|found| found.map(Slice::of_row))
+    }
+}
+
+impl CachedRead<'_> {
+    /// Whether a look-up was refused. Then no answer built from this read counts.
+    #[inline]
+    pub fn needs_disk(&self) -> bool {
+        self.needs_disk.get()
+    }
+
+    fn refusal(&self) -> EngineError {
+        self.needs_disk.set(true);
+        EngineError::BudgetExceeded
+    }
+}
+
+impl Read for CachedRead<'_> {
+    #[inline]
+    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
+        let Inner { db, rows, cached_reads, .. } = self.engine;
+        let at = match rows.get_last(family, key) {
+            Ok(found) => return Ok(found.map(Slice::of_row)),
+            Err(_) if simulation::chooses(Place::Prefetch) => return Err(self.refusal()),
+            Err(at) => at,
+        };
+        let found = match db.raw().get_pinned_cf_opt(db.handle(family), key, cached_reads) {
+            Err(error) if error.kind() == ErrorKind::Incomplete => return Err(self.refusal()),
+            found => found?,
+        };
+        rows.keep(family, key, found.as_deref(), at);
+        Ok(found.map(Slice::pinned))
+    }
+
+    fn cursor(&self, _: Family, _: KeyRange, _: Direction) -> Result<Cursor<'_>> {
+        Err(EngineError::BudgetExceeded)
+    }
+}

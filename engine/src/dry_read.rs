@@ -1,0 +1,85 @@
+//! What a command reads from when it runs only to bring its rows into memory.
+//!
+//! A command looks its rows up one after the other. So after a few disk reads, a row that is not in
+//! memory is reported as absent and left to other threads. Its answers may therefore be wrong.
+
+use std::cell::{Cell, RefCell};
+
+use neokv_encoding::family::Family;
+use rocksdb::ReadOptions;
+
+use crate::budget::{ReadBudget, Remaining};
+use crate::cursor::Cursor;
+use crate::engine::Engine;
+use crate::error::Result;
+use crate::families::cached_reads;
+use crate::misses::blocks_read;
+use crate::range::{Direction, KeyRange};
+use crate::read::{Read, Slice};
+use crate::read_pool::Load;
+use crate::snapshot::Snapshot;
+use crate::source::Caching;
+
+/// Misses that it waits for. They suffice for a small collection, or for one element.
+const SERIAL_MISSES: u8 = 4;
+
+/// Maximum threads for the other rows. Neighbours stay together, because they may share a block.
+const MAX_PARTS: usize = 16;
+
+/// A snapshot that fills the caches, within a budget.
+pub struct DryRead<'a> {
+    snapshot: Snapshot<'a>,
+    remaining: Remaining,
+    /// Look-ups that have read a file.
+    misses: Cell<u8>,
+    deferred: RefCell<Vec<(Family, Vec<u8>)>>,
+}
+
+impl<'a> DryRead<'a> {
+    /// A read of the present state.
+    pub fn new(engine: &'a Engine, budget: ReadBudget) -> DryRead<'a> {
+        DryRead {
+            snapshot: engine.snapshot(),
+            remaining: Remaining::new(budget),
+            misses: Cell::new(0),
+            deferred: RefCell::default(),
+        }
+    }
+
+    /// The loads of the rows that it has not waited for.
+    pub fn finish(self) -> Vec<Load> {
+        let mut rows = self.deferred.into_inner();
+        rows.sort_unstable();
+        let parts = rows.chunks(rows.len().div_ceil(MAX_PARTS).max(1));
+        parts.map(|part| Load::of_rows(part.to_vec())).collect()
+    }
+
+    fn cached_options(&self) -> ReadOptions {
+        let mut options = cached_reads();
+        self.snapshot.bind(&mut options);
+        options
+    }
+}
+
+impl Read for DryRead<'_> {
+    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
+        self.remaining.charge_look_up(key.len())?;
+        let found = if self.misses.get() < SERIAL_MISSES {
+            let (before, found) = (blocks_read(), self.snapshot.get(family, key)?);
+            self.misses.update(|misses| misses + u8::from(blocks_read() != before));
+            found
+        } else {
+            self.snapshot.get_with(family, key, &self.cached_options()).unwrap_or_else(|_| {
+                self.deferred.borrow_mut().push((family, key.to_vec()));
+                None
+            })
+        };
+        self.remaining.charge(0, found.as_ref().map_or(0, |value| value.len()))?;
+        Ok(found)
+    }
+
+    fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
+        self.remaining.charge_seek()?;
+        Ok(self.snapshot.cursor_with(family, range, direction, Caching::Warm(&self.remaining)))
+    }
+}

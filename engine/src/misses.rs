@@ -1,0 +1,78 @@
+//! Counts the blocks that a thread reads from files, and tells from that whether commands should
+//! have their rows loaded before they run.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use rocksdb::{PerfContext, PerfMetric};
+
+/// How many commands are loaded in advance for each block that one has needed. A needless load
+/// takes about this fraction of a disk read.
+const COMMANDS_PER_BLOCK: u64 = 32;
+
+/// After this many commands without a miss, none is loaded in advance.
+const MAX_CREDIT: u64 = 4096;
+
+thread_local! {
+    static PERF: PerfContext = PerfContext::default();
+}
+
+/// How many blocks this thread has read from files. Only differences have a meaning.
+pub(crate) fn blocks_read() -> u64 {
+    PERF.try_with(|perf| perf.metric(PerfMetric::BlockReadCount)).unwrap_or(0)
+}
+
+/// How many more commands are loaded in advance. Misses earn credit, and loads spend it.
+#[derive(Debug)]
+pub(crate) struct Credit(AtomicU64);
+
+impl Default for Credit {
+    /// Nothing is cached for the first commands.
+    fn default() -> Credit {
+        Credit(AtomicU64::new(1))
+    }
+}
+
+impl Credit {
+    #[inline]
+    pub(crate) fn is_left(&self) -> bool {
+        self.0.load(Ordering::Relaxed) > 0
+    }
+
+    /// Notes that so many commands were loaded in advance, and so many blocks were needed.
+    pub(crate) fn record(&self, commands: u64, blocks: u64) {
+        self.change(commands, blocks.saturating_mul(COMMANDS_PER_BLOCK));
+    }
+
+    /// Lets one command find out whether it misses.
+    pub(crate) fn grant_one(&self) {
+        if !self.is_left() {
+            self.change(0, 1);
+        }
+    }
+
+    fn change(&self, spent: u64, earned: u64) {
+        // An update that another thread overwrites is no loss.
+        let left = self.0.load(Ordering::Relaxed).saturating_sub(spent).saturating_add(earned);
+        self.0.store(left.min(MAX_CREDIT), Ordering::Relaxed);
+    }
+
+    pub(crate) fn counter(&self) -> MissCounter<'_> {
+        MissCounter { credit: self, before: blocks_read() }
+    }
+}
+
+/// Counts the blocks that its thread reads, until it is dropped.
+#[derive(Debug)]
+pub struct MissCounter<'a> {
+    credit: &'a Credit,
+    before: u64,
+}
+
+impl Drop for MissCounter<'_> {
+    fn drop(&mut self) {
+        let blocks = blocks_read().saturating_sub(self.before);
+        if blocks > 0 {
+            self.credit.record(0, blocks);
+        }
+    }
+}

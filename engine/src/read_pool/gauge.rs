@@ -1,0 +1,57 @@
+//! How long the disk takes, and how many threads that calls for.
+
+use std::time::{Duration, Instant};
+
+/// About the processor time of a load that reads one block.
+const WORK: Duration = Duration::from_micros(20);
+
+/// Reads that take longer do not come from the page cache.
+const SLOW: Duration = Duration::from_micros(60);
+
+/// For sizing, a longer read counts as this. Its thread may only have lost its core, and a
+/// saturated disk gains nothing from more threads.
+const LONGEST: Duration = Duration::from_millis(1);
+
+/// After this time, a measurement says nothing about the next read.
+const VALID_FOR: Duration = Duration::from_secs(1);
+
+/// The weight of a load in the moving averages is one in this many.
+const WINDOW: u32 = 64;
+
+/// The times of the loads that have read from files.
+#[derive(Default)]
+pub(super) struct Gauge {
+    pub(super) blocks: u64,
+    /// The moving average per block.
+    pub(super) wait: Duration,
+    /// The same, of times that are cut at [`LONGEST`].
+    bounded_wait: Duration,
+    pub(super) measured_at: Option<Instant>,
+}
+
+impl Gauge {
+    /// Adds a load that has read at least one block.
+    pub(super) fn record(&mut self, blocks: u64, time: Duration, now: Instant) {
+        let sample = time / u32::try_from(blocks).unwrap_or(u32::MAX).max(1);
+        let window = if self.is_current(now) { WINDOW } else { 1 };
+        let add = |average: Duration, sample| (average * (window - 1) + sample) / window;
+        self.wait = add(self.wait, sample);
+        self.bounded_wait = add(self.bounded_wait, sample.min(LONGEST));
+        self.blocks += blocks;
+        self.measured_at = Some(now);
+    }
+
+    /// How many threads keep one core busy.
+    pub(super) fn threads_per_core(&self) -> usize {
+        (self.bounded_wait.subsec_micros() / WORK.subsec_micros()).max(1) as usize
+    }
+
+    /// Whether reads are known to take microseconds.
+    pub(super) fn is_fast(&self, now: Instant) -> bool {
+        self.bounded_wait < SLOW && self.is_current(now)
+    }
+
+    fn is_current(&self, now: Instant) -> bool {
+        self.measured_at.is_some_and(|at| now.duration_since(at) < VALID_FOR)
+    }
+}

@@ -1,0 +1,264 @@
+//! The threads of a store that wait for the disk, so that no thread does that serves others.
+//!
+//! A [`Load`] only brings rows into the caches. The command that needs them runs afterwards, and
+//! reads whatever is still missing, so no result depends on the pool.
+//!
+//! The number of threads follows the measured time of a read: one per core while files are in the
+//! page cache, and dozens on a network volume.
+
+mod gauge;
+mod queue;
+#[cfg(test)]
+mod tests;
+mod threads;
+
+use std::sync::{Arc, Weak};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use neokv_encoding::family::Family;
+use parking_lot::Mutex;
+
+use self::threads::{Shared, State};
+use crate::engine::Engine;
+use crate::misses::MissCounter;
+use crate::simulation::{self, Place, Simulator};
+
+type Work = Box<dyn FnOnce(&Engine) -> Vec<Load> + Send>;
+
+/// A bounded amount of reading. It returns the loads that follow from what it has found.
+pub struct Load {
+    work: Work,
+    /// Whether it stands for its command in the counts.
+    pub is_first: bool,
+}
+
+impl Load {
+    /// A load that does this.
+    pub fn new(work: impl FnOnce(&Engine) -> Vec<Load> + Send + 'static) -> Load {
+        Load { work: Box::new(work), is_first: false }
+    }
+
+    /// Looks up rows, one after the other.
+    pub fn of_rows(rows: Vec<(Family, Vec<u8>)>) -> Load {
+        Load::new(move |engine| {
+            rows.iter().for_each(|(family, key)| drop(engine.get(*family, key)));
+            Vec::new()
+        })
+    }
+
+    /// Runs it on this thread, and returns the loads that follow.
+    pub fn run(self, engine: &Engine) -> Vec<Load> {
+        (self.work)(engine)
+    }
+}
+
+/// Why rows are loaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// A read has missed them.
+    Miss,
+    /// A client's command is about to run on a thread that would wait for them.
+    Advance,
+    /// An entry without a client here is about to be applied.
+    Apply,
+    /// Nobody waits for them.
+    Hint,
+}
+
+/// The loads of one request share it, so it is dropped after the last.
+struct Group {
+    tenant: u32,
+    purpose: Purpose,
+    _done: Box<dyn Send + Sync>,
+}
+
+/// A request in the pool.
+pub struct Ticket(Weak<Group>);
+
+/// What a pool has done, and is doing.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReadPoolStats {
+    /// Commands of clients that have waited while a file was read.
+    pub missed_commands: u64,
+    /// Blocks read from files.
+    pub blocks: u64,
+    /// The recent time per block.
+    pub wait: Duration,
+    /// Loads that wait for a thread.
+    pub queued: usize,
+    /// Loads in progress.
+    pub running: usize,
+    /// The age of the oldest of them.
+    pub oldest: Duration,
+    /// For how long the disk has had reads, and finished none.
+    pub stalled: Duration,
+    /// Requests that were refused because their loads took too long.
+    pub refusals: u64,
+    /// The age of the last of them.
+    pub last_refusal: Option<Duration>,
+}
+
+/// A pool of threads, which start when they are needed and end with it.
+pub struct ReadPool(Arc<Shared>);
+
+impl Engine {
+    /// For work that waits for the disk outside the pool: its misses turn
+    /// [`ReadPool::loads_in_advance`] on.
+    #[doc(hidden)]
+    pub fn count_misses(&self) -> MissCounter<'_> {
+        self.0.credit.counter()
+    }
+}
+
+impl ReadPool {
+    /// Maximum threads of a store.
+    pub const MAX_THREADS: usize = 256;
+
+    /// The tenant of work that the store does for itself.
+    pub const STORE: u32 = u32::MAX;
+
+    /// A pool of up to this many threads. With none it loads nothing.
+    pub fn new(engine: &Engine, max_threads: usize) -> ReadPool {
+        let cores = std::thread::available_parallelism().map_or(2, usize::from);
+        let state = Mutex::new(State::new(max_threads));
+        ReadPool(Arc::new(Shared { engine: engine.clone(), cores, state }))
+    }
+
+    /// The engine whose rows it loads.
+    #[inline]
+    pub fn engine(&self) -> &Engine {
+        &self.0.engine
+    }
+
+    pub(crate) fn cores(&self) -> usize {
+        self.0.cores
+    }
+
+    /// Whether commands that cannot try memory first, such as writes, should wait for loads. That
+    /// is so while they miss, unless the files are in the page cache.
+    #[inline]
+    pub fn loads_in_advance(&self) -> bool {
+        match simulation::simulator() {
+            Some(simulator) => simulator.chooses(Place::Prefetch),
+            None => self.engine().0.credit.is_left() && self.may_be_slow(),
+        }
+    }
+
+    fn may_be_slow(&self) -> bool {
+        let state = self.0.state.lock();
+        state.max_threads > 0 && !state.gauge.is_fast(Instant::now())
+    }
+
+    /// Notes that so many commands have needed no load in advance.
+    pub fn count_hits(&self, commands: u64) {
+        self.engine().0.credit.record(commands, 0);
+    }
+
+    /// Notes that a request has given up waiting.
+    pub fn count_refusal(&self) {
+        // A load that hangs earns nothing, yet the next write would hang too.
+        self.engine().0.credit.record(0, u64::MAX);
+        let mut state = self.0.state.lock();
+        state.refusals += 1;
+        state.refused_at = Some(Instant::now());
+    }
+
+    /// Whether a tenant is within its share of the queue.
+    pub fn has_room(&self, tenant: u32) -> bool {
+        self.0.state.lock().queue.has_room(tenant)
+    }
+
+    /// Queues loads. `done` is dropped when they, and those that follow from them, have ended.
+    pub fn submit(
+        &self,
+        (tenant, purpose): (u32, Purpose),
+        loads: Vec<Load>,
+        done: impl Send + Sync + 'static,
+    ) -> Ticket {
+        let group = Arc::new(Group { tenant, purpose, _done: Box::new(done) });
+        if let Some(simulator) = simulation::simulator() {
+            simulate(simulator, self.engine(), loads, &group);
+        } else if let mut state = self.0.state.lock()
+            && state.max_threads > 0
+        {
+            state.queue.push(&group, loads, false);
+            self.0.wake(&mut state);
+        }
+        Ticket(Arc::downgrade(&group))
+    }
+
+    /// Adds a thread if all are stuck. For a request that has waited for some milliseconds.
+    pub fn remind(&self) {
+        // Writes must not run into a disk that may hang.
+        self.engine().0.credit.record(0, 1);
+        let mut state = self.0.state.lock();
+        state.reminded_at = Some(Instant::now());
+        self.0.wake(&mut state);
+    }
+
+    /// Whether requests have lately waited for some milliseconds.
+    pub fn is_behind(&self) -> bool {
+        self.0.state.lock().reminded_at.is_some_and(|at| at.elapsed() < Duration::from_secs(1))
+    }
+
+    /// Drops the loads of a request that have not begun.
+    pub fn cancel(&self, ticket: &Ticket) {
+        if let Some(group) = ticket.0.upgrade() {
+            self.0.state.lock().queue.remove(&group);
+        }
+    }
+
+    /// The current numbers.
+    pub fn stats(&self) -> ReadPoolStats {
+        let state = self.0.state.lock();
+        let busy = state.workers.values().filter_map(|worker| worker.busy_since);
+        let oldest = busy.clone().min().map(|since| since.elapsed()).unwrap_or_default();
+        ReadPoolStats {
+            missed_commands: state.missed_commands,
+            blocks: state.gauge.blocks,
+            wait: state.gauge.wait,
+            queued: state.queue.len(),
+            running: busy.count(),
+            oldest,
+            stalled: state.gauge.measured_at.map_or(oldest, |at| oldest.min(at.elapsed())),
+            refusals: state.refusals,
+            last_refusal: state.refused_at.map(|at| at.elapsed()),
+        }
+    }
+
+    /// Drops what is queued, and waits for the threads to exit.
+    pub fn stop(&self) {
+        for thread in self.close() {
+            let _panicked = thread.join();
+        }
+    }
+
+    fn close(&self) -> Vec<JoinHandle<()>> {
+        let state = std::mem::take(&mut *self.0.state.lock());
+        let threads = state.workers.into_values().map(|worker| worker.thread);
+        threads.inspect(|thread| thread.thread().unpark()).collect()
+    }
+}
+
+impl Drop for ReadPool {
+    fn drop(&mut self) {
+        self.close();
+    }
+}
+
+/// Gives each load a simulated thread, so that a seed delays and reorders them.
+fn simulate(simulator: &dyn Simulator, engine: &Engine, loads: Vec<Load>, group: &Arc<Group>) {
+    for load in loads {
+        let (engine, group, mut loads) = (engine.clone(), Arc::clone(group), vec![load]);
+        simulator.spawn(Box::new(move || {
+            while let Some(load) = loads.pop() {
+                simulation::with_stalls(|| {
+                    simulation::stall(Place::Load);
+                    loads.extend(load.run(&engine));
+                });
+            }
+            drop(group);
+        }));
+    }
+}

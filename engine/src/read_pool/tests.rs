@@ -1,0 +1,117 @@
+use std::sync::Barrier;
+use std::sync::mpsc::{self, Receiver, Sender};
+
+use super::gauge::Gauge;
+use super::*;
+use crate::Options;
+
+fn pool(threads: usize) -> (tempfile::TempDir, ReadPool) {
+    let dir = tempfile::tempdir().unwrap();
+    let pool = ReadPool::new(&Engine::open(dir.path(), &Options::default()).unwrap(), threads);
+    (dir, pool)
+}
+
+fn load(work: impl FnOnce() + Send + 'static) -> Load {
+    Load::new(|_| {
+        work();
+        Vec::new()
+    })
+}
+
+/// The receiver ends with the loads.
+fn submit(pool: &ReadPool, tenant: u32, loads: Vec<Load>) -> (Ticket, Receiver<()>) {
+    let (done, ended) = mpsc::channel();
+    (pool.submit((tenant, Purpose::Miss), loads, done), ended)
+}
+
+/// Occupies one more thread, until the result is dropped.
+fn hang(pool: &ReadPool) -> Sender<()> {
+    let ((release, released), before) = (mpsc::channel(), pool.stats().running);
+    submit(pool, 0, vec![load(move || assert!(released.recv().is_err()))]);
+    while pool.stats().running == before {
+        std::thread::sleep(Duration::from_millis(1));
+        pool.remind();
+    }
+    release
+}
+
+fn tell(sender: &Sender<u32>, number: u32) -> Load {
+    let sender = sender.clone();
+    load(move || sender.send(number).unwrap())
+}
+
+#[test]
+fn tenants_take_turns_and_a_cancelled_request_has_none() {
+    let (_dir, pool) = pool(1);
+    let (hung, (sender, order)) = (hang(&pool), mpsc::channel());
+    submit(&pool, 1, [10, 11, 12, 13].map(|it| tell(&sender, it)).into());
+    let (cancelled, ended) = submit(&pool, 2, vec![tell(&sender, 0)]);
+    submit(&pool, 2, [20, 21].map(|it| tell(&sender, it)).into());
+    pool.cancel(&cancelled);
+    assert!(ended.recv().is_err());
+    assert_eq!(pool.stats().queued, 6);
+    drop((hung, sender));
+    assert_eq!(Vec::from_iter(order), [10, 20, 11, 21, 12, 13]);
+}
+
+#[test]
+fn a_tenant_leaves_room_for_others() {
+    let (_dir, pool) = pool(1);
+    let _hung = hang(&pool);
+    let fill = |tenant| {
+        while pool.has_room(tenant) {
+            submit(&pool, tenant, vec![load(|| ())]);
+        }
+        pool.stats().queued
+    };
+    assert_eq!([1, 2].map(fill), [queue::MAX_LOADS / 2, queue::MAX_LOADS / 4 * 3]);
+}
+
+#[test]
+fn a_request_ends_after_the_loads_that_follow_and_despite_a_panic() {
+    let ((_dir, pool), (sender, told)) = (pool(1), mpsc::channel());
+    let first = Load::new(move |_| vec![tell(&sender, 1), load(|| panic!("on purpose"))]);
+    assert!(submit(&pool, 0, vec![first]).1.recv().is_err());
+    assert_eq!(told.try_recv(), Ok(1));
+}
+
+#[test]
+fn threads_are_added_while_all_are_stuck() {
+    let (_dir, pool) = pool(ReadPool::MAX_THREADS);
+    let hung: Vec<_> = (0..pool.cores() + 3).map(|_| hang(&pool)).collect();
+    let stats = pool.stats();
+    assert_eq!(stats.running, hung.len());
+    assert!(stats.stalled > Duration::ZERO && stats.stalled == stats.oldest);
+}
+
+#[test]
+fn a_slow_disk_gets_many_reads_at_once() {
+    let (_dir, pool) = pool(ReadPool::MAX_THREADS);
+    pool.0.state.lock().gauge.record(1, Duration::from_micros(500), Instant::now());
+    let all = std::iter::repeat_n(Arc::new(Barrier::new(20)), 20);
+    let loads = all.map(|all| load(move || _ = all.wait())).collect();
+    let ended = submit(&pool, 0, loads).1.recv_timeout(Duration::from_secs(60));
+    assert_eq!(ended, Err(mpsc::RecvTimeoutError::Disconnected));
+}
+
+#[test]
+fn one_late_read_does_not_make_the_page_cache_slow() {
+    let (mut gauge, now) = (Gauge::default(), Instant::now());
+    assert!(!gauge.is_fast(now));
+    gauge.record(2, Duration::from_micros(20), now);
+    gauge.record(1, Duration::from_millis(100), now);
+    assert_eq!((gauge.is_fast(now), gauge.threads_per_core()), (true, 1));
+    assert!(!gauge.is_fast(now + Duration::from_secs(2)));
+    (0..500).for_each(|_| gauge.record(1, Duration::from_micros(500), now));
+    assert_eq!((gauge.is_fast(now), gauge.threads_per_core()), (false, 24));
+}
+
+#[test]
+fn hits_end_loading_in_advance() {
+    let (_dir, pool) = pool(1);
+    pool.engine().0.credit.record(1, 2);
+    pool.count_hits(63);
+    assert!(pool.loads_in_advance());
+    pool.count_hits(1);
+    assert!(!pool.loads_in_advance());
+}

@@ -1,0 +1,160 @@
+//! The threads of the pool: when one is woken or started, and what it does.
+//!
+//! A request wakes one thread, and each thread that takes a load wakes the next. So the
+//! caller pays for one system call, and no threads are woken that would only wait for a core.
+
+use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::gauge::Gauge;
+use super::queue::{Job, Queue};
+use super::{Load, Purpose};
+use crate::engine::Engine;
+use crate::misses::blocks_read;
+
+/// A thread exits after this time without work.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// If no thread has taken a load for this long, the disk is slower than it was measured.
+const OVERDUE: Duration = Duration::from_millis(2);
+
+/// At the same priority, a hundred of them would keep the client threads from the cores.
+const NICENESS: i32 = 10;
+
+const STACK_BYTES: usize = 512 << 10;
+
+pub(super) struct Shared {
+    pub(super) engine: Engine,
+    pub(super) cores: usize,
+    pub(super) state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) queue: Queue,
+    pub(super) gauge: Gauge,
+    /// Zero once the pool has stopped.
+    pub(super) max_threads: usize,
+    pub(super) workers: BTreeMap<u64, Worker>,
+    pub(super) missed_commands: u64,
+    pub(super) refusals: u64,
+    pub(super) refused_at: Option<Instant>,
+    pub(super) reminded_at: Option<Instant>,
+    last_id: u64,
+    /// The threads that sleep. The last is woken first, so that the others can exit.
+    idle: Vec<u64>,
+    /// Threads that were woken and have not run yet.
+    waking: usize,
+    taken_at: Option<Instant>,
+}
+
+pub(super) struct Worker {
+    pub(super) thread: JoinHandle<()>,
+    pub(super) busy_since: Option<Instant>,
+}
+
+impl State {
+    pub(super) fn new(max_threads: usize) -> State {
+        State { max_threads, ..State::default() }
+    }
+
+    fn set_busy(&mut self, id: u64, since: Option<Instant>) {
+        if let Some(worker) = self.workers.get_mut(&id) {
+            worker.busy_since = since;
+        }
+    }
+}
+
+impl Shared {
+    /// Wakes or starts a thread, if a load needs one and the disk calls for it.
+    pub(super) fn wake(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
+        let awake = state.workers.len().saturating_sub(state.idle.len());
+        let is_overdue = || state.taken_at.is_some_and(|at| at.elapsed() > OVERDUE);
+        let is_wanted = state.queue.len() > state.waking
+            && awake < state.max_threads
+            && (awake < self.cores * state.gauge.threads_per_core()
+                || state.waking == 0 && is_overdue());
+        if !is_wanted {
+            return;
+        }
+        if let Some(worker) = state.idle.pop().and_then(|id| state.workers.get(&id)) {
+            let thread = worker.thread.thread().clone();
+            state.waking += 1;
+            return MutexGuard::unlocked(state, || thread.unpark());
+        }
+        state.last_id += 1;
+        let (shared, id) = (Arc::clone(self), state.last_id);
+        let builder = thread::Builder::new().name("disk-read".into()).stack_size(STACK_BYTES);
+        match builder.spawn(move || shared.work(id)) {
+            Ok(thread) => {
+                state.workers.insert(id, Worker { thread, busy_since: None });
+                state.waking += 1;
+            }
+            // Without any thread, commands read their rows themselves.
+            Err(_) if awake == 0 => {
+                let dropped = std::mem::take(&mut state.queue);
+                MutexGuard::unlocked(state, || drop(dropped));
+            }
+            Err(_) => {}
+        }
+    }
+
+    fn work(self: Arc<Self>, id: u64) {
+        // On Linux it applies to this thread only.
+        let _keeps_its_priority = rustix::process::nice(NICENESS);
+        let mut state = self.state.lock();
+        while state.max_threads > 0 {
+            state.waking -= 1;
+            while let Some(job) = state.queue.pop() {
+                self.run(&mut state, id, job);
+            }
+            state.idle.push(id);
+            let until = Instant::now() + IDLE_TIMEOUT;
+            while state.max_threads > 0 && state.idle.contains(&id) {
+                let Some(left) = until.checked_duration_since(Instant::now()) else {
+                    state.idle.retain(|other| *other != id);
+                    state.workers.remove(&id);
+                    return;
+                };
+                MutexGuard::unlocked(&mut state, || thread::park_timeout(left));
+            }
+        }
+    }
+
+    fn run(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, id: u64, (load, group): Job) {
+        let now = Some(Instant::now());
+        state.taken_at = now;
+        // A hint has many rows, so its age says nothing about one read.
+        state.set_busy(id, now.filter(|_| group.purpose != Purpose::Hint));
+        self.wake(state);
+        let (Load { work, is_first }, purpose) = (load, group.purpose);
+        let (more, blocks, began, ended) = MutexGuard::unlocked(state, || {
+            let (before, began) = (blocks_read(), Instant::now());
+            // A load that panics has only failed to bring rows into memory.
+            let more = catch_unwind(AssertUnwindSafe(|| work(&self.engine))).unwrap_or_default();
+            let (blocks, ended) = (blocks_read().saturating_sub(before), Instant::now());
+            // Otherwise the group is dropped here, which may wake its caller.
+            ((!more.is_empty()).then_some((more, group)), blocks, began, ended)
+        });
+        state.set_busy(id, None);
+        if blocks > 0 && purpose != Purpose::Hint {
+            state.gauge.record(blocks, ended - began, ended);
+            state.missed_commands += u64::from(is_first && purpose != Purpose::Apply);
+        }
+        let credit = &self.engine.0.credit;
+        match purpose {
+            // Where reads miss, writes may too.
+            Purpose::Miss if blocks > 0 => credit.grant_one(),
+            Purpose::Miss => {}
+            _ => credit.record(is_first.into(), blocks),
+        }
+        if let Some((loads, group)) = more.filter(|_| state.max_threads > 0) {
+            state.queue.push(&group, loads, purpose != Purpose::Hint);
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! Data that is not in memory, on a disk whose reads hang until the test lets them go. So the reads
+//! that have begun are those that overlap.
+
+use std::process::Command;
+use std::time::Duration;
+
+use neokv_tests::client::Connection;
+use neokv_tests::cluster::{Cluster, Node, Options};
+use neokv_tests::process::{Server, built_binary};
+use neokv_tests::slow_disk::SlowDisk;
+
+use crate::support::{ask, info, show, until};
+
+const KEYS: u32 = 600;
+const PATIENT: &str = "--write-timeout=120s";
+
+/// Strings and hashes, each of which fills a block.
+fn fill(connection: &mut Connection) {
+    let padding = "x".repeat(9000);
+    let lines = (0..KEYS).flat_map(|at| {
+        [format!("SET s{at} {at:03}{}", &padding[..3900]), format!("HSET h{at} n {at} p {padding}")]
+    });
+    let count = send(connection, lines);
+    assert!(receive(connection, count).iter().all(|reply| reply == "OK" || reply == "2"));
+}
+
+fn send(connection: &mut Connection, lines: impl IntoIterator<Item = String>) -> usize {
+    let queue = |line: String| connection.queue(&Vec::from_iter(line.split(' ')));
+    let count = lines.into_iter().map(queue).count();
+    connection.flush().unwrap();
+    count
+}
+
+fn receive(connection: &mut Connection, count: usize) -> Vec<String> {
+    (0..count).map(|_| show(&connection.receive().unwrap()).replace(['"', 'x'], "")).collect()
+}
+
+/// Returns the number of reads so far.
+fn hang(disk: &SlowDisk) -> u64 {
+    disk.delay(Duration::MAX, Duration::ZERO).unwrap();
+    disk.reads().unwrap()
+}
+
+fn resume(disk: &SlowDisk) {
+    disk.delay(Duration::from_millis(2), Duration::ZERO).unwrap();
+}
+
+/// A server with one client thread that has only `s0` in memory.
+fn cold(timeout: &str) -> (SlowDisk, Server, Connection) {
+    let disk = SlowDisk::new().unwrap();
+    let mut server = Server::neokv_under(&disk.environment(), &["--threads=1", timeout]).unwrap();
+    fill(&mut server.connect().unwrap());
+    server.terminate().unwrap();
+    server.restart().unwrap();
+    resume(&disk);
+    let mut connection = server.connect().unwrap();
+    assert_eq!(ask(&mut connection, "STRLEN s0"), "3903");
+    (disk, server, connection)
+}
+
+/// Waits for more reads than all threads outside the pool could have begun.
+fn wait_for_reads(disk: &SlowDisk, before: u64) {
+    until("the reads overlap", || disk.reads().unwrap() >= before + 15);
+}
+
+#[test]
+fn misses_overlap_and_replies_keep_their_order() {
+    let (disk, server, mut other) = cold(PATIENT);
+    let mut connection = server.connect().unwrap();
+    let script = "EVAL return(redis.call('HGET',KEYS[1],'n')) 1 h#";
+    for (first, line) in (100..).step_by(20).zip(["GET s#", "HGET h# n", "HINCRBY h# n 0", script])
+    {
+        let numbers: Vec<String> = (first..first + 20).map(|at: u32| at.to_string()).collect();
+        let before = hang(&disk);
+        send(&mut connection, numbers.iter().map(|number| line.replace('#', number)));
+        wait_for_reads(&disk, before);
+        assert_eq!(ask(&mut other, "STRLEN s0"), "3903");
+        assert_eq!(ask(&mut other, "SETRANGE s0 0 a"), "3903", "a cached write beside {line}");
+        resume(&disk);
+        assert_eq!(receive(&mut connection, 20), numbers, "{line}");
+    }
+    let before = hang(&disk);
+    send(&mut connection, [(300..320).fold("EXISTS".into(), |line, at| format!("{line} s{at}"))]);
+    wait_for_reads(&disk, before);
+    resume(&disk);
+    assert_eq!(receive(&mut connection, 1), ["20"]);
+}
+
+fn doctor(server: &Server) -> (bool, String) {
+    let mut neoctl = Command::new(built_binary("neoctl").unwrap());
+    let output = neoctl.arg("--dir").arg(server.data()).args(["doctor", "-o", "json"]).output();
+    output.map(|it| (it.status.success(), String::from_utf8(it.stdout).unwrap())).unwrap()
+}
+
+#[test]
+fn while_reads_hang_only_the_commands_that_need_them_are_refused() {
+    let (disk, server, mut connection) = cold("--write-timeout=3500ms");
+    assert!(doctor(&server).0);
+    assert_eq!(ask(&mut connection, "HINCRBY h9 n 1"), "10");
+    hang(&disk);
+    let lines = ["GET s1", "STRLEN s0", "HGETALL h2", "HINCRBY h3 n 1", "PING", "HINCRBY h9 n 1"];
+    send(&mut connection, lines.map(String::from));
+    let replies = receive(&mut connection, lines.len());
+    assert_eq!([&replies[1], &replies[4], &replies[5]], ["3903", "PONG", "11"]);
+    assert!([0, 2, 3].iter().all(|at| replies[*at].contains("BUSY the disk")), "{replies:?}");
+    assert_eq!(info(&mut connection, "neokv", "disk_read_refusals"), 3);
+    let (is_well, findings) = doctor(&server);
+    assert!(!is_well && findings.contains("s for a disk read"), "{findings}");
+
+    resume(&disk);
+    assert_eq!(ask(&mut connection, "HINCRBY h3 n 0"), "3", "the refused write has no effect");
+}
+
+#[test]
+fn followers_and_forwarded_reads_overlap_their_misses() {
+    let disk = SlowDisk::new().unwrap();
+    let store_arguments = ["--proxy", "--cluster-mode=no", PATIENT].map(String::from).into();
+    let options =
+        Options { store_arguments, store_launcher: disk.launcher(), ..Options::default() };
+    let mut cluster = Cluster::start(options).unwrap();
+    let connect = |cluster: &Cluster, store| cluster.server(store).unwrap().connect().unwrap();
+    fill(&mut connect(&cluster, 0));
+    for store in 0..3 {
+        cluster.stop(Node::Store(store)).unwrap();
+        cluster.restart(store).unwrap();
+        cluster.wait_until_whole().unwrap();
+    }
+    resume(&disk);
+    let leader = cluster.busiest().unwrap();
+    let [mut on_follower, mut client] =
+        [(leader + 1) % 3, (leader + 2) % 3].map(|store| connect(&cluster, store));
+    until("a write is applied", || ask(&mut client, "HINCRBY h0 n 0") == "0");
+    ask(&mut on_follower, "READONLY");
+    until("the follower has applied it", || ask(&mut on_follower, "HLEN h0") == "2");
+    let numbers: Vec<String> = (100..120).map(|at| at.to_string()).collect();
+
+    let before = hang(&disk);
+    send(&mut client, numbers.iter().map(|at| format!("HGET h{at} n")));
+    wait_for_reads(&disk, before);
+    resume(&disk);
+    assert_eq!(receive(&mut client, 20), numbers);
+
+    // Now only the leader has these rows in memory.
+    let before = hang(&disk);
+    send(&mut client, numbers.iter().map(|at| format!("HINCRBY h{at} n 0")));
+    assert_eq!(receive(&mut client, 20), numbers);
+    wait_for_reads(&disk, before);
+    resume(&disk);
+    cluster.compare_replicas().unwrap();
+}
