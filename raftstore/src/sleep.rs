@@ -16,7 +16,8 @@ pub(crate) struct Sleep {
 #[derive(Debug, Default)]
 struct State {
     nap: Option<Nap>,
-    woke_at: Option<Instant>,
+    /// When it woke last, and from which sleep.
+    woke: Option<(Instant, Nap)>,
     /// The last index of the log when it was last looked at, and since when that is so.
     idle: Option<(u64, Instant)>,
 }
@@ -41,7 +42,13 @@ impl Sleep {
 
     /// Whether it has slept within this time, so that missing heartbeats mean nothing.
     pub(crate) fn has_slept_within(&self, time: Duration) -> bool {
-        self.is_asleep() || self.state.lock().woke_at.is_some_and(|at| at.elapsed() < time)
+        self.is_asleep() || self.nap_within(time).is_some()
+    }
+
+    /// Its present sleep, or one that has ended within this time.
+    pub(crate) fn nap_within(&self, time: Duration) -> Option<Nap> {
+        let state = self.state.lock();
+        state.nap.or(state.woke.filter(|(at, _)| at.elapsed() < time).map(|(_, nap)| nap))
     }
 
     /// Falls asleep. The timer is switched under the lock, so that it follows the last change.
@@ -58,9 +65,11 @@ impl Sleep {
             return false;
         }
         let mut state = self.state.lock();
+        let Some(nap) = state.nap.take() else { return false };
         self.is_asleep.store(false, Ordering::Release);
-        (state.woke_at, state.idle) = (Some(Instant::now()), None);
-        state.nap.take().is_some()
+        state.woke = Some((Instant::now(), nap));
+        state.idle = None;
+        true
     }
 
     /// Starts the timer, unless the replica sleeps again by now.

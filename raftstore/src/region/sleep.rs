@@ -59,25 +59,29 @@ impl<M: StateMachine> Region<M> {
     /// heartbeat is long ago.
     pub(crate) fn wake_for(&self, message: &Message) -> Result<(), &'static str> {
         use MessageKind::{Digest, Heartbeat, Hibernate, PreVote, ReadIndex, Reshape};
-        let Some(nap) = self.published.sleep.nap() else { return Ok(()) };
-        if matches!(message.kind, Heartbeat | ReadIndex | Digest | Hibernate | Reshape) {
+        if !matches!(message.kind, Heartbeat | ReadIndex | Digest | Hibernate | Reshape) {
+            self.wake();
+        }
+        if message.kind != PreVote || !self.vouches_for_leader(message.from) {
             return Ok(());
         }
-        self.wake();
-        let descriptor = self.descriptor();
-        let sender = descriptor.peers.iter().find(|peer| peer.id == message.from);
-        let is_from_leader = sender.is_some_and(|peer| peer.store == nap.leader_store);
-        let monitor = self.config.monitor.as_ref();
-        let has_leader = self.is_serving()
-            || monitor.is_some_and(|monitor| monitor.is_fit_to_lead(nap.leader_store, VOUCHED));
-        match message.kind == PreVote && has_leader && !is_from_leader {
-            true => {
-                // Or this replica would miss the heartbeats, and campaign itself.
-                self.wake_peers();
-                Err("no election is needed: the leader is alive and the Region was hibernating")
-            }
-            false => Ok(()),
+        // Or this replica would miss the heartbeats, and campaign itself.
+        self.wake_peers();
+        Err("no election is needed: the leader is alive and the Region was hibernating")
+    }
+
+    /// Whether the leader that this replica slept under lives, and is not the candidate.
+    ///
+    /// It holds beyond the sleep, until a heartbeat can have come: a peer that got the same
+    /// pre-vote first may have woken this replica.
+    fn vouches_for_leader(&self, candidate: u64) -> bool {
+        let nap = self.published.sleep.nap_within(self.config.election_min);
+        let Some(leader) = nap.map(|nap| nap.leader_store) else { return false };
+        if self.descriptor().peers.iter().any(|it| it.id == candidate && it.store == leader) {
+            return false;
         }
+        let monitor = self.config.monitor.as_ref();
+        self.is_serving() || monitor.is_some_and(|it| it.is_fit_to_lead(leader, VOUCHED))
     }
 
     /// On the leader: whether a follower counts as alive, whose last answer is so old. Around a

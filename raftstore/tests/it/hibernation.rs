@@ -1,10 +1,14 @@
 //! Idle Regions sleep, and wake for a write or when their leader is gone.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use neokv_encoding::level;
 use neokv_raftstore::Config;
 use neokv_raftstore::monitor::Monitor;
+use neokv_raftstore::transport::{Message, MessageKind, Transport, TransportError};
 
 use crate::node::Node;
 use crate::threads::{Cluster, steady, until};
@@ -68,6 +72,22 @@ async fn sleeping_followers_replace_a_leader_whose_store_is_silent() {
     cluster.close().await;
 }
 
+/// Delivers a pre-vote to one store first, whose replica wakes the others before they get it.
+struct PreVoteFirstTo(u64, Arc<dyn Transport>);
+
+impl Transport for PreVoteFirstTo {
+    fn call(&self, to: u64, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        let is_late = message.kind == MessageKind::PreVote && to != self.0;
+        let call = self.1.call(to, message);
+        Box::pin(async move {
+            if is_late {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            call.await
+        })
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_restarts_deposes_no_sleeping_leader() {
     let mut cluster = asleep().await;
@@ -80,7 +100,9 @@ async fn a_follower_that_restarts_deposes_no_sleeping_leader() {
         steady(config);
         sleepy(config);
     };
-    let again = Node::open(follower.close().await, id, cluster.network.for_store(id), tune).await;
+    let first = cluster.leader(0).await.store.id();
+    let transport = Arc::new(PreVoteFirstTo(first, cluster.network.for_store(id)));
+    let again = Node::open(follower.close().await, id, transport, tune).await;
     cluster.network.join(id, &again.store.endpoint());
     cluster.nodes.push(again);
     all_sleep(&cluster).await;
