@@ -88,6 +88,14 @@ impl Bench {
         }
     }
 
+    /// Brings what `read` needs into memory, for a budgeted read. Rows are written back first, or
+    /// the timer could move them to a file that is not cached.
+    pub fn warm(&self, read: impl FnOnce(&dyn Read)) {
+        self.engine.drain().unwrap();
+        self.engine.wait_for_background_work().unwrap();
+        read(&self.engine.snapshot());
+    }
+
     /// Lets time pass.
     pub fn advance(&mut self, ms: u64) {
         self.now_ms += ms;

@@ -240,6 +240,7 @@ fn a_reader_is_told_before_it_reads_much() {
         ("MGET none k", false, false),
         ("GETRANGE k 0 -2", false, false),
     ] {
+        bench.warm(|rows| run(line, rows));
         let latest = Latest::new(&bench.engine);
         run(line, &latest);
         assert_eq!(!latest.has_refused(), look_ups, "{line} by look-ups");

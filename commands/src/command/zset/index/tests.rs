@@ -85,6 +85,7 @@ fn read(view: View<'_>, line: &str) -> Reply {
 
 /// The rows that a query reads. A look-up or a seek counts as 8.
 fn rows_read(bench: &Bench, line: &str) -> u32 {
+    bench.warm(|rows| drop(read(bench.view_over(rows), line)));
     let counted = bench.engine.budgeted_read(ReadBudget { rows: u32::MAX, bytes: usize::MAX });
     read(bench.view_over(&counted), line);
     counted.rows_read()
