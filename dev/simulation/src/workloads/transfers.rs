@@ -48,15 +48,21 @@ async fn watch_quiet_key(scenario: &Scenario) -> Checked {
         .into()]);
         let exec = watcher.continue_on(watch.host, &[exec]).await.pop().unwrap_or_default();
         watcher.disconnect(watch.host);
-        match matches!(leaves(&exec)?.as_slice(), [Some(_)]) {
-            true if touch.is_done() => {
-                return violation("a watch has missed a write", [&watch, &touch, &exec]);
-            }
-            // In the end a watch must also hold.
-            true if !is_touched => return Ok(()),
-            _ => back_off(&exec).await?,
+        // In the end a watch must also hold.
+        if has_held(&watch, &touch, &exec)? && !is_touched {
+            return Ok(());
         }
+        back_off(&exec).await?;
     }
+}
+
+/// Whether the transaction has run. After an acknowledged write, that is a violation.
+fn has_held(watch: &Call, touch: &Call, exec: &Call) -> Checked<bool> {
+    let has_run = matches!(leaves(exec)?.as_slice(), [Some(_)]);
+    if has_run && touch.is_done() {
+        return violation("a watch has missed a write", [watch, touch, exec]);
+    }
+    Ok(has_run)
 }
 
 fn read_all() -> Request {
@@ -133,6 +139,15 @@ fn check(audits: &[Call], transfers: &[Call]) -> Checked {
 mod tests {
     use super::*;
     use crate::workloads::testing::{assert_violates, call};
+
+    #[test]
+    fn a_transaction_must_not_run_after_an_acknowledged_write() {
+        let held =
+            |touch, exec| has_held(&call(0..1, "\"OK\""), &call(2..3, touch), &call(4..5, exec));
+        assert_eq!(held("1", "null"), Ok(false));
+        assert_eq!(held("?", "[1]"), Ok(true));
+        assert_violates(held("1", "[1]").map(drop), "a watch has missed a write", 3);
+    }
 
     #[test]
     fn a_wrong_total_is_shown_with_the_transfers_before_it() {
