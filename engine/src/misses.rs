@@ -2,8 +2,9 @@
 //! have their rows loaded before they run.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
-use rocksdb::{PerfContext, PerfMetric};
+use rocksdb::{PerfContext, PerfMetric, PerfStatsLevel};
 
 /// How many commands are loaded in advance for each block that one has needed. A needless load
 /// takes about this fraction of a disk read.
@@ -19,6 +20,19 @@ thread_local! {
 /// How many blocks this thread has read from files. Only differences have a meaning.
 pub(crate) fn blocks_read() -> u64 {
     PERF.try_with(|perf| perf.metric(PerfMetric::BlockReadCount)).unwrap_or(0)
+}
+
+/// Runs `work`, and returns how long its reads of files took.
+///
+/// The time of the whole work would include its waits for a core, and make the page cache of a
+/// busy machine look like a slow disk.
+pub(crate) fn timing_reads<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let nanos = || PERF.try_with(|perf| perf.metric(PerfMetric::BlockReadTime)).unwrap_or(0);
+    let before = nanos();
+    rocksdb::perf::set_perf_stats(PerfStatsLevel::EnableTimeExceptForMutex);
+    let result = work();
+    rocksdb::perf::set_perf_stats(PerfStatsLevel::EnableCount);
+    (result, Duration::from_nanos(nanos().saturating_sub(before)))
 }
 
 /// How many more commands are loaded in advance. Misses earn credit, and loads spend it.

@@ -3,7 +3,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 
 use super::gauge::Gauge;
 use super::*;
-use crate::Options;
+use crate::{Durability, Options};
 
 fn pool(threads: usize) -> (tempfile::TempDir, ReadPool) {
     let dir = tempfile::tempdir().unwrap();
@@ -104,6 +104,28 @@ fn one_late_read_does_not_make_the_page_cache_slow() {
     assert!(!gauge.is_fast(now + Duration::from_secs(2)));
     (0..500).for_each(|_| gauge.record(1, Duration::from_micros(500), now));
     assert_eq!((gauge.is_fast(now), gauge.threads_per_core()), (false, 24));
+}
+
+#[test]
+fn only_the_read_of_a_load_counts_as_the_disks_time() {
+    let (_dir, pool) = pool(1);
+    let mut batch = pool.engine().log_batch();
+    batch.put(Family::RaftLog, b"key", b"value");
+    pool.engine().write_log(batch, Durability::Buffered).unwrap();
+    pool.engine().flush().unwrap();
+    pool.engine().wait_for_background_work().unwrap();
+    let (sender, took) = mpsc::channel();
+    let preempted = Load::new(move |engine| {
+        let began = Instant::now();
+        engine.get(Family::RaftLog, b"key").unwrap();
+        sender.send(began.elapsed()).unwrap();
+        std::thread::sleep(Duration::from_millis(100));
+        Vec::new()
+    });
+    // The only thread records a load before it takes the next.
+    assert!(submit(&pool, 0, vec![preempted, load(|| ())]).1.recv().is_err());
+    let wait = pool.stats().wait;
+    assert!(Duration::ZERO < wait && wait <= took.recv().unwrap(), "{wait:?}");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use super::gauge::Gauge;
 use super::queue::{Job, Queue};
 use super::{Load, Purpose};
 use crate::engine::Engine;
-use crate::misses::blocks_read;
+use crate::misses::{blocks_read, timing_reads};
 
 /// A thread exits after this time without work.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -133,17 +133,19 @@ impl Shared {
         state.set_busy(id, now.filter(|_| group.purpose != Purpose::Hint));
         self.wake(state);
         let (Load { work, is_first }, purpose) = (load, group.purpose);
-        let (more, blocks, began, ended) = MutexGuard::unlocked(state, || {
-            let (before, began) = (blocks_read(), Instant::now());
+        let (more, blocks, wait) = MutexGuard::unlocked(state, || {
             // A load that panics has only failed to bring rows into memory.
-            let more = catch_unwind(AssertUnwindSafe(|| work(&self.engine))).unwrap_or_default();
-            let (blocks, ended) = (blocks_read().saturating_sub(before), Instant::now());
+            let run = || catch_unwind(AssertUnwindSafe(|| work(&self.engine))).unwrap_or_default();
+            let before = blocks_read();
+            let (more, wait) =
+                if purpose == Purpose::Hint { (run(), Duration::ZERO) } else { timing_reads(run) };
+            let blocks = blocks_read().saturating_sub(before);
             // Otherwise the group is dropped here, which may wake its caller.
-            ((!more.is_empty()).then_some((more, group)), blocks, began, ended)
+            ((!more.is_empty()).then_some((more, group)), blocks, wait)
         });
         state.set_busy(id, None);
         if blocks > 0 && purpose != Purpose::Hint {
-            state.gauge.record(blocks, ended - began, ended);
+            state.gauge.record(blocks, wait, Instant::now());
             state.missed_commands += u64::from(is_first && purpose != Purpose::Apply);
         }
         let credit = &self.engine.0.credit;
