@@ -120,15 +120,23 @@ pub fn measure(neokv: &[&str], plan: Plan, size: Size, print: impl Fn(&str)) -> 
     Ok(())
 }
 
-/// How long it takes until every store has applied what is committed now.
+/// How long it takes until every store has applied what one of them has now.
 fn follower_lag(cluster: &Cluster) -> io::Result<Duration> {
     let began = Instant::now();
-    for store in cluster.running() {
-        let mut connection = cluster.server(store)?.connect()?;
-        connection.words("READONLY")?;
-        while connection.words("GET hot")?.is_error() && began.elapsed() < cluster::PATIENCE {}
-    }
+    let applied = || -> io::Result<Vec<u64>> {
+        (0..cluster.stores()).map(|store| applied_index(cluster, store)).collect()
+    };
+    let newest = applied()?.into_iter().max();
+    cluster.wait_until("the followers catch up", || Ok(applied()?.into_iter().min() >= newest))?;
     Ok(began.elapsed())
+}
+
+/// The applied index of a store's only Region. A read would not tell, because a proxy forwards it.
+fn applied_index(cluster: &Cluster, store: usize) -> io::Result<u64> {
+    let info = cluster.ask(store, "INFO everything")?;
+    let mut lines = info.as_text().unwrap_or_default().lines();
+    let index = lines.find_map(|line| line.strip_prefix("raft_applied_index:")?.parse().ok());
+    index.ok_or_else(|| io::Error::other("INFO has no raft_applied_index"))
 }
 
 fn compare(
