@@ -1,6 +1,10 @@
-//! Loads the rows of committed entries, all at once, before the apply thread gets them.
+//! Loads the rows of log entries, all at once, before the apply thread gets them.
 //!
 //! It serves followers and recovery. A leader's commands were loaded before they were proposed.
+//!
+//! openraft hands entries over as they were committed, often one at a time, however many wait
+//! behind them. A follower that loaded only those would wait for the disk once per commit, and fall
+//! behind a leader whose loads overlap. So the preloader reads ahead in the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,30 +18,58 @@ use tokio::time::Instant;
 use super::Applier;
 use crate::level::ActiveLevel;
 use crate::loads::{LoadRequest, Loads};
+use crate::log::GroupLog;
 use crate::machine::StateMachine;
 use crate::types::{Data, Entry};
 
 /// After this time, apply reads what is missing itself.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Bytes of entries that are loaded together. Raft's thread decodes them within milliseconds.
+const WINDOW_BYTES: usize = 1 << 20;
+
+/// No entry is added after this many commands, so that the last one still fits.
+const WINDOW_COMMANDS: usize = Loads::MAX / 2;
+
 /// What a Region needs to load rows.
 pub(crate) struct Preloader {
-    pub(crate) prefetcher: Arc<Prefetcher>,
-    pub(crate) level: ActiveLevel,
+    prefetcher: Arc<Prefetcher>,
+    level: ActiveLevel,
+    log: Arc<GroupLog>,
+    /// The index of the first entry that was not loaded. An entry that replaces a loaded one is
+    /// passed over, so apply reads its rows itself.
+    next: u64,
 }
 
 impl Preloader {
-    /// Bytes of entries that are loaded together. Their commands fit into one request, and Raft's
-    /// thread decodes them within milliseconds.
+    /// Bytes of entries that are applied together. Of many more, the first rows would be evicted
+    /// while the last ones are loaded.
     pub(crate) const CHUNK_BYTES: usize = 32 * Loads::MAX;
+
+    pub(crate) fn new(prefetcher: Arc<Prefetcher>, level: ActiveLevel, log: Arc<GroupLog>) -> Self {
+        Preloader { prefetcher, level, log, next: 0 }
+    }
 
     #[inline]
     pub(crate) fn is_wanted(&self) -> bool {
         self.prefetcher.pool().loads_in_advance()
     }
 
-    /// Waits until the rows of these entries are in memory.
-    pub(crate) async fn load<M: StateMachine>(&self, applier: &Applier<M>, entries: &[Entry]) {
+    /// Waits until the rows of a chunk are in memory, and those of some entries after it.
+    pub(crate) async fn load<M: StateMachine>(&mut self, applier: &Applier<M>, chunk: &[Entry]) {
+        for index in chunk.iter().map(|entry| entry.log_id.index) {
+            if index >= self.next {
+                // After a failure, apply reads the rows of this chunk itself.
+                let Some(loaded) = self.load_from(applier, index).await else { return };
+                self.next = index + loaded;
+            }
+        }
+    }
+
+    /// Loads the entries from `index` on that fit into one request, and returns their number.
+    async fn load_from<M: StateMachine>(&self, applier: &Applier<M>, index: u64) -> Option<u64> {
+        // If the log cannot be read, Raft reports it.
+        let entries = self.log.read(index, u64::MAX, WINDOW_BYTES).await.ok()?;
         let parts = applier.parts();
         let request = LoadRequest {
             pool: self.prefetcher.pool(),
@@ -47,13 +79,26 @@ impl Preloader {
             level: self.level.get(),
             deadline: Instant::now() + TIMEOUT,
         };
-        let plan = |loads: &mut Loads<'_>| {
-            // Apply reports an entry that cannot be decoded.
-            let decoded = entries.iter().filter_map(|it| parts.machine.decode(payload(it)?).ok());
-            decoded.flatten().for_each(|command| parts.machine.add_loads(&command, loads));
-        };
-        let _timed_out = request.run(plan).await;
+        let mut planned = 0;
+        request.run(|loads| planned = plan(&*parts.machine, &entries, loads)).await.ok()?;
+        Some(planned)
     }
+}
+
+/// Adds the loads of the first entries, and returns the number of those.
+fn plan<M: StateMachine>(machine: &M, entries: &[Entry], loads: &mut Loads<'_>) -> u64 {
+    let (mut planned, mut commands) = (0, 0);
+    for entry in entries {
+        // Apply reports an entry that cannot be decoded.
+        let decoded = payload(entry).and_then(|it| machine.decode(it).ok()).unwrap_or_default();
+        decoded.iter().for_each(|command| machine.add_loads(command, loads));
+        planned += 1;
+        commands += decoded.len();
+        if commands >= WINDOW_COMMANDS || loads.is_full() {
+            break;
+        }
+    }
+    planned
 }
 
 /// The commands of an entry, unless decoding them would delay heartbeats.

@@ -52,7 +52,7 @@ trait Replica: Send + Sync {
     /// The job that applies these entries, and its result.
     fn chunk(&self, entries: Vec<Entry>, responders: Responders) -> (Box<dyn Job>, ChunkEnd);
     /// Brings the rows of these entries into memory.
-    fn load<'a>(&'a self, with: &'a Preloader, entries: &'a [Entry]) -> BoxFuture<'a, ()>;
+    fn load<'a>(&'a self, with: &'a mut Preloader, entries: &'a [Entry]) -> BoxFuture<'a, ()>;
     /// Replaces the Region's data with a snapshot. Blocks on disk.
     fn install(&self, data: SnapshotData, expected: Option<LogId>) -> Result<(), StoreError>;
     /// Stops the Region.
@@ -85,7 +85,7 @@ impl<M: StateMachine> Replica for ReplicaOf<M> {
         self.snapshots.install(self.snapshots.received(data)?, expected, &self.applier)
     }
 
-    fn load<'a>(&'a self, with: &'a Preloader, entries: &'a [Entry]) -> BoxFuture<'a, ()> {
+    fn load<'a>(&'a self, with: &'a mut Preloader, entries: &'a [Entry]) -> BoxFuture<'a, ()> {
         Box::pin(with.load(&self.applier, entries))
     }
 
@@ -165,8 +165,8 @@ impl RaftStateMachine<TypeConfig> for Adapter {
             let mut responders = Vec::new();
             let mut bytes = 0;
             let preloader =
-                self.preloader.as_ref().filter(|it| !self.published.serving() && it.is_wanted());
-            let limit = preloader.map_or(CHUNK_BYTES, |_| Preloader::CHUNK_BYTES);
+                self.preloader.as_mut().filter(|it| !self.published.serving() && it.is_wanted());
+            let limit = if preloader.is_some() { Preloader::CHUNK_BYTES } else { CHUNK_BYTES };
             while chunk.len() < CHUNK_ENTRIES && bytes < limit {
                 let Some(item) = entries.next().await else {
                     more = false;

@@ -255,7 +255,7 @@ impl<M: StateMachine> Inner<M> {
         let writer = self.writer.clone();
         let (prefetcher, level) = (Arc::clone(&self.prefetcher), config.level.clone());
         let adapter = Adapter::new(applier, snapshots, writer, lane, Some(alive))
-            .with_preloader(Preloader { prefetcher, level });
+            .with_preloader(Preloader::new(prefetcher, level, Arc::clone(&region.log)));
         let links = PeerConnections {
             sender: region.sender.clone(),
             sending: Arc::clone(&self.sending),

@@ -24,6 +24,7 @@ mod many;
 mod node;
 mod overlap;
 mod pace;
+mod preloads;
 mod replays;
 mod single;
 #[path = "../../../engine/tests/it/small_disk.rs"]

@@ -12,7 +12,9 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, slot_bounds};
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::slot_of;
+use neokv_engine::read_pool::Load;
 use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read};
+use neokv_raftstore::loads::Loads;
 use neokv_raftstore::{ApplyContext, ApplyError, Leadership, Outcome, Stamp, StateMachine};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -49,6 +51,8 @@ type Row = (Vec<u8>, Option<Vec<u8>>);
 /// Called with a Region's descriptor where the store asks for its ranges.
 type RangesHook = Box<dyn Fn(&Descriptor) + Send + Sync>;
 
+type LoadHook = Box<dyn Fn(Command) -> Load + Send + Sync>;
+
 #[derive(Default)]
 pub struct Toy {
     /// Entries applied by this process.
@@ -61,6 +65,8 @@ pub struct Toy {
     pub rows: Mutex<BTreeMap<Vec<u8>, Vec<u8>>>,
     /// What a test does where the ranges of a Region are asked for.
     pub ranges_hook: OnceLock<RangesHook>,
+    /// The load that a test gives a command.
+    pub load_hook: OnceLock<LoadHook>,
     /// How often [`Command::Panic`] panics here; always, if it is not set.
     pub defects: OnceLock<usize>,
     /// How often it has.
@@ -260,6 +266,10 @@ impl StateMachine for Toy {
         cx.clock = cx.clock.max(hlc) + total;
         self.applied.fetch_add(1, Ordering::Relaxed);
         Ok(outcomes)
+    }
+
+    fn add_loads(&self, command: &Command, loads: &mut Loads<'_>) {
+        loads.add(self.load_hook.get().map(|hook| hook(*command)));
     }
 
     fn ranges(&self, descriptor: &Descriptor) -> Vec<(Family, KeyRange)> {
