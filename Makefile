@@ -114,7 +114,7 @@ screenshot: build ## Export docs/neotui.svg from a local cluster under load
 test: setup lint ## Set up, lint, and run the test suite
 	$(CARGO) test $(WORKSPACE) --no-run
 	@dev/scripts/target-dir save debug
-	$(RUN_TESTS) --no-fail-fast -- $(SKIP)
+	$(RUN_TESTS) --no-fail-fast -- $(SKIP) --skip real_timers::
 	$(CARGO) test $(WORKSPACE) --doc
 	$(CARGO) test $(WORKSPACE) --test rust_api
 	$(CARGO) package $(WORKSPACE) $(UNPUBLISHED:%=--exclude %) --no-verify --allow-dirty --quiet

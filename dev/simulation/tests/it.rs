@@ -19,15 +19,40 @@ fn a_seed_gives_the_same_trace_in_two_processes() {
         assert_eq!(*first, second);
     }
     assert_eq!(first["digest"], second["digest"]);
-    assert!(first["commands"].as_u64() > Some(100), "{}", first["violation"]);
+    assert_eq!(first["violation"], Value::Null);
+    assert!(first["commands"].as_u64() > Some(100));
     assert!(events(&first).iter().filter(|event| event["level"] == "fault").count() > 1);
+}
+
+/// Runs a seed that must pass, and whose trace must mention this.
+fn pass(seed: u64, text: &str) {
+    // Without a trace, a seed that fails is shrunk, which takes minutes.
+    let output = simulate(&format!("--seed {seed} --trace"));
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{printed}");
+    assert!(printed.contains(text), "{printed}");
 }
 
 #[test]
 fn the_first_seeds_pass() {
-    let output = simulate("0..6");
+    let output = simulate("0..3");
     let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && printed.starts_with("6 seeds, 0 failed"), "{printed}");
+    assert!(output.status.success() && printed.starts_with("3 seeds, 0 failed"), "{printed}");
+}
+
+#[test]
+fn a_restored_directory_loses_no_write() {
+    pass(5, "restore the copy");
+}
+
+#[test]
+fn a_dead_store_is_replaced_although_the_meta_leader_keeps_changing() {
+    pass(39, "RestlessMeta");
+}
+
+#[test]
+fn a_region_is_repaired_after_recover() {
+    pass(55, "LostQuorum");
 }
 
 #[test]

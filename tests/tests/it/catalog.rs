@@ -29,12 +29,17 @@ fn tenant(cluster: &Scenario, token: &str) -> Connection {
 }
 
 #[test]
-fn concurrent_changes_on_all_stores_lose_nothing() {
+fn the_stores_of_a_cluster_share_one_catalog() {
     let cluster = Scenario::start(1, &PROXY);
+    concurrent_changes_on_all_stores_lose_nothing(&cluster);
+    a_namespace_has_a_share_and_takes_its_entries_with_it(&cluster);
+}
+
+fn concurrent_changes_on_all_stores_lose_nothing(cluster: &Scenario) {
     std::thread::scope(|scope| {
         for store in 0..3 {
             let (mut client, mut next) =
-                (connect(&cluster, store), connect(&cluster, (store + 1) % 3));
+                (connect(cluster, store), connect(cluster, (store + 1) % 3));
             scope.spawn(move || {
                 for name in (0..10).map(|number| format!("n{store}_{number}")) {
                     assert_eq!(ask(&mut client, &format!("ACL SETUSER shared ~{name}")), "OK");
@@ -46,22 +51,20 @@ fn concurrent_changes_on_all_stores_lose_nothing() {
     });
     for store in 0..3 {
         assert_eq!(cluster.reply(store, "ACL GETUSER shared").matches("~n").count(), 30);
-        assert_eq!(array(&mut connect(&cluster, store), "FUNCTION LIST").len(), 30);
+        assert_eq!(array(&mut connect(cluster, store), "FUNCTION LIST").len(), 30);
     }
 }
 
-#[test]
-fn a_namespace_has_a_share_and_takes_its_entries_with_it() {
-    let cluster = Scenario::start(1, &PROXY);
+fn a_namespace_has_a_share_and_takes_its_entries_with_it(cluster: &Scenario) {
     cluster.put_namespace(7, "shop", "blue").unwrap();
-    let mut shop = tenant(&cluster, "blue");
+    let mut shop = tenant(cluster, "blue");
     assert_eq!(ask(&mut shop, &load("first", 600_000)), "\"first\"");
     assert!(ask(&mut shop, &load("second", 600_000)).contains("may take at most 1 MiB"));
-    assert_eq!(ask(&mut connect(&cluster, 1), &load("second", 600_000)), "\"second\"");
+    assert_eq!(ask(&mut connect(cluster, 1), &load("second", 600_000)), "\"second\"");
 
     cluster.neoctl("namespace remove 7").unwrap();
     cluster.put_namespace(7, "other", "red").unwrap();
-    assert_eq!(ask(&mut tenant(&cluster, "red"), "FUNCTION LIST"), "[]");
+    assert_eq!(ask(&mut tenant(cluster, "red"), "FUNCTION LIST"), "[]");
     assert_eq!(cluster.reply(0, "FCALL second 0"), "7");
 }
 

@@ -80,9 +80,9 @@ mod read_pool;
 #[cfg(test)]
 mod readme;
 #[cfg(test)]
-mod refusals;
+mod real_timers;
 #[cfg(test)]
-mod repair;
+mod refusals;
 #[cfg(test)]
 mod replicas;
 #[cfg(test)]

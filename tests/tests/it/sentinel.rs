@@ -50,8 +50,13 @@ fn write_through_a_failover(options: &[&str]) {
 }
 
 #[test]
-fn a_store_that_is_cut_off_names_no_master() {
+fn stores_name_their_master_through_pauses() {
     let cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+    replicas_name_their_master(&cluster);
+    a_store_that_is_cut_off_names_no_master(&cluster);
+}
+
+fn a_store_that_is_cut_off_names_no_master(cluster: &Scenario) {
     let is_down = |store| cluster.reply(store, "SENTINEL masters").contains("s_down");
     for is_leader in [true, false] {
         let leader = cluster.busiest().unwrap();
@@ -100,9 +105,7 @@ fn node_redis_leaves_a_sentinel_that_is_cut_off() {
     client.wait_until_it_leaves(&cluster, leader);
 }
 
-#[test]
-fn replicas_name_their_master() {
-    let cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+fn replicas_name_their_master(cluster: &Scenario) {
     let leader = cluster.busiest().unwrap();
     let at = cluster.address(leader).unwrap();
     let fields = format!(r#""master-host" "{}" "master-port" "{}""#, at.ip(), at.port());
