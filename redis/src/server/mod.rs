@@ -38,7 +38,8 @@
 //!
 //! # Map
 //!
-//! A command passes four stages. Each is a folder.
+//! A command passes four stages. Each is a folder, borrows only what it uses, and returns an
+//! outcome. No two files import each other, not even through others.
 //!
 //! | module | what it does |
 //! | --- | --- |
@@ -47,6 +48,7 @@
 //! | [`routing`] | which Regions serve it: MOVED, CROSSSLOT |
 //! | [`execution`] | running it: reads, writes, transactions, waiting for data |
 //! | [`pipeline`], [`exchange`] | takes a connection's commands through these stages, in order |
+//! | [`request`], [`responder`] | what a stage is given, and how its outcome is answered |
 //! | [`tracking`] | client-side caching: what a connection reads, and its invalidations |
 //! | [`remote`] | running a command on the store that leads the Region |
 //! | [`context`], [`host`], [`report`] | what all connections share, and what commands see of it |
@@ -61,6 +63,8 @@ mod host;
 pub mod pipeline;
 pub mod remote;
 pub mod report;
+mod request;
+mod responder;
 pub mod routing;
 #[cfg(test)]
 mod tests;

@@ -9,8 +9,8 @@
 //! Writes are gathered until something that is not a write comes, the batch ends, or enough of them
 //! have come together; then they are *settled*: proposed together, and their replies appended
 //! ([`writes`]). Everything else settles first, so that it sees the writes before it and its reply
-//! comes after theirs. Reads are in [`reads`]; those that have to wait do so together
-//! ([`waiting`]).
+//! comes after theirs. Reads are in [`reads`](super::reads); those that have to wait do so
+//! together ([`waiting`]).
 //!
 //! Scripts are gathered like writes. A transaction ([`transaction`]) and a blocking command
 //! ([`blocking`]) run alone.
@@ -18,46 +18,50 @@
 //! While writes are in the log, the connection reads nothing from its socket: the client's own send
 //! buffer is the backpressure.
 
+mod waiting;
+
 use std::mem;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use neokv_resp::{ProtocolError, Reply};
 
-use super::Context;
+use self::waiting::WaitingReads;
 use super::admission::dispatch::{self, Call, Refusal};
-use super::admission::{self, pause};
+use super::admission::{self, pause, quota};
 use super::connection::link::{CloseReason, Link};
 use super::connection::stream::Stream;
 use super::exchange::Exchange;
-use super::execution::blocking;
-use super::execution::flush;
 use super::execution::gathered::GatheredWrites;
-use super::execution::immediate;
-use super::execution::immediate::Attempt;
-use super::execution::local;
-use super::execution::reads;
+use super::execution::immediate::{self, Attempt};
 use super::execution::reads::Routed;
-use super::execution::scan;
-use super::execution::statement;
-use super::execution::sync;
-use super::execution::transaction;
-use super::execution::waiting;
-use super::execution::waiting::WaitingReads;
-use super::execution::writes;
-use super::routing::RouteWait;
-use super::routing::scope;
-use super::tracking;
+use super::execution::{
+    blocking, flush, local, messages, scan, statement, sync, transaction, writes,
+};
+use super::responder::{Outcome, count_slot};
+use super::routing::{Access, scope};
+use super::{Context, tracking};
 use crate::clients::Client;
 use crate::command::Handler;
 use crate::command::declare::keys::keys;
-use crate::command::declare::{ReadHandler, ReadMode, Role, Scope};
+use crate::command::declare::{Merge, ReadHandler, ReadMode, Role, Scope};
 use crate::session::ReplyMode;
 use crate::stats::Use;
 
 /// The most keys that a pipeline reads before they are registered for tracking.
 const UNREGISTERED_KEYS: usize = 1024;
+
+/// How a command runs that has the connection to itself.
+enum Alone {
+    Block(Duration),
+    /// A script without keys, or a write whose leader reports its keys for tracking.
+    Statement,
+    Watch,
+    Exec,
+    Flush(Merge),
+    Sync,
+}
 
 /// The commands of one connection that have begun and are not answered yet.
 pub(crate) struct Pipeline {
@@ -75,7 +79,7 @@ impl Pipeline {
 
     /// Runs every complete command in the input buffer.
     pub(crate) async fn run_batch(&mut self) -> Result<(), CloseReason> {
-        self.exchange.begin_work().await;
+        self.exchange.link.begin_work().await;
         self.exchange.link.clock = Instant::now();
         while !self.exchange.session.closing {
             let Exchange { link, args, .. } = &mut self.exchange;
@@ -92,16 +96,8 @@ impl Pipeline {
             }
         }
         self.settle().await?;
-        let exchange = &mut self.exchange;
-        super::execution::messages::settle(exchange).await?;
-        admission::charge_replies(exchange);
-        exchange.args.clear();
-        exchange.router.forget();
-        exchange.execution.end_batch();
-        exchange.wait = RouteWait::default();
-        exchange.session.publish();
-        exchange.link.client.progress.commands.store(exchange.commands, Ordering::Relaxed);
-        exchange.link.client.end_work();
+        messages::settle(&self.exchange.link, &mut self.exchange.session).await?;
+        self.exchange.end_batch();
         Ok(())
     }
 
@@ -116,10 +112,11 @@ impl Pipeline {
         self.answer_waiting().await?;
         if !self.writes.is_empty() {
             let mut writes = self.writes.take();
-            writes::write_all(&mut self.exchange, &mut writes).await?;
+            let (mut writer, _) = self.exchange.writer();
+            writes::write_all(&mut writer, &mut writes).await?;
             self.writes.reuse(writes);
         }
-        tracking::register(&mut self.exchange)
+        tracking::register(&mut self.exchange.link, &mut self.exchange.session)
     }
 
     async fn answer_waiting(&mut self) -> Result<(), CloseReason> {
@@ -134,27 +131,25 @@ impl Pipeline {
     /// connection ends.
     async fn refuse_bytes(&mut self, error: &ProtocolError) -> Result<(), CloseReason> {
         self.settle().await?;
-        let Exchange { context, link, session, .. } = &mut self.exchange;
         let text = format!("ERR {error}");
-        context.stats.count_error(&text);
-        session.begin_command();
-        if session.end_command() {
-            link.output.push(&Reply::error(text), session.protocol);
-        }
-        session.closing = true;
+        self.exchange.context.stats.count_error(&text);
+        self.exchange.session.begin_command();
+        self.exchange.responder().send(|out, protocol| out.push(&Reply::error(text), protocol));
+        self.exchange.session.closing = true;
         Ok(())
     }
 
     /// Runs the command in `args`, or gathers it.
     async fn run_command(&mut self) -> Result<(), CloseReason> {
-        self.exchange.commands += 1;
+        self.exchange.link.commands += 1;
         self.exchange.session.begin_command();
-        if admission::is_outdated(&self.exchange) {
+        if admission::is_outdated(&self.exchange.context, &self.exchange.session) {
             // What waits was sent by the old grant. Without one it would run in the open namespace.
             Box::pin(self.settle()).await?;
-            admission::renew_grant(&mut self.exchange);
+            admission::renew_grant(&mut self.exchange.link, &mut self.exchange.session);
         }
-        let resolved = admission::admit(&mut self.exchange);
+        let Exchange { context, session, args, .. } = &mut self.exchange;
+        let resolved = admission::admit(context, session, args);
         let command = resolved.as_ref().ok().map(|call| call.command);
         match resolved {
             Ok(call) => self.run(call).await?,
@@ -163,11 +158,12 @@ impl Pipeline {
                 if refusal == Refusal::Unknown && dispatch::is_http(&self.exchange.args) {
                     return Err(CloseReason::Http);
                 }
-                admission::refuse(&mut self.exchange, &refusal);
+                let Exchange { link, session, args, .. } = &mut self.exchange;
+                admission::refuse(link, session, args, &refusal);
             }
         }
         let exchange = &mut self.exchange;
-        admission::charge_replies(exchange);
+        quota::charge_replies(&mut exchange.link, &exchange.session);
         if exchange.session.is_tracking() {
             tracking::end_command(&mut exchange.session, command);
         }
@@ -178,7 +174,7 @@ impl Pipeline {
         exchange.args.clear();
         // Other connections get their turn, however long this pipeline is.
         tokio::task::coop::consume_budget().await;
-        if let Some(time) = admission::quota::pause(exchange) {
+        if let Some(time) = quota::pause(&exchange.session) {
             Box::pin(self.obey_quota(time)).await?;
         }
         if self.exchange.link.has_room() {
@@ -188,35 +184,37 @@ impl Pipeline {
     }
 
     /// Slows down a client whose namespace goes on sending beyond its quota.
-    async fn obey_quota(&mut self, time: std::time::Duration) -> Result<(), CloseReason> {
+    async fn obey_quota(&mut self, time: Duration) -> Result<(), CloseReason> {
         self.settle().await?;
-        admission::quota::wait(&mut self.exchange, time).await
+        quota::wait(&mut self.exchange.link, time).await
     }
 
     /// Waits until the client has taken enough replies. SWAPDB may run meanwhile, unless a command
     /// has resolved its database already.
     async fn wait_for_client(&mut self) -> Result<(), CloseReason> {
         if !self.is_settled() {
-            return admission::relieve(&mut self.exchange).await;
+            return admission::relieve(&mut self.exchange.link, &self.exchange.session).await;
         }
-        tracking::register(&mut self.exchange)?;
+        tracking::register(&mut self.exchange.link, &mut self.exchange.session)?;
         self.exchange.link.client.end_work();
         self.exchange.link.relieve().await?;
-        self.exchange.begin_work().await;
+        self.exchange.link.begin_work().await;
         Ok(())
     }
 
     /// Holds a command back for as long as CLIENT PAUSE says.
     async fn obey_pause(&mut self, call: Call) -> Result<(), CloseReason> {
-        if !pause::holds(&self.exchange, call.command) {
+        let Exchange { context, session, args, .. } = &self.exchange;
+        if !pause::holds(context, session, call.command, args) {
             return Ok(());
         }
         self.settle().await?;
-        pause::wait(&mut self.exchange, call.command).await?;
-        let Exchange { args, .. } = &self.exchange;
-        admission::readmit(&self.exchange, call.command, args).map_err(|_| CloseReason::Killed)?;
-        if admission::is_outdated(&self.exchange) {
-            admission::renew_grant(&mut self.exchange);
+        let Exchange { context, link, session, args, .. } = &mut self.exchange;
+        pause::wait(link, session, call.command, args).await?;
+        admission::readmit(context, session, call.command, args)
+            .map_err(|_| CloseReason::Killed)?;
+        if admission::is_outdated(context, session) {
+            admission::renew_grant(link, session);
         }
         Ok(())
     }
@@ -232,54 +230,72 @@ impl Pipeline {
                 return Err(CloseReason::Killed);
             }
         }
-        if self.exchange.context.services.pubsub.monitors.has_any() {
-            self.exchange.show_to_monitors(command);
-        }
-        if self.exchange.context.services.admin.large_requests.is_on() {
-            self.exchange.record_large_request();
-        }
+        self.exchange.responder().note_request(command);
         if self.exchange.session.queues(command) {
             // MULTI has settled what came before.
-            transaction::enqueue(&mut self.exchange, call);
+            let Exchange { context, session, routes, args, .. } = &mut self.exchange;
+            let queued = (call, mem::take(args));
+            let outcome = transaction::enqueue(context, session, &mut routes.router, queued);
+            self.exchange.finish(call, outcome);
             return Ok(());
         }
-        if self.exchange.session.is_tracking() && Box::pin(self.track(call)).await? {
-            return Ok(());
-        }
-        if let Some(blocks) = command.blocks
-            && let Some(timeout) = (blocks.timeout)(&self.exchange.args)
-        {
-            self.settle().await?;
-            return Box::pin(blocking::block(&mut self.exchange, call, timeout)).await;
-        }
-        match command.handler {
-            Handler::Read(handler, mode) => self.read(call, (handler, mode)).await,
-            Handler::Write(_) | Handler::WriteAlone(_) => self.gather(call).await,
-            Handler::Evaluated if command.is(Role::Watches) => {
-                self.settle().await?;
-                Box::pin(transaction::watch(&mut self.exchange, call)).await
+        let needs_report =
+            self.exchange.session.is_tracking() && Box::pin(self.track(call)).await?;
+        let Exchange { session, args, .. } = &self.exchange;
+        let alone = match command.handler {
+            _ if let Some(timeout) = command.blocks.and_then(|it| (it.timeout)(args)) => {
+                Alone::Block(timeout)
             }
-            Handler::Evaluated if keys(command.keys, &self.exchange.args).next().is_none() => {
-                self.settle().await?;
-                Box::pin(statement::run_alone(&mut self.exchange, call)).await
-            }
-            Handler::Evaluated => self.gather(call).await,
-            Handler::Session(_) | Handler::Container => {
-                self.settle().await?;
-                match command.extras() {
-                    it if it.is(Role::RunsTransaction) => {
-                        Box::pin(transaction::exec(&mut self.exchange, call)).await
-                    }
-                    it if it.is(Role::SendsRdb) => {
-                        Box::pin(sync::send_rdb(&mut self.exchange, call)).await
-                    }
-                    _ => local::run_session(&mut self.exchange, call).await,
+            _ if needs_report => Alone::Statement,
+            Handler::Read(handler, mode) => return self.read(call, (handler, mode)).await,
+            Handler::Evaluated if command.is(Role::Watches) => Alone::Watch,
+            Handler::Evaluated if keys(command.keys, args).next().is_none() => Alone::Statement,
+            Handler::Write(_) | Handler::WriteAlone(_) | Handler::Evaluated => {
+                match command.scope() {
+                    Scope::EveryRegion(merge) => Alone::Flush(merge),
+                    _ => return self.gather(call).await,
                 }
             }
-        }
+            Handler::Session(_) | Handler::Container => match command.extras() {
+                it if it.is(Role::RunsTransaction) && session.queue.is_some() => Alone::Exec,
+                it if it.is(Role::SendsRdb) => Alone::Sync,
+                _ => return self.run_session(call).await,
+            },
+        };
+        self.run_alone(call, alone).await
     }
 
-    /// Prepares a command of a client that tracks keys. True if it has also run it.
+    /// Runs a command once all before it are answered.
+    async fn run_alone(&mut self, call: Call, alone: Alone) -> Result<(), CloseReason> {
+        self.settle().await?;
+        let (writer, args) = &mut self.exchange.writer();
+        let running = match alone {
+            Alone::Block(timeout) => blocking::block(writer, (call, args), timeout).boxed(),
+            Alone::Statement => statement::run_alone(writer, call, args).boxed(),
+            Alone::Watch => transaction::watch(writer, call, args).boxed(),
+            Alone::Exec => transaction::exec(writer, call, args).boxed(),
+            Alone::Flush(merge) => flush::write_every(writer, (call, args), merge).boxed(),
+            Alone::Sync => sync::send_rdb(writer.link, writer.session, call, args).boxed(),
+        };
+        let outcome = running.await?;
+        self.exchange.finish(call, outcome);
+        Ok(())
+    }
+
+    /// Runs a command about the connection or the process.
+    async fn run_session(&mut self, call: Call) -> Result<(), CloseReason> {
+        self.settle().await?;
+        let Exchange { link, session, writes, args, .. } = &mut self.exchange;
+        let outcome = local::run_session(link, session, &mut writes.written, (call, args)).await?;
+        self.exchange.finish(call, outcome);
+        if quota::is_essential(call.command) {
+            quota::spare_reply(&mut self.exchange.link);
+        }
+        self.exchange.link.set_authenticated(self.exchange.session.is_authenticated());
+        Ok(())
+    }
+
+    /// Prepares a command of a client that tracks keys. True if its leader must report the keys.
     async fn track(&mut self, call: Call) -> Result<bool, CloseReason> {
         let (command, Some(tracker)) = (call.command, &self.exchange.session.tracker) else {
             return Ok(false);
@@ -294,18 +310,12 @@ impl Pipeline {
         if must_settle {
             self.settle().await?;
         }
+        let Exchange { context, session, args, .. } = &mut self.exchange;
         if is_read {
-            tracking::note_read(&mut self.exchange, command);
+            tracking::note_read(context, session, command, args);
             return Ok(false);
         }
-        let Exchange { session, args, .. } = &self.exchange;
-        let may_block = command.blocks.is_some_and(|blocks| (blocks.timeout)(args).is_some());
-        let needs_report = |tracker| tracking::needs_report(tracker, command, args);
-        if may_block || !session.tracker.as_deref().is_some_and(needs_report) {
-            return Ok(false);
-        }
-        self.settle().await?;
-        statement::run_alone(&mut self.exchange, call).await.map(|()| true)
+        Ok(session.tracker.as_deref().is_some_and(|it| tracking::needs_report(it, command, args)))
     }
 
     /// Runs a read and answers it, or lets it wait together with others.
@@ -323,34 +333,37 @@ impl Pipeline {
             && !scope::is_whole(&self.exchange.context)
         {
             self.answer_waiting().await?;
-            return Box::pin(scan::scan_led(&mut self.exchange, call, how)).await;
+            let outcome = Box::pin(scan::scan_led(self.exchange.reader(call, how))).await?;
+            self.exchange.finish(call, outcome);
+            return Ok(());
         }
         let route = if how.1 == ReadMode::Blocking || !self.waiting.is_empty() {
-            reads::route(&mut self.exchange, call)
+            self.exchange.route_read(call)
         } else {
             let exchange = &mut self.exchange;
-            let mut attempt = immediate::read_immediately(exchange, call, how);
+            let mut attempt = immediate::read_immediately(exchange.reader(call, how));
             if matches!(attempt, Attempt::Missed) {
-                attempt = Box::pin(immediate::read_after_load(exchange, call, how)).await?;
+                attempt = Box::pin(immediate::read_after_load(exchange.reader(call, how))).await?;
             }
             match attempt {
-                Attempt::Answered => {
-                    reads::take_turns(&mut self.exchange).await;
+                Attempt::Ran(result) => {
+                    exchange.finish(call, Outcome::Reply(result));
+                    exchange.reads.take_turns().await;
                     return Ok(());
                 }
                 Attempt::Routed(route) => route,
                 Attempt::TooLarge | Attempt::Missed => {
                     how.1 = ReadMode::Blocking;
-                    reads::route(&mut self.exchange, call)
+                    self.exchange.route_read(call)
                 }
             }
         };
         // Counted here, so that a retry does not count again.
         if let Ok(Routed::One(part)) = &route {
-            self.exchange.count_slot(call, part.slot, Use::Read);
+            count_slot(&mut self.exchange.link, call, part.slot, Use::Read);
         }
         match route {
-            Ok(Routed::One(part)) if waiting::may_wait(&self.exchange, how.1, &part) => {
+            Ok(Routed::One(part)) if waiting::may_wait(&self.exchange.session, how.1, &part) => {
                 self.waiting.push(call, how, mem::take(&mut self.exchange.args), part);
                 if self.waiting.is_full(&self.exchange.context.limits) {
                     self.answer_waiting().await?;
@@ -359,40 +372,40 @@ impl Pipeline {
             }
             route => {
                 self.answer_waiting().await?;
-                reads::read_alone(&mut self.exchange, call, how, route).await
+                let outcome = self.exchange.reader(call, how).run(route).await?;
+                self.exchange.finish(call, outcome);
+                self.exchange.reads.take_turns().await;
+                Ok(())
             }
         }
     }
 
     /// Adds a write to those that wait. If as many wait as may, they are proposed.
     async fn gather(&mut self, call: Call) -> Result<(), CloseReason> {
-        if let Scope::EveryRegion(merge) = call.command.scope() {
-            self.settle().await?;
-            return Box::pin(flush::write_every(&mut self.exchange, call, merge)).await;
-        }
-        let exchange = &mut self.exchange;
-        let args = mem::take(&mut exchange.args);
+        let Exchange { context, session, args, writes: state, .. } = &mut self.exchange;
+        let args = mem::take(args);
         if self.writes.is_empty() {
-            exchange.execution.first_write.keep(&args);
+            state.first_write.keep(&args);
         } else {
-            exchange.execution.first_write.more_commands += 1;
+            state.first_write.more_commands += 1;
         }
-        let is_gathered = match statement::statement(exchange, call, exchange.keyspace(), args) {
+        let namespace = context.keyspace(session);
+        let is_gathered = match statement::statement(context, session, call, namespace, args) {
             Ok(statement) => {
-                self.writes.push(call, exchange.access(), statement);
+                self.writes.push(call, Access::of(session), statement);
                 Ok(())
             }
             Err(error) => Err(error),
         };
         // With CLIENT REPLY it is decided command by command whether a reply is sent.
         if is_gathered.is_err()
-            || exchange.session.replies != ReplyMode::On
-            || self.writes.is_full(&exchange.context.limits)
+            || session.replies != ReplyMode::On
+            || self.writes.is_full(&context.limits)
         {
             self.settle().await?;
         }
         if let Err(error) = is_gathered {
-            self.exchange.answer(call, Err(error));
+            self.exchange.finish(call, Outcome::Reply(Err(error)));
         }
         Ok(())
     }

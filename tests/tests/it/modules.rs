@@ -4,7 +4,7 @@
 //! moved without the others. So each crate has an order of its modules: a table in the header of
 //! its `lib.rs`, under a sentence with the words "only those above it". A module may use those that
 //! are named before it there, and a module that is not named is a fault. Only top-level modules
-//! count; the modules inside one may use each other as they need.
+//! count, except in the server, whose files must not form a cycle either.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -199,6 +199,86 @@ fn the_modules_of_every_crate_use_only_those_above_them() {
     }
     assert!(seen > 300, "only {seen} uses were found");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// The paths of a use tree, such as `a::{self, b::c}`.
+fn paths(tree: &str) -> Vec<String> {
+    let Some((prefix, list)) = tree.trim().split_once('{') else { return vec![tree.trim().into()] };
+    let inner = items(list).into_iter().flat_map(paths).filter(|path| !path.is_empty());
+    inner.map(|path| format!("{prefix}{path}").trim_end_matches("::self").to_owned()).collect()
+}
+
+/// A path as `module` writes it, from the root of the crate.
+fn absolute(module: &str, path: &str) -> String {
+    match path.split_once("::") {
+        Some(("self", rest)) => format!("{module}::{rest}"),
+        Some(("super", rest)) => format!("{}::{rest}", module.rsplit_once("::").unwrap().0),
+        _ => path.to_owned(),
+    }
+}
+
+/// Which of these files, given by module path, each one uses. A re-export leads to its source.
+fn file_uses(files: &BTreeMap<String, String>) -> Uses {
+    let (mut exports, mut mentions) = (BTreeMap::new(), Vec::new());
+    for (module, code) in files {
+        for (at, _) in ["crate::", "super::", "self::"].iter().flat_map(|it| code.match_indices(it))
+        {
+            let is_use = code[..at].ends_with("use ");
+            let is_end = |c: char| c == ';' || !(is_use || c.is_alphanumeric() || ":_".contains(c));
+            let is_export = is_use && code[..at].lines().last().unwrap().starts_with("pub");
+            for path in paths(code[at..].split(is_end).next().unwrap()) {
+                let name = format!("{module}::{}", path.rsplit([':', ' ']).next().unwrap());
+                match is_export {
+                    true => drop(exports.insert(name, absolute(module, &path))),
+                    false => mentions.push((module, absolute(module, &path))),
+                }
+            }
+        }
+    }
+    let mut uses = Uses::new();
+    for (module, mut path) in mentions {
+        while !files.contains_key(&path)
+            && let Some((parent, _)) = path.rsplit_once("::")
+        {
+            path = exports.get(&path).cloned().unwrap_or_else(|| parent.to_owned());
+        }
+        if path != *module && files.contains_key(&path) {
+            uses.entry(module.clone()).or_default().insert(path);
+        }
+    }
+    uses
+}
+
+/// The modules in cycles, and between them.
+fn in_cycles(mut uses: Uses) -> Vec<String> {
+    loop {
+        let before = uses.clone();
+        uses.retain(|module, used| {
+            used.iter().any(|it| before.contains_key(it))
+                && before.values().any(|used| used.contains(module))
+        });
+        if uses.len() == before.len() {
+            return uses.into_keys().collect();
+        }
+    }
+}
+
+#[test]
+fn the_files_of_the_server_form_no_cycle() {
+    let src = Path::new(env!("CARGO_MANIFEST_DIR")).join("../redis/src");
+    let mut found = Vec::new();
+    sources(&src.join("server"), &mut found);
+    let mut files = BTreeMap::from_iter(found.iter().map(|file| {
+        let path = file.strip_prefix(&src).unwrap().with_extension("");
+        let module = path.to_str().unwrap().trim_end_matches("/mod").replace('/', "::");
+        (format!("crate::{module}"), code(&std::fs::read_to_string(file).unwrap()))
+    }));
+    assert_eq!(in_cycles(file_uses(&files)), [""; 0]);
+
+    // The check sees a cycle, also through a re-export.
+    let context = "crate::server::context".to_owned();
+    files.get_mut(&context).unwrap().push_str("\nuse super::{reads::Reader};");
+    assert!(in_cycles(file_uses(&files)).contains(&context));
 }
 
 #[test]

@@ -12,32 +12,29 @@
 
 use std::borrow::Cow;
 
-use super::charge_replies;
 use super::dispatch::NOAUTH;
+use super::quota::charge_replies;
 use crate::command::acl::check::{self, authorize, may_keep_listening};
 use crate::command::declare::Flag;
 use crate::command::{Args, Command};
 use crate::error::CommandError;
 use crate::schema::Grant;
 use crate::server::Context;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::Exchange;
+use crate::server::connection::link::{CloseReason, Link};
 use crate::session::Session;
 
 /// Whether the schema has changed since the client got its grant.
 #[inline]
-pub(crate) fn is_outdated(exchange: &Exchange) -> bool {
-    let schema = &exchange.context.schema;
-    exchange.session.grant.as_ref().is_some_and(|grant| !schema.is_current(grant))
+pub(crate) fn is_outdated(context: &Context, session: &Session) -> bool {
+    session.grant.as_ref().is_some_and(|grant| !context.schema.is_current(grant))
 }
 
 /// Follows the schema. A client whose namespace is gone, or has another token, must authenticate
 /// anew. One whose user is gone is disconnected, as in Redis. No command may be under way.
 #[cold]
-pub(crate) fn renew_grant(exchange: &mut Exchange) {
-    charge_replies(exchange);
-    let renewed = current_grant(&exchange.context, &exchange.session).map(Cow::into_owned);
-    let Exchange { link, session, .. } = exchange;
+pub(crate) fn renew_grant(link: &mut Link, session: &mut Session) {
+    charge_replies(link, session);
+    let renewed = current_grant(&link.context, session).map(Cow::into_owned);
     match &renewed {
         Some(grant) => check::stop_listening_unless_allowed(session, grant.user.as_deref()),
         None => session.closing |= session.grant.as_ref().and_then(Grant::named_user).is_some(),
@@ -48,17 +45,16 @@ pub(crate) fn renew_grant(exchange: &mut Exchange) {
 
 /// Between two batches: follows a change of the client's user without waiting for a command.
 #[inline]
-pub(crate) fn review(exchange: &mut Exchange) {
-    let is_requested = exchange.link.client.login.take_review();
-    if is_requested || exchange.session.user().is_some() && is_outdated(exchange) {
-        renew_grant(exchange);
-        let session = &exchange.session;
+pub(crate) fn review(link: &mut Link, session: &mut Session) {
+    let is_requested = link.client.login.take_review();
+    if is_requested || session.user().is_some() && is_outdated(&link.context, session) {
+        renew_grant(link, session);
         let is_listening = session.is_tracking()
             || session
                 .subscriber
                 .as_ref()
                 .is_some_and(|it| !it.is_empty() || it.monitors_by().is_some());
-        exchange.session.closing |= is_listening && is_revoked(exchange);
+        session.closing |= is_listening && is_revoked(&link.context, session);
     }
 }
 
@@ -72,12 +68,7 @@ fn current_grant<'s>(context: &Context, session: &'s Session) -> Option<Cow<'s, 
 }
 
 /// Whether the client must get no more messages.
-pub(crate) fn is_revoked(exchange: &Exchange) -> bool {
-    is_revoked_in(&exchange.context, &exchange.session)
-}
-
-/// Like [`is_revoked`], for a caller that has borrowed the rest of the exchange.
-pub(crate) fn is_revoked_in(context: &Context, session: &Session) -> bool {
+pub(crate) fn is_revoked(context: &Context, session: &Session) -> bool {
     let Some(grant) = current_grant(context, session) else { return true };
     let Some(user) = grant.user.as_deref() else { return false };
     let has_changed = matches!(grant, Cow::Owned(_));
@@ -87,17 +78,17 @@ pub(crate) fn is_revoked_in(context: &Context, session: &Session) -> bool {
 /// Waits until the client has taken enough replies, while later commands may be admitted already.
 /// The client decides how long that takes, so they must not run if its rules change meanwhile.
 #[inline]
-pub(crate) async fn relieve(exchange: &mut Exchange) -> Result<(), CloseReason> {
-    if exchange.link.has_room() {
+pub(crate) async fn relieve(link: &mut Link, session: &Session) -> Result<(), CloseReason> {
+    if link.has_room() {
         return Ok(());
     }
-    exchange.link.relieve().await?;
-    let has_changed = exchange.link.client.login.needs_review() && !has_same_rules(exchange);
+    link.relieve().await?;
+    let has_changed = link.client.login.needs_review() && !has_same_rules(&link.context, session);
     if has_changed { Err(CloseReason::Killed) } else { Ok(()) }
 }
 
 /// Whether the rules of the session's grant certainly still hold.
-fn has_same_rules(Exchange { context, session, .. }: &Exchange) -> bool {
+fn has_same_rules(context: &Context, session: &Session) -> bool {
     let Some(grant) = current_grant(context, session) else { return false };
     grant.user.as_deref().is_none_or(|new| {
         let is_same = session.user().is_some_and(|old| old.permissions == new.permissions);
@@ -108,15 +99,15 @@ fn has_same_rules(Exchange { context, session, .. }: &Exchange) -> bool {
 /// Checks that a command which was admitted some time ago is still allowed. The session keeps its
 /// grant, so that what the command has done can be undone in its namespace.
 pub(crate) fn readmit(
-    exchange: &Exchange,
+    context: &Context,
+    session: &Session,
     command: &Command,
     args: &Args,
 ) -> Result<(), CommandError> {
-    let Exchange { context, session, .. } = exchange;
     match current_grant(context, session).as_deref() {
         None if !command.has(Flag::NoAuth) => Err(CommandError::custom(NOAUTH)),
         Some(Grant { user: Some(user), .. }) => {
-            authorize(&**context, (session, user), (command, args), command)
+            authorize(context, (session, user), (command, args), command)
         }
         _ => Ok(()),
     }

@@ -8,60 +8,72 @@ use neokv_script::Flags;
 use crate::command::declare::{Flag, KeyFlag, Role};
 use crate::command::{Args, Command, Handler, script};
 use crate::functions::{BoundCall, Function};
-use crate::server::connection::link::{CloseReason, Interrupt};
-use crate::server::exchange::Exchange;
+use crate::server::Context;
+use crate::server::connection::link::{CloseReason, Interrupt, Link};
 use crate::server::tracking;
+use crate::session::Session;
 
 /// Whether a pause holds this command back now.
-pub(crate) fn holds(exchange: &Exchange, command: &Command) -> bool {
+pub(crate) fn holds(context: &Context, session: &Session, command: &Command, args: &Args) -> bool {
     // An operator must be able to connect and end the pause.
     let is_exempt = command.is(Role::EndsPause) || command.has(Flag::NoAuth);
-    let pause = &exchange.context.services.admin.pause;
-    !is_exempt && pause.holds(counts_as_write(exchange, command)).is_some()
+    let pause = &context.services.admin.pause;
+    !is_exempt && pause.holds(counts_as_write(context, session, command, args)).is_some()
 }
 
 /// Waits, as a blocked client, until the pause lets this command run.
-pub(crate) async fn wait(exchange: &mut Exchange, command: &Command) -> Result<(), CloseReason> {
-    let services = Arc::clone(&exchange.context.services);
-    let is_write = counts_as_write(exchange, command);
+pub(crate) async fn wait(
+    link: &mut Link,
+    session: &Session,
+    command: &Command,
+    args: &Args,
+) -> Result<(), CloseReason> {
+    let services = Arc::clone(&link.context.services);
+    let is_write = counts_as_write(&link.context, session, command, args);
     while services.admin.pause.holds(is_write).is_some() {
-        exchange.link.client.pause();
-        let interrupted = tracking::interrupted(&mut exchange.link, &exchange.session);
+        link.client.pause();
+        let interrupted = tracking::interrupted(link, session);
         let interrupt = tokio::select! {
             () = services.admin.pause.over(is_write) => None,
             interrupt = interrupted => Some(interrupt),
         };
-        exchange.link.client.resume();
+        link.client.resume();
         if let Some(Interrupt::Close(reason)) = interrupt {
             return Err(reason);
         }
-        exchange.begin_work().await;
+        link.begin_work().await;
     }
-    exchange.link.clock = Instant::now();
+    link.clock = Instant::now();
     Ok(())
 }
 
 /// Whether CLIENT PAUSE WRITE holds back the command in `args`.
-fn counts_as_write(exchange: &Exchange, command: &Command) -> bool {
-    match &exchange.session.queue {
+fn counts_as_write(context: &Context, session: &Session, command: &Command, args: &Args) -> bool {
+    match &session.queue {
         Some(queue) if command.is(Role::RunsTransaction) => {
-            queue.commands().iter().any(|it| may_write(exchange, it.command, &it.args))
+            queue.commands().iter().any(|it| may_write(context, session, it.command, &it.args))
         }
-        _ => may_write(exchange, command, &exchange.args),
+        _ => may_write(context, session, command, args),
     }
 }
 
 /// The commands that Redis holds back during a pause of writes.
-fn may_write(exchange: &Exchange, command: &Command, args: &Args) -> bool {
+fn may_write(context: &Context, session: &Session, command: &Command, args: &Args) -> bool {
     let has_written_key = command.keys.iter().any(|spec| spec.flags.contains(&KeyFlag::Rw));
     command.has(Flag::Write)
         || command.is(Role::Publishes)
-        || has_written_key && !script_flags(exchange, command, args).is_some_and(|it| it.no_writes)
+        || has_written_key
+            && !script_flags(context, session, command, args).is_some_and(|it| it.no_writes)
 }
 
 /// The flags of the script or function that a command runs, if it runs a known one.
-fn script_flags(exchange: &Exchange, command: &Command, args: &Args) -> Option<Flags> {
-    let (context, namespace) = (&exchange.context, exchange.session.namespace());
+fn script_flags(
+    context: &Context,
+    session: &Session,
+    command: &Command,
+    args: &Args,
+) -> Option<Flags> {
+    let namespace = session.namespace();
     let word = args.get(1).filter(|_| matches!(command.handler, Handler::Evaluated))?;
     if command.is(Role::CallsFunction) {
         let mut call = args.to_vec();

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use crate::command::declare::{CommandGroup, Flag, Role};
 use crate::command::{Args, Command, Handler};
 use crate::quota::{OverQuota, Quota};
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::Exchange;
+use crate::server::connection::link::{CloseReason, Link};
+use crate::session::Session;
 
 /// Whether a command runs even beyond the quota.
 pub(crate) fn is_essential(command: &Command) -> bool {
@@ -37,28 +37,44 @@ pub(super) fn charge(quota: &Quota, command: &Command, args: &Args) -> Result<()
 }
 
 /// Counts the command in `args`, which was refused for any reason.
-pub(super) fn count_refusal(exchange: &Exchange) {
-    if let Some(quota) = exchange.session.quota() {
-        quota.overstepped(Instant::now(), request_bytes(&exchange.args));
+pub(super) fn count_refusal(session: &Session, args: &Args) {
+    if let Some(quota) = session.quota() {
+        quota.overstepped(Instant::now(), request_bytes(args));
     }
 }
 
 /// How long the connection must pause before its next command, if at all.
 #[inline]
-pub(crate) fn pause(exchange: &Exchange) -> Option<Duration> {
-    exchange.session.quota()?.pause(Instant::now()).filter(|_| !exchange.session.closing)
+pub(crate) fn pause(session: &Session) -> Option<Duration> {
+    session.quota()?.pause(Instant::now()).filter(|_| !session.closing)
 }
 
 /// Sends the replies so far, and pauses. Every command must have been answered.
-pub(crate) async fn wait(exchange: &mut Exchange, time: Duration) -> Result<(), CloseReason> {
-    exchange.link.flush()?;
-    exchange.link.client.end_work();
-    exchange.link.while_open(tokio::time::sleep(time)).await?;
-    exchange.begin_work().await;
-    exchange.link.clock = Instant::now();
+pub(crate) async fn wait(link: &mut Link, time: Duration) -> Result<(), CloseReason> {
+    link.flush()?;
+    link.client.end_work();
+    link.while_open(tokio::time::sleep(time)).await?;
+    link.begin_work().await;
+    link.clock = Instant::now();
     Ok(())
 }
 
 fn request_bytes(args: &Args) -> u64 {
     u64::try_from(args.iter().map(Bytes::len).sum::<usize>()).unwrap_or(u64::MAX)
+}
+
+/// Takes the replies since the last time out of the quota of the client's namespace, if it has one.
+#[inline]
+pub(crate) fn charge_replies(link: &mut Link, session: &Session) {
+    let written = link.output.written();
+    let bytes = written.saturating_sub(std::mem::replace(&mut link.charged, written));
+    if let Some(quota) = session.quota() {
+        quota.answered(Instant::now(), bytes);
+    }
+}
+
+/// Leaves the last reply out of the quota: it is a refusal, or its command is essential. A client
+/// that is over the quota and asks again would otherwise stay over it.
+pub(crate) fn spare_reply(link: &mut Link) {
+    link.charged = link.output.written();
 }

@@ -65,7 +65,7 @@ pub(crate) enum CloseReason {
     Io(#[from] io::Error),
 }
 
-/// See the module.
+/// A client's socket, with its buffers and counters.
 pub(crate) struct Link {
     pub(crate) context: Arc<Context>,
     pub(crate) stream: Stream,
@@ -80,6 +80,10 @@ pub(crate) struct Link {
     pub(crate) clock: Instant,
     /// The last command's position in the table.
     pub(crate) last_command: usize,
+    /// The number of the running command, counted since the connection began.
+    pub(crate) commands: u64,
+    /// Bytes of replies that were taken out of the namespace's quota, or are exempt from it.
+    pub(crate) charged: u64,
     /// How many reads from the socket have brought input.
     pub(crate) reads: u64,
     /// How many bytes they have brought.
@@ -137,6 +141,8 @@ impl Link {
             stats: ConnectionStats::default(),
             clock: Instant::now(),
             last_command: usize::MAX,
+            commands: 0,
+            charged: 0,
             reads: 0,
             received: 0,
             chunk: buffers::CAPACITY,
@@ -150,6 +156,12 @@ impl Link {
             stream,
             client,
         }
+    }
+
+    /// Waits for a SWAPDB that is under way, and keeps the next one from starting.
+    #[inline]
+    pub(crate) async fn begin_work(&self) {
+        self.context.services.admin.gate.enter(&self.client).await;
     }
 
     /// Chooses the limits on input and output.

@@ -31,6 +31,7 @@ use self::stream::Stream;
 use crate::clients::Client;
 use crate::server::Context;
 use crate::server::admission;
+use crate::server::execution::messages;
 use crate::server::pipeline::Pipeline;
 use crate::server::tracking;
 
@@ -59,23 +60,23 @@ async fn turn(pipeline: &mut Pipeline) -> Result<(), CloseReason> {
     // A change that was acknowledged before these commands were sent precedes their replies.
     tracking::deliver(&mut pipeline.exchange.link, &pipeline.exchange.session);
     pipeline.run_batch().await?;
-    let exchange = &mut pipeline.exchange;
-    admission::review(exchange);
-    let reads = exchange.link.reads;
-    if exchange.link.has_room() && exchange.has_messages() {
-        Box::pin(exchange.deliver_messages()).await?;
+    let (link, session) = (&mut pipeline.exchange.link, &mut pipeline.exchange.session);
+    admission::review(link, session);
+    let reads = link.reads;
+    if link.has_room() && messages::are_waiting(session) {
+        Box::pin(messages::deliver(link, session)).await?;
     }
-    tracking::deliver(&mut exchange.link, &exchange.session);
-    exchange.link.flush()?;
-    exchange.link.check_buffers()?;
-    exchange.link.publish();
-    if exchange.session.closing {
+    tracking::deliver(link, session);
+    link.flush()?;
+    link.check_buffers()?;
+    link.publish();
+    if session.closing {
         return Err(CloseReason::Finished);
     }
     // Other connections get the thread even if this client always sends more.
     tokio::task::coop::consume_budget().await;
     // Commands may have arrived while messages were sent.
-    if exchange.link.reads != reads {
+    if link.reads != reads {
         return Ok(());
     }
     receive(pipeline).await

@@ -17,17 +17,21 @@ use neokv_raftstore::{Done, ProposeError};
 use neokv_resp::Reply;
 use tokio::time::Instant;
 
-use super::park::{self, Attempt, WaitTerms};
+use super::park;
+use super::state::Writer;
 use crate::budget;
 use crate::clients::Unblock;
 use crate::clock;
 use crate::command::declare::keys::keys;
 use crate::command::table;
 use crate::machine::{LogCommand, Statement};
+use crate::server::Context;
 use crate::server::admission;
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::{CloseReason, Interrupt};
-use crate::server::exchange::Exchange;
+use crate::server::remote::Origin;
+use crate::server::remote::attempt::{Attempt, WaitTerms};
+use crate::server::responder::Outcome;
 use crate::server::routing::destination::{Destination, Replica};
 use crate::server::routing::refusals::{NoRoute, changing};
 use crate::server::routing::{RouteWait, every_region};
@@ -74,19 +78,18 @@ impl Blocked {
 
 /// Runs the blocking command in `args`. A timeout of zero is forever.
 pub(crate) async fn block(
-    exchange: &mut Exchange,
-    call: Call,
+    writer: &mut Writer<'_>,
+    (call, args): (Call, &mut Vec<Bytes>),
     timeout: Duration,
-) -> Result<(), CloseReason> {
-    let mut memory = exchange.link.client.reservation();
-    if let Err(error) = memory.try_resize(budget::bytes_of(&exchange.args, size_of::<Bytes>())) {
-        exchange.redirect(call, &error.reply());
-        return Ok(());
+) -> Result<Outcome, CloseReason> {
+    let mut memory = writer.link.client.reservation();
+    if let Err(error) = memory.try_resize(budget::bytes_of(args, size_of::<Bytes>())) {
+        return Ok(Outcome::Rejected(error.reply()));
     }
-    let (namespace, args) = (exchange.keyspace(), budget::detach(&exchange.args));
-    exchange.args = Vec::new();
+    let namespace = writer.context.keyspace(writer.session);
+    let detached = budget::detach(&std::mem::take(args));
     let mut blocked = Blocked {
-        statement: Statement { namespace, command: call.command, args },
+        statement: Statement { namespace, command: call.command, args: detached },
         arrived: u64::try_from(clock::since_epoch().as_micros()).unwrap_or(u64::MAX),
         deadline: Instant::now().checked_add(timeout).filter(|_| !timeout.is_zero()),
         is_waiting: false,
@@ -94,55 +97,53 @@ pub(crate) async fn block(
         has_parked: false,
         reaches_deadline: false,
     };
-    let answer = wait_for_data(exchange, &mut blocked).await;
-    exchange.link.client.resume();
-    exchange.begin_work().await;
+    let answer = wait_for_data(writer, &mut blocked).await;
+    writer.link.client.resume();
+    writer.link.begin_work().await;
     // The time spent waiting is neither the command's nor the batch's.
-    exchange.link.clock = std::time::Instant::now();
-    exchange.wait = RouteWait::default();
-    match answer? {
-        Err(refusal) => exchange.redirect(call, &refusal),
-        Ok(reply) => {
-            let is_gone = || exchange.link.has_closed() || exchange.link.client.is_killed();
-            let Statement { command, args, .. } = &blocked.statement;
-            let is_revoked = || admission::readmit(exchange, command, args).is_err();
-            if blocked.has_waited && (is_gone() || is_revoked()) {
-                return Err(put_back(exchange, &blocked.statement, &reply).await);
-            }
-            // For the slow log.
-            exchange.args = blocked.statement.args;
-            exchange.answer(call, Ok(reply));
-        }
+    writer.link.clock = std::time::Instant::now();
+    writer.routes.wait = RouteWait::default();
+    let reply = match answer? {
+        Ok(reply) => reply,
+        Err(refusal) => return Ok(Outcome::Rejected(refusal)),
+    };
+    let Statement { command, args: sent, .. } = &blocked.statement;
+    let is_gone = || writer.link.has_closed() || writer.link.client.is_killed();
+    let is_revoked = || admission::readmit(writer.context, writer.session, command, sent).is_err();
+    if blocked.has_waited && (is_gone() || is_revoked()) {
+        return Err(put_back(writer.context, writer.origin(), &blocked.statement, &reply).await);
     }
-    Ok(())
+    // For the slow log.
+    *args = blocked.statement.args;
+    Ok(Outcome::Reply(Ok(reply)))
 }
 
 /// Returns the reply, or the refusal if the command is not served here.
 async fn wait_for_data(
-    exchange: &mut Exchange,
+    writer: &mut Writer<'_>,
     blocked: &mut Blocked,
 ) -> Result<Result<Reply, Reply>, CloseReason> {
     // A short timeout must not turn a split into an error.
     let mut patience = RouteWait::default();
     loop {
         // SWAPDB may have run while the command was parked.
-        exchange.begin_work().await;
-        if exchange.context.schema.is_loading() {
+        writer.link.begin_work().await;
+        if writer.context.schema.is_loading() {
             return Ok(Ok(Reply::error(crate::schema::LOADING)));
         }
-        blocked.statement.namespace = exchange.keyspace();
+        blocked.statement.namespace = writer.context.keyspace(writer.session);
         let Statement { command, args, .. } = &blocked.statement;
         let slots = keys(command.keys, args).map(|key| slot_of(key));
         let (attempt, refusal) =
-            match exchange.router.route_slots(&exchange.context, command, slots, false) {
+            match writer.routes.router.route_slots(writer.context, command, slots, false) {
                 Ok(place) => {
                     let destination = place.destination.clone();
-                    (attempt(exchange, &destination, blocked).await, changing())
+                    (attempt(writer, &destination, blocked).await, changing())
                 }
                 Err(NoRoute::Refused(reply)) => return Ok(Err(reply)),
                 Err(NoRoute::NotYet(reply)) => (Attempt::Retry, reply),
             };
-        exchange.router.forget();
+        writer.routes.router.forget();
         let interrupt = match attempt {
             Attempt::Served { reply, waited } => {
                 blocked.has_waited |= waited;
@@ -166,7 +167,7 @@ async fn wait_for_data(
             },
             Attempt::Retry => {
                 blocked.has_waited = true;
-                let interrupt = tracking::interrupted(&mut exchange.link, &exchange.session);
+                let interrupt = tracking::interrupted(writer.link, writer.session);
                 match tokio::time::timeout(PAUSE, interrupt).await {
                     Ok(interrupt) => interrupt,
                     Err(_elapsed) => continue,
@@ -174,12 +175,12 @@ async fn wait_for_data(
             }
         };
         return match interrupt {
-            Interrupt::Unblocked(_) if exchange.context.schema.is_loading() => continue,
+            Interrupt::Unblocked(_) if writer.context.schema.is_loading() => continue,
             Interrupt::Unblocked(Unblock::Timeout) => Ok(Ok(Reply::NilArray)),
             Interrupt::Unblocked(Unblock::Error) => Ok(Ok(Reply::error(UNBLOCKED))),
             Interrupt::Review => {
                 let Statement { command, args, .. } = &blocked.statement;
-                match admission::readmit(exchange, command, args) {
+                match admission::readmit(writer.context, writer.session, command, args) {
                     Ok(()) => continue,
                     Err(refusal) => Ok(Err(refusal.reply())),
                 }
@@ -191,48 +192,48 @@ async fn wait_for_data(
 
 /// Asks the leader once.
 async fn attempt(
-    exchange: &mut Exchange,
+    writer: &mut Writer<'_>,
     to: &Destination,
     blocked: &mut Blocked,
 ) -> Attempt<Interrupt> {
     let (arrived, is_resumed) = (blocked.arrived, blocked.has_parked);
     let mut terms = WaitTerms { arrived, takes: true, is_resumed, limit: blocked.left() };
     blocked.reaches_deadline = true;
-    let (origin, statement) = (exchange.origin(), &mut blocked.statement);
-    exchange.execution.written.insert(to.descriptor.slots);
+    let (origin, statement) = (writer.origin(), &mut blocked.statement);
+    writer.state.written.insert(to.descriptor.slots);
     let leader = match &to.replica {
         Replica::Here(region) => {
             let place = (region, to.descriptor.epoch);
-            let interrupt = tracking::interrupted(&mut exchange.link, &exchange.session);
+            let interrupt = tracking::interrupted(writer.link, writer.session);
             let attempt =
-                park::attempt(&exchange.context, place, statement, &mut terms, interrupt).await;
+                park::attempt(writer.context, place, statement, &mut terms, interrupt).await;
             blocked.has_parked = terms.is_resumed;
             return attempt;
         }
         Replica::There(leader) => leader,
     };
     // The leader may run a release that does not know the word for it.
-    terms.is_resumed &= exchange.context.level() >= level::CORRECTIONS;
-    let limit = exchange.context.settings.config.write_timeout * 2;
+    terms.is_resumed &= writer.context.level() >= level::CORRECTIONS;
+    let limit = writer.context.settings.config.write_timeout * 2;
     if !blocked.is_waiting {
         blocked.reaches_deadline = terms.limit == Some(Duration::ZERO);
         terms.limit = Some(Duration::ZERO);
         return leader.attempt(&to.descriptor, origin, statement, terms, limit).await;
     }
-    let is_relayed = exchange.context.level() >= RELAYED;
+    let is_relayed = writer.context.level() >= RELAYED;
     // Waiters that came together should not all ask again together.
     let staggered = Duration::from_millis(RELAYED_SLICE_MS + arrived % RELAYED_SLICE_MS);
     let slice = if is_relayed { staggered } else { SLICE };
     blocked.reaches_deadline = terms.limit.is_some_and(|left| left <= slice);
     (terms.takes, terms.limit) = (false, Some(terms.limit.unwrap_or(slice).min(slice)));
-    let relays = &exchange.context.evaluator.relays;
+    let relays = &writer.context.evaluator.relays;
     let asking = async {
         match is_relayed {
             true => leader.relay(relays, (&to.descriptor, origin), statement, terms).await,
             false => leader.attempt(&to.descriptor, origin, statement, terms, SLICE * 3).await,
         }
     };
-    let interrupt = tracking::interrupted(&mut exchange.link, &exchange.session);
+    let interrupt = tracking::interrupted(writer.link, writer.session);
     tokio::select! {
         attempt = asking => attempt,
         interrupt = interrupt => Attempt::Interrupted(interrupt),
@@ -240,12 +241,17 @@ async fn attempt(
 }
 
 /// Puts back what was taken for a client that has gone. Returns why the connection ends.
-async fn put_back(exchange: &mut Exchange, statement: &Statement, reply: &Reply) -> CloseReason {
+async fn put_back(
+    context: &Context,
+    origin: Origin,
+    statement: &Statement,
+    reply: &Reply,
+) -> CloseReason {
     let undo = statement.command.blocks.and_then(|blocks| blocks.undo);
     let args = undo.and_then(|undo| undo(&statement.args, reply)).unwrap_or_default();
     let Ok((_, command)) = table::find(&args) else { return CloseReason::Closed };
     let write = LogCommand::Client { namespace: statement.namespace, command, args };
-    if let Err(error) = write_unattended(exchange, write).await {
+    if let Err(error) = write_unattended(context, origin, write).await {
         let command = statement.command.name;
         tracing::warn!(command, %error, "failed to put back an element after its client left");
     }
@@ -253,13 +259,17 @@ async fn put_back(exchange: &mut Exchange, statement: &Statement, reply: &Reply)
 }
 
 /// Has a write carried out whether or not the client is still there.
-async fn write_unattended(exchange: &mut Exchange, write: LogCommand) -> Result<(), String> {
-    let (origin, mut patience) = (exchange.origin(), RouteWait::default());
+async fn write_unattended(
+    context: &Context,
+    origin: Origin,
+    write: LogCommand,
+) -> Result<(), String> {
+    let mut patience = RouteWait::default();
     let Some((command, args)) = write.calls().next() else { return Ok(()) };
     loop {
         // Forwarded wherever the leader is: nobody could follow a redirection.
         let slot = keys(command.keys, args).next().map_or(0, |key| slot_of(key));
-        let regions = every_region(&exchange.context).unwrap_or_default();
+        let regions = every_region(context).unwrap_or_default();
         if let Some(to) = regions.iter().find(|to| to.descriptor.slots.contains(slot)) {
             match to.propose_some(vec![write.clone()], origin).await.map(|mut it| it.done.pop()) {
                 Ok(Some(Done::Reply(Reply::Error(text)))) => return Err(text.into_owned()),

@@ -16,15 +16,20 @@ use neokv_resp::Reply;
 
 use super::gathered::{Group, Terms};
 use super::scan;
+use super::state::Writer;
 use super::writes;
 use super::writes::{is_refusal, propose_all};
+use crate::command::Args;
 use crate::command::declare::{Merge, Role};
 use crate::command::server::check_flush;
 use crate::machine::LogCommand;
 use crate::quota::LONGEST_RUN;
+use crate::server::Context;
 use crate::server::admission::dispatch::Call;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::{Exchange, Failed};
+use crate::server::connection::link::{CloseReason, Link};
+use crate::server::remote::Origin;
+use crate::server::request::Failed;
+use crate::server::responder::Outcome;
 use crate::server::routing::destination::{Destination, Replica, WriteOutcome};
 use crate::server::routing::scope::SlotSet;
 use crate::server::routing::{NoRoute, changing, check_replica, regions_of, write_refused};
@@ -41,47 +46,48 @@ struct Flush {
 
 /// Runs the write in `args` once in every Region that it covers.
 pub(crate) async fn write_every(
-    exchange: &mut Exchange,
-    call: Call,
+    writer: &mut Writer<'_>,
+    (call, args): (Call, &Args),
     merge: Merge,
-) -> Result<(), CloseReason> {
+) -> Result<Outcome, CloseReason> {
     // Regions check this too, but a node may lead none.
-    if let Err(error) = check_flush(&exchange.args) {
-        exchange.answer(call, Err(error));
-        return Ok(());
+    if let Err(error) = check_flush(args) {
+        return Ok(Outcome::Reply(Err(error)));
     }
     let began = Instant::now();
-    let Some(left) = scan::wait_for_slots(exchange, call).await? else { return Ok(()) };
+    let left = match scan::wait_for_slots(writer.link, &mut writer.routes.wait).await? {
+        Ok(slots) => slots,
+        Err(reply) => return Ok(Outcome::Rejected(reply)),
+    };
     let mut flush = Flush { left, replies: Vec::new(), began };
     loop {
-        let (reply, is_final) = match flush_rest(exchange, call, &mut flush).await {
+        let (reply, is_final) = match flush_rest(writer, (call, args), &mut flush).await {
             Ok(failure) => {
                 // A flush has its entries to itself. A longer time was spent waiting for a leader.
-                if let Some(quota) = exchange.session.quota() {
+                if let Some(quota) = writer.session.quota() {
                     quota.ran(std::time::Instant::now(), flush.began.elapsed().min(LONGEST_RUN));
                 }
-                let seed = exchange.session.seed();
-                exchange.answer(call, Ok(failure.unwrap_or_else(|| merge(flush.replies, seed))));
-                return Ok(());
+                let seed = writer.session.seed();
+                return Ok(Outcome::Reply(Ok(
+                    failure.unwrap_or_else(|| merge(flush.replies, seed))
+                )));
             }
             Err(Failed::Close(reason)) => return Err(reason),
             Err(Failed::NoRoute(NoRoute::Refused(reply))) => (reply, true),
             Err(Failed::NoRoute(NoRoute::NotYet(reply))) => (reply, false),
         };
-        if exchange.link.client.is_killed() {
+        if writer.link.client.is_killed() {
             return Err(CloseReason::Killed);
         }
-        if is_final || !exchange.wait.pause().await {
+        if is_final || !writer.routes.wait.pause().await {
             if flush.replies.is_empty() {
-                exchange.redirect(call, &reply);
-            } else {
-                // It is neither done nor undone, which must not look like a refusal.
-                let why = "the flush may be partial because some Regions are being \
-                    reconfigured or have stopped";
-                let error = ProposeError::Unknown { why: why.into() };
-                exchange.answer(call, Ok(write_refused(&*exchange.context.topology, 0, &error)));
+                return Ok(Outcome::Rejected(reply));
             }
-            return Ok(());
+            // It is neither done nor undone, which must not look like a refusal.
+            let why = "the flush may be partial because some Regions are being \
+                reconfigured or have stopped";
+            let error = ProposeError::Unknown { why: why.into() };
+            return Ok(Outcome::Reply(Ok(write_refused(&*writer.context.topology, 0, &error))));
         }
     }
 }
@@ -89,11 +95,11 @@ pub(crate) async fn write_every(
 /// One attempt for the slots that are left. Returns the error reply that ends the command, if
 /// there is one.
 async fn flush_rest(
-    exchange: &mut Exchange,
-    call: Call,
+    writer: &mut Writer<'_>,
+    (call, args): (Call, &Args),
     flush: &mut Flush,
 ) -> Result<Option<Reply>, Failed> {
-    let regions = regions_of(&exchange.context, &flush.left)?;
+    let regions = regions_of(writer.context, &flush.left)?;
     // A Region that has gained slots in a merge would flush those too. That does no harm as
     // long as nothing is flushed yet.
     if flush.replies.is_empty() {
@@ -102,15 +108,18 @@ async fn flush_rest(
         return Err(NoRoute::NotYet(changing()).into());
     }
     // Where one refuses already, none is asked: so nothing happens.
-    check_serve(exchange, &regions).await?;
-    let mut terms = writes::terms(exchange, flush.began.elapsed()).map_err(NoRoute::Refused)?;
-    if exchange.wait.waited().is_zero() {
+    check_serve(writer.link, writer.origin(), &regions).await?;
+    let mut terms = writes::terms(writer, flush.began.elapsed()).map_err(NoRoute::Refused)?;
+    if writer.routes.wait.waited().is_zero() {
         // A first attempt has the proposer's deadline, which allows for a slow apply.
         terms.spent = Duration::ZERO;
     }
     // Their replies are small, so all of them have room.
-    let groups = regions.iter().map(|to| group_of_one(exchange, call, to, terms.clone())).collect();
-    let outcomes = exchange.link.while_open(propose_all(groups)).await?;
+    let groups = regions
+        .iter()
+        .map(|to| group_of_one(writer.context, (call, args), to, terms.clone()))
+        .collect();
+    let outcomes = writer.link.while_open(propose_all(groups)).await?;
     let (mut failed, mut again, mut error_reply) = (Vec::new(), None, None);
     for (destination, (_, outcome)) in regions.iter().zip(outcomes) {
         let slots = destination.descriptor.slots;
@@ -118,13 +127,13 @@ async fn flush_rest(
             Ok(Done::Reply(reply)) if reply.is_error() => error_reply = Some(reply),
             Ok(Done::Reply(reply)) => {
                 flush.left.remove(slots);
-                exchange.execution.written.insert(slots);
+                writer.state.written.insert(slots);
                 flush.replies.push(reply);
             }
             Ok(Done::Misrouted { .. }) => again = Some(changing()),
             // Nothing happened there. It serves soon, or another node leads it by now.
             Err(error @ (ProposeError::NotReady { .. } | ProposeError::NotLeader { .. })) => {
-                again = Some(write_refused(&*exchange.context.topology, slots.start, &error));
+                again = Some(write_refused(&*writer.context.topology, slots.start, &error));
             }
             Err(error) => failed.push(error),
         }
@@ -136,7 +145,7 @@ async fn flush_rest(
         if !flush.replies.is_empty() || failed.any(|other| !is_refusal(&other)) {
             error = error.after("the flush may have been applied in some Regions");
         }
-        let reply = write_refused(&*exchange.context.topology, 0, &error);
+        let reply = write_refused(&*writer.context.topology, 0, &error);
         return if is_refusal(&error) {
             Err(NoRoute::Refused(reply).into())
         } else {
@@ -151,13 +160,13 @@ async fn flush_rest(
 
 /// Whether all Regions serve writes now, as far as the replicas here and the leaders elsewhere
 /// know.
-async fn check_serve(exchange: &Exchange, regions: &[Destination]) -> Result<(), Failed> {
-    let scripts = &exchange.context.services.scripts;
+async fn check_serve(link: &Link, origin: Origin, regions: &[Destination]) -> Result<(), Failed> {
+    let scripts = &link.context.services.scripts;
     let busy = regions.iter().try_for_each(|to| scripts.check_not_busy(to.descriptor.id));
     busy.map_err(|error| NoRoute::Refused(error.reply()))?;
     let elsewhere = regions.iter().filter_map(|Destination { replica, descriptor }| {
         let Replica::There(leader) = replica else { return None };
-        let asking = leader.check(descriptor, exchange.origin());
+        let asking = leader.check(descriptor, origin);
         Some(async move { (descriptor, asking.await.err()) })
     });
     let here = regions.iter().filter_map(|Destination { replica, descriptor }| {
@@ -165,11 +174,11 @@ async fn check_serve(exchange: &Exchange, regions: &[Destination]) -> Result<(),
         Some((descriptor, region.read_now(descriptor.epoch).err()))
     });
     let mut checked: Vec<_> = here.collect();
-    checked.extend(exchange.link.while_open(join_all(elsewhere)).await?);
+    checked.extend(link.while_open(join_all(elsewhere)).await?);
     for (descriptor, error) in checked {
         let Some(error) = error else { continue };
         let slot = descriptor.slots.start;
-        let checked = check_replica(&*exchange.context.topology, slot, &error, false);
+        let checked = check_replica(&*link.context.topology, slot, &error, false);
         match error {
             ReadError::Stopped { .. } => checked?,
             // Who leads the Region is looked up once more.
@@ -180,10 +189,15 @@ async fn check_serve(exchange: &Exchange, regions: &[Destination]) -> Result<(),
 }
 
 /// The command in `args`, for one Region.
-fn group_of_one(exchange: &Exchange, call: Call, to: &Destination, terms: Terms) -> Group {
-    let (namespace, mut args) = (exchange.keyspace(), exchange.args.clone());
+fn group_of_one(
+    context: &Context,
+    (call, args): (Call, &Args),
+    to: &Destination,
+    terms: Terms,
+) -> Group {
+    let (namespace, mut args) = (terms.origin.namespace, args.to_vec());
     if call.command.is(Role::AllDatabases)
-        && let Some(databases) = exchange.context.services.all_databases(namespace)
+        && let Some(databases) = context.services.all_databases(namespace)
     {
         args.truncate(1);
         args.extend(["DATABASES".into(), databases.to_string().into()]);

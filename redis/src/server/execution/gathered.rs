@@ -15,6 +15,7 @@ use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
 use crate::server::admission::dispatch::Call;
 use crate::server::remote::Origin;
+use crate::server::responder::Outcome;
 use crate::server::routing::Access;
 use crate::server::routing::destination::{Destination, WriteOutcome};
 use crate::server::{Context, ServerLimits};
@@ -73,6 +74,14 @@ pub enum WriteAnswer {
 }
 
 impl WriteAnswer {
+    #[inline]
+    pub(super) fn into_outcome(self) -> Outcome {
+        match self {
+            WriteAnswer::Called(reply) => Outcome::Written(reply),
+            WriteAnswer::Rejected(reply) => Outcome::Rejected(reply),
+        }
+    }
+
     /// About how many bytes of memory it takes.
     fn bytes(&self) -> u64 {
         let (WriteAnswer::Called(reply) | WriteAnswer::Rejected(reply)) = self;

@@ -8,17 +8,17 @@ use futures_util::FutureExt;
 use futures_util::future::join_all;
 use neokv_resp::Reply;
 
-use crate::command::info;
+use crate::command::{Args, info};
 use crate::facts::{Activity, Facts};
 use crate::host::Host;
 use crate::namespace::DATABASES;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::Exchange;
+use crate::server::connection::link::{CloseReason, Link};
 use crate::server::remote::format::{Head, Kind};
 use crate::server::remote::{Origin, RemoteLeader};
 use crate::server::routing::destination::descriptor_of;
 use crate::server::routing::scope;
 use crate::server::{Context, report};
+use crate::session::Session;
 
 /// How long INFO waits for another store. Monitoring needs an answer most when stores are down, so
 /// a Region that takes longer is left out of the count.
@@ -32,12 +32,16 @@ const FEW_REGIONS: usize = 16;
 const DISK_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The reply to the INFO in `args`.
-pub(crate) async fn reply(exchange: &mut Exchange) -> Result<Reply, CloseReason> {
-    let (context, owner) = (Arc::clone(&exchange.context), exchange.session.namespace());
-    let shows_keys = info::shows_keys(&exchange.args);
+pub(crate) async fn reply(
+    link: &Link,
+    session: &Session,
+    args: &Args,
+) -> Result<Reply, CloseReason> {
+    let (context, owner) = (Arc::clone(&link.context), session.namespace());
+    let shows_keys = info::shows_keys(args);
     let counting = tokio::time::timeout(DISK_TIMEOUT, count(&context, owner, shows_keys));
-    let counted = match shows_keys || info::shows("NeoKV", &exchange.args) {
-        true => exchange.link.while_open(counting).await?.ok().flatten(),
+    let counted = match shows_keys || info::shows("NeoKV", args) {
+        true => link.while_open(counting).await?.ok().flatten(),
         false => None,
     };
     let (mut facts, mut activity) = counted.unwrap_or_else(|| {
@@ -46,10 +50,10 @@ pub(crate) async fn reply(exchange: &mut Exchange) -> Result<Reply, CloseReason>
         (report::facts_without_keys(&context, Some(stored)), context.activity(owner, false))
     });
     if shows_keys && scope::is_whole(&context) {
-        add_other_stores(exchange, &mut facts, &mut activity).await?;
+        add_other_stores(link, session, &mut facts, &mut activity).await?;
     }
     let _meter = context.services.tenants().meter(owner);
-    Ok(info::reply(&*context, &facts, &activity, &exchange.args))
+    Ok(info::reply(&*context, &facts, &activity, args))
 }
 
 /// Collects the facts on a thread that may wait for the disk. `None` if that has stalled.
@@ -68,11 +72,12 @@ async fn count(context: &Arc<Context>, owner: u32, with_keys: bool) -> Option<(F
 
 /// Adds the keys of the Regions without a replica here, as far as their leaders answer.
 async fn add_other_stores(
-    exchange: &Exchange,
+    link: &Link,
+    session: &Session,
     facts: &mut Facts,
     activity: &mut Activity,
 ) -> Result<(), CloseReason> {
-    let (context, owner) = (&exchange.context, exchange.session.namespace());
+    let (context, owner) = (&link.context, session.namespace());
     let mut regions = context.topology.regions();
     regions.retain(|info| !info.is_here && !info.is_led_here);
     let (databases, dbsize) = (&context.services.databases, [Bytes::from_static(b"dbsize")]);
@@ -80,7 +85,8 @@ async fn add_other_stores(
     let is_asked = |index: u8| asks_all || index == 0 || activity.databases.contains_key(&index);
     let mut asking = Vec::new();
     for index in (0..DATABASES).filter(|it| is_asked(*it) && databases.is_available(owner, *it)) {
-        let origin = Origin { namespace: databases.stored(owner, index), ..exchange.origin() };
+        let origin =
+            Origin { namespace: databases.stored(owner, index), ..Origin::of(context, session) };
         for info in &regions {
             let Some(store) = info.leader else { continue };
             let descriptor = descriptor_of(info);
@@ -89,7 +95,7 @@ async fn add_other_stores(
             asking.push(tokio::time::timeout(TIMEOUT, read).map(move |answer| (index, answer)));
         }
     }
-    for (index, answer) in exchange.link.while_open(join_all(asking)).await? {
+    for (index, answer) in link.while_open(join_all(asking)).await? {
         let Ok(Ok(replies)) = answer else { continue };
         let Some(Reply::Integer(keys)) = replies.into_iter().next() else { continue };
         let sum = match index {

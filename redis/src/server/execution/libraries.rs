@@ -11,8 +11,8 @@ use crate::command::{CommandResult, Handler, catalog, table};
 use crate::error::CommandError;
 use crate::functions::{self, Change, Function, Loaded};
 use crate::server::Context;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::Exchange;
+use crate::server::connection::link::{CloseReason, Link};
+use crate::session::Session;
 use crate::session::queue::Queued;
 
 /// Carries out what FUNCTION LOAD, RESTORE, DELETE or FLUSH has asked for.
@@ -61,7 +61,8 @@ async fn load(
 /// The catalog changes only after the transaction has committed. So a call that follows a change
 /// gets its function from a copy with that change.
 pub(crate) async fn plan_calls(
-    exchange: &mut Exchange,
+    link: &Link,
+    session: &mut Session,
     queued: &[Queued],
 ) -> Result<VecDeque<Option<Function>>, CloseReason> {
     let is_call = |it: &Queued| {
@@ -69,7 +70,7 @@ pub(crate) async fn plan_calls(
     };
     let mut functions = VecDeque::new();
     let Some(last) = queued.iter().rposition(is_call) else { return Ok(functions) };
-    let (context, namespace) = (Arc::clone(&exchange.context), exchange.session.namespace());
+    let (context, namespace) = (Arc::clone(&link.context), session.namespace());
     let mut catalog = context.schema.catalog().current();
     for next in queued.iter().take(last + 1) {
         if is_call(next) {
@@ -79,11 +80,11 @@ pub(crate) async fn plan_calls(
             && next.command.is(Role::ChangesLibraries)
         {
             // A change that fails here fails again when it runs, and is answered then.
-            let (session, host) = (&mut exchange.session, &*context);
+            let host = &*context;
             drop(handler(&mut SessionCx { session, host, commands: table::table() }, &next.args));
-            let Some(change) = exchange.session.library_change.take() else { continue };
+            let Some(change) = session.library_change.take() else { continue };
             let loading = Box::pin(load(&context, namespace, *change));
-            let Ok(change) = exchange.link.while_open(loading).await? else { continue };
+            let Ok(change) = link.while_open(loading).await? else { continue };
             let mut changed = (*catalog).clone();
             if change.apply(&mut changed, namespace, has_masters(&context), None).is_ok() {
                 catalog = Arc::new(changed);

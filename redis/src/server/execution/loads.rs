@@ -14,14 +14,12 @@ use neokv_raftstore::loads::{LoadRequest, Loads};
 use neokv_resp::{Parser, Reply};
 use tokio::time::Instant;
 
-use super::gathered::Group;
 use crate::command::{Args, Command, Handler, table};
 use crate::error::CommandError;
 use crate::machine::LogCommand;
 use crate::server::Context;
-use crate::server::admission::dispatch::Call;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::{Exchange, Failed};
+use crate::server::connection::link::{CloseReason, Link};
+use crate::server::request::{Failed, Request};
 use crate::server::routing::refusals::{self, NoRoute};
 use crate::tenants::ReadTurn;
 
@@ -126,59 +124,62 @@ pub(crate) async fn of_forwarded(
 
 /// Runs loads for a connection. The inner error is its reply.
 async fn of_client(
-    exchange: &mut Exchange,
-    purpose: Purpose,
-    mut plan: impl FnMut(&Exchange, &mut Loads<'_>),
+    link: &Link,
+    loaded: &mut Loaded,
+    turn: (u32, Purpose),
+    plan: impl FnMut(&mut Loads<'_>),
 ) -> Result<Result<(), Reply>, CloseReason> {
-    let context = &exchange.context;
-    let timeout = exchange.execution.loaded.timeout(context);
-    let loading = run(context, (exchange.keyspace(), purpose), timeout, |it| plan(exchange, it));
-    let loaded = exchange.link.while_open(loading).await?;
-    exchange.execution.loaded.has_timed_out |= loaded.is_err();
-    Ok(loaded.map_err(|error| error.reply()))
+    let context = &link.context;
+    let outcome = link.while_open(run(context, turn, loaded.timeout(context), plan)).await?;
+    loaded.has_timed_out |= outcome.is_err();
+    Ok(outcome.map_err(|error| error.reply()))
 }
 
-/// Loads the read in `args`, and ahead those that have been parsed after it.
+/// Loads a read, and ahead those that have been parsed after it.
 pub(crate) async fn of_read(
-    exchange: &mut Exchange,
-    (call, purpose): (Call, Purpose),
+    link: &Link,
+    loaded: &mut Loaded,
+    request: &Request<'_>,
+    purpose: Purpose,
     following: &[(&'static Command, &Args)],
 ) -> Result<(), Failed> {
-    let namespace = exchange.keyspace();
-    let loading = of_client(exchange, purpose, |exchange, loads| {
-        add_call(loads, (namespace, call.command, &exchange.args), NOW);
+    let namespace = request.origin.namespace;
+    let loading = of_client(link, loaded, (namespace, purpose), |loads| {
+        add_call(loads, (namespace, request.call.command, request.args), NOW);
         following.iter().for_each(|(it, args)| add_call(loads, (namespace, it, args), AHEAD));
     });
     Ok(loading.await?.map_err(NoRoute::Refused)?)
 }
 
-/// Loads the read in `args`, and ahead the commands in the input. The inner error is its reply.
+/// Loads a read, and ahead the commands in the input. The inner error is its reply.
 pub(crate) async fn of_pipeline(
-    exchange: &mut Exchange,
-    call: Call,
+    link: &Link,
+    loaded: &mut Loaded,
+    request: &Request<'_>,
 ) -> Result<Result<(), Reply>, CloseReason> {
-    let (namespace, loaded_until) = (exchange.keyspace(), exchange.execution.loaded.until);
-    let mut last = exchange.commands;
-    let loading = of_client(exchange, Purpose::Miss, |exchange, loads| {
-        add_call(loads, (namespace, call.command, &exchange.args), NOW);
-        last = exchange.commands;
+    let namespace = request.origin.namespace;
+    let loaded_until = loaded.until;
+    let mut last = link.commands;
+    let loading = of_client(link, loaded, (namespace, Purpose::Miss), |loads| {
+        add_call(loads, (namespace, request.call.command, request.args), NOW);
+        last = link.commands;
         if last >= loaded_until {
-            look_ahead(exchange, |command, args| {
+            look_ahead(link, |command, args| {
                 add_call(loads, (namespace, command, args), AHEAD);
                 last += 1;
             });
         }
     });
-    let loaded = loading.await;
-    exchange.execution.loaded.until = loaded_until.max(last + 1);
-    loaded
+    let outcome = loading.await;
+    loaded.until = loaded_until.max(last + 1);
+    outcome
 }
 
 /// Shows the data commands that follow in the input, up to one that may change their namespace.
-pub(crate) fn look_ahead(exchange: &Exchange, mut show: impl FnMut(&'static Command, &Args)) {
-    let input = &exchange.link.input;
+pub(crate) fn look_ahead(link: &Link, mut show: impl FnMut(&'static Command, &Args)) {
+    let input = &link.input;
     let mut copy = BytesMut::from(input.get(..LOOK_AHEAD_BYTES).unwrap_or(input));
-    let (mut parser, mut args) = (Parser::new(exchange.context.limits.parser), Vec::new());
+    let (mut parser, mut args) = (Parser::new(link.context.limits.parser), Vec::new());
     let mut left = LOOK_AHEAD;
     while left > 0
         && parser.parse(&mut copy, &mut args) == Ok(true)
@@ -195,16 +196,17 @@ pub(crate) fn look_ahead(exchange: &Exchange, mut show: impl FnMut(&'static Comm
 ///
 /// The wait does not shorten their own timeout, whose end would leave the outcome unknown.
 pub(crate) async fn of_writes(
-    exchange: &mut Exchange,
-    groups: &[Group],
+    link: &Link,
+    loaded: &mut Loaded,
+    namespace: u32,
+    writes: &[&[LogCommand]],
 ) -> Result<Result<(), Reply>, CloseReason> {
     let began = Instant::now();
-    let loading = of_client(exchange, Purpose::Advance, |_, loads| {
-        let here = groups.iter().filter(|group| !group.destination.is_elsewhere());
-        here.flat_map(|group| &group.commands).for_each(|request| add_request(loads, request));
+    let loading = of_client(link, loaded, (namespace, Purpose::Advance), |loads| {
+        writes.iter().copied().flatten().for_each(|request| add_request(loads, request));
     });
     let loaded = loading.await?;
-    let is_abandoned = began.elapsed() >= Caller::GRACE && exchange.link.has_closed();
+    let is_abandoned = began.elapsed() >= Caller::GRACE && link.has_closed();
     Ok(if is_abandoned { Err(refusals::abandoned()) } else { loaded })
 }
 

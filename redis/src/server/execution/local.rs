@@ -3,123 +3,144 @@
 use neokv_resp::Reply;
 
 use super::info;
+use super::messages;
 use super::replicated;
 use super::swap;
-use super::transaction;
 use crate::command::declare::{CommandGroup, Role, SessionCx};
 use crate::command::replication::WaitRequest;
-use crate::command::{CommandResult, Handler, table};
+use crate::command::{Args, CommandResult, Handler, table};
 use crate::error::CommandError;
 use crate::notice::Notice;
-use crate::server::admission;
+use crate::server::Context;
 use crate::server::admission::dispatch::Call;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::Exchange;
+use crate::server::admission::quota;
+use crate::server::connection::link::{CloseReason, Link};
+use crate::server::responder::Outcome;
+use crate::server::routing::scope::SlotSet;
 use crate::server::tracking;
+use crate::session::Session;
+use crate::session::queue::Watched;
 
-/// Runs the command in `args` and answers it.
-pub(crate) async fn run_session(exchange: &mut Exchange, call: Call) -> Result<(), CloseReason> {
+/// Runs a command, and sends the messages that precede its reply.
+pub(crate) async fn run_session(
+    link: &mut Link,
+    session: &mut Session,
+    written: &mut SlotSet,
+    (call, args): (Call, &Args),
+) -> Result<Outcome, CloseReason> {
     // The command may change the namespace.
-    admission::charge_replies(exchange);
-    let subscribed_in = exchange.session.subscriber.as_ref().map(|it| it.namespace());
-    let outcome = session_outcome(exchange, call, true).await?;
-    if let Some(namespace) = subscribed_in.filter(|_| exchange.session.subscriber.is_none()) {
+    quota::charge_replies(link, session);
+    let subscribed_in = session.subscriber.as_ref().map(|it| it.namespace());
+    let outcome = session_outcome(link, session, written, (call, args), true).await?;
+    if let Some(namespace) = subscribed_in.filter(|_| session.subscriber.is_none()) {
         // RESET or AUTH has ended the subscriptions, so the other stores must stop counting them.
-        let peers = &exchange.context.services.peers;
-        Box::pin(exchange.link.while_open(peers.acknowledged(namespace))).await?;
+        let peers = &link.context.services.peers;
+        Box::pin(link.while_open(peers.acknowledged(namespace))).await?;
     }
-    if exchange.has_messages() {
+    if messages::are_waiting(session) {
         // SWAPDB must not wait for a subscriber that does not read.
-        exchange.link.client.end_work();
-        Box::pin(exchange.deliver_messages()).await?;
-        exchange.begin_work().await;
-        admission::charge_replies(exchange);
+        link.client.end_work();
+        Box::pin(messages::deliver(link, session)).await?;
+        link.begin_work().await;
+        quota::charge_replies(link, session);
     }
-    match outcome {
+    Ok(match outcome {
         // Its replies were in the inbox, in their place among the messages.
-        Ok(Reply::Push(parts)) if parts.is_empty() => {
-            exchange.count(call.position, 1);
-            exchange.session.end_command();
-        }
-        outcome => exchange.answer(call, outcome),
-    }
-    if admission::quota::is_essential(call.command) {
-        admission::spare_reply(exchange);
-    }
-    exchange.link.set_authenticated(exchange.session.is_authenticated());
-    Ok(())
+        Ok(Reply::Push(parts)) if parts.is_empty() => Outcome::Encoded { bytes: 0, error: None },
+        outcome => Outcome::Reply(outcome),
+    })
 }
 
-/// Runs the command in `args`. Unless it `may_block`, WAIT answers at once.
+/// Runs a command. Unless it `may_block`, WAIT answers at once.
 pub(crate) async fn session_outcome(
-    exchange: &mut Exchange,
-    call: Call,
+    link: &mut Link,
+    session: &mut Session,
+    written: &mut SlotSet,
+    (call, args): (Call, &Args),
     may_block: bool,
 ) -> Result<CommandResult, CloseReason> {
     if call.command.group == CommandGroup::Server {
         // INFO and CONFIG RESETSTAT must see what this connection has counted. They take a
         // while, so other connections go first.
-        exchange.link.stats.flush(&exchange.context.stats);
+        link.stats.flush(&link.context.stats);
         tokio::task::yield_now().await;
     }
     let outcome = match call.command.handler {
         // Handlers cannot wait, so the connection does that for them.
         _ if call.command.is(Role::AwaitsFollowers) => {
-            match WaitRequest::parse(call.command, &exchange.args) {
+            match WaitRequest::parse(call.command, args) {
                 Ok(mut request) => {
                     request.followers *= usize::from(may_block);
-                    Ok(Box::pin(wait_idly(exchange, request)).await?)
+                    Ok(Box::pin(wait_idly(link, session, written, request)).await?)
                 }
                 Err(error) => Err(error),
             }
         }
-        _ if call.command.is(Role::Tracks) => Box::pin(tracking::switch(exchange)).await,
-        _ if call.command.is(Role::SwapsDatabases) => {
-            Box::pin(swap::swap_databases(exchange)).await
+        _ if call.command.is(Role::Tracks) => {
+            Box::pin(tracking::switch(&link.context, session, args)).await
         }
-        _ if call.command.is(Role::CountsKeys) && !exchange.session.client.is_for_sentinel => {
-            Ok(Box::pin(info::reply(exchange)).await?)
+        _ if call.command.is(Role::SwapsDatabases) => {
+            Box::pin(swap::swap_databases(link, session, args)).await
+        }
+        _ if call.command.is(Role::CountsKeys) && !session.client.is_for_sentinel => {
+            Ok(Box::pin(info::reply(link, session, args)).await?)
         }
         Handler::Session(handler) => {
-            let (session, host) = (&mut exchange.session, &*exchange.context);
+            let host = &*link.context;
             let _meter = host.services.tenants().meter(session.namespace());
-            handler(&mut SessionCx { session, host, commands: table::table() }, &exchange.args)
+            handler(&mut SessionCx { session, host, commands: table::table() }, args)
         }
         // Cannot be: the arity of a container asks for a second word, which names a subcommand.
         _ => Err(CommandError::WrongArity(call.command.name)),
     };
-    transaction::release_watches(exchange);
-    if let Some(change) = exchange.session.library_change.take() {
-        let actor = crate::command::audit::actor(&exchange.session);
-        let changing = super::libraries::change(exchange.context.clone(), actor, *change);
-        return Box::pin(exchange.link.while_open(changing)).await;
+    release_watches(&link.context, session);
+    if let Some(change) = session.library_change.take() {
+        let actor = crate::command::audit::actor(session);
+        let changing = super::libraries::change(link.context.clone(), actor, *change);
+        return Box::pin(link.while_open(changing)).await;
     }
-    if let Some(rest) = exchange.session.take_deferred() {
-        return Box::pin(exchange.link.while_open(rest)).await;
+    if let Some(rest) = session.take_deferred() {
+        return Box::pin(link.while_open(rest)).await;
     }
-    match exchange.session.broadcast.take() {
+    match session.broadcast.take() {
         None => Ok(outcome),
-        Some(notice) => Box::pin(broadcast(exchange, notice, outcome)).await,
+        Some(notice) => Box::pin(broadcast(link, notice, outcome)).await,
     }
 }
 
 /// Runs WAIT, whose time neither holds up SWAPDB nor counts as the command's.
-async fn wait_idly(exchange: &mut Exchange, request: WaitRequest) -> Result<Reply, CloseReason> {
-    exchange.link.client.end_work();
-    let reply = replicated::wait_for_followers(exchange, request).await?;
-    exchange.begin_work().await;
-    exchange.link.clock = std::time::Instant::now();
+async fn wait_idly(
+    link: &mut Link,
+    session: &Session,
+    written: &mut SlotSet,
+    request: WaitRequest,
+) -> Result<Reply, CloseReason> {
+    link.client.end_work();
+    let reply = replicated::wait_for_followers(link, session, written, request).await?;
+    link.begin_work().await;
+    link.clock = std::time::Instant::now();
     Ok(reply)
 }
 
 /// Has the other stores do what a command has done here.
 async fn broadcast(
-    exchange: &mut Exchange,
+    link: &Link,
     notice: Notice,
     outcome: CommandResult,
 ) -> Result<CommandResult, CloseReason> {
-    let has_effect =
-        exchange.link.while_open(exchange.context.services.peers.broadcast(&notice)).await?;
+    let has_effect = link.while_open(link.context.services.peers.broadcast(&notice)).await?;
     // SCRIPT KILL succeeds if a script was running anywhere.
     Ok(if has_effect && outcome.is_err() { Ok(Reply::Ok) } else { outcome })
+}
+
+/// Tells the leaders to forget the watches that the client has given up.
+#[inline]
+pub(crate) fn release_watches(context: &Context, session: &mut Session) {
+    for Watched { token, slots: [slot, _] } in session.take_unwatched() {
+        let region = context.topology.region_of_slot(slot).filter(|it| !it.is_led_here);
+        match region.and_then(|region| region.leader) {
+            Some(store) => context.services.peers.send(store, &Notice::Unwatch { token }),
+            None => context.evaluator.interests().unwatch(token),
+        }
+    }
 }

@@ -2,16 +2,17 @@
 //!
 //! | module | what it runs |
 //! | --- | --- |
-//! | [`reads`], [`immediate`], [`waiting`], [`region_read`] | reads |
+//! | [`reads`], [`immediate`], [`region_read`] | reads |
 //! | [`writes`], [`gathered`], [`round`] | writes |
+//! | [`state`] | what both remember between commands |
 //! | [`loads`] | waiting until rows are in memory |
 //! | [`transaction`], [`statement`] | MULTI and WATCH; scripts |
 //! | [`libraries`] | FUNCTION LOAD and the other changes of function libraries |
 //! | [`read_only`] | transactions and scripts that only read, on a snapshot |
 //! | [`blocking`], [`park`] | waiting for data: on the connection, and on the leader |
 //! | [`local`], [`swap`] | commands about the connection or the process |
-//! | [`messages`] | waiting until other stores have a client's messages |
-//! | [`scan`], [`flush`], [`info`] | commands over all Regions |
+//! | [`messages`] | a client's messages, sent and received |
+//! | [`scan`], [`scan_cursors`], [`flush`], [`info`] | commands over all Regions |
 //! | [`replicated`], [`sync`] | WAIT; SYNC, for `redis-cli --rdb` |
 //! | [`restore`] | clearing a Region, and writing rows of a backup to it |
 //! | [`indexer`] | building the rank indexes that queries need |
@@ -35,36 +36,10 @@ pub(crate) mod replicated;
 pub mod restore;
 pub(crate) mod round;
 pub(crate) mod scan;
+mod scan_cursors;
+pub(crate) mod state;
 pub(crate) mod statement;
 pub(crate) mod swap;
 pub(crate) mod sync;
 pub(crate) mod transaction;
-pub(crate) mod waiting;
 pub mod writes;
-
-use self::immediate::Immediate;
-use crate::admin::words::Excerpt;
-use crate::server::routing::scope::SlotSet;
-
-/// What running commands remember on one connection.
-#[derive(Default)]
-pub(crate) struct State {
-    immediate: Immediate,
-    loaded: loads::Loaded,
-    /// While a SCAN runs that does not cover the whole keyspace: its slots.
-    scan_slots: Option<SlotSet>,
-    /// The slots of the Regions that this connection has sent writes to, for WAIT.
-    written: SlotSet,
-    /// Rows read since the connection last yielded its thread.
-    rows_read: u32,
-    /// For the slow log: the first of the writes on their way, whose words go to the Region.
-    pub(crate) first_write: Excerpt,
-}
-
-impl State {
-    /// Forgets what holds for one batch of commands only.
-    pub(crate) fn end_batch(&mut self) {
-        self.immediate = Immediate::default();
-        self.loaded = loads::Loaded::default();
-    }
-}

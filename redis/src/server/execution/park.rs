@@ -12,7 +12,6 @@ use neokv_engine::Read;
 use neokv_engine::simulation::Place;
 use neokv_raftstore::delay_at;
 use neokv_raftstore::{Done, ProposeError, Region};
-use neokv_resp::Reply;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -22,6 +21,7 @@ use crate::evaluate::{End, Waiter};
 use crate::machine::{LogCommand, RedisMachine, Statement};
 use crate::scripts::TIME_LIMIT;
 use crate::server::Context;
+use crate::server::remote::attempt::{Attempt, WaitTerms};
 use crate::server::routing::refusals::write_refused;
 
 /// How often the store checks that it still leads the Regions with waiters.
@@ -32,33 +32,6 @@ const PROMISE: Duration = Duration::from_millis(250);
 
 /// Bytes that the leader needs for a word besides its text, if it is a key with its own queue.
 const WORD_OVERHEAD: usize = 640;
-
-/// How a blocking command waits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct WaitTerms {
-    /// When the client sent it, in microseconds since 1970: its place in the queue.
-    pub(crate) arrived: u64,
-    /// Whether it takes the data, or only asks to be told that there is some.
-    pub(crate) takes: bool,
-    /// Whether it has been parked before. It then ignores keys of the wrong type.
-    pub(crate) is_resumed: bool,
-    /// How long it stays parked; `None` is forever.
-    pub(crate) limit: Option<Duration>,
-}
-
-/// How an attempt has ended.
-pub(crate) enum Attempt<I> {
-    /// The command has its reply. `waited` is false if the data was there from the start.
-    Served { reply: Reply, waited: bool },
-    /// There is data that it was asked not to take.
-    Ready,
-    /// There was nothing for the whole time.
-    TimedOut,
-    /// Nothing happened; it must be routed again.
-    Retry,
-    /// Nothing happened, because of this.
-    Interrupted(I),
-}
 
 /// Runs a blocking command in a Region that is led here. If it has to wait, its words become those
 /// with which it does, and its terms those of a resumed command. `interrupt` is first polled when

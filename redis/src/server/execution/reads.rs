@@ -14,7 +14,7 @@
 //! for the permission before it waits for a place on the blocking pool, so a Region without its
 //! majority takes no place from other reads. All Regions of a read are asked at the same time.
 //!
-//! Reads of one pipeline wait for such a permission together ([`waiting`](super::waiting)).
+//! Reads of one pipeline wait for such a permission together (`pipeline::waiting`).
 //!
 //! A Region without its majority refuses the read at its deadline, and the client gets TRYAGAIN.
 //! CLIENT KILL ends the wait at once, and so does a connection that breaks.
@@ -41,157 +41,249 @@ use tokio::sync::Mutex;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
+use super::loads::{self, Loaded};
 use super::region_read::{Ran, RegionRead};
-use super::{loads, scan};
+use super::scan_cursors::confine;
+use super::state::ReadState;
 use crate::command::declare::{Merge, ReadHandler, ReadMode};
 use crate::command::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::host::Host;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::server::Context;
-use crate::server::admission::dispatch::Call;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::{Exchange, Failed, error_reply};
+use crate::server::connection::link::{CloseReason, Link};
 use crate::server::remote::format::{Head, Kind};
+use crate::server::request::{Failed, Request, Routes};
+use crate::server::responder::{Outcome, error_reply};
 use crate::server::routing::destination::{Destination, Replica};
-use crate::server::routing::{NoRoute, Place, Route, forwards, read_refused};
+use crate::server::routing::scope::SlotSet;
+use crate::server::routing::{NoRoute, Place, Route, RouteWait, forwards, read_refused};
 use crate::tenants::ReadTurn;
-
-/// After reading so many rows, a connection yields its thread to the others.
-const ROWS_PER_TURN: u32 = 4096;
+use neokv_raftstore::SplitMix64;
 
 /// Why a Region does not permit a read, with the slot of the read, for MOVED.
 pub(crate) type NotPermitted = (u16, ReadError);
 
-/// Runs a read where its mode says, and answers it. It goes first where `route` leads.
-pub(crate) async fn read_alone(
-    exchange: &mut Exchange,
-    call: Call,
-    how: (ReadHandler, ReadMode),
-    mut route: Result<Routed, NoRoute>,
-) -> Result<(), CloseReason> {
-    loop {
-        let attempt = match route {
-            Ok(routed) => try_read(exchange, call, how, routed).await,
-            Err(no_route) => Err(no_route.into()),
-        };
-        let reply = match attempt {
-            Ok(()) => return Ok(()),
-            Err(Failed::Close(reason)) => return Err(reason),
-            // Another node serves it, or none does. The client is told at once.
-            Err(Failed::NoRoute(NoRoute::Refused(reply))) => {
-                exchange.router.forget();
-                exchange.redirect(call, &reply);
-                return Ok(());
+/// One read, and the parts of its connection that it uses.
+pub(crate) struct Reader<'a> {
+    pub(crate) request: Request<'a>,
+    pub(crate) handler: ReadHandler,
+    pub(crate) mode: ReadMode,
+    /// Of a SCAN that does not cover the whole keyspace: its slots.
+    pub(crate) scan_slots: Option<&'a SlotSet>,
+    pub(crate) link: &'a mut Link,
+    pub(crate) routes: &'a mut Routes,
+    pub(crate) state: &'a mut ReadState,
+    pub(crate) loaded: &'a mut Loaded,
+}
+
+impl Reader<'_> {
+    /// Looks up where it goes.
+    pub(crate) fn route(&mut self) -> Result<Routed, NoRoute> {
+        let Request { context, call, args, access, .. } = &self.request;
+        self.routes.router.route(context, call.command, args, *access).map(routed)
+    }
+
+    /// Runs it where its mode says. It goes first where `route` leads.
+    pub(crate) async fn run(
+        &mut self,
+        mut route: Result<Routed, NoRoute>,
+    ) -> Result<Outcome, CloseReason> {
+        loop {
+            let attempt = match route {
+                Ok(Routed::One(part)) => self.read_one(part).await,
+                Ok(Routed::Every(regions, merge)) => self.read_every(regions, merge).await,
+                Err(no_route) => Err(no_route.into()),
+            };
+            let no_route = match attempt {
+                Ok(outcome) => return Ok(outcome),
+                Err(Failed::Close(reason)) => return Err(reason),
+                Err(Failed::NoRoute(no_route)) => no_route,
+            };
+            self.routes.router.forget();
+            let reply = match no_route {
+                // Another node serves it, or none does. The client is told at once.
+                NoRoute::Refused(reply) => return Ok(Outcome::Rejected(reply)),
+                NoRoute::NotYet(reply) => reply,
+            };
+            // Its Region was split, is about to serve, or has no majority: after a pause it is
+            // looked up again, unless the batch has waited long enough.
+            if self.link.client.is_killed() {
+                return Err(CloseReason::Killed);
             }
-            Err(Failed::NoRoute(NoRoute::NotYet(reply))) => reply,
+            if !self.routes.wait.pause().await {
+                return Ok(Outcome::Rejected(reply));
+            }
+            route = self.route();
+        }
+    }
+
+    /// Gets the permission of one Region, and reads it.
+    async fn read_one(&mut self, part: RoutedRead) -> Result<Outcome, Failed> {
+        let asking = ask(&self.request, &self.routes.wait, part, self.request.seed);
+        let part = self.wait_for_permission(asking).await??;
+        self.run_permitted(part, Vec::new).await
+    }
+
+    /// Reads a Region that has permitted it, or hands on the reply of the node that has. If it
+    /// misses, `following` names the reads that are loaded with it.
+    pub(crate) async fn run_permitted<'f>(
+        &mut self,
+        part: Part,
+        following: impl FnOnce() -> Vec<(&'static Command, &'f Args)>,
+    ) -> Result<Outcome, Failed> {
+        let context = self.request.context;
+        let read = match part {
+            Part::Here(read) => read,
+            Part::There(reply) => {
+                return Ok(Outcome::Reply(Ok(confine(reply, self.scan_slots, context.level()))));
+            }
         };
-        // Its Region was split, is about to serve, or has no majority: after a pause it is
-        // looked up again.
-        exchange.router.forget();
-        if exchange.link.client.is_killed() {
-            return Err(CloseReason::Killed);
+        if self.mode != ReadMode::Blocking {
+            let mut ran = read.run(self.mode, context, self.handler, self.request.args);
+            if ran.as_ref().is_ok_and(|ran| ran.needs_disk) {
+                self.load(Purpose::Miss, &following()).await?;
+                ran = read.run(self.mode, context, self.handler, self.request.args);
+            }
+            let Ran { outcome, rows, .. } =
+                ran.map_err(|error| no_read(&self.request, read.slot, &error))?;
+            self.state.rows += rows;
+            // Otherwise the budget was not enough.
+            if let Some(result) = outcome {
+                return Ok(Outcome::Reply(result));
+            }
         }
-        if !exchange.wait.pause().await {
-            // The batch has waited long enough.
-            exchange.redirect(call, &reply);
-            return Ok(());
+        self.read_blocking(read).await
+    }
+
+    async fn load(
+        &mut self,
+        purpose: Purpose,
+        following: &[(&'static Command, &Args)],
+    ) -> Result<(), Failed> {
+        Box::pin(loads::of_read(self.link, self.loaded, &self.request, purpose, following)).await
+    }
+
+    /// Waits until Regions have answered, and notes how long they took if they refused.
+    async fn wait_for_permission<T>(
+        &mut self,
+        asking: impl Future<Output = Result<T, NotPermitted>>,
+    ) -> Result<Result<T, NoRoute>, CloseReason> {
+        let began = Instant::now();
+        Ok(self.link.while_open(asking).await?.map_err(|(slot, error)| {
+            self.routes.wait.refused(began.elapsed(), &error);
+            no_read(&self.request, slot, &error)
+        }))
+    }
+
+    /// Reads one Region on the blocking pool.
+    async fn read_blocking(&mut self, mut read: RegionRead) -> Result<Outcome, Failed> {
+        if loads::in_advance(self.request.context) {
+            self.load(Purpose::Advance, &[]).await?;
         }
-        route = self::route(exchange, call);
+        let _permit = permit(self.link, &self.request).await?;
+        // Time has passed since the Region permitted the read, so the read sees newer rows, and
+        // decides expiry by a later instant. If the Region has changed meanwhile, it says so
+        // afterwards.
+        read.renew();
+        let handler = self.handler;
+        let scan_slots = self.scan_slots.cloned();
+        self.on_blocking_pool(read.slot, move |context, args| {
+            let outcome = read.run_on_snapshot(context, handler, args)?;
+            Ok(outcome.map(|reply| confine(reply, scan_slots.as_ref(), context.level())))
+        })
+        .await
     }
-}
 
-/// One attempt: returns when the read has been answered.
-async fn try_read(
-    exchange: &mut Exchange,
-    call: Call,
-    how: (ReadHandler, ReadMode),
-    routed: Routed,
-) -> Result<(), Failed> {
-    match routed {
-        Routed::One(part) => {
-            let part = permitted(exchange, call, part).await?;
-            run_read(exchange, call, how, part, Vec::new).await
-        }
-        Routed::Every(regions, merge) => read_every(exchange, call, how, regions, merge).await,
+    /// Reads several Regions: on the blocking pool, or where they are led.
+    async fn read_every(
+        &mut self,
+        regions: Vec<Destination>,
+        merge: Merge,
+    ) -> Result<Outcome, Failed> {
+        // With one seed for all, the choice within a Region would depend on the choice among them.
+        let mut seeds = SplitMix64::new(self.request.seed);
+        // All Regions are asked before the first answer is waited for.
+        let turns = Turns { limit: self.request.context.max_reply_bytes(), bytes: Mutex::new(0) };
+        let asking = join_all(regions.into_iter().map(|destination| {
+            let is_large = self.mode == ReadMode::Blocking && destination.is_elsewhere();
+            let part = RoutedRead::whole(destination);
+            let asking = ask(&self.request, &self.routes.wait, part, seeds.next_u64());
+            if is_large { Either::Left(turns.take(asking)) } else { Either::Right(asking) }
+        }));
+        let parts = self.wait_for_permission(async { asking.await.into_iter().collect() }).await?;
+        // A Region whose leader has just changed is looked up again.
+        let mut parts: Vec<Part> = parts.map_err(NoRoute::again)?;
+        let _permit = permit(self.link, &self.request).await?;
+        parts.iter_mut().for_each(Part::renew);
+        let handler = self.handler;
+        let seed = seeds.next_u64();
+        self.on_blocking_pool(0, move |context, args| {
+            // All replies together may be as large as one reply may be.
+            let (mut replies, mut bytes) = (Vec::with_capacity(parts.len()), 0);
+            for part in parts {
+                let reply = match part {
+                    Part::Here(read) => match read.run_on_snapshot(context, handler, args)? {
+                        Ok(reply) => reply,
+                        Err(error) => return Ok(Err(error)),
+                    },
+                    Part::There(reply) if reply.is_error() => return Ok(Ok(reply)),
+                    Part::There(reply) => reply,
+                };
+                bytes += reply_bytes(&reply);
+                if bytes > context.max_reply_bytes() {
+                    return Ok(Err(CommandError::LimitExceeded));
+                }
+                replies.push(reply);
+            }
+            Ok(Ok(merge(replies, seed)))
+        })
+        .await
     }
-}
 
-/// Runs a read that its Region has permitted, or hands on the reply of the node that has run
-/// it. If it misses, `following` names the reads that are loaded with it.
-pub(crate) async fn run_read<'a>(
-    exchange: &mut Exchange,
-    call: Call,
-    (handler, mode): (ReadHandler, ReadMode),
-    part: Part,
-    following: impl FnOnce() -> Vec<(&'static Command, &'a Args)>,
-) -> Result<(), Failed> {
-    let read = match part {
-        Part::Here(read) => read,
-        Part::There(reply) => {
-            let reply = scan::confine(
-                reply,
-                exchange.execution.scan_slots.as_ref(),
-                exchange.context.level(),
-            );
-            exchange.answer(call, Ok(reply));
-            return Ok(());
-        }
-    };
-    if mode == ReadMode::Blocking {
-        return read_blocking(exchange, call, handler, read).await;
+    /// Runs `work` on the blocking pool. The reply is encoded there too, into the output buffer,
+    /// after the replies that wait to be sent. `slot` is for MOVED.
+    async fn on_blocking_pool(
+        &mut self,
+        slot: u16,
+        work: impl FnOnce(&Context, &Args) -> Result<CommandResult, ReadError> + Send + 'static,
+    ) -> Result<Outcome, Failed> {
+        let protocol = self.request.origin.protocol;
+        let context = self.request.context.clone();
+        // Arguments and output buffer go to the other thread and come back with the outcome.
+        let (args, mut buffer) = (std::mem::take(self.request.args), self.link.output.lend());
+        let task = move || -> (Vec<Bytes>, BytesMut, Result<Outcome, ReadError>) {
+            let outcome = simulation::with_stalls(|| work(&context, &args)).map(|result| {
+                let reply = result.unwrap_or_else(|error| error_reply(&error));
+                let before = buffer.len();
+                reply.write(protocol, &mut buffer);
+                let error = if let Reply::Error(text) = reply { Some(text.into()) } else { None };
+                Outcome::Encoded { bytes: buffer.len() - before, error }
+            });
+            (args, buffer, outcome)
+        };
+        // A panic took the buffer with it, so the order of replies is lost: the connection ends.
+        let lost = |error: JoinError| {
+            if error.is_panic() { CloseReason::Panicked } else { CloseReason::Stopping }
+        };
+        let (args, buffer, outcome) = neokv_raftstore::spawn_blocking(task).await.map_err(lost)?;
+        *self.request.args = args;
+        self.link.output.restore(buffer);
+        Ok(outcome.map_err(|error| no_read(&self.request, slot, &error))?)
     }
-    let mut ran = read.run(mode, &exchange.context, handler, &exchange.args);
-    if ran.as_ref().is_ok_and(|ran| ran.needs_disk) {
-        Box::pin(loads::of_read(exchange, (call, Purpose::Miss), &following())).await?;
-        ran = read.run(mode, &exchange.context, handler, &exchange.args);
-    }
-    let Ran { outcome, rows, .. } =
-        ran.map_err(|error| no_read(exchange, call, read.slot, &error))?;
-    exchange.execution.rows_read += rows;
-    match outcome {
-        Some(outcome) => exchange.answer(call, outcome),
-        // The budget was not enough.
-        None => read_blocking(exchange, call, handler, read).await?,
-    }
-    take_turns(exchange).await;
-    Ok(())
-}
-
-/// Yields the thread if the connection has read its share of rows.
-pub(crate) async fn take_turns(exchange: &mut Exchange) {
-    if exchange.execution.rows_read >= ROWS_PER_TURN {
-        exchange.execution.rows_read = 0;
-        tokio::task::yield_now().await;
-    }
-}
-
-/// Where the read in `args` goes.
-pub(crate) fn route(exchange: &mut Exchange, call: Call) -> Result<Routed, NoRoute> {
-    let access = exchange.access();
-    Ok(match exchange.router.route(&exchange.context, call.command, &exchange.args, access)? {
-        Route::One(place) => Routed::One(RoutedRead::new(&place)),
-        Route::Every(regions, merge) => Routed::Every(regions, merge),
-    })
-}
-
-/// Permission to read a Region as of now: at once where its replica is the only voter, else
-/// confirmed by a majority. From a Region that another node leads, the reply.
-async fn permitted(exchange: &mut Exchange, call: Call, part: RoutedRead) -> Result<Part, Failed> {
-    let asking = ask(exchange, part);
-    let asked = wait_for_permission(exchange, asking).await?;
-    Ok(asked.map_err(|(slot, error)| no_read(exchange, call, slot, &error))?)
 }
 
 /// Asks a Region for permission to read it, or its leader elsewhere for the reply, unless it is
 /// not asked again in this batch.
 fn ask(
-    exchange: &mut Exchange,
+    request: &Request<'_>,
+    wait: &RouteWait,
     part: RoutedRead,
+    seed: u64,
 ) -> impl Future<Output = Result<Part, NotPermitted>> + use<> {
     let RoutedRead { destination: Destination { replica, descriptor }, slot } = part;
-    let refused = exchange.wait.unready(descriptor.id).cloned();
-    let (seed, origin) = (exchange.session.seed(), exchange.origin());
+    let refused = wait.unready(descriptor.id).cloned();
+    let origin = request.origin;
     let asking = match replica {
         Replica::Here(region) => Either::Left(async move {
             let permitted = RegionRead::permitted(region, descriptor.epoch, origin).await?;
@@ -199,7 +291,7 @@ fn ask(
         }),
         Replica::There(leader) => {
             let head = Head { seed, ..Head::new(Kind::Read, &descriptor, origin) };
-            let replies = leader.read(&descriptor, head, &[&exchange.args]);
+            let replies = leader.read(&descriptor, head, &[request.args]);
             let none =
                 ReadError::NotReady { region: descriptor.id, why: "the leader sent no reply" };
             Either::Right(async move { replies.await?.pop().map(Part::There).ok_or(none) })
@@ -213,29 +305,16 @@ fn ask(
     }
 }
 
-/// Waits until Regions have answered, and notes how long they took if they refused.
-pub(crate) async fn wait_for_permission<T>(
-    exchange: &mut Exchange,
-    asking: impl Future<Output = Result<T, NotPermitted>>,
-) -> Result<Result<T, NotPermitted>, CloseReason> {
-    let began = Instant::now();
-    let asked = exchange.link.while_open(asking).await?;
-    if let Err((_, error)) = &asked {
-        exchange.wait.refused(began.elapsed(), error);
-    }
-    Ok(asked)
-}
-
 /// What follows from a read that is not possible, or whose result does not count.
-pub(crate) fn no_read(exchange: &Exchange, call: Call, slot: u16, error: &ReadError) -> NoRoute {
-    let reply = read_refused(&*exchange.context.topology, slot, error);
+fn no_read(request: &Request<'_>, slot: u16, error: &ReadError) -> NoRoute {
+    let reply = read_refused(&*request.context.topology, slot, error);
     match error {
         // That may be over soon. A replica that was merged during the read knows no leader.
         ReadError::StaleEpoch { .. }
         | ReadError::NotReady { .. }
         | ReadError::NotLeader { leader: None, .. } => NoRoute::NotYet(reply),
         // The other node is looked up, and asked instead of the client.
-        ReadError::NotLeader { .. } if forwards(&exchange.context, call.command) => {
+        ReadError::NotLeader { .. } if forwards(request.context, request.call.command) => {
             NoRoute::NotYet(reply)
         }
         // Another node leads the Region, or it has stopped.
@@ -243,125 +322,18 @@ pub(crate) fn no_read(exchange: &Exchange, call: Call, slot: u16, error: &ReadEr
     }
 }
 
-/// Runs a read of one Region on the blocking pool.
-async fn read_blocking(
-    exchange: &mut Exchange,
-    call: Call,
-    handler: ReadHandler,
-    mut read: RegionRead,
-) -> Result<(), Failed> {
-    let context = exchange.context.clone();
-    if loads::in_advance(&context) {
-        Box::pin(loads::of_read(exchange, (call, Purpose::Advance), &[])).await?;
-    }
-    let _permit = permit(exchange, &context).await?;
-    // Time has passed since the Region permitted the read, so the read sees newer rows, and
-    // decides expiry by a later instant. If the Region has changed meanwhile, it says so
-    // afterwards.
-    read.renew();
-    let (slot, scan_slots) = (read.slot, exchange.execution.scan_slots.clone());
-    let work = move |context: &Context, args: &Args| {
-        let outcome = read.run_on_snapshot(context, handler, args)?;
-        Ok(outcome.map(|reply| scan::confine(reply, scan_slots.as_ref(), context.level())))
-    };
-    on_blocking_pool(exchange, call, slot, work).await
+/// Waits for a place on the blocking pool, after those that asked for one before.
+async fn permit<'c>(link: &Link, request: &Request<'c>) -> Result<ReadTurn<'c>, Failed> {
+    let turn = Box::pin(loads::read_turn(request.context, request.origin.namespace));
+    Ok(link.while_open(turn).await?.map_err(|error| NoRoute::Refused(error.reply()))?)
 }
 
-/// Runs a read over several Regions: on the blocking pool, or where they are led.
-async fn read_every(
-    exchange: &mut Exchange,
-    call: Call,
-    (handler, mode): (ReadHandler, ReadMode),
-    regions: Vec<Destination>,
-    merge: Merge,
-) -> Result<(), Failed> {
-    // All Regions are asked before the first answer is waited for.
-    let turns = Turns { limit: exchange.context.max_reply_bytes(), bytes: Mutex::new(0) };
-    let asking = regions.into_iter().map(|destination| {
-        let is_large = mode == ReadMode::Blocking && destination.is_elsewhere();
-        let asking = ask(exchange, RoutedRead::whole(destination));
-        if is_large { Either::Left(turns.take(asking)) } else { Either::Right(asking) }
-    });
-    let asking = join_all(asking);
-    let asking = async { asking.await.into_iter().collect() };
-    let parts = wait_for_permission(exchange, asking).await?;
-    // A Region whose leader has just changed is looked up again.
-    let mut parts: Vec<Part> =
-        parts.map_err(|(slot, error)| no_read(exchange, call, slot, &error).again())?;
-    let context = exchange.context.clone();
-    let _permit = permit(exchange, &context).await?;
-    parts.iter_mut().for_each(Part::renew);
-    let seed = exchange.session.seed();
-    on_blocking_pool(exchange, call, 0, move |context, args| {
-        // All replies together may be as large as one reply may be.
-        let (mut replies, mut bytes) = (Vec::with_capacity(parts.len()), 0);
-        for part in parts {
-            let reply = match part {
-                Part::Here(read) => match read.run_on_snapshot(context, handler, args)? {
-                    Ok(reply) => reply,
-                    Err(error) => return Ok(Err(error)),
-                },
-                Part::There(reply) if reply.is_error() => return Ok(Ok(reply)),
-                Part::There(reply) => reply,
-            };
-            bytes += reply_bytes(&reply);
-            if bytes > context.max_reply_bytes() {
-                return Ok(Err(CommandError::LimitExceeded));
-            }
-            replies.push(reply);
-        }
-        Ok(Ok(merge(replies, seed)))
-    })
-    .await
-}
-
-/// Runs `work` on the blocking pool and answers with its outcome. The reply is encoded there
-/// too, into the output buffer, behind the replies that wait to be sent. `slot` is for MOVED.
-async fn on_blocking_pool(
-    exchange: &mut Exchange,
-    call: Call,
-    slot: u16,
-    work: impl FnOnce(&Context, &Args) -> Result<CommandResult, ReadError> + Send + 'static,
-) -> Result<(), Failed> {
-    let protocol = exchange.session.protocol;
-    let context = exchange.context.clone();
-    let (args, mut buffer) = (std::mem::take(&mut exchange.args), exchange.link.output.lend());
-    let before = buffer.len();
-    // Arguments and output buffer go to the other thread and come back with the outcome.
-    let task = move || -> (Vec<Bytes>, BytesMut, Result<Option<String>, ReadError>) {
-        let failure = simulation::with_stalls(|| work(&context, &args)).map(|outcome| {
-            let reply = outcome.unwrap_or_else(|error| error_reply(&error));
-            reply.write(protocol, &mut buffer);
-            if let Reply::Error(text) = reply { Some(text.into_owned()) } else { None }
-        });
-        (args, buffer, failure)
-    };
-    // A panic took the buffer with it, so the order of replies is lost: the connection ends.
-    let lost = |error: JoinError| {
-        if error.is_panic() { CloseReason::Panicked } else { CloseReason::Stopping }
-    };
-    let (args, mut buffer, failure) = neokv_raftstore::spawn_blocking(task).await.map_err(lost)?;
-    exchange.args = args;
-    // After CLIENT REPLY OFF or SKIP the client wants no reply. A read that has to run again
-    // has written none.
-    if failure.is_ok() && !exchange.session.end_command() {
-        buffer.truncate(before);
+/// A route that no longer borrows its router.
+pub(crate) fn routed(route: Route<'_>) -> Routed {
+    match route {
+        Route::One(place) => Routed::One(RoutedRead::new(&place)),
+        Route::Every(regions, merge) => Routed::Every(regions, merge),
     }
-    exchange.link.output.restore(buffer);
-    let failure = failure.map_err(|error| no_read(exchange, call, slot, &error))?;
-    exchange.count(call.position, 1);
-    exchange.note_reply(before, None);
-    if let Some(text) = failure {
-        exchange.link.stats.count_failure(&exchange.context.stats, call.position, &text);
-    }
-    Ok(())
-}
-
-/// Waits for a place on the blocking pool, behind those that asked for one before.
-async fn permit<'c>(exchange: &Exchange, context: &'c Context) -> Result<ReadTurn<'c>, Failed> {
-    let turn = Box::pin(loads::read_turn(context, exchange.keyspace()));
-    let turn = exchange.link.while_open(turn).await?;
-    Ok(turn.map_err(|error| NoRoute::Refused(error.reply()))?)
 }
 
 /// Where a read goes.

@@ -19,10 +19,10 @@ use neokv_resp::Reply;
 
 use crate::command::replication::WaitRequest;
 use crate::machine::RedisMachine;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::Exchange;
+use crate::server::connection::link::{CloseReason, Link};
 use crate::server::routing::scope::SlotSet;
-use crate::server::{admission, tracking};
+use crate::server::{Context, admission, tracking};
+use crate::session::Session;
 use crate::topology::RegionInfo;
 
 /// Bounds of the pause between two checks. It grows with the time that has passed.
@@ -52,16 +52,18 @@ impl Target {
 
 /// Runs WAIT or WAITAOF and returns its reply.
 pub(crate) async fn wait_for_followers(
-    exchange: &mut Exchange,
+    link: &mut Link,
+    session: &Session,
+    written: &mut SlotSet,
     request: WaitRequest,
 ) -> Result<Reply, CloseReason> {
     let began = Instant::now();
-    let (targets, has_lone_voter_elsewhere) = targets(exchange);
+    let (targets, has_lone_voter_elsewhere) = targets(&link.context, written);
     let mut is_synced = false;
     if request.syncs && !has_lone_voter_elsewhere {
         let limit = request.timeout.unwrap_or(Duration::MAX);
-        let syncing = tokio::time::timeout(limit, exchange.context.store.sync_logs());
-        is_synced = matches!(exchange.link.while_open(syncing).await?, Ok(Ok(())));
+        let syncing = tokio::time::timeout(limit, link.context.store.sync_logs());
+        is_synced = matches!(link.while_open(syncing).await?, Ok(Ok(())));
     }
     loop {
         let counts: Vec<(usize, bool)> = targets.iter().map(Target::count).collect();
@@ -69,38 +71,38 @@ pub(crate) async fn wait_for_followers(
         let can_grow = counts.iter().all(|(count, can_grow)| *can_grow || *count > least);
         let waited = began.elapsed();
         let left = request.timeout.unwrap_or(Duration::MAX).saturating_sub(waited);
-        let is_abandoned = exchange.link.client.is_closing()
-            || (exchange.link.caller.has_left() && waited >= Caller::GRACE);
+        let is_abandoned =
+            link.client.is_closing() || (link.caller.has_left() && waited >= Caller::GRACE);
         if least >= request.followers || !can_grow || left.is_zero() || is_abandoned {
             return Ok(request.reply(is_synced, least));
         }
-        if exchange.link.client.login.needs_review() && admission::is_revoked(exchange) {
+        if link.client.login.needs_review() && admission::is_revoked(&link.context, session) {
             return Err(CloseReason::Killed);
         }
         // The client gets the replies before this one meanwhile, and its invalidations.
-        tracking::deliver(&mut exchange.link, &exchange.session);
-        exchange.link.flush()?;
-        exchange.link.publish();
+        tracking::deliver(link, session);
+        link.flush()?;
+        link.publish();
         let pause = (waited / 8).clamp(MIN_PAUSE, MAX_PAUSE).min(left);
-        exchange.link.while_open(tokio::time::sleep(pause)).await?;
+        link.while_open(tokio::time::sleep(pause)).await?;
     }
 }
 
 /// The Regions that the next WAIT is about, and whether another node is the only voter of one.
-fn targets(exchange: &mut Exchange) -> (Vec<Target>, bool) {
-    let mut regions = exchange.context.topology.regions();
-    if !exchange.execution.written.is_empty() {
-        regions.retain(|region| exchange.execution.written.overlaps(region.slots));
+fn targets(context: &Context, written: &mut SlotSet) -> (Vec<Target>, bool) {
+    let mut regions = context.topology.regions();
+    if !written.is_empty() {
+        regions.retain(|region| written.overlaps(region.slots));
     } else if regions.iter().any(|region| region.is_led_here) {
         regions.retain(|region| region.is_led_here);
     }
     // Otherwise a leader that has moved would limit every later WAIT of this connection.
-    let written = regions.iter().filter(|it| exchange.execution.written.overlaps(it.slots));
-    let kept: Vec<_> = written.filter(|it| it.is_led_here || it.followers.is_empty()).collect();
-    exchange.execution.written = kept.iter().map(|region| region.slots).collect::<SlotSet>();
+    let affected = regions.iter().filter(|it| written.overlaps(it.slots));
+    let kept: Vec<_> = affected.filter(|it| it.is_led_here || it.followers.is_empty()).collect();
+    *written = kept.iter().map(|region| region.slots).collect::<SlotSet>();
     let target = |info: &RegionInfo| {
         let voters = info.followers.len() + usize::from(info.leader.is_some());
-        let region = exchange.context.store.region(info.id).filter(|_| info.is_led_here);
+        let region = context.store.region(info.id).filter(|_| info.is_led_here);
         let leader = region.map(|region| {
             let applied = region.status().applied.map(|applied| applied.index);
             (region, applied)

@@ -3,178 +3,61 @@
 //! Cursor 0 fixes the slots of the scan. If a Region's leader moves afterwards, its pages are
 //! fetched from the new leader, and Regions that this node gains are left out. So a client that
 //! scans every master sees each key once.
-//!
-//! The slots cannot be kept in the connection, because clients continue a scan on any connection of
-//! their pool. So the client gets an *alias*: a cursor that stands for the cursor of the Region and
-//! the slots that are left.
-//!
-//! An alias has the form of an ordinary cursor of its slot. One that was evicted, or that dates
-//! from before a restart, therefore restarts that slot and covers all slots after it: the scan
-//! returns duplicates, and misses nothing.
 
-use std::sync::LazyLock;
-
-use bytes::{Buf, BufMut, Bytes};
-use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_resp::Reply;
 
-use super::reads;
-use crate::command::declare::{ReadHandler, ReadMode};
+use super::reads::Reader;
+use super::scan_cursors::resolve;
 use crate::command::scan::page::{ScanOptions, page_reply, parse_cursor};
-use crate::keyspace::CursorTable;
-use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Owner};
-use crate::server::admission::dispatch::Call;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::Exchange;
-use crate::server::routing::NoRoute;
+use crate::keyspace::cursor_table::CursorForm;
+use crate::server::connection::link::{CloseReason, Link};
+use crate::server::responder::Outcome;
 use crate::server::routing::scope::{self, SlotSet};
+use crate::server::routing::{NoRoute, RouteWait};
 
-/// What aliases stand for; bounded. An alias is a hash of its meaning, so the nodes of one process
-/// can share the table. It is not the table of the Regions' cursors, whose entries are rows.
-static ALIASES: LazyLock<CursorTable> = LazyLock::new(CursorTable::new);
-
-/// The owner of all aliases. Namespaces need not be kept apart: an alias leads to a cursor, and the
-/// Region checks whose that is.
-const OWNER: Owner<'static> = Owner::Keys { namespace: 0 };
-
-/// Runs the SCAN in `args` over the slots that this node led when the scan began.
-pub(crate) async fn scan_led(
-    exchange: &mut Exchange,
-    call: Call,
-    how: (ReadHandler, ReadMode),
-) -> Result<(), CloseReason> {
+/// Runs a SCAN over the slots that this node led when the scan began.
+pub(crate) async fn scan_led(reader: Reader<'_>) -> Result<Outcome, CloseReason> {
+    let args = &mut *reader.request.args;
     // The handler refuses a cursor that is no number.
-    let given = exchange.args.get(1).and_then(|word| parse_cursor(word).ok());
-    let level = exchange.context.level();
+    let given = args.get(1).and_then(|word| parse_cursor(word).ok());
+    let level = reader.request.context.level();
     let position = match given {
         Some(0) => {
-            let Some(slots) = wait_for_slots(exchange, call).await? else { return Ok(()) };
+            let slots = match wait_for_slots(reader.link, &mut reader.routes.wait).await? {
+                Ok(slots) => slots,
+                Err(reply) => return Ok(Outcome::Rejected(reply)),
+            };
             let Some(first) = slots.first_from(0) else {
-                let options = ScanOptions::parse(&exchange.args, 2, true);
-                exchange.answer(call, options.map(|_| page_reply(0, Vec::new())));
-                return Ok(());
+                let options = ScanOptions::parse(args, 2, true);
+                return Ok(Outcome::Reply(options.map(|_| page_reply(0, Vec::new()))));
             };
             Some((CursorForm::issued_at(level).slot_cursor(first), slots))
         }
         other => other.and_then(|alias| resolve(alias, level)),
     };
-    if let (Some((cursor, slots)), Some(word)) = (position, exchange.args.get_mut(1)) {
+    if let (Some((cursor, _)), Some(word)) = (&position, args.get_mut(1)) {
         *word = cursor.to_string().into();
-        exchange.execution.scan_slots = Some(slots);
     }
-    let route = reads::route(exchange, call);
-    let outcome = reads::read_alone(exchange, call, how, route).await;
-    exchange.execution.scan_slots = None;
-    outcome
+    let mut reader = Reader { scan_slots: position.as_ref().map(|(_, slots)| slots), ..reader };
+    let route = reader.route();
+    reader.run(route).await
 }
 
-/// The slots that a command without keys covers. `None`: they were not known in time, and the
-/// command has been refused.
-pub(crate) async fn wait_for_slots(
-    exchange: &mut Exchange,
-    call: Call,
-) -> Result<Option<SlotSet>, CloseReason> {
+/// The slots that a command without keys covers, or its refusal if they were not known in time.
+pub(super) async fn wait_for_slots(
+    link: &Link,
+    wait: &mut RouteWait,
+) -> Result<Result<SlotSet, Reply>, CloseReason> {
     loop {
-        let reply = match scope::slots(&exchange.context) {
-            Ok(slots) => return Ok(Some(slots)),
+        let reply = match scope::slots(&link.context) {
+            Ok(slots) => return Ok(Ok(slots)),
             Err(NoRoute::NotYet(reply) | NoRoute::Refused(reply)) => reply,
         };
-        if exchange.link.client.is_killed() {
+        if link.client.is_killed() {
             return Err(CloseReason::Killed);
         }
-        if !exchange.wait.pause().await {
-            exchange.redirect(call, &reply);
-            return Ok(None);
-        }
-    }
-}
-
-/// Replaces the cursor in a Region's page with the one that continues a scan over `slots`. Without
-/// slots, and for an error, the reply stays as it is.
-pub(crate) fn confine(mut reply: Reply, slots: Option<&SlotSet>, level: u32) -> Reply {
-    if let Some(slots) = slots
-        && let Reply::Array(parts) = &mut reply
-        && let Some(Reply::Bulk(word)) = parts.first_mut()
-        && let Ok(cursor @ 1..) = parse_cursor(word)
-    {
-        *word = next_cursor(cursor, slots, level).to_string().into();
-    }
-    reply
-}
-
-/// The cursor for the client, given that of the Region.
-fn next_cursor(cursor: u64, slots: &SlotSet, level: u32) -> u64 {
-    let (reached, form) =
-        (CursorForm::of(cursor, level).slot(cursor), CursorForm::issued_at(level));
-    let Some(slot) = slots.first_from(reached) else { return 0 };
-    let cursor = if slot == reached { cursor } else { form.slot_cursor(slot) };
-    if slots.covers(SlotRange { start: slot, end: SLOTS }) {
-        // An ordinary cursor means just that.
-        return cursor;
-    }
-    let mut meaning = Vec::new();
-    meaning.put_u64(cursor);
-    for range in slots.ranges().iter().filter(|range| range.end > slot) {
-        meaning.put_u16(range.start);
-        meaning.put_u16(range.end);
-    }
-    loop {
-        if let Some(alias) = ALIASES.issue(form, OWNER, slot, &meaning) {
-            return alias;
-        }
-        // An empty range of slots changes the hash, and not the meaning.
-        meaning.put_u32(0);
-    }
-}
-
-/// The Region's cursor and the slots that an alias stands for.
-fn resolve(alias: u64, level: u32) -> Option<(u64, SlotSet)> {
-    let meaning = ALIASES.meaning_in(CursorForm::of(alias, level), OWNER, alias);
-    let CursorMeaning::At(mut meaning) = meaning else { return None };
-    let cursor = meaning.try_get_u64().ok()?;
-    let range =
-        |from: &mut Bytes| SlotRange::new(from.try_get_u16().ok()?, from.try_get_u16().ok()?);
-    Some((
-        cursor,
-        std::iter::from_fn(|| range(&mut meaning)).filter(|it| it.start < it.end).collect(),
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use neokv_encoding::level;
-
-    use super::*;
-
-    fn set(ranges: &[(u16, u16)]) -> SlotSet {
-        ranges.iter().map(|&(start, end)| SlotRange { start, end }).collect()
-    }
-
-    #[test]
-    fn scans_of_different_slots_have_different_cursors() {
-        for level in [level::APPLICATIONS, level::CORRECTIONS] {
-            let form = CursorForm::issued_at(level);
-            let (one, other) = (set(&[(0, 10), (20, 30)]), set(&[(0, 10)]));
-            let cursor = form.slot_cursor(5) | 77;
-            let aliases = [&one, &other].map(|slots| next_cursor(cursor, slots, level));
-            assert_eq!(aliases.map(|alias| form.slot(alias)), [5, 5]);
-            let meanings = aliases.map(|alias| resolve(alias, level));
-            assert_eq!(meanings, [Some((cursor, one.clone())), Some((cursor, other))]);
-            let skipped = resolve(next_cursor(form.slot_cursor(10), &one, level), level);
-            assert_eq!(skipped, Some((form.slot_cursor(20), set(&[(20, 30)]))));
-            assert_eq!(next_cursor(form.slot_cursor(30), &one, level), 0);
-            assert_eq!(next_cursor(cursor, &SlotSet::all(), level), cursor);
-            assert_eq!(resolve(cursor, level), None);
-        }
-    }
-
-    /// A quarter of the long aliases of slot 0 would look like short cursors, and are made again.
-    #[test]
-    fn an_alias_keeps_its_meaning_when_the_level_is_raised() {
-        let slots = set(&[(0, 10)]);
-        for cursor in 1..50 {
-            let alias = next_cursor(cursor, &slots, level::APPLICATIONS);
-            assert_eq!(resolve(alias, level::CORRECTIONS), Some((cursor, slots.clone())));
+        if !wait.pause().await {
+            return Ok(Err(reply));
         }
     }
 }

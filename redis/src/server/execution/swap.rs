@@ -6,10 +6,11 @@ use std::time::Duration;
 use neokv_encoding::slot::SlotRange;
 use neokv_resp::Reply;
 
-use crate::command::{CommandResult, admin};
+use crate::command::{Args, CommandResult, admin};
 use crate::error::CommandError;
 use crate::schema::OPEN_NAMESPACE;
-use crate::server::exchange::Exchange;
+use crate::server::connection::link::Link;
+use crate::session::Session;
 
 /// How long SWAPDB holds up all clients while it waits for the commands under way.
 const SWAP_WAIT: Duration = Duration::from_secs(3);
@@ -17,20 +18,20 @@ const SWAP_WAIT: Duration = Duration::from_secs(3);
 const STILL_BUSY: &str = "TRYAGAIN SWAPDB timed out waiting for the commands of other clients";
 
 /// Runs the SWAPDB in `args`.
-pub(crate) async fn swap_databases(exchange: &mut Exchange) -> CommandResult {
-    let context = Arc::clone(&exchange.context);
+pub(crate) async fn swap_databases(link: &Link, session: &Session, args: &Args) -> CommandResult {
+    let context = &link.context;
     if context.cluster_mode {
         return Err(CommandError::custom("ERR SWAPDB is not allowed in cluster mode"));
     }
     // There is one order for all namespaces, in a file of this node.
-    if !context.store.config().stands_alone || exchange.session.namespace() != OPEN_NAMESPACE {
+    if !context.store.config().stands_alone || session.namespace() != OPEN_NAMESPACE {
         return Err(CommandError::custom(admin::NOT_ALONE));
     }
-    let indexes = admin::swapped(&exchange.args)?;
+    let indexes = admin::swapped(args)?;
     if matches!(indexes, [first, second] if first == second) {
         return Ok(Reply::Ok);
     }
-    exchange.link.client.end_work();
+    link.client.end_work();
     let outcome = match context.services.admin.gate.close(&context.clients, SWAP_WAIT).await {
         None => Err(CommandError::custom(STILL_BUSY)),
         Some(_closed) => {
@@ -46,6 +47,6 @@ pub(crate) async fn swap_databases(exchange: &mut Exchange) -> CommandResult {
             })
         }
     };
-    exchange.begin_work().await;
+    link.begin_work().await;
     outcome
 }

@@ -19,14 +19,16 @@ use neokv_encoding::slot::SlotRange;
 use neokv_engine::FrozenEngine;
 use tokio::sync::{Semaphore, mpsc};
 
+use crate::command::Args;
 use crate::command::replication::{NO_REPLICAS, NOT_STANDALONE};
 use crate::error::CommandError;
 use crate::identity;
 use crate::keyspace::export::{Export, ExportError, Exported};
 use crate::server::admission;
 use crate::server::admission::dispatch::Call;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::Exchange;
+use crate::server::connection::link::{CloseReason, Link};
+use crate::server::responder::{Outcome, Responder, Words};
+use crate::session::Session;
 
 /// Each transfer holds a thread, a snapshot and a batch of records.
 static TRANSFERS: Semaphore = Semaphore::const_new(2);
@@ -55,68 +57,70 @@ impl Write for Chunks {
     }
 }
 
-/// Runs SYNC. The connection ends after the file.
-pub(crate) async fn send_rdb(exchange: &mut Exchange, call: Call) -> Result<(), CloseReason> {
-    let permit = match (exchange.context.store.config().stands_alone, exchange.session.is_rdb_only)
-    {
+/// Runs SYNC. The connection ends after the file, so only an error is an outcome.
+pub(crate) async fn send_rdb(
+    link: &mut Link,
+    session: &mut Session,
+    call: Call,
+    args: &Args,
+) -> Result<Outcome, CloseReason> {
+    let permit = match (link.context.store.config().stands_alone, session.is_rdb_only) {
         (false, _) => Err(NOT_STANDALONE),
         (true, false) => Err(NO_REPLICAS),
         (true, true) => TRANSFERS.try_acquire().map_err(|_| TOO_MANY),
     };
     let permit = match permit {
         Ok(permit) => permit,
-        Err(text) => {
-            exchange.answer(call, Err(CommandError::custom(text)));
-            return Ok(());
-        }
+        Err(text) => return Ok(Outcome::Reply(Err(CommandError::custom(text)))),
     };
-    let databases = exchange.context.services.databases.indexes(exchange.session.namespace());
-    let now_ms = exchange.context.store.regions().iter().map(|it| it.now_ms()).min().unwrap_or(0);
-    let catalog = exchange.context.schema.catalog().current();
-    let libraries = catalog.entries(exchange.session.namespace(), LIBRARIES);
+    let databases = link.context.services.databases.indexes(session.namespace());
+    let now_ms = link.context.store.regions().iter().map(|it| it.now_ms()).min().unwrap_or(0);
+    let catalog = link.context.schema.catalog().current();
+    let libraries = catalog.entries(session.namespace(), LIBRARIES);
     let libraries: Vec<Bytes> = libraries.map(|(_, source)| source.clone()).collect();
-    let frozen = FrozenEngine::new(&exchange.context.engine);
-    exchange.count(call.position, 1);
+    let frozen = FrozenEngine::new(&link.context.engine);
+    Responder { link, session, words: Words::Args(args) }.count(call);
     // The snapshot and the order of its databases are fixed, so SWAPDB may run again.
-    exchange.link.client.end_work();
+    link.client.end_work();
     let (sender, chunks) = mpsc::channel(2);
     let encoder = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         encode(&frozen, &libraries, databases, now_ms, Chunks(sender))
     });
     let mark = format!("{:020}{:020}", identity::random(), identity::random());
-    exchange.link.output.buffer().extend_from_slice(format!("$EOF:{mark}\r\n").as_bytes());
-    forward(exchange, call, chunks).await?;
+    link.output.buffer().extend_from_slice(format!("$EOF:{mark}\r\n").as_bytes());
+    forward(link, session, call, args, chunks).await?;
     // Without the mark, the client knows that the file is incomplete.
     let outcome = encoder.await.map_err(|_| CloseReason::Panicked)?;
-    let peer = exchange.link.client.peer;
+    let peer = link.client.peer;
     let exported = outcome.map_err(|error| {
         tracing::error!(%peer, %error, "failed to encode an RDB file");
         CloseReason::Io(io::Error::other(error.to_string()))
     })?;
     tracing::info!(%peer, keys = exported.keys, "sent an RDB file");
-    exchange.link.output.buffer().extend_from_slice(mark.as_bytes());
-    drain_output(exchange).await?;
+    link.output.buffer().extend_from_slice(mark.as_bytes());
+    drain_output(link).await?;
     Err(CloseReason::Finished)
 }
 
 async fn forward(
-    exchange: &mut Exchange,
+    link: &mut Link,
+    session: &Session,
     call: Call,
+    args: &Args,
     mut chunks: mpsc::Receiver<Vec<u8>>,
 ) -> Result<(), CloseReason> {
-    while let Some(chunk) = exchange.link.while_open(chunks.recv()).await? {
-        let is_allowed = admission::readmit(exchange, call.command, &exchange.args);
+    while let Some(chunk) = link.while_open(chunks.recv()).await? {
+        let is_allowed = admission::readmit(&link.context, session, call.command, args);
         is_allowed.map_err(|_| CloseReason::Killed)?;
-        exchange.link.output.buffer().extend_from_slice(&chunk);
-        drain_output(exchange).await?;
+        link.output.buffer().extend_from_slice(&chunk);
+        drain_output(link).await?;
     }
     Ok(())
 }
 
 /// Waits until the socket has taken all output.
-async fn drain_output(exchange: &mut Exchange) -> Result<(), CloseReason> {
-    let link = &mut exchange.link;
+async fn drain_output(link: &mut Link) -> Result<(), CloseReason> {
     loop {
         link.flush()?;
         link.publish();

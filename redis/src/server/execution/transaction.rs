@@ -25,8 +25,10 @@ use neokv_resp::Reply;
 
 use super::gathered::WriteAnswer;
 use super::local;
+use super::state::Writer;
 use super::statement;
 use super::writes;
+use crate::admin::words::Excerpt;
 use crate::command::acl::check::{ScriptUser, check_rules};
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Flag, Role};
@@ -37,14 +39,16 @@ use crate::host::Host;
 use crate::keyspace::ReplyLimit;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement, Transaction};
-use crate::notice::Notice;
 use crate::server::Context;
 use crate::server::admission::dispatch::{Call, NO_DATABASE, note_refused_watch};
 use crate::server::admission::nested;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::{Exchange, error_reply};
+use crate::server::connection::link::{CloseReason, Link};
+use crate::server::responder::{Outcome, Responder, Words, error_reply};
+use crate::server::routing::Router;
 use crate::server::routing::refusals::NoRoute;
+use crate::server::routing::scope::SlotSet;
 use crate::server::tracking;
+use crate::session::Session;
 use crate::session::queue::{Queued, Watched};
 
 const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
@@ -70,55 +74,61 @@ enum Source {
     Failed(Call, Reply),
 }
 
-/// Adds the command in `args` to the open transaction.
-pub(crate) fn enqueue(exchange: &mut Exchange, call: Call) {
-    let command = call.command;
-    let limit = usize::try_from(exchange.context.command_bytes()).unwrap_or(usize::MAX);
-    let user_bytes = ScriptUser::word(&exchange.session, command).map_or(0, |word| word.len());
-    let extra = forwarded_script_bytes(exchange, command) + user_bytes;
-    let mut refusal = check_queued(exchange, command).err();
-    let Some(queue) = &mut exchange.session.queue else { return };
-    if refusal.is_none() {
-        let queued =
-            Queued { command, position: call.position, args: mem::take(&mut exchange.args) };
-        refusal = queue.try_push(queued, extra, limit).err().map(|error| error.reply());
-    }
-    match refusal {
-        Some(reply) => {
+/// Adds a command to the open transaction.
+pub(crate) fn enqueue(
+    context: &Context,
+    session: &mut Session,
+    router: &mut Router,
+    (call, args): (Call, Vec<Bytes>),
+) -> Outcome {
+    let queued = Queued { command: call.command, position: call.position, args };
+    let limit = usize::try_from(context.command_bytes()).unwrap_or(usize::MAX);
+    let user_bytes = ScriptUser::word(session, call.command).map_or(0, |word| word.len());
+    let extra = forwarded_script_bytes(context, session, &queued) + user_bytes;
+    let checked = check_queued(context, session, router, &queued);
+    let Some(queue) = &mut session.queue else { return Outcome::Rejected(Reply::error(ABORTED)) };
+    match checked.and_then(|()| queue.try_push(queued, extra, limit).map_err(|it| it.reply())) {
+        Ok(()) => Outcome::Queued,
+        Err(reply) => {
             queue.abort();
-            exchange.redirect(call, &reply);
+            Outcome::Rejected(reply)
         }
-        None if exchange.session.end_command() => {
-            exchange.link.output.push(&Reply::simple("QUEUED"), exchange.session.protocol);
-        }
-        None => {}
     }
 }
 
-/// The size of the script that a proxy copies into its request for the command in `args`.
-fn forwarded_script_bytes(exchange: &Exchange, command: &Command) -> usize {
-    if exchange.context.proxy && command.is(Role::CallsFunction) {
-        return statement::find_function(exchange, &exchange.args).map_or(0, |it| it.source.len());
+/// The size of the script that a proxy copies into its request for a command.
+fn forwarded_script_bytes(
+    context: &Context,
+    session: &Session,
+    Queued { command, args, .. }: &Queued,
+) -> usize {
+    if context.proxy && command.is(Role::CallsFunction) {
+        return statement::find_function(context, session, args).map_or(0, |it| it.source.len());
     }
-    let is_copied = exchange.context.proxy && takes_digest(command);
-    let Some(digest) = exchange.args.get(1).filter(|_| is_copied) else { return 0 };
-    let script = exchange.context.services.scripts.get(exchange.session.namespace(), digest);
+    let is_copied = context.proxy && takes_digest(command);
+    let Some(digest) = args.get(1).filter(|_| is_copied) else { return 0 };
+    let script = context.services.scripts.get(session.namespace(), digest);
     script.map_or(0, |script| script.len())
 }
 
 /// Refuses what cannot be part of a transaction, and redirects as a cluster client expects.
-fn check_queued(exchange: &mut Exchange, command: &'static Command) -> Result<(), Reply> {
+fn check_queued(
+    context: &Context,
+    session: &Session,
+    router: &mut Router,
+    Queued { command, args, .. }: &Queued,
+) -> Result<(), Reply> {
     nested::in_transaction(command).map_err(|error| error.reply())?;
     if command.is_alone() {
-        check_flush(&exchange.context, command)?;
+        check_flush(context, command)?;
     }
-    let mut slots = keys(command.keys, &exchange.args).map(|key| slot_of(key)).peekable();
+    let mut slots = keys(command.keys, args).map(|key| slot_of(key)).peekable();
     if matches!(command.handler, Handler::Session(_)) || slots.peek().is_none() {
         return Ok(());
     }
     // EXEC is redirected if the transaction turns out to write.
-    let allows_follower = exchange.session.reads_followers() && !command.is_write();
-    match exchange.router.route_slots(&exchange.context, command, slots, allows_follower) {
+    let allows_follower = session.reads_followers() && !command.is_write();
+    match router.route_slots(context, command, slots, allows_follower) {
         Err(NoRoute::Refused(reply)) => Err(reply),
         Ok(_) | Err(NoRoute::NotYet(_)) => Ok(()),
     }
@@ -136,69 +146,72 @@ fn check_flush(context: &Context, command: &Command) -> Result<(), Reply> {
     Err(Reply::error(format!("ERR '{}' inside a transaction needs {needs}", command.name)))
 }
 
-/// Runs EXEC.
-pub(crate) async fn exec(exchange: &mut Exchange, call: Call) -> Result<(), CloseReason> {
-    let Some(mut queue) = exchange.session.queue.take() else {
-        return local::run_session(exchange, call).await;
+/// Runs the EXEC of an open transaction.
+pub(crate) async fn exec(
+    writer: &mut Writer<'_>,
+    call: Call,
+    args: &[Bytes],
+) -> Result<Outcome, CloseReason> {
+    let mut queue = writer.session.queue.take();
+    let _memory = queue.as_mut().map(|queue| queue.take_memory());
+    let Some(queued) = queue.and_then(|queue| queue.into_commands()) else {
+        writer.session.unwatch();
+        local::release_watches(writer.context, writer.session);
+        return Ok(Outcome::Reply(Ok(Reply::error(ABORTED))));
     };
-    let _memory = queue.take_memory();
-    let Some(queued) = queue.into_commands() else {
-        exchange.session.unwatch();
-        release_watches(exchange);
-        exchange.answer(call, Ok(Reply::error(ABORTED)));
-        return Ok(());
-    };
-    let (queued, refusals) = check_again(exchange, call, queued);
-    keep_excerpt(exchange, &queued);
-    let informed = tracking::begin_transaction(&mut exchange.session, &queued);
-    let functions = super::libraries::plan_calls(exchange, &queued).await?;
-    let (mut transaction, sources) = plan(exchange, queued, functions);
+    let (queued, refusals) = check_again(writer.context, writer.session, call, queued);
+    keep_excerpt(&mut writer.state.first_write, args, &queued);
+    let informed = tracking::begin_transaction(writer.session, &queued);
+    let functions = super::libraries::plan_calls(writer.link, writer.session, &queued).await?;
+    let (mut transaction, sources) = plan(writer.context, writer.session, queued, functions);
     let mut planned = sources.into_iter();
     let refusals = refusals.into_iter().filter_map(|refusal| refusal.or_else(|| planned.next()));
     let sources = refusals.collect::<Vec<_>>().into_iter().chain(planned);
-    transaction.watches = exchange.session.watches.iter().map(|it| it.token).collect();
-    let slots = exchange.session.watches.iter().flat_map(|it| it.slots).collect();
+    transaction.watches = writer.session.watches.iter().map(|it| it.token).collect();
+    let slots = writer.session.watches.iter().flat_map(|it| it.slots).collect();
     let answer = if transaction.statements.is_empty() && transaction.watches.is_empty() {
-        exchange.count(call.position, 1);
+        Responder { words: Words::Args(args), ..writer.responder() }.count(call);
         WriteAnswer::Called(Reply::Array(Vec::new()))
     } else {
-        tracking::write_one(exchange, call, LogCommand::Transaction(Box::new(transaction)), slots)
-            .await?
+        let request = LogCommand::Transaction(Box::new(transaction));
+        statement::write_tracked(writer, call, request, slots).await?
     };
     let answer = match answer {
         WriteAnswer::Called(Reply::Array(replies)) => {
             // The leader has used the watches up.
-            exchange.session.watches.clear();
-            WriteAnswer::Called(complete(exchange, sources, replies).await?)
+            writer.session.watches.clear();
+            let Writer { link, session, state, .. } = writer;
+            WriteAnswer::Called(
+                complete(link, session, &mut state.written, sources, replies).await?,
+            )
         }
         other => other,
     };
-    tracking::end_transaction(&mut exchange.session, informed);
-    exchange.session.unwatch();
-    release_watches(exchange);
-    writes::answer_write(exchange, call, answer);
-    Ok(())
+    tracking::end_transaction(writer.session, informed);
+    writer.session.unwatch();
+    local::release_watches(writer.context, writer.session);
+    Ok(answer.into_outcome())
 }
 
 /// Keeps the first command for the Region as the client sent it, for the slow log.
-fn keep_excerpt(exchange: &mut Exchange, queued: &[Queued]) {
+fn keep_excerpt(excerpt: &mut Excerpt, exec: &[Bytes], queued: &[Queued]) {
     let mut sent = queued.iter().filter(|it| !matches!(it.command.handler, Handler::Session(_)));
-    let excerpt = &mut exchange.execution.first_write;
-    excerpt.keep(sent.next().map_or(&exchange.args, |first| &first.args));
+    excerpt.keep(sent.next().map_or(exec, |first| &first.args));
     excerpt.more_commands = sent.count();
 }
 
 /// Checks queued commands by the rules that their user has at EXEC, if it has any. Returns the
 /// allowed ones, and the refusals at the places of the others.
 fn check_again(
-    exchange: &Exchange,
+    context: &Context,
+    session: &Session,
     exec: Call,
     mut queued: Vec<Queued>,
 ) -> (Vec<Queued>, Vec<Option<Source>>) {
-    let (Exchange { context, session, .. }, mut refusals) = (exchange, Vec::new());
+    let mut refusals = Vec::new();
     let Some(user) = session.user() else { return (queued, refusals) };
     queued.retain(|Queued { command, position, args }| {
-        let checked = check_rules(&**context, (session, user), (command, args), exec.command);
+        let checked = check_rules(context, (session, user), (command, args), exec.command);
         let refusal = checked.as_ref().err().map(|why| Reply::error(format!("{CHANGED}: {why}")));
         refusals.push(refusal.map(|it| Source::Failed(Call { command, position: *position }, it)));
         checked.is_ok()
@@ -208,17 +221,18 @@ fn check_again(
 
 /// Separates what the Region runs from what runs here. `functions` has one for each FCALL.
 fn plan(
-    exchange: &Exchange,
+    context: &Context,
+    session: &Session,
     queued: Vec<Queued>,
     mut functions: VecDeque<Option<Function>>,
 ) -> (Transaction, Vec<Source>) {
     let mut statements = Vec::with_capacity(queued.len());
     let mut sources = Vec::with_capacity(queued.len());
-    let (services, owner) = (&exchange.context.services, exchange.session.namespace());
-    let mut namespace = Some(exchange.keyspace()).filter(|_| !exchange.session.no_database);
+    let (services, owner) = (&context.services, session.namespace());
+    let mut namespace = Some(context.keyspace(session)).filter(|_| !session.no_database);
     let has_digests = queued.iter().any(|it| takes_digest(it.command));
     let mut scripts = PlannedCache::new(&services.scripts, owner, has_digests);
-    let leader_publishes = leader_publishes(exchange, &queued);
+    let leader_publishes = leader_publishes(context, &queued);
     for Queued { command, position, args } in queued {
         let call = Call { command, position };
         if matches!(command.handler, Handler::Session(_)) && command.is(Role::Selects) {
@@ -227,7 +241,7 @@ fn plan(
         }
         sources.push(match (command.handler, namespace) {
             (Handler::Session(_), _) if leader_publishes && command.is(Role::Publishes) => {
-                let namespace = exchange.keyspace();
+                let namespace = context.keyspace(session);
                 statements.push(Statement { namespace, command, args: args.clone() });
                 Source::Message(call, args)
             }
@@ -245,20 +259,22 @@ fn plan(
                 };
                 match resolved {
                     Ok(body) => {
-                        ScriptUser::attach(&exchange.session, &mut statement);
+                        ScriptUser::attach(session, &mut statement);
                         statements.push(statement);
                         body.map_or(Source::Region(call), |body| Source::Script(call, body))
                     }
                     Err(error) => Source::Failed(call, error.reply()),
                 }
             }
-            (_, Some(namespace)) => match statement::statement(exchange, call, namespace, args) {
-                Ok(statement) => {
-                    statements.push(statement);
-                    Source::Region(call)
+            (_, Some(namespace)) => {
+                match statement::statement(context, session, call, namespace, args) {
+                    Ok(statement) => {
+                        statements.push(statement);
+                        Source::Region(call)
+                    }
+                    Err(error) => Source::Failed(call, error.reply()),
                 }
-                Err(error) => Source::Failed(call, error.reply()),
-            },
+            }
         });
     }
     (Transaction { statements, watches: Vec::new() }, sources)
@@ -266,8 +282,8 @@ fn plan(
 
 /// Whether the leader must publish the messages of these commands, because it may have others
 /// to send between them. Leaders of earlier releases cannot.
-fn leader_publishes(exchange: &Exchange, queued: &[Queued]) -> bool {
-    let (services, mut commands) = (&exchange.context.services, queued.iter().map(|it| it.command));
+fn leader_publishes(context: &Context, queued: &[Queued]) -> bool {
+    let (services, mut commands) = (&context.services, queued.iter().map(|it| it.command));
     let notifies = services.notifies();
     let may_publish =
         |it: &Command| matches!(it.handler, Handler::Evaluated) && !it.has(Flag::ReadOnly);
@@ -277,31 +293,33 @@ fn leader_publishes(exchange: &Exchange, queued: &[Queued]) -> bool {
 
 /// Runs the commands that the Region has not, and returns the reply to EXEC.
 async fn complete(
-    exchange: &mut Exchange,
+    link: &mut Link,
+    session: &mut Session,
+    written: &mut SlotSet,
     sources: impl Iterator<Item = Source>,
     replies: Vec<Reply>,
 ) -> Result<Reply, CloseReason> {
     let (mut replies, mut all) = (replies.into_iter(), Vec::with_capacity(sources.size_hint().0));
     let mut limit =
-        ReplyLimit::new(exchange.context.max_reply_bytes().min(exchange.context.command_bytes()));
-    let owner = exchange.session.namespace();
+        ReplyLimit::new(link.context.max_reply_bytes().min(link.context.command_bytes()));
+    let owner = session.namespace();
     for source in sources {
         let (call, reply) = match source {
             Source::Region(call) => (call, replies.next().unwrap_or(Reply::Nil)),
             Source::Script(call, body) => {
-                exchange.context.services.scripts.remember(owner, &body);
+                link.context.services.scripts.remember(owner, &body);
                 (call, replies.next().unwrap_or(Reply::Nil))
             }
             Source::Message(call, args) => {
                 replies.next();
                 let reached = pubsub::message(owner, &args)
-                    .map(|message| exchange.context.services.pubsub.reach(&message));
+                    .map(|message| link.context.services.pubsub.reach(&message));
                 (call, reached.map_or_else(|error| error.reply(), Reply::count))
             }
             Source::Failed(call, reply) => (call, reply),
             Source::Session(call, args) => {
-                exchange.args = args;
-                let outcome = local::session_outcome(exchange, call, false).await?;
+                let outcome =
+                    local::session_outcome(link, session, written, (call, &args), false).await?;
                 // A million INFO commands may be queued.
                 let outcome = outcome.and_then(|reply| {
                     limit.add_bytes(reply_bytes(&reply))?;
@@ -310,10 +328,10 @@ async fn complete(
                 (call, outcome.unwrap_or_else(|error| error_reply(&error)))
             }
         };
-        let stats = &mut exchange.link.stats;
-        stats.count(&exchange.context.stats, call.position, 1, Duration::ZERO);
+        let stats = &mut link.stats;
+        stats.count(&link.context.stats, call.position, 1, Duration::ZERO);
         if let Reply::Error(text) = &reply {
-            stats.count_failure(&exchange.context.stats, call.position, text);
+            stats.count_failure(&link.context.stats, call.position, text);
         }
         all.push(reply);
     }
@@ -321,60 +339,47 @@ async fn complete(
 }
 
 /// Runs the WATCH in `args`: the leader registers the keys and returns a token.
-pub(crate) async fn watch(exchange: &mut Exchange, call: Call) -> Result<(), CloseReason> {
-    let named = args::rest(&exchange.args, 1);
-    let fits = exchange.context.evaluator.interests().may_watch(named);
-    let refusal = match &exchange.session.queue {
+pub(crate) async fn watch(
+    writer: &mut Writer<'_>,
+    call: Call,
+    args: &mut Vec<Bytes>,
+) -> Result<Outcome, CloseReason> {
+    let named = args::rest(args, 1);
+    let fits = writer.context.evaluator.interests().may_watch(named);
+    let refusal = match &writer.session.queue {
         Some(_) => {
             let head = nested::not_in_transaction(call.command.name);
             Some(Reply::error(head + ": WATCH inside MULTI is not allowed"))
         }
-        None if exchange.session.watches.len() >= MOST_WATCHES => {
+        None if writer.session.watches.len() >= MOST_WATCHES => {
             Some(Reply::error(TOO_MANY_WATCHES))
         }
         None if !fits => Some(Reply::error(TOO_MANY_KEYS)),
-        None => exchange.session.reserve_watch(named).err().map(|error| error.reply()),
+        None => writer.session.reserve_watch(named).err().map(|error| error.reply()),
     };
     if let Some(reply) = refusal {
-        note_refused_watch(&mut exchange.session, &exchange.args);
-        exchange.answer(call, Ok(reply));
-        return Ok(());
+        note_refused_watch(writer.session, args);
+        return Ok(Outcome::Reply(Ok(reply)));
     }
-    let args = mem::take(&mut exchange.args);
-    exchange.execution.first_write.keep(&args);
+    let args = mem::take(args);
+    writer.state.first_write.keep(&args);
     let slots = keys(call.command.keys, &args).map(|key| slot_of(key));
     let slots = slots.fold([u16::MAX, 0], |[low, high], slot| [low.min(slot), high.max(slot)]);
-    let watch = LogCommand::Client { namespace: exchange.keyspace(), command: call.command, args };
-    let answer = match writes::write_one(exchange, call, watch, Vec::new()).await? {
+    let watch = LogCommand::Client {
+        namespace: writer.context.keyspace(writer.session),
+        command: call.command,
+        args,
+    };
+    let answer = match writes::write_one(writer, call, watch, Vec::new()).await? {
         WriteAnswer::Called(Reply::Integer(token)) => {
-            exchange.session.watches.push(Watched { token: token.unsigned_abs(), slots });
+            writer.session.watches.push(Watched { token: token.unsigned_abs(), slots });
             WriteAnswer::Called(Reply::Ok)
         }
         // A client may have sent its transaction already, which must not run unguarded.
         failure => {
-            exchange.session.watches.push(Watched { token: Watched::INVALID, slots });
+            writer.session.watches.push(Watched { token: Watched::INVALID, slots });
             failure
         }
     };
-    writes::answer_write(exchange, call, answer);
-    Ok(())
-}
-
-/// Tells the leaders to forget the watches that the client has given up.
-#[inline]
-pub(crate) fn release_watches(exchange: &mut Exchange) {
-    for Watched { token, slots: [slot, _] } in exchange.session.take_unwatched() {
-        let region = exchange.context.topology.region_of_slot(slot).filter(|it| !it.is_led_here);
-        match region.and_then(|region| region.leader) {
-            Some(store) => exchange.context.services.peers.send(store, &Notice::Unwatch { token }),
-            None => exchange.context.evaluator.interests().unwatch(token),
-        }
-    }
-}
-
-impl Drop for Exchange {
-    fn drop(&mut self) {
-        self.session.unwatch();
-        release_watches(self);
-    }
+    Ok(answer.into_outcome())
 }

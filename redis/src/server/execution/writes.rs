@@ -34,13 +34,14 @@ use std::time::{Duration, Instant};
 use neokv_encoding::slot::slot_of;
 use neokv_engine::simulation::Place;
 use neokv_raftstore::delay_at;
-use neokv_raftstore::{Done, Progress, ProposeError};
+use neokv_raftstore::{Caller, Done, Progress, ProposeError};
 use neokv_resp::Reply;
 
 use super::gathered::{Group, Terms, Write, WriteAnswer, WritesInOrder};
 use super::loads;
 use super::read_only::is_for_snapshot;
 use super::round::{self, ReplyRoom, RoundPart as _};
+use super::state::Writer;
 use crate::command::declare::Role;
 use crate::command::declare::keys::keys;
 use crate::evaluate::is_read_only;
@@ -49,11 +50,11 @@ use crate::machine::{Bounds, LogCommand};
 use crate::server::Context;
 use crate::server::admission;
 use crate::server::admission::dispatch::{Call, discarded};
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::Exchange;
-use crate::server::routing::Route;
+use crate::server::connection::link::{CloseReason, Link};
+use crate::server::responder::{Responder, count_slot};
 use crate::server::routing::destination::{Destination, WriteOutcome};
 use crate::server::routing::refusals::{self, NoRoute, abandoned, changing, write_refused};
+use crate::server::routing::{Access, Route, RouteWait, Router};
 use crate::stats::Use;
 use crate::topology::Topology;
 
@@ -65,54 +66,56 @@ type Target<'e> = (&'e Destination, Option<&'e Arc<Context>>);
 
 /// Sends writes through the log, and appends their replies.
 pub(crate) async fn write_all(
-    exchange: &mut Exchange,
+    writer: &mut Writer<'_>,
     writes: &mut WritesInOrder,
 ) -> Result<(), CloseReason> {
     let mut spent = Duration::ZERO;
     loop {
-        let stalled = round(exchange, writes, spent).await?;
-        answer_writes(exchange, writes)?;
+        let stalled = round(writer, writes, spent).await?;
+        answer_writes(writer.responder(), writes)?;
         // The next round begins when few enough replies wait for the client: for a client that
         // does not read them, no more are made.
-        admission::relieve(exchange).await?;
+        admission::relieve(writer.link, writer.session).await?;
         if writes.is_finished() {
             return Ok(());
         }
-        spent = pause(exchange, spent, stalled).await?;
+        spent = pause(writer.link, &mut writer.routes.wait, spent, stalled).await?;
     }
 }
 
 /// Sends one write through the log, and returns what became of it. It is routed by these slots
 /// besides those of its keys. The caller has kept the client's words in `first_write`.
 pub(crate) async fn write_one(
-    exchange: &mut Exchange,
+    writer: &mut Writer<'_>,
     call: Call,
     command: LogCommand,
     slots: Vec<u16>,
 ) -> Result<WriteAnswer, CloseReason> {
-    let mut writes =
-        WritesInOrder::one(Write { slots, ..Write::new(call, exchange.access()) }, command);
+    let mut writes = WritesInOrder::one(
+        Write { slots, ..Write::new(call, Access::of(writer.session)) },
+        command,
+    );
     let mut spent = Duration::ZERO;
     loop {
-        let stalled = round(exchange, &mut writes, spent).await?;
+        let stalled = round(writer, &mut writes, spent).await?;
         if let Some((_, answer)) = writes.next_answer() {
             return Ok(answer);
         }
-        spent = pause(exchange, spent, stalled).await?;
+        spent = pause(writer.link, &mut writer.routes.wait, spent, stalled).await?;
     }
 }
 
 /// Proposes the open commands, after `spent` in rounds without progress. Returns the time of
 /// this round if it made none either.
 async fn round(
-    exchange: &mut Exchange,
+    writer: &mut Writer<'_>,
     writes: &mut WritesInOrder,
     spent: Duration,
 ) -> Result<Option<Duration>, CloseReason> {
-    super::messages::settle(exchange).await?;
-    let (is_last, began) = (exchange.wait.is_over(), Instant::now());
-    let tenants = exchange.context.services.tenants();
-    let _share = match tenants.reserve_writes(exchange.session.namespace(), writes.open()) {
+    super::messages::settle(writer.link, writer.session).await?;
+    let (is_last, began) = (writer.routes.wait.is_over(), Instant::now());
+    let tenants = writer.context.services.tenants();
+    let _share = match tenants.reserve_writes(writer.session.namespace(), writes.open()) {
         Ok(share) => share,
         // The namespace's other writes usually end within milliseconds.
         Err(_) if !is_last => return Ok(Some(began.elapsed())),
@@ -123,20 +126,23 @@ async fn round(
             return Ok(None);
         }
     };
-    let groups = groups(exchange, writes, is_last, spent);
-    if loads::in_advance(&exchange.context)
-        && let Err(reply) = Box::pin(loads::of_writes(exchange, &groups)).await?
+    let groups = groups(writer, writes, is_last, spent);
+    if loads::in_advance(writer.context)
+        && let here = led_here(&groups)
+        && let namespace = writer.context.keyspace(writer.session)
+        && let Err(reply) =
+            Box::pin(loads::of_writes(writer.link, writer.loaded, namespace, &here)).await?
     {
         let places = groups.into_iter().flat_map(|group| group.places);
         places.for_each(|place| writes.answer(place, WriteAnswer::Rejected(reply.clone())));
         return Ok(None);
     }
     // Another store that leads waits for its own messages before it answers.
-    exchange.session.has_unacknowledged = groups.iter().any(|group| {
-        !group.destination.is_elsewhere() && exchange.context.services.may_publish(&group.commands)
+    writer.session.has_unacknowledged = groups.iter().any(|group| {
+        !group.destination.is_elsewhere() && writer.context.services.may_publish(&group.commands)
     });
     delay_at(Place::Routed).await;
-    let is_progress = propose(exchange, writes, groups).await?;
+    let is_progress = propose(writer, writes, groups).await?;
     if is_last && !is_progress {
         for (place, _) in writes.take_open() {
             writes.answer(place, WriteAnswer::Rejected(refusals::stalled()));
@@ -145,51 +151,54 @@ async fn round(
     Ok((!is_progress).then(|| began.elapsed()))
 }
 
+/// The commands that this store will run.
+fn led_here(groups: &[Group]) -> Vec<&[LogCommand]> {
+    let here = groups.iter().filter(|group| !group.destination.is_elsewhere());
+    here.map(|group| &group.commands[..]).collect()
+}
+
 /// Gives the Regions a moment to change, after a round without progress. Returns the time since
 /// the last round that made some.
 async fn pause(
-    exchange: &mut Exchange,
+    link: &Link,
+    wait: &mut RouteWait,
     spent: Duration,
     stalled: Option<Duration>,
 ) -> Result<Duration, CloseReason> {
-    if exchange.link.client.is_killed() {
+    if link.client.is_killed() {
         return Err(CloseReason::Killed);
     }
     let Some(time) = stalled else { return Ok(Duration::ZERO) };
-    let before = exchange.wait.waited();
-    exchange.wait.came_back(time);
-    exchange.wait.pause().await;
-    Ok(spent + exchange.wait.waited().saturating_sub(before))
+    let before = wait.waited();
+    wait.came_back(time);
+    wait.pause().await;
+    Ok(spent + wait.waited().saturating_sub(before))
 }
 
 /// The terms of a round, after `spent` in earlier ones. The error is the reply if the writes
 /// must not be proposed any more.
-pub(crate) fn terms(exchange: &Exchange, spent: Duration) -> Result<Terms, Reply> {
-    let timeout = exchange.context.settings.config.write_timeout;
-    if exchange.is_abandoned() {
+pub(crate) fn terms(writer: &Writer<'_>, spent: Duration) -> Result<Terms, Reply> {
+    let timeout = writer.context.settings.config.write_timeout;
+    // After so long, a client that has left may have sent its writes again elsewhere.
+    if writer.routes.wait.waited() >= Caller::GRACE && writer.link.has_closed() {
         Err(abandoned())
     } else if spent >= timeout {
         Err(refusals::stalled())
     } else {
-        Ok(Terms {
-            origin: exchange.origin(),
-            caller: exchange.link.caller.clone(),
-            timeout,
-            spent,
-        })
+        Ok(Terms { origin: writer.origin(), caller: writer.link.caller.clone(), timeout, spent })
     }
 }
 
 /// Routes the open commands. One whose Region is not ready waits for the next round, and all
 /// behind it with it, because they may be about the same key; in the last round it is refused.
 fn groups(
-    exchange: &mut Exchange,
+    writer: &mut Writer<'_>,
     writes: &mut WritesInOrder,
     is_last: bool,
     spent: Duration,
 ) -> Vec<Group> {
     let (mut groups, mut open) = (Vec::new(), writes.take_open().into_iter());
-    let terms = match terms(exchange, spent) {
+    let terms = match terms(writer, spent) {
         Ok(terms) => terms,
         Err(reply) => {
             open.for_each(|(place, _)| writes.answer(place, WriteAnswer::Rejected(reply.clone())));
@@ -197,7 +206,7 @@ fn groups(
         }
     };
     while let Some((place, command)) = open.next() {
-        match route_write(exchange, writes, place, &command) {
+        match route_write(writer.context, &mut writer.routes.router, writes, place, &command) {
             Ok(to) => {
                 if let Err(other) = add(&mut groups, to, (place, command), (&terms, open.len())) {
                     // The next round keeps the order between writes and read-only requests.
@@ -210,7 +219,7 @@ fn groups(
             Err(NoRoute::NotYet(_)) if !is_last => {
                 writes.reopen([(place, command)]);
                 writes.reopen(open);
-                exchange.router.forget();
+                writer.routes.router.forget();
                 break;
             }
             // It is not served here, or its Region was waited for long enough.
@@ -222,22 +231,23 @@ fn groups(
     groups
         .iter()
         .filter(|group| group.reader.is_none())
-        .for_each(|group| exchange.execution.written.insert(group.destination.descriptor.slots));
+        .for_each(|group| writer.state.written.insert(group.destination.descriptor.slots));
     groups
 }
 
 /// Where one write goes, and the node if it only reads and runs on a snapshot.
 fn route_write<'e>(
-    exchange: &'e mut Exchange,
+    context: &'e Arc<Context>,
+    router: &'e mut Router,
     writes: &mut WritesInOrder,
     place: usize,
     command: &LogCommand,
 ) -> Result<Target<'e>, NoRoute> {
     let write = writes.write(place).ok_or_else(|| NoRoute::Refused(changing()))?;
-    let (context, declared) = (&exchange.context, write.call.command);
+    let declared = write.call.command;
     let to = match command {
         LogCommand::Client { args, .. } if declared.is_write() => {
-            match exchange.router.route(context, declared, args, write.access)? {
+            match router.route(context, declared, args, write.access)? {
                 Route::One(to) => to,
                 // Cannot be: commands for every Region are not gathered.
                 Route::Every(..) => return Err(NoRoute::Refused(changing())),
@@ -247,7 +257,7 @@ fn route_write<'e>(
             let keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
             let slots = keys.map(|key| slot_of(key)).chain(write.slots.iter().copied());
             let allows_follower = write.access.readonly && is_read_only(command);
-            exchange.router.route_slots(context, declared, slots, allows_follower)?
+            router.route_slots(context, declared, slots, allows_follower)?
         }
     };
     write.slot = to.slot;
@@ -271,15 +281,15 @@ fn route_write<'e>(
 /// Proposes the groups at the same time, as far as there is room for their replies. The others are
 /// reopened.
 async fn propose_within_room(
-    exchange: &mut Exchange,
+    link: &Link,
     writes: &mut WritesInOrder,
     groups: Vec<Group>,
 ) -> Result<Vec<GroupOutcome>, CloseReason> {
     if groups.len() == 1 || groups.iter().all(|group| group.may_answer() == 0) {
-        return exchange.link.while_open(propose_all(groups)).await;
+        return link.while_open(propose_all(groups)).await;
     }
-    let room = ReplyRoom { limit: exchange.context.limits.held_replies, held: writes.held() };
-    let (outcomes, left) = exchange.link.while_open(round::run(groups, room)).await?;
+    let room = ReplyRoom { limit: link.context.limits.held_replies, held: writes.held() };
+    let (outcomes, left) = link.while_open(round::run(groups, room)).await?;
     for Group { places, commands, .. } in left {
         writes.reopen(places.into_iter().zip(commands));
     }
@@ -288,14 +298,14 @@ async fn propose_within_room(
 
 /// Proposes the groups, and notes what became of each command. False if no command got its reply.
 async fn propose(
-    exchange: &mut Exchange,
+    writer: &mut Writer<'_>,
     writes: &mut WritesInOrder,
     groups: Vec<Group>,
 ) -> Result<bool, CloseReason> {
     if groups.is_empty() {
         return Ok(false);
     }
-    let outcomes = propose_within_room(exchange, writes, groups).await?;
+    let outcomes = propose_within_room(writer.link, writes, groups).await?;
     let mut called = Vec::with_capacity(outcomes.iter().map(|(places, _)| places.len()).sum());
     let (mut has_changed, mut has_answers) = (false, false);
     for (places, outcome) in outcomes {
@@ -325,7 +335,7 @@ async fn propose(
                 writes.reopen(left.iter().copied().zip(rest));
             }
             Err(ProposeError::Unknown { .. })
-                if exchange.context.settings.disconnect_on_unknown() =>
+                if writer.context.settings.disconnect_on_unknown() =>
             {
                 return Err(CloseReason::OutcomeUnknown);
             }
@@ -334,7 +344,7 @@ async fn propose(
                 has_changed = true;
                 for place in places {
                     let slot = writes.write(place).map_or(0, |write| write.slot);
-                    let answer = failed(&*exchange.context.topology, slot, &error);
+                    let answer = failed(&*writer.context.topology, slot, &error);
                     if matches!(answer, WriteAnswer::Called(_)) {
                         called.push(place);
                     }
@@ -346,57 +356,38 @@ async fn propose(
     }
     writes.sort();
     if has_changed {
-        exchange.router.forget();
+        writer.routes.router.forget();
     }
-    count_writes(exchange, writes, &called);
+    count_writes(writer.responder(), writes, &called);
     Ok(has_answers)
 }
 
 /// Appends the replies that are known, in the client's order; each is dropped as soon as it is
 /// copied, because together they may be large.
-fn answer_writes(exchange: &mut Exchange, writes: &mut WritesInOrder) -> Result<(), CloseReason> {
+fn answer_writes(
+    mut responder: Responder<'_>,
+    writes: &mut WritesInOrder,
+) -> Result<(), CloseReason> {
     while let Some((call, answer)) = writes.next_answer() {
-        answer_write(exchange, call, answer);
-        exchange.link.send_excess()?;
+        responder.finish(call, answer.into_outcome());
+        responder.link.send_excess()?;
     }
     Ok(())
 }
 
-/// Appends the reply to a write, which was counted when it was called.
-pub(crate) fn answer_write(exchange: &mut Exchange, call: Call, answer: WriteAnswer) {
-    let reply = match &answer {
-        WriteAnswer::Called(reply) => reply,
-        WriteAnswer::Rejected(reply) => return exchange.redirect(call, reply),
-    };
-    if let Reply::Error(text) = reply {
-        exchange.link.stats.count_failure(&exchange.context.stats, call.position, text);
-    }
-    if exchange.session.end_command() {
-        let before = exchange.link.output.len();
-        exchange.link.output.push(reply, exchange.session.protocol);
-        exchange.note_reply(before, Some(&exchange.execution.first_write));
-    }
-}
-
 /// Counts the calls of a round; each took an equal share of its time.
-fn count_writes(exchange: &mut Exchange, writes: &mut WritesInOrder, places: &[usize]) {
+fn count_writes(mut responder: Responder<'_>, writes: &mut WritesInOrder, places: &[usize]) {
     if places.is_empty() {
         return;
     }
-    let now = Instant::now();
-    let calls = u32::try_from(places.len()).unwrap_or(u32::MAX).max(1);
-    let time = now.saturating_duration_since(exchange.link.clock);
-    if exchange.context.services.admin.is_slow(time) {
-        exchange.record_slow(time, Some(&exchange.execution.first_write));
-    }
-    let share = time / calls;
+    let share = responder.lap() / u32::try_from(places.len()).unwrap_or(u32::MAX);
+    let link = responder.link;
     for place in places {
         if let Some(write) = writes.write(*place) {
-            exchange.link.stats.count(&exchange.context.stats, write.call.position, 1, share);
-            exchange.count_slot(write.call, write.slot, Use::Write);
+            link.stats.count(&link.context.stats, write.call.position, 1, share);
+            count_slot(link, write.call, write.slot, Use::Write);
         }
     }
-    exchange.link.clock = now;
 }
 
 /// Whether nothing happened: then the command was rejected, not called, as Redis counts it.

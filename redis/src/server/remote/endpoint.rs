@@ -16,13 +16,15 @@ use neokv_engine::read_pool::Purpose;
 use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::delay_at;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
-use neokv_raftstore::{Consistency, Done, Progress, ProposeError, Region, SplitMix64};
+use neokv_raftstore::{Consistency, Done, Progress, ProposeError, SplitMix64};
 use neokv_resp::Reply;
 use tokio::runtime::Handle;
 use tokio::task::JoinError;
 
+use super::attempt::{Attempt, WaitTerms};
 use super::format::{Answer, Head, Kind, MOST_BYTES, Refusal, Request};
 use super::mailboxes::Mailboxes;
+use super::refusal::{led_region, region};
 use super::{Origin, notices, words};
 use crate::command::declare::ReadMode;
 use crate::command::declare::keys::keys;
@@ -30,14 +32,14 @@ use crate::command::{Args, Command, CommandResult, Handler, table};
 use crate::error::CommandError;
 use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
-use crate::machine::{LogCommand, RedisMachine, Statement};
+use crate::machine::{LogCommand, Statement};
 use crate::notice::Batch;
 use crate::server::Context;
-use crate::server::exchange::error_reply;
 use crate::server::execution::loads::{self, Loaded};
-use crate::server::execution::park::{self, Attempt, WaitTerms};
+use crate::server::execution::park;
 use crate::server::execution::read_only;
 use crate::server::execution::region_read::{Ran, RegionRead};
+use crate::server::responder::error_reply;
 use crate::server::routing::refusals::write_refused;
 use crate::stats::Use;
 
@@ -202,10 +204,6 @@ fn accept<'a>(
     Ok(())
 }
 
-fn region(context: &Context, id: u64) -> Result<Arc<Region<RedisMachine>>, Refusal> {
-    context.store.region(id).ok_or(Refusal::NotLeader(None))
-}
-
 /// Runs reads, one after the other, as long as their replies fit into the answer. Without any it
 /// only asks the Region for permission.
 async fn read(
@@ -289,18 +287,6 @@ async fn read_snapshot(
     }
     let replies = read_only::run_here(context, (&region, epoch), origin, requests);
     Ok(Answer::Done(replies.await?.into_iter().map(Some).collect()))
-}
-
-/// The Region of a request. The refusal names the leader, if that is another store.
-pub(super) fn led_region(
-    context: &Context,
-    head: Head,
-) -> Result<Arc<Region<RedisMachine>>, Refusal> {
-    let region = region(context, head.region)?;
-    if !region.is_serving() {
-        region.read_now(head.epoch)?;
-    }
-    Ok(region)
 }
 
 /// Makes one attempt of a blocking command.

@@ -17,12 +17,12 @@ use neokv_raftstore::transport::{Message, Transport, TransportError};
 use neokv_raftstore::{Done, Progress, ProposeError, ReadError};
 use neokv_resp::Reply;
 
+use super::attempt::{Attempt, WaitTerms};
 use super::format::{Answer, Head, Kind, Refusal};
 use super::{Origin, words};
 use crate::command::Args;
 use crate::machine::{LogCommand, Statement};
 use crate::server::Context;
-use crate::server::execution::park::{Attempt, WaitTerms};
 use crate::server::routing::refusals::write_refused;
 use crate::topology::Topology;
 

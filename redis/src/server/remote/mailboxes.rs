@@ -7,12 +7,13 @@ use neokv_resp::Reply;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::endpoint::led_region;
+use super::attempt::Attempt;
 use super::format::{Answer, Head, Refusal};
+use super::refusal::led_region;
 use super::relay::{POLL, SESSION_TIMEOUT};
 use super::words::{self, RelayCall};
 use crate::server::Context;
-use crate::server::execution::park::{self, Attempt};
+use crate::server::execution::park;
 
 /// The sessions of all proxies, by id.
 #[derive(Clone, Default)]

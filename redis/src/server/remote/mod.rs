@@ -29,6 +29,7 @@
 //! effect, and the client is told that nobody knows
 //! ([`ProposeError::Unknown`](neokv_raftstore::ProposeError::Unknown)).
 
+pub(crate) mod attempt;
 mod endpoint;
 pub mod format;
 mod leader;

@@ -4,12 +4,30 @@
 use std::sync::Arc;
 
 use neokv_encoding::region::Descriptor;
-use neokv_raftstore::{ProposeError, ReadError};
+use neokv_raftstore::{ProposeError, ReadError, Region};
 
-use super::format::Refusal;
+use super::format::{Head, Refusal};
+use crate::machine::RedisMachine;
+use crate::server::Context;
 
 /// What the leader of a Region waits for is its own matter.
 const NOT_READY: &str = "its leader is not ready";
+
+pub(super) fn region(context: &Context, id: u64) -> Result<Arc<Region<RedisMachine>>, Refusal> {
+    context.store.region(id).ok_or(Refusal::NotLeader(None))
+}
+
+/// The Region of a request. The refusal names the leader, if that is another store.
+pub(super) fn led_region(
+    context: &Context,
+    head: Head,
+) -> Result<Arc<Region<RedisMachine>>, Refusal> {
+    let region = region(context, head.region)?;
+    if !region.is_serving() {
+        region.read_now(head.epoch)?;
+    }
+    Ok(region)
+}
 
 impl From<ReadError> for Refusal {
     fn from(error: ReadError) -> Refusal {

@@ -21,12 +21,12 @@ use neokv_encoding::region::Descriptor;
 use neokv_raftstore::ProposeError;
 use neokv_resp::Reply;
 
+use super::attempt::{Attempt, WaitTerms};
 use super::format::{Answer, Head, Kind, Refusal};
 use super::words::{self, RelayCall};
 use super::{Origin, RemoteLeader};
 use crate::evaluate::relays::{Relays, Session};
 use crate::machine::Statement;
-use crate::server::execution::park::{Attempt, WaitTerms};
 use crate::server::routing::refusals::write_refused;
 
 /// How long the leader keeps a poll for which it has nothing.

@@ -18,11 +18,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use neokv_resp::Reply;
 
+use super::attempt::{Attempt, WaitTerms};
 use crate::command::declare::Role;
 use crate::command::{Args, Command, Handler, table};
 use crate::machine::{LogCommand, Statement, Transaction};
 use crate::server::admission::nested;
-use crate::server::execution::park::{Attempt, WaitTerms};
 
 const EXEC: &str = "exec";
 const BLOCK: &str = "block";

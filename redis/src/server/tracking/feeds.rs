@@ -19,32 +19,14 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use neokv_encoding::region::Epoch;
-use neokv_encoding::slot::SlotRange;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::polls;
+use super::polls::{self, INTERVAL, Source, lagging};
 use crate::server::Context;
 use crate::server::routing::scope::SlotSet;
 use crate::topology::RegionInfo;
 use crate::tracking::Cursor;
-
-/// The time between two checks.
-pub(super) const INTERVAL: Duration = Duration::from_millis(500);
-
-/// How long a replica may take to catch up with its quorum.
-const CHECK_TIMEOUT: Duration = Duration::from_millis(1500);
-
-/// A Region as a feed knows it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Source {
-    pub(super) region: u64,
-    /// That of its epoch.
-    pub(super) version: u64,
-    leader: Option<u64>,
-    slots: (u16, u16),
-}
 
 /// The Regions whose changes come from one store.
 struct Feed<'c> {
@@ -85,12 +67,6 @@ async fn follow_all(context: &Context) {
         running.extend(feeds.into_iter().map(Feed::follow));
         let _never_ends = tokio::time::timeout(INTERVAL, running.next()).await;
         feeds = new_feeds();
-    }
-}
-
-impl Source {
-    pub(super) fn slots(&self) -> SlotRange {
-        SlotRange { start: self.slots.0, end: self.slots.1 }
     }
 }
 
@@ -167,19 +143,4 @@ fn without_feed(context: &Context, regions: &[RegionInfo]) -> SlotSet {
     let mut slots = SlotSet::all();
     regions.iter().filter(has_feed).for_each(|info| slots.remove(info.slots));
     slots
-}
-
-/// Waits until the replicas here have applied what is committed now. Returns the Regions, given
-/// with the versions of their epochs, for which that fails.
-pub(super) async fn lagging(
-    context: &Context,
-    regions: impl Iterator<Item = (u64, u64)>,
-) -> Vec<u64> {
-    let checks = regions.map(|(id, version)| async move {
-        let Some(region) = context.store.region(id) else { return Some(id) };
-        let epoch = Epoch { version, ..region.descriptor().epoch };
-        let checked = tokio::time::timeout(CHECK_TIMEOUT, region.read_index_from_leader(epoch));
-        (!matches!(checked.await, Ok(Ok(_)))).then_some(id)
-    });
-    join_all(checks).await.into_iter().flatten().collect()
 }

@@ -19,23 +19,18 @@ use bytes::Bytes;
 use neokv_encoding::level;
 use neokv_resp::{Protocol, Reply};
 
+use super::Context;
 use super::admission;
-use super::admission::dispatch::Call;
 use super::connection::link::{CloseReason, Interrupt, Link};
-use super::exchange::Exchange;
-use super::execution::gathered::WriteAnswer;
-use super::execution::writes;
 use crate::clients::invalidations::Invalidation;
 use crate::command::connection::tracking::{NO_TARGET, Request};
 use crate::command::declare::Role;
 use crate::command::declare::keys::keys;
 use crate::command::{Args, Command, CommandResult, Handler};
 use crate::error::CommandError;
-use crate::evaluate::Report;
-use crate::machine::LogCommand;
 use crate::session::Session;
 use crate::session::queue::Queued;
-use crate::tracking::{Mode, OwnWrites, Target, Tracker};
+use crate::tracking::{Mode, Target, Tracker};
 
 /// From this format level on, all stores understand reports, polls and relays.
 const LEVEL: u32 = level::CORRECTIONS;
@@ -47,8 +42,11 @@ const START_TIMEOUT: Duration = Duration::from_secs(3);
 const CHANNEL: &str = "__redis__:invalidate";
 
 /// Runs the CLIENT TRACKING in `args`.
-pub(crate) async fn switch(exchange: &mut Exchange) -> CommandResult {
-    let Exchange { context, session, args, .. } = exchange;
+pub(crate) async fn switch(
+    context: &Arc<Context>,
+    session: &mut Session,
+    args: &Args,
+) -> CommandResult {
     let now = session.tracker.as_ref().map(|tracker| tracker.options.mode);
     let Some(Request { options, prefixes }) = Request::parse(args, now)? else {
         session.tracker = None;
@@ -88,10 +86,9 @@ pub(crate) async fn switch(exchange: &mut Exchange) -> CommandResult {
 }
 
 /// Notes the keys of the read in `args`, which begins now.
-pub(crate) fn note_read(exchange: &mut Exchange, command: &Command) {
-    if let Some(tracker) = &mut exchange.session.tracker {
-        tracker
-            .note(exchange.context.services.tracking().now(), keys(command.keys, &exchange.args));
+pub(crate) fn note_read(context: &Context, session: &mut Session, command: &Command, args: &Args) {
+    if let Some(tracker) = &mut session.tracker {
+        tracker.note(context.services.tracking().now(), keys(command.keys, args));
     }
 }
 
@@ -107,39 +104,6 @@ pub(crate) fn needs_report(tracker: &Tracker, command: &Command, args: &Args) ->
         }
         _ => false,
     }
-}
-
-/// Like [`writes::write_one`]. For a client that tracks, it also notes the keys that the request
-/// has read, and with NOLOOP skips the invalidations that it causes.
-pub(crate) async fn write_one(
-    exchange: &mut Exchange,
-    call: Call,
-    request: LogCommand,
-    slots: Vec<u16>,
-) -> Result<WriteAnswer, CloseReason> {
-    let is_needed = |it: &&Tracker| request.calls().any(|(to, args)| needs_report(it, to, args));
-    let Some(tracker) = exchange.session.tracker.as_deref().filter(is_needed) else {
-        return writes::write_one(exchange, call, request, slots).await;
-    };
-    let (began, skips_own) =
-        (exchange.context.services.tracking().now(), tracker.options.skips_own);
-    if skips_own {
-        tracker.hold();
-    }
-    let writing = writes::write_one(exchange, call, Report::request(request), slots);
-    let mut answer = Box::pin(writing).await?;
-    let report =
-        if let WriteAnswer::Called(reply) = &mut answer { Report::take(reply) } else { None };
-    if let Some(tracker) = &mut exchange.session.tracker {
-        tracker.note(began, report.iter().flat_map(|report| &report.keys));
-        if skips_own {
-            tracker.release(report.and_then(|it| {
-                let slots = polls::slots((it.start_slot, it.end_slot))?;
-                Some(OwnWrites { slots, versions: it.start_version..it.end_version })
-            }));
-        }
-    }
-    Ok(answer)
 }
 
 /// Prepares for a transaction. Returns the id of the tracker that is sure to learn of all that it
@@ -182,11 +146,11 @@ pub(crate) fn end_command(session: &mut Session, command: Option<&Command>) {
 
 /// Registers the keys that were read. Every command before the running one must be answered.
 #[inline]
-pub(crate) fn register(exchange: &mut Exchange) -> Result<(), CloseReason> {
-    if let Some(tracker) = exchange.session.tracker.as_mut().filter(|tracker| tracker.is_due()) {
+pub(crate) fn register(link: &mut Link, session: &mut Session) -> Result<(), CloseReason> {
+    if let Some(tracker) = session.tracker.as_mut().filter(|tracker| tracker.is_due()) {
         // Another connection sends the invalidations, which must not leave first.
         if tracker.options.redirect.is_some() {
-            exchange.link.flush()?;
+            link.flush()?;
         }
         tracker.register();
     }
@@ -210,7 +174,7 @@ fn append(link: &mut Link, session: &Session) {
     let messages = link.client.invalidations.take();
     if session.closing {
         return;
-    } else if admission::is_revoked_in(&link.context, session) {
+    } else if admission::is_revoked(&link.context, session) {
         link.client.kill();
         return;
     }

@@ -3,18 +3,41 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use neokv_encoding::key::UserKey;
+use neokv_encoding::region::Epoch;
 use neokv_encoding::slot::SlotRange;
 use neokv_raftstore::DataChange;
 use prost::Message;
 use tokio::time::Instant;
 
-use super::feeds::{self, Source};
 use crate::identity;
 use crate::notice::Item;
 use crate::server::Context;
 use crate::server::routing::scope::SlotSet;
 use crate::tracking::Cursor;
+
+/// The time between two checks.
+pub(super) const INTERVAL: Duration = Duration::from_millis(500);
+
+/// How long a replica may take to catch up with its quorum.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// A Region as a feed knows it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Source {
+    pub(super) region: u64,
+    /// That of its epoch.
+    pub(super) version: u64,
+    pub(super) leader: Option<u64>,
+    pub(super) slots: (u16, u16),
+}
+
+impl Source {
+    pub(super) fn slots(&self) -> SlotRange {
+        SlotRange { start: self.slots.0, end: self.slots.1 }
+    }
+}
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Poll {
@@ -77,7 +100,7 @@ impl From<SlotRange> for Slots {
 }
 
 /// The range with these bounds, if there is one.
-pub(super) fn slots((start, end): (u32, u32)) -> Option<SlotRange> {
+pub(crate) fn slots((start, end): (u32, u32)) -> Option<SlotRange> {
     let (start, end) = (u16::try_from(start).ok()?, u16::try_from(end).ok()?);
     (start <= end && end <= SlotRange::ALL.end).then_some(SlotRange { start, end })
 }
@@ -134,9 +157,9 @@ pub(crate) async fn answer(context: &Context, poll: &Bytes) -> Option<Bytes> {
         DataChange::Flush(_) => true,
         DataChange::Unknown(slots) => wanted.overlaps(*slots),
     };
-    let deadline = Instant::now() + Duration::from_millis(poll.wait_ms).min(feeds::INTERVAL);
+    let deadline = Instant::now() + Duration::from_millis(poll.wait_ms).min(INTERVAL);
     // Before the journal is read, which then holds every write that the check has waited for.
-    let lagging = feeds::lagging(context, poll.regions.into_iter().zip(poll.versions)).await;
+    let lagging = lagging(context, poll.regions.into_iter().zip(poll.versions)).await;
     let mut answer = Answer { cursor: poll.since, lagging, ..Answer::default() };
     let run = identity::random();
     loop {
@@ -150,6 +173,21 @@ pub(crate) async fn answer(context: &Context, poll: &Bytes) -> Option<Bytes> {
             return Some(answer.encode_to_vec().into());
         }
     }
+}
+
+/// Waits until the replicas here have applied what is committed now. Returns the Regions, given
+/// with the versions of their epochs, for which that fails.
+pub(super) async fn lagging(
+    context: &Context,
+    regions: impl Iterator<Item = (u64, u64)>,
+) -> Vec<u64> {
+    let checks = regions.map(|(id, version)| async move {
+        let Some(region) = context.store.region(id) else { return Some(id) };
+        let epoch = Epoch { version, ..region.descriptor().epoch };
+        let checked = tokio::time::timeout(CHECK_TIMEOUT, region.read_index_from_leader(epoch));
+        (!matches!(checked.await, Ok(Ok(_)))).then_some(id)
+    });
+    join_all(checks).await.into_iter().flatten().collect()
 }
 
 #[cfg(test)]

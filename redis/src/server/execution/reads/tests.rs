@@ -182,12 +182,12 @@ async fn a_client_that_closes_has_left_and_still_gets_its_replies() {
 
     // The same after a long wait for the Region: the client may have sent it again.
     for line in [incr.as_str(), "FLUSHALL"] {
-        connection.exchange.wait.came_back(Caller::GRACE);
+        connection.exchange.routes.wait.came_back(Caller::GRACE);
         let replies = run(&mut connection, &[line]).await;
         assert!(replies[0].starts_with("TRYAGAIN the client disconnected"), "{replies:?}");
     }
     let (mut patient, _their_end) = connect(&context).await;
-    patient.exchange.wait.came_back(Caller::GRACE);
+    patient.exchange.routes.wait.came_back(Caller::GRACE);
     assert_eq!(run(&mut patient, &[&incr]).await, ["3"]);
     drop((connection, patient, context));
     stores.stop().await;
@@ -376,7 +376,8 @@ async fn commands_whose_leader_changes_are_sent_to_the_new_one_each_with_its_own
         let (mut connection, theirs) = connect(&context).await;
         let words = [Bytes::from_static(b"get"), Bytes::from_static(first.as_bytes())];
         let (_, command) = table::find(&words).unwrap();
-        let route = connection.exchange.router.route(&context, command, &words, Access::default());
+        let route =
+            connection.exchange.routes.router.route(&context, command, &words, Access::default());
         assert!(matches!(route, Ok(Route::One(_))));
         connections.push((connection, theirs));
     }
@@ -400,10 +401,10 @@ async fn asking_holds_for_one_command_also_if_that_is_refused() {
         [("GET a", false), ("SET a 1", false), ("PING", false), ("GET", true), ("NONE", true)]
     {
         assert_eq!(run(&mut connection, &["ASKING"]).await, ["OK"]);
-        assert!(connection.exchange.access().asking);
+        assert!(connection.exchange.session.asking);
         let replies = run(&mut connection, &[line]).await;
         assert_eq!(replies[0].starts_with("ERR"), is_refused, "{line}: {replies:?}");
-        assert!(!connection.exchange.access().asking, "{line}");
+        assert!(!connection.exchange.session.asking, "{line}");
     }
     drop((connection, context));
     node.stop().await;

@@ -24,20 +24,22 @@ use futures_util::future::{Either, join_all};
 use neokv_resp::Reply;
 use tokio::time::Instant;
 
-use super::loads::LOOK_AHEAD;
-use super::reads;
-use super::reads::{Part, RoutedRead};
-use super::region_read::RegionRead;
 use crate::command::Args;
 use crate::command::declare::{ReadHandler, ReadMode};
 use crate::server::ServerLimits;
 use crate::server::admission;
 use crate::server::admission::dispatch::Call;
-use crate::server::connection::link::CloseReason;
-use crate::server::exchange::{Exchange, Failed};
+use crate::server::connection::link::{CloseReason, Link};
+use crate::server::exchange::Exchange;
+use crate::server::execution::loads::LOOK_AHEAD;
+use crate::server::execution::reads::{Part, RoutedRead};
+use crate::server::execution::region_read::RegionRead;
+use crate::server::remote::Origin;
 use crate::server::remote::format::{Head, Kind};
+use crate::server::request::Failed;
+use crate::server::routing::RouteWait;
 use crate::server::routing::destination::{Destination, Replica};
-use crate::session::ReplyMode;
+use crate::session::{ReplyMode, Session};
 
 /// Reads that may wait together.
 const MOST: usize = 1024;
@@ -104,12 +106,12 @@ impl WaitingRead {
 }
 
 /// Whether a read that goes there may wait together with others.
-pub(crate) fn may_wait(exchange: &Exchange, mode: ReadMode, part: &RoutedRead) -> bool {
+pub(crate) fn may_wait(session: &Session, mode: ReadMode, part: &RoutedRead) -> bool {
     // ASKING and CLIENT REPLY are about one command, which is answered at once.
     part.has_to_wait()
         && mode != ReadMode::Blocking
-        && !exchange.session.asking
-        && exchange.session.replies == ReplyMode::On
+        && !session.asking
+        && session.replies == ReplyMode::On
 }
 
 /// Answers reads that have waited. The words in `args` stay.
@@ -123,9 +125,10 @@ pub(crate) async fn answer_in_turn(
     // How many reads at the end of the queue have not been loaded ahead.
     let mut unloaded = reads.len();
     while let Some(region) = reads.front().map(WaitingRead::region) {
+        let Exchange { link, session, routes, .. } = exchange;
         // One that the batch has waited for long enough refuses each read at once.
-        if !granted.contains_key(&region) && exchange.wait.unready(region).is_none() {
-            ask_regions(exchange, &reads, &mut granted).await?;
+        if !granted.contains_key(&region) && routes.wait.unready(region).is_none() {
+            ask_regions(link, session, &mut routes.wait, &reads, &mut granted).await?;
         }
         let Some(WaitingRead { call, how, args, part }) = reads.pop_front() else { break };
         exchange.args = args;
@@ -136,24 +139,27 @@ pub(crate) async fn answer_in_turn(
             let here = reads.iter().take(count).filter(|it| !it.part.destination.is_elsewhere());
             here.map(|it| (it.call.command, &it.args[..])).collect()
         };
-        let is_answered = match next_part(exchange, &mut granted, &part, answer) {
-            None => false,
-            Some(part) => match reads::run_read(exchange, call, how, part, following).await {
-                Ok(()) => true,
-                Err(Failed::Close(reason)) => return Err(reason),
-                Err(Failed::NoRoute(_)) => false,
-            },
+        let mut reader = exchange.reader(call, how);
+        let attempt = match next_part(reader.request.seed, &mut granted, &part, answer) {
+            Some(part) => Some(reader.run_permitted(part, following).await),
+            None => None,
         };
-        if !is_answered {
-            // It gets a later permission. By the old one, a key that it finds expired could be
-            // alive for the reads after it.
-            granted.remove(&region);
-            // It is looked up again, whatever the reason.
-            exchange.router.forget();
-            let route = reads::route(exchange, call);
-            reads::read_alone(exchange, call, how, route).await?;
-        }
-        admission::relieve(exchange).await?;
+        let outcome = match attempt {
+            Some(Ok(outcome)) => outcome,
+            Some(Err(Failed::Close(reason))) => return Err(reason),
+            Some(Err(Failed::NoRoute(_))) | None => {
+                // It gets a later permission. By the old one, a key that it finds expired could be
+                // alive for the reads after it.
+                granted.remove(&region);
+                // It is looked up again, whatever the reason.
+                reader.routes.router.forget();
+                let route = reader.route();
+                reader.run(route).await?
+            }
+        };
+        exchange.finish(call, outcome);
+        exchange.reads.take_turns().await;
+        admission::relieve(&mut exchange.link, &exchange.session).await?;
     }
     exchange.args = next_args;
     Ok(())
@@ -161,12 +167,13 @@ pub(crate) async fn answer_in_turn(
 
 /// Asks the Regions that have not answered yet, each for all reads that wait for it.
 async fn ask_regions(
-    exchange: &mut Exchange,
+    link: &Link,
+    session: &mut Session,
+    wait: &mut RouteWait,
     reads: &VecDeque<WaitingRead>,
     granted: &mut Granted,
 ) -> Result<(), CloseReason> {
-    let is_asked =
-        |region: u64| !granted.contains_key(&region) && exchange.wait.unready(region).is_none();
+    let is_asked = |region: u64| !granted.contains_key(&region) && wait.unready(region).is_none();
     let mut groups: Vec<(&WaitingRead, Vec<&Args>)> = Vec::new();
     for read in reads.iter().filter(|read| is_asked(read.region())) {
         match groups.iter_mut().rev().find(|(first, _)| first.region() == read.region()) {
@@ -175,7 +182,7 @@ async fn ask_regions(
         }
     }
     let regions = u64::try_from(groups.len()).unwrap_or(u64::MAX);
-    let (origin, reply_bytes) = (exchange.origin(), REPLY_BYTES / regions.max(1));
+    let (origin, reply_bytes) = (Origin::of(&link.context, session), REPLY_BYTES / regions.max(1));
     let asking = groups.into_iter().map(|(first, commands)| {
         let Destination { replica, descriptor } = &first.part.destination;
         let (id, epoch) = (descriptor.id, descriptor.epoch);
@@ -186,7 +193,7 @@ async fn ask_regions(
             }
             Replica::There(leader) => {
                 let head = Head::new(Kind::Read, descriptor, origin);
-                let head = Head { seed: exchange.session.seed(), reply_bytes, ..head };
+                let head = Head { seed: session.seed(), reply_bytes, ..head };
                 let replies = leader.read(descriptor, head, &commands);
                 Either::Right(async move {
                     replies.await.map(|replies| Answer::There(replies.into_iter()))
@@ -196,9 +203,9 @@ async fn ask_regions(
         async move { (id, asking.await) }
     });
     let (asking, began) = (join_all(asking), Instant::now());
-    for (region, answer) in exchange.link.while_open(asking).await? {
+    for (region, answer) in link.while_open(asking).await? {
         if let Err(error) = &answer {
-            exchange.wait.refused(began.elapsed(), error);
+            wait.refused(began.elapsed(), error);
         }
         granted.insert(region, answer.unwrap_or(Answer::Refused));
     }
@@ -208,7 +215,7 @@ async fn ask_regions(
 /// What a Region has answered to the next read that waits for it. What is left of the answer is
 /// for those behind.
 fn next_part(
-    exchange: &mut Exchange,
+    seed: u64,
     granted: &mut Granted,
     read: &RoutedRead,
     answer: Option<Answer>,
@@ -216,7 +223,7 @@ fn next_part(
     let region = read.destination.descriptor.id;
     match answer? {
         Answer::Here(permitted) => {
-            let mut part = permitted.clone().of(read.slot, exchange.session.seed());
+            let mut part = permitted.clone().of(read.slot, seed);
             // The client may have taken its time since.
             part.renew();
             granted.insert(region, Answer::Here(permitted));

@@ -1,0 +1,80 @@
+//! A command on its way to the Regions, and what they must know of its client.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Context;
+use super::admission::dispatch::Call;
+use super::connection::link::CloseReason;
+use super::remote::Origin;
+use super::routing::{Access, NoRoute, RouteWait, Router};
+use crate::session::Session;
+
+/// An admitted command, with all that it needs of its session.
+pub(crate) struct Request<'a> {
+    pub(crate) context: &'a Arc<Context>,
+    pub(crate) call: Call,
+    /// Mutable so that they can go to another thread and come back.
+    pub(crate) args: &'a mut Vec<Bytes>,
+    pub(crate) origin: Origin,
+    pub(crate) access: Access,
+    /// For its random choices.
+    pub(crate) seed: u64,
+}
+
+/// Where the commands of a batch go, and how long they have waited for their Regions.
+#[derive(Default)]
+pub(crate) struct Routes {
+    pub(crate) router: Router,
+    pub(crate) wait: RouteWait,
+}
+
+/// Why an attempt to run a command came to nothing. The client has not been told.
+pub(crate) enum Failed {
+    /// The command does not run now.
+    NoRoute(NoRoute),
+    /// The connection ends.
+    Close(CloseReason),
+}
+
+impl From<NoRoute> for Failed {
+    fn from(why: NoRoute) -> Failed {
+        Failed::NoRoute(why)
+    }
+}
+
+impl From<CloseReason> for Failed {
+    fn from(why: CloseReason) -> Failed {
+        Failed::Close(why)
+    }
+}
+
+impl Context {
+    /// The stored namespace of a client's keys: that of its selected database.
+    #[inline]
+    pub(crate) fn keyspace(&self, session: &Session) -> u32 {
+        self.services.databases.stored(session.namespace(), session.database())
+    }
+}
+
+impl Access {
+    /// Where a client's next command may run.
+    #[inline]
+    pub(crate) fn of(session: &Session) -> Access {
+        Access { readonly: session.reads_followers(), asking: session.asking }
+    }
+}
+
+impl Origin {
+    /// Describes a client to the leaders of Regions.
+    #[inline]
+    pub(crate) fn of(context: &Context, session: &Session) -> Origin {
+        Origin {
+            namespace: context.keyspace(session),
+            protocol: session.protocol,
+            is_proxied: context.proxy,
+            is_readonly: session.reads_followers(),
+        }
+    }
+}
