@@ -4,7 +4,6 @@
 //! Help begins with examples, because most readers look for one line to copy.
 
 mod backup;
-mod deprecated;
 mod diagnose;
 mod directory;
 mod encode;
@@ -28,7 +27,6 @@ use neokv_encoding::metadata::DataType;
 use neokv_encoding::slot::SLOTS;
 
 pub use self::backup::{Backup, BackupLocation, CreateBackup, OneBackup, PruneBackups};
-pub use self::deprecated::*;
 pub use self::diagnose::{Audit, Debugging, Diagnose};
 pub use self::directory::{Annotate, DumpKey, EntryAt, Get, KeyFilter, Keys, Raft, RaftLog, Time};
 pub use self::encode::{
@@ -46,6 +44,7 @@ pub use self::transfer::{Export, Import, ImportUsers, Transfer};
 #[doc(hidden)]
 pub use self::web::Web;
 use crate::bytes_input::BytesArg;
+pub use crate::compat::args::*;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::target::Target;

@@ -55,7 +55,7 @@
 //! | `web` | the web console's server |
 //! | [`playground`] | servers on this machine |
 //! | [`learn`] | lessons and the quiz |
-//! | `deprecated` | names of earlier releases |
+//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # The contract
 //!
@@ -89,10 +89,10 @@ pub mod cluster;
 pub mod code;
 #[doc(hidden)]
 pub mod command;
+mod compat;
 #[doc(hidden)]
 pub mod completion;
 mod cut;
-mod deprecated;
 pub mod environment;
 #[doc(hidden)]
 pub mod error;
@@ -136,7 +136,7 @@ use clap::CommandFactory as _;
 #[doc(inline)]
 pub use code::Exit;
 #[doc(hidden)]
-pub use deprecated::*;
+pub use compat::*;
 pub use environment::Environment;
 #[doc(inline)]
 pub use error::CliError;

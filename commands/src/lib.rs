@@ -25,10 +25,10 @@
 //! | [`keyspace`] | what a user key is in terms of the engine's column families |
 //! | [`command`] | every data command: its declaration and its code |
 //! | [`machine`] | what a log entry means, and how a leader evaluates one in advance |
-//! | `deprecated` | names of earlier releases |
+//! | `compat` | what earlier releases promised; other modules only re-export it |
 
 pub mod command;
-mod deprecated;
+mod compat;
 pub mod error;
 pub mod keyspace;
 pub mod machine;

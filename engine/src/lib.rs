@@ -54,7 +54,7 @@
 //! | `cached_read`, `read_pool`, `dry_read` | leaving the wait for the disk to other threads |
 //! | [`identity`], `maintenance`, `prefetch`, `size`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
 //! | [`reclaim`] | giving back the space of deleted data |
-//! | `deprecated` | names of earlier releases |
+//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # Example
 //!
@@ -83,11 +83,11 @@ mod batch;
 mod budget;
 mod budgeted_read;
 mod cached_read;
+mod compat;
 mod copy;
 mod cursor;
 mod db;
 mod deleted;
-mod deprecated;
 pub mod digest;
 #[cfg(test)]
 #[path = "../tests/it/disk_trace.rs"]
@@ -147,11 +147,11 @@ pub use budget::ReadBudget;
 pub use budgeted_read::BudgetedRead;
 #[doc(hidden)]
 pub use cached_read::CachedRead;
+pub use compat::*;
 pub use copy::copy_stopped;
 pub use cursor::Cursor;
 #[doc(hidden)]
 pub use deleted::tombstones_skipped;
-pub use deprecated::*;
 pub use digest::{Digest, FrozenEngine};
 #[doc(hidden)]
 pub use dry_read::DryRead;

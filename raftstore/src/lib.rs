@@ -86,7 +86,7 @@
 //! | `reconcile` | replicas that the routes give to a store, or take from it |
 //! | `open` | how a store opens |
 //! | `replay` | what a start applies, for tools |
-//! | `deprecated` | names of earlier releases |
+//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # Example
 //!
@@ -104,8 +104,8 @@ mod backoff;
 mod blocking;
 mod changes;
 pub mod clock;
+mod compat;
 mod config;
-mod deprecated;
 pub(crate) mod digest;
 mod error;
 mod evaluator;
@@ -152,8 +152,8 @@ pub use blocking::{delay_at, spawn_blocking};
 #[doc(hidden)]
 pub use changes::{ChangeFeed, DataChange};
 pub use clock::Clock;
+pub use compat::*;
 pub use config::{Config, Execution, FatalError, FatalHook, SyncMode};
-pub use deprecated::*;
 pub use error::{Action, ProposeError, ReadError, StoreError};
 #[doc(hidden)]
 pub use evaluator::Projection;

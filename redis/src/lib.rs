@@ -51,14 +51,13 @@
 //! | [`launch`] | from the command line to a node that serves, and back |
 //! | [`cluster`] | a node that is one store of several |
 //! | [`programs`] | `neokv` and `neostore` |
-//! | `deprecated` | names of earlier releases |
+//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! Commands know neither the server nor the node: what they see is a [`View`](keyspace::View), a
 //! [`Tx`](keyspace::Tx) or a [`Host`](host::Host). What a log entry does is a pure function of the
 //! state and the entry: no clock, no random source, no address of this process enters it.
 
-#[macro_use]
-mod deprecated;
+mod compat;
 
 mod acl;
 #[doc(hidden)]

@@ -19,7 +19,6 @@
 //! do short work that may wait for the disk.
 
 pub mod deployment;
-mod deprecated;
 pub mod directory;
 mod error;
 mod health;
@@ -47,13 +46,13 @@ use tokio::task::JoinHandle;
 
 pub use self::deployment::Deployment;
 use self::deployment::missing_regions;
-pub use self::deprecated::*;
 pub use self::directory::Directory;
 pub use self::error::NodeError;
 use self::resources::Resources;
 use self::store_config::store_config;
 use crate::catalog::{self, CatalogFile};
 use crate::command::info;
+pub use crate::compat::node::*;
 use crate::config::{Config, Settings, Source};
 use crate::databases::Order;
 use crate::disk::{DiskGuard, Watcher};

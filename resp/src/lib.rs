@@ -62,7 +62,7 @@
 //! | `parser` | from bytes to commands |
 //! | `reply` | from replies to bytes |
 //! | [`client`] | the other side: from bytes to replies |
-//! | `deprecated` | names of earlier releases |
+//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # What a hostile peer can cost
 //!
@@ -76,7 +76,7 @@
 //! RESP3 attributes (`|`), streamed strings and streamed aggregates: Redis 7.0 sends none of them.
 
 pub mod client;
-mod deprecated;
+mod compat;
 mod double;
 mod error;
 pub mod inline;
@@ -86,7 +86,7 @@ mod reply;
 #[doc(hidden)]
 pub mod text;
 
-pub use deprecated::*;
+pub use compat::*;
 pub use double::format_double;
 pub use error::ProtocolError;
 pub use number::parse_integer;

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use super::Args;
-pub use super::deprecated::in_args::*;
+pub use crate::compat::args::*;
 use crate::error::CommandError;
 use crate::number;
 

@@ -17,7 +17,6 @@ pub mod args;
 pub mod bitmap;
 pub mod blocking;
 pub mod declare;
-mod deprecated;
 pub mod dump;
 pub mod expiry;
 pub mod geo;

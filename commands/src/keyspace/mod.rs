@@ -44,7 +44,6 @@
 mod collection;
 mod copy;
 pub mod cursor_table;
-mod deprecated;
 pub(crate) mod elements;
 pub mod export;
 mod fields;
@@ -68,7 +67,6 @@ mod write_batch;
 
 pub use self::collection::Collection;
 pub use self::cursor_table::CursorTable;
-pub use self::deprecated::*;
 #[doc(hidden)]
 pub use self::fields::EXPIRED_FIELDS;
 pub use self::iterate::{ScoreSpan, Scores, Subkeys};
@@ -86,3 +84,4 @@ pub(crate) use self::tx::purge::{PURGE_BYTES, Removed};
 pub use self::tx::{Tx, TxSource};
 pub use self::view::{View, ViewSource};
 pub(crate) use self::write_batch::WriteBatch;
+pub use crate::compat::keyspace::*;

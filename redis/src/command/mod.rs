@@ -26,7 +26,6 @@ pub mod cluster;
 pub mod connection;
 pub mod container;
 pub mod declare;
-mod deprecated;
 pub(crate) mod function;
 pub mod import;
 pub mod info;
@@ -48,4 +47,4 @@ pub use neokv_commands::command::{
     scan, server, set, set_algebra, string, zset,
 };
 
-pub use self::deprecated::*;
+pub use crate::compat::command::*;

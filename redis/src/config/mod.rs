@@ -27,7 +27,6 @@
 
 mod buffer_limit;
 mod command_line;
-mod deprecated;
 mod error;
 mod event_classes;
 mod group;
@@ -42,9 +41,9 @@ mod source;
 mod tests;
 mod value;
 
+pub use crate::compat::config::*;
 pub use buffer_limit::{buffer_limit_text, is_buffer_limit};
 pub use command_line::command;
-pub use deprecated::*;
 pub use error::ConfigError;
 pub use event_classes::{EventClasses, EventSetting};
 pub use load::{Request, Setting, Settings, defaults, load, load_for};

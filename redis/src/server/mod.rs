@@ -56,7 +56,6 @@
 pub(crate) mod admission;
 pub mod connection;
 pub mod context;
-mod deprecated;
 mod exchange;
 pub(crate) mod execution;
 mod host;
@@ -75,8 +74,8 @@ pub use self::connection::listener::{ListenError, Ports, Server};
 pub use self::connection::threads::Threads;
 pub use self::connection::{buffers, listener, output, pressure, stream, threads, tls};
 pub use self::context::{Context, ContextSource, ServerLimits};
-pub use self::deprecated::*;
 #[doc(hidden)]
 pub use self::execution::restore;
 pub use self::execution::{reads, writes};
 pub use self::routing::destination;
+pub use crate::compat::server::*;

@@ -58,7 +58,7 @@ impl Source {
 
     /// Whether the file keeps names of earlier releases, which may be ones that are avoided now.
     fn is_deprecated(&self) -> bool {
-        self.path.ends_with("/deprecated.rs")
+        self.path.contains("src/compat")
     }
 
     /// What breaks the rules, one line for each.
@@ -290,7 +290,7 @@ fn faults_are_found() {
     assert_eq!(faults("a.md", &format!("```\n```\n{wide}\n")), "a.md:3: 101 columns");
     let named = "// Beyond words\nlet x = \"Beyond\";\nlet landed = InFlight;\n";
     assert_eq!(faults("a.rs", named), "a.rs:3: landed is no word of the field");
-    assert_eq!(faults("src/deprecated.rs", named), "");
+    assert_eq!(faults("src/compat.rs", named), "");
 }
 
 #[test]

@@ -1,9 +1,9 @@
-//! Deprecated names of earlier releases. `docs/upgrading.md` lists their replacements.
+//! Deprecated names of earlier releases. `docs/rust-api.md` lists their replacements.
 
 use neokv_encoding::family::Family;
 
-use super::{Collection, View};
 use crate::error::CommandError;
+use crate::keyspace::{Collection, View};
 
 #[allow(clippy::needless_lifetimes, reason = "the released signatures name it")]
 impl<'a> View<'a> {
@@ -17,13 +17,13 @@ impl<'a> View<'a> {
         show: &mut dyn FnMut(&[u8]),
     ) -> Result<bool, CommandError> {
         const MOST_BYTES: usize = 256 << 10;
-        let row = c.prefix.len() + LEN;
+        let row = c.prefix_len() + LEN;
         let mut keys = Vec::new();
         for subkey in subkeys {
             if keys.len() + row > MOST_BYTES {
                 return Ok(false);
             }
-            keys.extend_from_slice(&c.prefix);
+            keys.extend_from_slice(c.prefix());
             keys.extend_from_slice(&subkey);
         }
         Ok(self.read().get_cached(Family::Subkey, &keys, row, show)?)
@@ -32,7 +32,7 @@ impl<'a> View<'a> {
     /// Keeps a subkey's value in memory: see [`neokv_engine::Read::keep`].
     #[deprecated(note = "use `View::subkeys_between`: scans use and fill the cache")]
     pub fn keep_subkey(&self, c: &Collection, subkey: &[u8], value: &[u8]) {
-        self.read().keep(Family::Subkey, &c.row(subkey), value);
+        self.read().keep(Family::Subkey, &[c.prefix(), subkey].concat(), value);
     }
 }
 

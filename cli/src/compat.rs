@@ -1,4 +1,6 @@
-//! Deprecated names of earlier releases. `docs/upgrading.md` lists their replacements.
+//! Deprecated names of earlier releases. `docs/rust-api.md` lists their replacements.
+
+pub(crate) mod args;
 
 use crate::command::explain::Reading;
 use crate::{CliError, Exit};

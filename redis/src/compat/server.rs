@@ -1,4 +1,4 @@
-//! Deprecated names of earlier releases. `docs/upgrading.md` lists their replacements.
+//! Deprecated names of earlier releases. `docs/rust-api.md` lists their replacements.
 
 former_names! {
     Client = crate::clients::Client;

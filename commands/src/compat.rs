@@ -1,4 +1,7 @@
-//! Deprecated methods of earlier releases. `docs/upgrading.md` lists their replacements.
+//! Deprecated methods of earlier releases. `docs/rust-api.md` lists their replacements.
+
+pub(crate) mod args;
+pub(crate) mod keyspace;
 
 use crate::error::CommandError;
 use crate::keyspace::{ReplyLimit, View};

@@ -1,6 +1,6 @@
-//! Deprecated methods of earlier releases. `docs/upgrading.md` lists their replacements.
+//! Deprecated methods of earlier releases. `docs/rust-api.md` lists their replacements.
 //!
-//! Aliases of types and functions are in the modules where they were.
+//! Aliases of types and functions are re-exported by the modules where they were.
 
 use std::task::Waker;
 
@@ -17,6 +17,12 @@ macro_rules! former_names {
         pub type $former $(<$lifetime>)? = crate $(:: $segment)+ $(<$lifetime>)?;
     )+};
 }
+
+// After the macro, which they use.
+pub(crate) mod command;
+pub(crate) mod config;
+pub(crate) mod node;
+pub(crate) mod server;
 
 impl Client {
     /// Former name of [`Self::close`].

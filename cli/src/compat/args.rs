@@ -1,4 +1,4 @@
-//! Deprecated names of earlier releases. `docs/upgrading.md` lists their replacements.
+//! Deprecated names of earlier releases. `docs/rust-api.md` lists their replacements.
 
 /// Former name of `neoctl::output::Form`.
 #[deprecated(note = "use `neoctl::output::Form`")]
