@@ -6,18 +6,24 @@ use std::{env, error::Error, fmt::Write as _, fs, path::PathBuf};
 
 use protox::prost_reflect::{DescriptorPool, Kind, prost_types::FileDescriptorSet};
 
-const PROTO: &str = "proto/neokv.proto";
-const META_PROTO: &str = "proto/meta.proto";
-const BACKUP_PROTO: &str = "proto/backup.proto";
+const FILES: [&str; 3] = ["neokv.proto", "meta.proto", "backup.proto"];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    println!("cargo:rerun-if-changed={PROTO}");
-    println!("cargo:rerun-if-changed={META_PROTO}");
-    println!("cargo:rerun-if-changed={BACKUP_PROTO}");
+    println!("cargo:rerun-if-changed=proto");
     println!("cargo:rerun-if-changed=build.rs");
-    let files = protox::compile([PROTO, META_PROTO, BACKUP_PROTO], ["proto"])?;
+    let mut files = protox::compile(FILES, ["proto"])?;
     let table = table(&files)?;
-    prost_build::Config::new().bytes(["."]).compile_fds(files)?;
+    // The released Rust type of this name cannot grow. It is in `compat`.
+    let messages = files.file.iter_mut().flat_map(|file| &mut file.message_type);
+    for message in messages.filter(|message| message.name() == "BackupManifest") {
+        message.name = Some("Manifest".into());
+    }
+    prost_build::Config::new()
+        .bytes(["."])
+        .message_attribute(".neokv.backup.Manifest", "#[non_exhaustive]")
+        .field_attribute(".neokv.backup.Manifest.catalog", "#[doc(hidden)]")
+        .extern_path(".neokv.catalog.Catalog", "crate::catalog::Catalog")
+        .compile_fds(files)?;
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("messages.rs"), table)?;
     Ok(())
 }
@@ -40,10 +46,15 @@ fn table(files: &FileDescriptorSet) -> Result<String, Box<dyn Error>> {
                 .map(|location| location.leading_comments().split_whitespace().collect::<Vec<_>>());
             text.unwrap_or_default().join(" ")
         };
-        let why = comment(message.path());
+        let why = if message.is_map_entry() {
+            "One entry of a map.".into()
+        } else {
+            comment(message.path())
+        };
         writeln!(out, "    Message {{ name: {:?}, why: {why:?}, fields: &[", message.name())?;
         for field in message.fields() {
             let why = match (comment(field.path()), field.kind()) {
+                _ if message.is_map_entry() => format!("The {} of the entry.", field.name()),
                 (own, Kind::Message(inner)) if own.is_empty() => comment(inner.path()),
                 (own, _) => own,
             };

@@ -69,6 +69,7 @@
 //! | [`marker`] | the file that marks a directory as a store |
 //! | [`format1`] | what the migration from format 1 reads |
 //! | [`mod@explain`] | any bytes → a tree of spans, and its printer |
+//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # Rules
 //!
@@ -96,6 +97,7 @@ pub mod backup;
 #[doc(hidden)]
 pub mod catalog;
 pub mod chunk;
+mod compat;
 pub mod double;
 pub mod epoch;
 mod error;

@@ -5,9 +5,9 @@ use std::fmt;
 
 use neokv_encoding::DecodeError;
 use neokv_encoding::backup::file::DataFile;
-use neokv_encoding::backup::proto::{BackupFile, BackupManifest, BackupRegion};
-use neokv_encoding::backup::{manifest, rows};
-use neokv_encoding::catalog::{Catalog, LEVEL};
+use neokv_encoding::backup::proto::{BackupFile, BackupRegion, Manifest};
+use neokv_encoding::backup::rows;
+use neokv_encoding::catalog::LEVEL;
 
 use super::location::{DATA, Location, MANIFESTS};
 use crate::code::Code;
@@ -29,7 +29,7 @@ pub(crate) struct BackupId {
 
 impl BackupId {
     /// The id that follows those of a location.
-    pub(super) fn after(known: &[BackupId], manifest: &BackupManifest) -> BackupId {
+    pub(super) fn after(known: &[BackupId], manifest: &Manifest) -> BackupId {
         let number = known.last().map_or(1, |last| last.number.saturating_add(1));
         let time = BackupId::time_of(manifest.time_ms);
         BackupId { number, time, source: BackupId::source_of(manifest.source) }
@@ -74,22 +74,15 @@ impl fmt::Display for BackupId {
 /// A backup whose manifest was read.
 pub(crate) struct Backup {
     pub(crate) id: BackupId,
-    pub(crate) manifest: BackupManifest,
-    /// What clients have configured.
-    pub(crate) catalog: Catalog,
-    /// Whether the manifest has a catalog, if only an empty one.
-    pub(super) has_catalog: bool,
+    pub(crate) manifest: Manifest,
 }
 
 impl Backup {
     pub(crate) fn read(location: &Location, id: BackupId) -> Result<Backup, CliError> {
         let path = id.path();
         let bytes = location.get(&path, MAX_MANIFEST_BYTES)?;
-        match manifest::decode_with_catalog(&bytes.map_err(|why| corrupt(location, &path, why))?) {
-            Ok((manifest, catalog)) => {
-                let (has_catalog, catalog) = (catalog.is_some(), catalog.unwrap_or_default());
-                Ok(Backup { id, manifest, catalog, has_catalog })
-            }
+        match Manifest::from_file(&bytes.map_err(|why| corrupt(location, &path, why))?) {
+            Ok(manifest) => Ok(Backup { id, manifest }),
             Err(error @ DecodeError::Unknown { .. }) => Err(CliError::Transfer {
                 code: &Code::NEWER_BACKUP,
                 what: "the backup is in a format that this release does not know",
@@ -116,7 +109,7 @@ impl Backup {
     /// Says so if the source's catalog may be missing. Release 0.1.2 never wrote one, and 0.1.3
     /// left an empty one out, so their manifests cannot be told apart.
     pub(crate) fn warning(&self) -> Option<String> {
-        (self.manifest.level >= LEVEL && !self.has_catalog).then(|| {
+        (self.manifest.level >= LEVEL && self.manifest.catalog.is_none()).then(|| {
             format!(
                 "backup {} was taken by an older neoctl, and has no ACL users, function libraries \
                  or CONFIG SET values; if its source has any, take a new backup with this neoctl, \
@@ -248,7 +241,12 @@ mod tests {
 
     #[test]
     fn ids_are_ordered_by_number_whatever_the_clock_says() {
-        let at = |time_ms| BackupManifest { time_ms, source: 0xab << 32, ..Default::default() };
+        let at = |time_ms| {
+            let mut manifest = Manifest::default();
+            manifest.time_ms = time_ms;
+            manifest.source = 0xab << 32;
+            manifest
+        };
         let ninth = BackupId::parse("9-20231114T221320Z-000000ab").unwrap();
         let next = BackupId::after(std::slice::from_ref(&ninth), &at(1_600_000_000_000));
         assert_eq!(next.to_string(), "10-20200913T122640Z-000000ab");

@@ -65,8 +65,8 @@ pub(crate) fn restore(
         change(Change::Restore(state(true))).map_err(unfinished)?;
     }
     schema_changes(backup).into_iter().try_for_each(change).map_err(unfinished)?;
-    if !backup.catalog.is_empty() {
-        cluster.put_catalog(&backup.catalog, token).map_err(unfinished)?;
+    if let Some(catalog) = backup.manifest.catalog.as_ref().filter(|it| !it.is_empty()) {
+        cluster.put_catalog(catalog, token).map_err(unfinished)?;
     }
 
     // Metadata first: without it, compaction would drop the other rows as orphans.
@@ -155,9 +155,9 @@ fn all_stores_say(target: &Target, id: &str, is_asked: fn(u64) -> bool) -> Resul
 
 /// The namespaces, and the settings that were changed from their defaults. The replica count and
 /// the labels describe the machines, so the new cluster keeps its own.
-fn schema_changes(Backup { manifest, catalog, .. }: &Backup) -> Vec<Change> {
+fn schema_changes(Backup { manifest, .. }: &Backup) -> Vec<Change> {
     // A new cluster outside cluster mode would keep its one Region.
-    let may_split = catalog.has_split_request();
+    let may_split = manifest.catalog.as_ref().is_some_and(|it| it.has_split_request());
     let settings = manifest.cluster.iter().map(|cluster| {
         Change::Settings(ChangeSettings {
             split_size: Some(cluster.split_size).filter(|size| *size != 0),

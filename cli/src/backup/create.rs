@@ -5,8 +5,8 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use neokv_encoding::backup::file::DataFile;
-use neokv_encoding::backup::proto::{BackupManifest, BackupNamespace, BackupRegion};
-use neokv_encoding::backup::{manifest, rows};
+use neokv_encoding::backup::proto::{BackupNamespace, BackupRegion, Manifest};
+use neokv_encoding::backup::rows;
 use neokv_encoding::catalog::{Catalog, LEVEL};
 use neokv_encoding::family::Family;
 use neokv_encoding::key::slot_bounds;
@@ -113,7 +113,7 @@ pub(crate) fn read_catalog(target: &Target, cut: &Cut) -> Result<Catalog, CliErr
 /// Writes the manifest, if all its files are there.
 fn commit(
     location: &Location,
-    (manifest, mut catalog): (BackupManifest, Catalog),
+    (mut manifest, mut catalog): (Manifest, Catalog),
     bar: &mut Bar<'_>,
 ) -> Result<Backup, CliError> {
     // The first lock may have expired while this process was suspended, and let a prune in.
@@ -122,10 +122,10 @@ fn commit(
     // A restored copy has no backup of its own yet.
     catalog.last_backup_ms = 0;
     let has_catalog = manifest.level >= LEVEL || !catalog.is_empty();
-    let bytes = manifest::encode_with_catalog(&manifest, has_catalog.then_some(&catalog));
-    let backup = Backup { id, manifest, catalog, has_catalog };
+    manifest.catalog = has_catalog.then_some(catalog);
+    let backup = Backup { id, manifest };
     missing_file(location, &backup)?.map_or(Ok(()), Err)?;
-    location.put(&backup.id.path(), bytes)?;
+    location.put(&backup.id.path(), backup.manifest.to_file())?;
     // Retries can outlast this lock too. A prune that starts from now on sees the manifest.
     if lock.check().is_err() {
         let _lock = Lock::shared(location, bar)?;
@@ -169,7 +169,7 @@ impl Copier<'_> {
         location: &Location,
         cut: &Cut,
         bar: &mut Bar<'_>,
-    ) -> Result<BackupManifest, CliError> {
+    ) -> Result<Manifest, CliError> {
         cut.keyspace.read(|parts| {
             let mut manifest = outline(cut, parts);
             if let Some(cached) = &cut.cached {
@@ -258,7 +258,7 @@ impl Copier<'_> {
 }
 
 /// The manifest of a cut, without files and namespaces.
-fn outline(cut: &Cut, parts: &[Part<'_>]) -> BackupManifest {
+fn outline(cut: &Cut, parts: &[Part<'_>]) -> Manifest {
     let identities = || parts.iter().filter_map(|(source, _)| source.identity);
     let region = |(source, slots): &Part<'_>| {
         let records = source.region_of(slots.start);
@@ -269,15 +269,15 @@ fn outline(cut: &Cut, parts: &[Part<'_>]) -> BackupManifest {
         let (start, end) = (slots.start.into(), slots.end.into());
         BackupRegion { id, start, end, clock, ..BackupRegion::default() }
     };
-    BackupManifest {
-        time_ms: cut.time_ms,
-        source: identities().next().map_or(0, |identity| identity.cluster_id),
-        level: identities().map(|it| it.format_version).fold(neokv_encoding::level::BASE, u32::max),
-        regions: parts.iter().map(region).collect(),
-        cluster: cut.cluster.as_ref().and_then(|known| known.cluster.clone()),
-        namespaces: Vec::new(),
-        database_order: cut.database_order,
-    }
+    let mut manifest = Manifest::default();
+    manifest.time_ms = cut.time_ms;
+    manifest.source = identities().next().map_or(0, |identity| identity.cluster_id);
+    manifest.level =
+        identities().map(|it| it.format_version).fold(neokv_encoding::level::BASE, u32::max);
+    manifest.regions = parts.iter().map(region).collect();
+    manifest.cluster = cut.cluster.as_ref().and_then(|known| known.cluster.clone());
+    manifest.database_order = cut.database_order;
+    manifest
 }
 
 /// The Regions in the newest backup of a source.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-use neokv_encoding::backup::proto::BackupManifest;
+use neokv_encoding::backup::proto::Manifest;
 use neokv_encoding::backup::rows;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, slot_bounds};
@@ -183,7 +183,7 @@ fn check_stores(
 /// Makes the meta servers' own decision about each namespace, on a copy of their records.
 fn check_namespaces(
     records: &Records,
-    manifest: &BackupManifest,
+    manifest: &Manifest,
     contents: &Contents,
 ) -> Result<(), String> {
     let mut after = Records::default();

@@ -1,6 +1,6 @@
 //! Tells the source when it was backed up, for the metric of the last backup.
 
-use neokv_encoding::backup::proto::BackupManifest;
+use neokv_encoding::backup::proto::Manifest;
 use neokv_encoding::catalog::LEVEL;
 use neokv_inspect::online::Restore;
 use neokv_redis::server::restore::RECORD_BACKUP;
@@ -10,7 +10,7 @@ use crate::target::{About, Target};
 
 /// Records the time of a complete backup in the catalog of its source. Does nothing where there is
 /// no catalog yet, or no server runs.
-pub(crate) fn record(target: &Target, manifest: &BackupManifest) -> Result<(), CliError> {
+pub(crate) fn record(target: &Target, manifest: &Manifest) -> Result<(), CliError> {
     if manifest.level < LEVEL {
         return Ok(());
     } else if manifest.cluster.is_some() {

@@ -49,7 +49,7 @@ pub(crate) fn restore(
     drop(held);
     drop(engine);
     // A standalone server serves only namespace 0.
-    let mut catalog = backup.catalog.clone();
+    let mut catalog = backup.manifest.catalog.clone().unwrap_or_default();
     catalog.retain_namespaces(|namespace| namespace == 0);
     if manifest.level >= LEVEL {
         let actor = Actor { name: cluster::caller(), ..Actor::default() };

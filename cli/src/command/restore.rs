@@ -1,6 +1,6 @@
 //! `restore`: a backup into an empty directory or a new cluster.
 
-use neokv_encoding::backup::proto::BackupManifest;
+use neokv_encoding::backup::proto::Manifest;
 use neokv_encoding::catalog::Catalog;
 use neokv_redis::command::import::KEY_PREFIX;
 use serde::Serialize;
@@ -55,7 +55,9 @@ pub(super) fn run(
     let location = Location::open(&asked.at.location, Access::Existing)?;
     let mut backup = Backup::read(&location, catalog::choose(&location, asked.backup.as_deref())?)?;
     // Before the plan, so that a dry run tells too.
-    for note in backup.warning().into_iter().chain(end_imports(&mut backup.catalog)) {
+    let warning = backup.warning();
+    for note in warning.into_iter().chain(backup.manifest.catalog.iter_mut().flat_map(end_imports))
+    {
         environment.note(&note);
     }
     let contents = Contents::read((&location, &backup), &mut Bar::new(environment))?;
@@ -98,7 +100,7 @@ fn end_imports(catalog: &mut Catalog) -> Vec<String> {
 }
 
 /// What a standalone server does not take over from a cluster, and how to start it.
-fn standalone_notes(manifest: &BackupManifest, contents: &Contents, dir: &str) -> Vec<String> {
+fn standalone_notes(manifest: &Manifest, contents: &Contents, dir: &str) -> Vec<String> {
     let named = manifest.namespaces.iter().filter_map(|it| Some((it.id, it.namespace.as_ref()?)));
     let mut notes: Vec<String> = named
         .filter_map(|(id, namespace)| match id {

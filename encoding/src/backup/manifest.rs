@@ -3,9 +3,10 @@
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use super::proto::{BackupManifest, BackupRegion};
+use super::proto::{BackupRegion, Manifest};
 use super::rows;
-use crate::catalog::Catalog;
+#[expect(deprecated, reason = "their released paths")]
+pub use crate::compat::manifest::{decode, encode};
 use crate::error::DecodeError;
 use crate::layout::{self, Field, Reader, Result, Trace, evidence, show};
 use crate::slot::{SLOTS, SlotRange};
@@ -27,52 +28,13 @@ const MESSAGE: &Field =
     &Field::new("message", "the Regions, their files, and the cluster's namespaces and settings")
         .message("BackupManifest");
 
-/// The fields of the message that [`BackupManifest`] lacks.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Extension {
-    #[prost(message, optional, tag = "8")]
-    catalog: Option<Catalog>,
-}
-
-/// The bytes of a manifest.
-pub fn encode(manifest: &BackupManifest) -> Vec<u8> {
-    encode_with_catalog(manifest, None)
-}
-
-/// The bytes of a manifest that may include a catalog. An empty one differs from none.
-#[doc(hidden)]
-pub fn encode_with_catalog(manifest: &BackupManifest, catalog: Option<&Catalog>) -> Vec<u8> {
-    let extension = Extension { catalog: catalog.cloned() };
-    let message = [manifest.encode_to_vec(), extension.encode_to_vec()].concat();
-    [&MAGIC.to_be_bytes()[..], &[VERSION], &Sha256::digest(&message)[..], &message].concat()
-}
-
-/// The inverse of [`encode`].
-///
-/// # Errors
-/// The bytes are corrupt or from a newer release, or do not describe a whole keyspace.
-pub fn decode(bytes: &[u8]) -> std::result::Result<BackupManifest, DecodeError> {
-    layout::decode(bytes, "backup manifest", read)
-}
-
-/// The inverse of [`encode_with_catalog`].
-///
-/// # Errors
-/// Those of [`decode`].
-#[doc(hidden)]
-pub fn decode_with_catalog(
-    bytes: &[u8],
-) -> std::result::Result<(BackupManifest, Option<Catalog>), DecodeError> {
-    layout::decode(bytes, "backup manifest", read_with_catalog)
-}
-
 /// Whether a Region can continue from this clock.
 pub fn is_valid_clock(clock: u64) -> bool {
     hlc::era(clock) <= hlc::MAX_ERA && hlc::ms(clock) <= hlc::MAX_MS
 }
 
 impl BackupRegion {
-    /// Its slots; none if the fields are invalid, which [`decode`] refuses.
+    /// Its slots; none if the fields are invalid, which [`Manifest::from_file`] refuses.
     pub fn slots(&self) -> SlotRange {
         let bounds = u16::try_from(self.start).ok().zip(u16::try_from(self.end).ok());
         let slots = bounds.and_then(|(start, end)| SlotRange::new(start, end));
@@ -80,9 +42,22 @@ impl BackupRegion {
     }
 }
 
-impl BackupManifest {
+impl Manifest {
+    /// The bytes of its file.
+    pub fn to_file(&self) -> Vec<u8> {
+        frame(&self.encode_to_vec())
+    }
+
+    /// The inverse of [`Manifest::to_file`].
+    ///
+    /// # Errors
+    /// The bytes are corrupt or from a newer release, or do not describe a whole keyspace.
+    pub fn from_file(bytes: &[u8]) -> std::result::Result<Manifest, DecodeError> {
+        layout::decode(bytes, "backup manifest", read)
+    }
+
     /// For each stored database number, the index by which clients knew it. `None` if the field is
-    /// invalid, which [`decode`] refuses.
+    /// invalid, which [`Manifest::from_file`] refuses.
     pub fn database_indexes(&self) -> Option<[u8; 16]> {
         let mut indexes = [None; 16];
         for index in 0..16u8 {
@@ -94,22 +69,23 @@ impl BackupManifest {
     }
 }
 
-pub(crate) fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<BackupManifest> {
-    read_with_catalog(r).map(|(manifest, _)| manifest)
+/// Puts the header before an encoded message.
+pub(crate) fn frame(message: &[u8]) -> Vec<u8> {
+    [&MAGIC.to_be_bytes()[..], &[VERSION], &Sha256::digest(message)[..], message].concat()
 }
 
-fn read_with_catalog<T: Trace>(r: &mut Reader<'_, T>) -> Result<(BackupManifest, Option<Catalog>)> {
+pub(crate) fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<Manifest> {
     require(r.u64(MAGIC_FIELD)? == MAGIC, "magic", "this is not a backup manifest")?;
     r.tag(VERSION_FIELD, |version| (version == VERSION).then_some(()))?;
     let (checksum, message) = (r.bytes(CHECKSUM, SUM_BYTES)?, r.rest(MESSAGE));
     require(Sha256::digest(message)[..] == *checksum, "checksum", "it does not match the content")?;
     let corrupt = |_| DecodeError::Invalid { what: "message", why: "it is not a BackupManifest" };
-    let manifest = BackupManifest::decode(message).map_err(corrupt)?;
+    let manifest = Manifest::decode(message).map_err(corrupt)?;
     check(&manifest)?;
-    Ok((manifest, Extension::decode(message).map_err(corrupt)?.catalog))
+    Ok(manifest)
 }
 
-fn check(manifest: &BackupManifest) -> Result<()> {
+fn check(manifest: &Manifest) -> Result<()> {
     const COVERAGE: &str = "they must cover every slot exactly once, in order";
     if !level::is_supported(manifest.level) {
         return Err(DecodeError::Unknown { what: "format level", value: manifest.level.into() });

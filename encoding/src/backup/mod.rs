@@ -21,6 +21,8 @@ pub mod rows;
 pub mod proto {
     pub use generated::*;
 
+    #[expect(deprecated, reason = "its released path")]
+    pub use crate::compat::manifest::BackupManifest;
     // The generated code names the messages of `meta.proto` as a sibling module.
     use crate::meta::proto as meta;
 

@@ -1,8 +1,10 @@
 //! Golden bytes of a backup, and what its decoders refuse.
 
+use neokv_encoding::audit::{Actor, Record, Trail};
 use neokv_encoding::backup::file::DataFile;
-use neokv_encoding::backup::proto::{BackupFile, BackupManifest, BackupNamespace, BackupRegion};
+use neokv_encoding::backup::proto::{BackupFile, BackupNamespace, BackupRegion, Manifest};
 use neokv_encoding::backup::{manifest, rows};
+use neokv_encoding::catalog::{self, Catalog};
 use neokv_encoding::explain;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, UserKey};
@@ -31,25 +33,61 @@ fn entry() -> BackupFile {
     BackupFile { sha256: hex::decode(sha256).unwrap().into(), size: 51, family: "metadata".into() }
 }
 
-pub fn sample() -> BackupManifest {
+pub fn sample() -> Manifest {
     let files = vec![entry()];
     let namespace = Some(Namespace { name: "shop".into(), ..Namespace::default() });
-    BackupManifest {
-        time_ms: 5,
-        source: 7,
-        level: 4,
-        regions: vec![BackupRegion { id: 4, start: 0, end: 16384, clock: 9, keys: 1, files }],
-        cluster: Some(Cluster { replicas: 3, ..Cluster::default() }),
-        namespaces: vec![BackupNamespace { id: 7, namespace }],
-        database_order: 0xfedc_ba98_7654_3021,
+    let mut manifest = Manifest::default();
+    manifest.time_ms = 5;
+    manifest.source = 7;
+    manifest.level = 4;
+    manifest.regions = vec![BackupRegion { id: 4, start: 0, end: 16384, clock: 9, keys: 1, files }];
+    manifest.cluster = Some(Cluster { replicas: 3, ..Cluster::default() });
+    manifest.namespaces = vec![BackupNamespace { id: 7, namespace }];
+    manifest.database_order = 0xfedc_ba98_7654_3021;
+    manifest
+}
+
+/// The sample, with every field of a catalog.
+fn with_catalog() -> Manifest {
+    let mut catalog = Catalog::default();
+    catalog.put(catalog::SETTINGS, "timeout", "5");
+    catalog.insert(7, catalog::USERS, "ada", "on");
+    (catalog.version, catalog.oracle_ms, catalog.last_backup_ms) = (11, 12, 13);
+    let [name, address, certificate] = ["ada", "a:1", "ff"].map(String::from);
+    let actor = Actor { namespace: Some(7), name, address, certificate };
+    let records = vec![Record::new(14, &actor, "acl setuser", "bob")];
+    catalog.trail = Some(Trail { records, evicted: 15 });
+    let mut manifest = sample();
+    manifest.catalog = Some(catalog);
+    manifest
+}
+
+#[test]
+fn the_catalog_of_a_manifest_is_explained() {
+    let bytes = with_catalog().to_file();
+    assert_eq!(Manifest::from_file(&bytes), Ok(with_catalog()));
+    let best = &explain::guess(&bytes)[0];
+    assert!(best.what == "backup manifest" && best.is_clean(), "{best:?}");
+    for (field, value) in [("oracle_ms", "12"), ("evicted", "15"), ("detail", "\"bob\"")] {
+        assert_eq!(best.find(field).unwrap().value, value);
+    }
+}
+
+#[test]
+#[expect(deprecated, reason = "they are what is tested")]
+fn the_released_functions_keep_all_but_the_catalog() {
+    for bytes in [sample().to_file(), with_catalog().to_file()] {
+        let released = manifest::decode(&bytes).unwrap();
+        assert_eq!(hex::encode(manifest::encode(&released)), MANIFEST);
+        assert_eq!(released.database_indexes(), sample().database_indexes());
     }
 }
 
 #[test]
 fn the_bytes_of_a_manifest() {
     let bytes = hex::decode(MANIFEST).unwrap();
-    assert_eq!(hex::encode(manifest::encode(&sample())), MANIFEST);
-    assert_eq!(manifest::decode(&bytes), Ok(sample()));
+    assert_eq!(hex::encode(sample().to_file()), MANIFEST);
+    assert_eq!(Manifest::from_file(&bytes), Ok(sample()));
     assert_eq!(sample().database_indexes().unwrap()[..4], [2, 0, 1, 3]);
     let best = &explain::guess(&bytes)[0];
     assert!(best.what == "backup manifest" && best.is_clean(), "{best:?}");
@@ -85,7 +123,7 @@ fn every_truncation_and_flipped_bit_is_refused() {
             .chain((0..whole.len()).map(|at| whole[..at].into()))
             .collect()
     };
-    assert!(damaged(&manifest).iter().all(|bytes| manifest::decode(bytes).is_err()));
+    assert!(damaged(&manifest).iter().all(|bytes| Manifest::from_file(bytes).is_err()));
     assert!(damaged(&file).iter().all(|bytes| DataFile::decode(bytes, &entry()).is_err()));
     // Without a manifest, a false length must still not be allocated.
     let huge = [&file[..18], &[0xff; 4], &file[22..]].concat();
@@ -94,10 +132,10 @@ fn every_truncation_and_flipped_bit_is_refused() {
 
 #[test]
 fn a_manifest_must_describe_one_whole_keyspace_of_a_known_level() {
-    let refusal = |change: fn(&mut BackupManifest)| {
+    let refusal = |change: fn(&mut Manifest)| {
         let mut manifest = sample();
         change(&mut manifest);
-        manifest::decode(&manifest::encode(&manifest)).unwrap_err().to_string()
+        Manifest::from_file(&manifest.to_file()).unwrap_err().to_string()
     };
     for (refusal, words) in [
         (refusal(|it| it.regions.clear()), "every slot"),

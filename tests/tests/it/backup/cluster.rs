@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use neokv_encoding::backup::manifest;
+use neokv_encoding::backup::proto::Manifest;
 use neokv_encoding::hlc;
 use neokv_encoding::meta::proto::Restore;
 use neokv_resp::client::Value;
@@ -35,10 +35,10 @@ pub(super) fn restore_record(cluster: &Cluster) -> Option<Restore> {
 }
 
 /// The newest manifest of a directory, with its path.
-fn newest(location: &str) -> (std::path::PathBuf, neokv_encoding::backup::proto::BackupManifest) {
+fn newest(location: &str) -> (std::path::PathBuf, Manifest) {
     let id = run(&format!("backup verify {location}"))["backup"]["id"].take();
     let file = Path::new(location).join("manifests").join(id.as_str().unwrap());
-    let manifest = manifest::decode(&std::fs::read(&file).unwrap()).unwrap();
+    let manifest = Manifest::from_file(&std::fs::read(&file).unwrap()).unwrap();
     (file, manifest)
 }
 
@@ -170,7 +170,7 @@ fn a_cluster_serves_nothing_until_its_restore_has_finished_and_keeps_the_clock()
     let (file, mut rewound) = newest(&location);
     let clock = hlc::rewind(0, hlc::ms(rewound.regions[0].clock)).unwrap();
     rewound.regions[0].clock = clock;
-    std::fs::write(file, manifest::encode(&rewound)).unwrap();
+    std::fs::write(file, rewound.to_file()).unwrap();
 
     let mut cluster = Scenario::start(2, &ONE_ENDPOINT);
     let restore = on(&cluster, &format!("restore {location} -w --timeout 30s"));

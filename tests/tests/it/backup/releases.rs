@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use neokv_encoding::backup::manifest;
+use neokv_encoding::backup::proto::Manifest;
 use neokv_encoding::family::Family;
 use neokv_encoding::identity::Identity;
 use neokv_encoding::{key, level};
@@ -28,8 +28,9 @@ fn a_manifest_of_release_0_1_2_is_reported_if_its_source_had_a_catalog() {
 
         // As that release wrote it: with the server's level, and only the fields that it knew.
         let file = format!("{location}/manifests/{}", backup["id"].as_str().unwrap());
-        let known = manifest::decode(&fs::read(&file).unwrap()).unwrap();
-        fs::write(file, manifest::encode(&known)).unwrap();
+        let mut known = Manifest::from_file(&fs::read(&file).unwrap()).unwrap();
+        known.catalog = None;
+        fs::write(file, known.to_file()).unwrap();
         assert_eq!(run(&verify)["backup"]["warning"].is_string(), level == 5);
         if level == 5 {
             let restore = |mode| format!("--dir {location}-restored restore {location} {mode}");
