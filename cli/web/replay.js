@@ -110,7 +110,8 @@ class Player {
     /** @type {number[]} */
     const stops = [];
     events.forEach(({ host, fields }, at) => {
-      const isRoutine = ["REQUEST_HEARTBEAT", "REQUEST_UNKNOWN"].includes(fields["request"] ?? "");
+      // Traces of release 0.1.3 call a confirmation UNKNOWN.
+      const isRoutine = /^REQUEST_(HEARTBEAT|CONFIRM|UNKNOWN)$/.test(fields["request"] ?? "");
       if (fields["region"] === region && host.startsWith("node-") && !isRoutine) stops.push(at + 1);
     });
     return stops;

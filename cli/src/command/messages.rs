@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 
-use neokv_inspect::online::{Exchange, Outcome, Request};
+use neokv_inspect::online::{Exchange, Outcome, RequestKind};
 use serde::Serialize;
 
 use crate::error::CliError;
@@ -90,10 +90,7 @@ impl Messages {
             to_store: region.timeline.peers.get(&exchange.to).copied().map(Number),
             to_peer: Number(exchange.to),
             term: Number(exchange.term),
-            kind: match exchange.request {
-                CONFIRMATION => "confirm".into(),
-                _ => name(exchange.request().as_str_name()),
-            },
+            kind: name(exchange.kind().as_str_name()),
             outcome: name(exchange.outcome().as_str_name()),
             microseconds: Number(exchange.answered_us.saturating_sub(exchange.sent_us)),
             count: Number(exchange.count),
@@ -133,39 +130,36 @@ impl Messages {
     }
 }
 
-/// The request of a confirmation for reads, which [`Request`] has no name for.
-const CONFIRMATION: i32 = 7;
-
 fn request(exchange: &Exchange) -> String {
     let Exchange { after, last, .. } = *exchange;
-    match exchange.request() {
-        Request::PreVote => format!("pre-vote request, last index {last}"),
-        Request::Vote => format!("vote request, last index {last}"),
+    match exchange.kind() {
+        RequestKind::PreVote => format!("pre-vote request, last index {last}"),
+        RequestKind::Vote => format!("vote request, last index {last}"),
         // Further ones of these may have begun elsewhere.
-        Request::Append if last <= after || exchange.outcome() != Outcome::Accepted => {
+        RequestKind::Append if last <= after || exchange.outcome() != Outcome::Accepted => {
             format!("append after {after}")
         }
-        Request::Append if last - after == 1 => format!("append {last}"),
-        Request::Append => format!("append {} to {last}", after + 1),
-        Request::Heartbeat => "heartbeat".into(),
-        Request::Snapshot => "snapshot".into(),
-        Request::TransferLeader => "leader transfer".into(),
-        Request::Unknown if exchange.request == CONFIRMATION => "confirm leadership".into(),
-        Request::Unknown => "unknown (from a newer release)".into(),
+        RequestKind::Append if last - after == 1 => format!("append {last}"),
+        RequestKind::Append => format!("append {} to {last}", after + 1),
+        RequestKind::Heartbeat => "heartbeat".into(),
+        RequestKind::Snapshot => "snapshot".into(),
+        RequestKind::TransferLeader => "leader transfer".into(),
+        RequestKind::Confirm => "confirm leadership".into(),
+        _ => "unknown (from a newer release)".into(),
     }
 }
 
 /// What came back, if anything did.
 fn answer(exchange: &Exchange) -> Option<String> {
-    let words = match (exchange.outcome(), exchange.request()) {
+    let words = match (exchange.outcome(), exchange.kind()) {
         (Outcome::NoAnswer, _) => return None,
         (Outcome::Conflict, _) => {
             return Some(format!("conflict: no matching entry {}", exchange.after));
         }
-        (Outcome::Accepted, Request::PreVote) => "pre-vote granted",
-        (Outcome::Accepted, Request::Vote) => "vote granted",
-        (Outcome::Accepted, Request::Append) => "appended",
-        (Outcome::Accepted, Request::Snapshot) => "installed",
+        (Outcome::Accepted, RequestKind::PreVote) => "pre-vote granted",
+        (Outcome::Accepted, RequestKind::Vote) => "vote granted",
+        (Outcome::Accepted, RequestKind::Append) => "appended",
+        (Outcome::Accepted, RequestKind::Snapshot) => "installed",
         (Outcome::Accepted, _) => "acknowledged",
         (Outcome::Denied, _) => "rejected",
         (Outcome::HigherVote, _) => "rejected: a newer vote exists",

@@ -29,6 +29,8 @@ pub use tonic::transport::ClientTlsConfig;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::error::{InspectError, ReadError};
+/// What a message between replicas asks for.
+pub use crate::proto::current::Request as RequestKind;
 use crate::proto::inspection_client::InspectionClient;
 use crate::proto::question::Kind;
 use crate::proto::{Answer, Empty, Failure, Question, Range, ReadWal};

@@ -18,9 +18,6 @@ use super::proto::{Exchange, Outcome, Request};
 /// Most exchanges of a replica: about six elections, in five kilobytes.
 const KEPT: usize = 64;
 
-/// The request of a confirmation for reads, which [`Request`] has no name for.
-const CONFIRMATION: i32 = 7;
-
 /// See the module. The oldest is first.
 #[derive(Debug, Default)]
 pub(crate) struct Exchanges {
@@ -55,13 +52,6 @@ impl Exchanges {
             last_sent_us: sent_us,
         };
         Sent { exchanges: self, exchange }
-    }
-
-    /// A peer is asked to confirm this leader, for reads up to `index`.
-    pub(crate) fn begin_confirmation(&self, to: u64, term: u64, index: u64) -> Sent<'_> {
-        let mut sent = self.begin(to, Request::Unknown, term, [0, index]);
-        sent.exchange.request = CONFIRMATION;
-        sent
     }
 
     pub(super) fn all(&self) -> Vec<Exchange> {

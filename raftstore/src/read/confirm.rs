@@ -59,7 +59,7 @@ use tokio::sync::Semaphore;
 
 use super::{Asker, Confirmer, NO_QUORUM, ReadRounds, TOO_MANY, WAITING, answer};
 use crate::config::Config;
-use crate::inspection::Outcome;
+use crate::inspection::{Outcome, Request};
 use crate::metrics;
 use crate::transport::confirmation::{self, Question, Verdict};
 use crate::transport::wire::Confirmed;
@@ -192,7 +192,8 @@ impl Confirmations {
         let (questions, sent): (Vec<_>, Vec<_>) = peers
             .map(|(Round { confirmer, vote, index, .. }, peer)| {
                 let exchanges = &confirmer.published.events.exchanges;
-                let sent = exchanges.begin_confirmation(peer, vote.leader_id.term, *index);
+                let sent =
+                    exchanges.begin(peer, Request::Confirm, vote.leader_id.term, [0, *index]);
                 (Question { region: confirmer.region, peer, vote: *vote }, sent)
             })
             .unzip();
