@@ -1,5 +1,7 @@
 //! How numbers of the formats read to people.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use crate::{hlc, slot::SLOTS};
 
 /// A slot; one that does not exist says so.
@@ -67,29 +69,9 @@ pub(crate) fn length(bytes: usize) -> String {
 
 /// Date and time of milliseconds since 1970, up to the year 9999: `2023-11-14T22:13:20.123Z`.
 pub fn utc(ms: u64) -> Option<String> {
-    const DAY: u64 = 86_400_000;
-    let (days, in_day) = (ms / DAY, ms % DAY);
-    if days > 2_932_896 {
-        return None;
-    }
-    let (year, month, day) = civil(days);
-    let (seconds, millis) = (in_day / 1000, in_day % 1000);
-    let (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
-    Some(format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z"))
-}
-
-/// Year, month and day of a number of days since 1970. Counts in years that begin in March, so that
-/// the leap day comes last, and in spans of 400 years, after which the calendar repeats.
-fn civil(days: u64) -> (u64, u64, u64) {
-    let since_march_of_0 = days + 719_468;
-    let (span, day_of_span) = (since_march_of_0 / 146_097, since_march_of_0 % 146_097);
-    let year_of_span =
-        (day_of_span - day_of_span / 1460 + day_of_span / 36_524 - day_of_span / 146_096) / 365;
-    let day_of_year = day_of_span - (365 * year_of_span + year_of_span / 4 - year_of_span / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    (span * 400 + year_of_span + u64::from(month <= 2), month, day)
+    const YEAR_10000_MS: u64 = 253_402_300_800_000;
+    let time = (ms < YEAR_10000_MS).then(|| UNIX_EPOCH + Duration::from_millis(ms))?;
+    Some(humantime::format_rfc3339_millis(time).to_string())
 }
 
 #[cfg(test)]
