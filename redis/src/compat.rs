@@ -21,6 +21,7 @@ macro_rules! former_names {
 // After the macro, which they use.
 pub(crate) mod command;
 pub(crate) mod config;
+pub(crate) mod metrics;
 pub(crate) mod node;
 pub(crate) mod server;
 

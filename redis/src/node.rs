@@ -56,6 +56,7 @@ pub use crate::compat::node::*;
 use crate::config::{Config, Settings, Source};
 use crate::databases::Order;
 use crate::disk::{DiskGuard, Watcher};
+use crate::facts::Facts;
 use crate::identity::NodeIdentity;
 use crate::machine::{Bounds, RedisMachine};
 use crate::process::memory_limit::memory_limit;
@@ -184,10 +185,11 @@ impl Node {
                 metrics::open(address)?;
             }
             // The first scrape must not come before the first sample.
-            publish(Arc::clone(context)).await;
-            let export = metrics::scrape::export(context);
+            let facts = watch::Sender::default();
+            sample(Arc::clone(context), &facts).await;
+            let export = metrics::scrape::export(context, facts.subscribe());
             observe::expose_metrics(|| {});
-            self.sampler = Some(tokio::spawn(sample(Arc::clone(context), export)));
+            self.sampler = Some(tokio::spawn(keep_sampling(Arc::clone(context), facts, export)));
         }
         if context.store.config().stands_alone {
             let clock = context.store.config().clock.clone();
@@ -422,22 +424,24 @@ async fn flush(engine: Engine) {
     }
 }
 
-/// Publishes the metrics again and again. Those of a scrape end with it.
-async fn sample(context: Arc<Context>, _export: neokv_meta::measure::Export) {
+/// Samples again and again. The metrics leave the endpoint when it ends.
+async fn keep_sampling(
+    context: Arc<Context>,
+    facts: watch::Sender<Facts>,
+    _export: neokv_meta::measure::Export,
+) {
     loop {
         tokio::time::sleep(SAMPLE).await;
-        publish(Arc::clone(&context)).await;
+        sample(Arc::clone(&context), &facts).await;
     }
 }
 
-/// Publishes the metrics. Collecting the facts reads from the disk, so it does not run on a thread
-/// that serves connections.
-async fn publish(context: Arc<Context>) {
-    if let Err(error) =
-        neokv_raftstore::spawn_blocking(move || metrics::publish(&report::facts(&context, None)))
-            .await
-    {
-        tracing::warn!(%error, "failed to sample metrics");
+/// Collects the facts. That reads from the disk, so it does not run on a thread that serves
+/// connections.
+async fn sample(context: Arc<Context>, facts: &watch::Sender<Facts>) {
+    match neokv_raftstore::spawn_blocking(move || report::facts(&context, None)).await {
+        Ok(sample) => drop(facts.send_replace(sample)),
+        Err(error) => tracing::warn!(%error, "failed to sample metrics"),
     }
 }
 

@@ -33,9 +33,22 @@ impl Export {
     pub fn start(page: impl Fn() -> String + Send + 'static) -> Export {
         let shared = Arc::new(Mutex::new(Some(Box::new(page) as Page)));
         let export = Export(Arc::clone(&shared));
-        observe::append_to_metrics(move |text| text.extend(shared.lock().as_ref().map(|it| it())));
+        observe::append_to_metrics(move |text| {
+            if let Some(page) = &*shared.lock() {
+                *text = join(text, &page());
+            }
+        });
         export
     }
+}
+
+/// The recorder's metrics, and then those of the tables. A program that embeds a server may have
+/// published some of these to the recorder too, and Prometheus takes each only once.
+fn join(recorded: &str, tables: &str) -> String {
+    let is_type = |line: &&str| line.starts_with("# TYPE ");
+    let types = std::collections::BTreeSet::from_iter(tables.lines().filter(is_type));
+    let is_unique = |metric: &&str| !metric.lines().any(|line| types.contains(line));
+    recorded.split_inclusive("\n\n").filter(is_unique).chain([tables]).collect()
 }
 
 impl Drop for Export {
@@ -63,5 +76,20 @@ pub fn register_raft_metrics() {
                 drop(metrics::histogram!(name));
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metrics_exporter_prometheus::PrometheusBuilder;
+
+    #[test]
+    fn a_row_of_a_table_replaces_the_recorded_metric() {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || {
+            ["a", "b"].into_iter().for_each(|name| metrics::counter!(name).absolute(1));
+        });
+        let page = super::join(&recorder.handle().render(), "# TYPE a counter\na 2\n\n");
+        assert_eq!(page, "# TYPE b counter\nb 1\n\n# TYPE a counter\na 2\n\n");
     }
 }

@@ -24,6 +24,12 @@ pub enum Read<T> {
     Counter(fn(&T) -> u64),
     /// A gauge for each value of this label.
     Gauges(&'static str, fn(&T) -> Series<f64>),
+    /// A gauge that is a whole number.
+    WholeGauge(fn(&T) -> u64),
+    /// Such a gauge for each value of this label.
+    WholeGauges(&'static str, fn(&T) -> Series<u64>),
+    /// A counter for each value of this label.
+    Counters(&'static str, fn(&T) -> Series<u64>),
     /// A histogram for each value of this label.
     Histograms(&'static str, fn(&T) -> Series<Histogram>),
 }
@@ -56,9 +62,10 @@ impl<T> Metric<T> {
     /// Everything but its values.
     pub fn describe(&self) -> Description {
         let (kind, label) = match self.read {
-            Read::Gauge(_) => ("gauge", None),
+            Read::Gauge(_) | Read::WholeGauge(_) => ("gauge", None),
             Read::Counter(_) => ("counter", None),
-            Read::Gauges(label, _) => ("gauge", Some(label)),
+            Read::Counters(label, _) => ("counter", Some(label)),
+            Read::Gauges(label, _) | Read::WholeGauges(label, _) => ("gauge", Some(label)),
             Read::Histograms(label, _) => ("histogram", Some(label)),
         };
         Description { name: self.name, kind, label, help: self.help }
@@ -68,11 +75,11 @@ impl<T> Metric<T> {
         let Description { name, kind, help, .. } = self.describe();
         let series: String = match self.read {
             Read::Gauge(read) => format!("{name} {}\n", read(facts)),
-            Read::Counter(read) => format!("{name} {}\n", read(facts)),
-            Read::Gauges(label, read) => read(facts)
-                .into_iter()
-                .map(|(of, value)| format!("{name}{{{label}=\"{of}\"}} {value}\n"))
-                .collect(),
+            Read::Counter(read) | Read::WholeGauge(read) => format!("{name} {}\n", read(facts)),
+            Read::Gauges(label, read) => lines(name, label, read(facts)),
+            Read::WholeGauges(label, read) | Read::Counters(label, read) => {
+                lines(name, label, read(facts))
+            }
             Read::Histograms(label, read) => read(facts)
                 .into_iter()
                 .map(|(of, histogram)| histogram.render(name, &format!("{label}=\"{of}\"")))
@@ -80,6 +87,10 @@ impl<T> Metric<T> {
         };
         format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{series}\n")
     }
+}
+
+fn lines(name: &str, label: &str, series: Series<impl std::fmt::Display>) -> String {
+    series.into_iter().map(|(of, value)| format!("{name}{{{label}=\"{of}\"}} {value}\n")).collect()
 }
 
 impl Histogram {

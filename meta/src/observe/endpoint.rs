@@ -36,7 +36,7 @@ pub(super) struct Pages {
     /// Updates gauges before a scrape. Unset while the server starts.
     pub(super) refresh: OnceLock<Refresh>,
     /// Appends series that the recorder does not hold.
-    pub(super) appendix: OnceLock<Appendix>,
+    pub(super) appendix: parking_lot::Mutex<Option<Appendix>>,
     /// Held while a scrape is rendered, so that abandoned scrapes do not queue up.
     rendering: Arc<Semaphore>,
 }
@@ -51,7 +51,7 @@ impl Pages {
     pub(super) fn metrics(&self) -> Option<String> {
         self.refresh.get()?();
         let mut text = self.recorder.render();
-        if let Some(append) = self.appendix.get() {
+        if let Some(append) = &*self.appendix.lock() {
             append(&mut text);
         }
         Some(text)

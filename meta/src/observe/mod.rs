@@ -81,10 +81,11 @@ pub fn expose_metrics(refresh: impl Fn() + Send + Sync + 'static) {
     }
 }
 
-/// Has `text` append series to each scrape, after those of the recorder.
+/// Has `text` append series to each scrape, after those of the recorder. It replaces the function
+/// of a server that ran before.
 pub fn append_to_metrics(text: impl Fn(&mut String) + Send + Sync + 'static) {
     if let Some((_, pages)) = ENDPOINT.get() {
-        pages.appendix.get_or_init(|| Box::new(text));
+        *pages.appendix.lock() = Some(Box::new(text));
     }
 }
 

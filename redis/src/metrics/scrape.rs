@@ -5,8 +5,11 @@ use std::sync::Arc;
 use neokv_meta::measure::certificates::{Certificates, Files};
 use neokv_meta::measure::table::{self, Description, Histogram, Metric, Read, Series};
 use neokv_meta::measure::{Export, cluster, server};
+use tokio::sync::watch;
 
+use super::sampled;
 use crate::config::Config;
+use crate::facts::Facts;
 use crate::server::Context;
 use crate::stats::ServerStats;
 
@@ -33,10 +36,13 @@ pub fn tables() -> [(&'static str, Vec<Description>); 4] {
     ]
 }
 
-/// Adds these metrics to every scrape.
-pub(crate) fn export(context: &Arc<Context>) -> Export {
+/// Adds these metrics, and those of the last sample, to every scrape.
+pub(crate) fn export(context: &Arc<Context>, sample: watch::Receiver<Facts>) -> Export {
     let (certificates, context) = (certificates(&context.settings.config), Arc::clone(context));
-    Export::start(move || page(&context, &certificates))
+    Export::start(move || {
+        let sampled = table::render(sampled::METRICS, &sample.borrow());
+        sampled + &page(&context, &certificates)
+    })
 }
 
 fn certificates(config: &Config) -> Certificates {
