@@ -255,6 +255,19 @@ fn the_sources_keep_their_shape() {
     assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
 }
 
+#[test]
+fn the_files_that_the_architecture_names_exist() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
+    let mut sources = Vec::new();
+    read(root, root, &mut sources);
+    let page = std::fs::read_to_string(root.join("ARCHITECTURE.md")).unwrap();
+    let mut named = Vec::from_iter(page.split('`').filter(|text| text.ends_with(".rs")));
+    assert!(named.len() > 30, "{named:?}");
+    // A section about one crate leaves out the start of the path.
+    named.retain(|name| !sources.iter().any(|it| Path::new(&it.path).ends_with(name)));
+    assert_eq!(named, [""; 0]);
+}
+
 /// The code relies on it: a sum that wraps would be a wrong position and not an error. So it holds
 /// for our own crates in every profile that somebody may build the server with.
 #[test]

@@ -7,6 +7,7 @@ use public_api::tokens::Token;
 use serde_json::Value;
 
 use crate::members;
+use crate::mentions::Mentions;
 
 /// Traits that the compiler implements, and that change with any private field.
 const INCIDENTAL: [&str; 6] =
@@ -19,6 +20,8 @@ pub struct Api {
     pub items: BTreeSet<String>,
     /// The [member lists](members) that a dependant can spell out in full.
     pub members: BTreeSet<String>,
+    /// The types in signatures.
+    pub mentions: Mentions,
     /// For each exhaustive enum or struct, its lines in `members`: one per public path.
     pub exhaustive_types: Vec<Vec<String>>,
     /// For each enum or struct, its public paths.
@@ -51,6 +54,9 @@ impl Api {
                 && item.to_string().starts_with("pub fn");
             if is_inherent || is_incidental || follows {
                 continue;
+            }
+            if !is_impl {
+                self.mentions.add(&tokens, &described["paths"][item.id().0.to_string()]);
             }
             let line = line(&tokens, is_impl);
             for list in members::lists(&described["index"], item.id().0) {

@@ -8,6 +8,7 @@
 
 mod api;
 mod members;
+mod mentions;
 #[path = "../it/promised.rs"]
 mod promised;
 
@@ -56,6 +57,8 @@ fn released_rust_items_still_exist() {
             || (line.contains("crate::") && members::is_kept(&documented.members, line))
     };
     promised::check("rust-members.txt", documented.members.clone(), |_, line| is_kept(line));
+    let holds = |line: &str| all.mentions.holds(line) || documented.mentions.holds(line);
+    promised::check("rust-types.txt", documented.mentions.lines(), |_, line| holds(line));
 
     let new = documented.new_exhaustive_types(&promised::read("rust-members.txt"));
     assert!(

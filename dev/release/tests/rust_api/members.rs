@@ -109,6 +109,27 @@ mod tests {
         let items = |api: &Api| api.items.iter().map(|it| without_private_fields(it)).collect();
         BTreeSet::is_subset(&items(&released), &items(&current))
             && released.members.iter().all(|line| is_kept(&current.members, line))
+            && released.mentions.lines().iter().all(|line| current.mentions.holds(line))
+    }
+
+    #[test]
+    fn types_of_one_name_are_told_apart_wherever_they_are_defined() {
+        let types = "pub mod key { pub struct Kind; } pub mod old { pub struct Kind; }";
+        let moved = "mod compat { pub struct Kind; } pub mod key { pub struct Kind; } \
+            pub mod old { pub use crate::compat::Kind; }";
+        for item in [
+            "pub fn f(_: FIRST, _: SECOND) {}",
+            "pub struct S { pub x: Option<FIRST>, pub y: SECOND }",
+            "pub struct S<'a>(&'a u8); impl<'a> S<'a> \
+             { pub fn f(_: FIRST) {} pub fn g(_: SECOND) {} }",
+        ] {
+            let source = |types: &str, [first, second]: [&str; 2]| {
+                types.to_owned() + &item.replace("FIRST", first).replace("SECOND", second)
+            };
+            let (same, swapped) = (["key::Kind", "old::Kind"], ["old::Kind", "key::Kind"]);
+            assert!(!is_compatible(&source(types, same), &source(types, swapped)), "{item}");
+            assert!(is_compatible(&source(types, same), &source(moved, same)), "{item}");
+        }
     }
 
     #[test]
