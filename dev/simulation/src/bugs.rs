@@ -42,7 +42,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "the balancer follows noise",
-        seeds: (300, "busy clients"),
+        seeds: (100, "NoisyLoad"),
         edits: &[
             ["meta/src/rules/weights.rs", "sums[1] / many >= NEGLIGIBLE[1]", "true"],
             ["meta/src/rules/weights.rs", "with_margin(*weight)", "*weight"],

@@ -13,11 +13,14 @@ use tokio::time::sleep;
 
 use crate::clients::Client;
 use crate::operator::{KEY_BYTES, Operator, regions, store_on};
-use crate::scenario::Scenario;
+use crate::scenario::{Plot, Scenario};
 use crate::{clock, liveness, trace};
 
 /// How long the cluster may take to come to rest.
 const BOUND_MS: u64 = 240_000;
+
+/// By this time, a cluster without faults has placed its leaders for good.
+const SETTLED_MS: u64 = 30_000;
 
 /// How often the replicas are compared before that counts as impossible.
 const COMPARISONS: usize = 3;
@@ -44,6 +47,11 @@ pub async fn check(
     let Ok(known) = tokio::time::timeout(Duration::from_millis(BOUND_MS), resting).await else {
         return Err(format!("no rest within {} s of the last fault: {last}", BOUND_MS / 1000));
     };
+    if scenario.plot == Some(Plot::NoisyLoad)
+        && let Some((SETTLED_MS.., what)) = last_activity()
+    {
+        return Err(format!("a cluster without faults does not stay at rest: {what}"));
+    }
     reader.read_all().await?;
     compare_replicas(operator).await?;
     let zone = |it: &neokv_meta::api::DescribedStore| {

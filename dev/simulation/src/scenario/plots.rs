@@ -3,7 +3,7 @@
 use fastrand::Rng;
 use neokv_engine::simulation::Place;
 
-use super::{FAULTS, Fault, Kind, Moment, Scenario, Workload, pick};
+use super::{DataPath, FAULTS, Fault, Kind, Moment, Scenario, Workload, pick};
 
 /// When the clients of [`Plot::LostQuorum`] fall silent.
 const QUIET_FROM_MS: u64 = 22_000;
@@ -29,6 +29,8 @@ pub enum Plot {
     LentLeaders,
     /// Leaders of quiet Regions are cut off from their peers, but not from clients.
     DeposedLeaders,
+    /// No fault, only a load that wavers over leaders that cannot be spread evenly.
+    NoisyLoad,
 }
 
 impl Plot {
@@ -49,6 +51,7 @@ impl Scenario {
             7 => (Plot::PausedReads, 3, 3),
             9 => (Plot::SlowSnapshots, 3, 3),
             12 => (Plot::DeposedLeaders, 3, 3),
+            14 if seed % 40 == 34 => (Plot::NoisyLoad, 3, 3),
             15 => pick(rng, [3, 5, 5].map(|count| (Plot::LostQuorum, count, count))),
             17 => (Plot::HungApply, 3, 3),
             18 => (Plot::LentLeaders, 3, 3),
@@ -84,6 +87,11 @@ impl Scenario {
             Plot::HungApply => self.hung_apply(rng),
             Plot::LentLeaders => self.lent_leaders(),
             Plot::DeposedLeaders => self.deposed_leaders(),
+            Plot::NoisyLoad => {
+                self.regions = 8;
+                self.rest_ms = 200;
+                self.data_path = DataPath::default();
+            }
         }
     }
 
