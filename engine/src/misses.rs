@@ -1,7 +1,7 @@
 //! Counts the blocks that a thread reads from files, and tells from that whether commands should
 //! have their rows loaded before they run.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use rocksdb::{PerfContext, PerfMetric, PerfStatsLevel};
@@ -11,7 +11,11 @@ use rocksdb::{PerfContext, PerfMetric, PerfStatsLevel};
 const COMMANDS_PER_BLOCK: u64 = 32;
 
 /// After this many commands without a miss, none is loaded in advance.
-const MAX_CREDIT: u64 = 4096;
+const MAX_CREDIT: i64 = 4096;
+
+/// A batch is loaded whole, so it may overdraw the credit by this much. Without a debt, one miss
+/// would pay for a batch of any size.
+const MAX_DEBT: i64 = 2048;
 
 thread_local! {
     static PERF: PerfContext = PerfContext::default();
@@ -37,12 +41,12 @@ pub(crate) fn timing_reads<T>(work: impl FnOnce() -> T) -> (T, Duration) {
 
 /// How many more commands are loaded in advance. Misses earn credit, and loads spend it.
 #[derive(Debug)]
-pub(crate) struct Credit(AtomicU64);
+pub(crate) struct Credit(AtomicI64);
 
 impl Default for Credit {
     /// Nothing is cached for the first commands.
     fn default() -> Credit {
-        Credit(AtomicU64::new(1))
+        Credit(AtomicI64::new(1))
     }
 }
 
@@ -60,13 +64,14 @@ impl Credit {
     /// Lets one command find out whether it misses.
     pub(crate) fn grant_one(&self) {
         if !self.is_left() {
-            self.change(0, 1);
+            self.0.store(1, Ordering::Relaxed);
         }
     }
 
     fn change(&self, spent: u64, earned: u64) {
         // An update that another thread overwrites is no loss.
-        let left = self.0.load(Ordering::Relaxed).saturating_sub(spent).saturating_add(earned);
+        let left = self.0.load(Ordering::Relaxed).saturating_sub_unsigned(spent);
+        let left = left.max(-MAX_DEBT).saturating_add_unsigned(earned);
         self.0.store(left.min(MAX_CREDIT), Ordering::Relaxed);
     }
 

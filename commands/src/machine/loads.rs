@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
-use neokv_encoding::key::UserKey;
+use neokv_encoding::key::{SubkeyRef, UserKey};
 use neokv_encoding::metadata::{DataType, MetadataRef};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::read_pool::Load;
@@ -153,9 +153,11 @@ impl Call {
             _ if self.args.iter().map(Bytes::len).sum::<usize>() > budget.bytes => return false,
             Handler::Read(handler, _) => drop(handler(&self.view(read), &self.args)),
             Handler::Write(handler) => {
-                let (base, command_bytes) = (hlc::from_ms(self.now_ms), self.max_bytes());
+                // The last version of this millisecond, which hardly any stored collection has.
+                let base = hlc::from_ms(self.now_ms.saturating_add(1)).saturating_sub(1);
+                let command_bytes = self.max_bytes();
                 let entry = EntryContext { base, seed: 0, level: self.level, command_bytes };
-                let mut batch = Discarding { read, written: 0 };
+                let mut batch = Discarding { read, new_version: base, written: 0 };
                 let mut tx = entry.tx(&mut batch, SlotRange::ALL, 0, self.namespace);
                 drop(handler(&mut tx, &self.args));
             }
@@ -207,6 +209,8 @@ impl Call {
 /// What a dry run writes to. It only counts.
 struct Discarding<'a> {
     read: &'a dyn Read,
+    /// That of the collections which it creates. They have no rows to load.
+    new_version: u64,
     written: u64,
 }
 
@@ -232,13 +236,15 @@ impl WriteBatch for Discarding<'_> {
     }
 
     fn as_read(&self) -> &dyn Read {
-        self.read
+        self
     }
 }
 
 impl Read for Discarding<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>, EngineError> {
-        self.read.get(family, key)
+        let is_new = family == Family::Subkey
+            && SubkeyRef::decode(key).is_ok_and(|row| row.version == self.new_version);
+        if is_new { Ok(None) } else { self.read.get(family, key) }
     }
 
     fn cursor(

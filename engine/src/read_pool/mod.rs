@@ -189,9 +189,13 @@ impl ReadPool {
     }
 
     /// Adds a thread if all are stuck. For a request that has waited for some milliseconds.
-    pub fn remind(&self) {
-        // Writes must not run into a disk that may hang.
-        self.engine().0.credit.record(0, 1);
+    pub fn remind(&self, purpose: Purpose) {
+        // Clients' writes must not run into a disk that may hang. Apply waits for it either way,
+        // and would keep itself waiting for the pool just because the cores are busy.
+        if purpose != Purpose::Apply {
+            self.engine().0.credit.grant_one();
+            self.engine().0.credit.record(0, 1);
+        }
         let mut state = self.0.state.lock();
         state.reminded_at = Some(Instant::now());
         self.0.wake(&mut state);

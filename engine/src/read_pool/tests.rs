@@ -30,7 +30,7 @@ fn hang(pool: &ReadPool) -> Sender<()> {
     submit(pool, 0, vec![load(move || assert!(released.recv().is_err()))]);
     while pool.stats().running == before {
         std::thread::sleep(Duration::from_millis(1));
-        pool.remind();
+        pool.remind(Purpose::Miss);
     }
     release
 }
@@ -136,4 +136,20 @@ fn hits_end_loading_in_advance() {
     assert!(pool.loads_in_advance());
     pool.count_hits(1);
     assert!(!pool.loads_in_advance());
+}
+
+#[test]
+fn one_miss_does_not_pay_for_a_large_batch() {
+    let (_dir, pool) = pool(1);
+    pool.count_hits(320);
+    pool.engine().0.credit.record(0, 9);
+    pool.remind(Purpose::Apply);
+    assert!(!pool.loads_in_advance());
+    pool.engine().0.credit.record(0, 1);
+    assert!(pool.loads_in_advance());
+
+    // A client's wait for the disk cancels any debt.
+    pool.count_hits(u64::MAX);
+    pool.remind(Purpose::Miss);
+    assert!(pool.loads_in_advance());
 }

@@ -75,3 +75,15 @@ fn after_its_loads_a_command_reads_no_file() {
     assert!(matches!(steps[..], [1, 8..=16]), "{steps:?}");
     assert!(bench.run("HLEN hash").contains("2001"), "a dry run writes nothing");
 }
+
+#[test]
+fn the_elements_of_a_new_collection_are_not_looked_up() {
+    let mut bench = Bench::new();
+    let [one, many] = ["HSET new a 1", "HSET new a 1 b 2 c 3 d 4"].map(|line| {
+        reopen(&mut bench);
+        load(&bench, line);
+        bench.engine.stats().rows.misses
+    });
+    assert!(one > 0);
+    assert_eq!(many, one);
+}
