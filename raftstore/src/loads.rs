@@ -110,7 +110,7 @@ impl LoadRequest<'_> {
             }
         };
         while timeout_at(self.next_poll()?, &mut ended).await.is_err() {
-            pool.remind(purpose);
+            pool.remind(tenant);
         }
         Ok(())
     }

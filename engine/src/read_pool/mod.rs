@@ -118,7 +118,8 @@ impl ReadPool {
     /// The tenant of work that the store does for itself.
     pub const STORE: u32 = u32::MAX;
 
-    /// A pool of up to this many threads. With none it loads nothing.
+    /// A pool that runs up to this many loads at once, or one more so that clients and the store
+    /// each have one. With none it loads nothing.
     pub fn new(engine: &Engine, max_threads: usize) -> ReadPool {
         let cores = std::thread::available_parallelism().map_or(2, usize::from);
         let state = Mutex::new(State::new(max_threads));
@@ -166,7 +167,7 @@ impl ReadPool {
 
     /// Whether a tenant is within its share of the queue.
     pub fn has_room(&self, tenant: u32) -> bool {
-        self.0.state.lock().queue.has_room(tenant)
+        self.0.state.lock().class(tenant).queue.has_room(tenant)
     }
 
     /// Queues loads. `done` is dropped when they, and those that follow from them, have ended.
@@ -182,23 +183,23 @@ impl ReadPool {
         } else if let mut state = self.0.state.lock()
             && state.max_threads > 0
         {
-            state.queue.push(&group, loads, false);
-            self.0.wake(&mut state);
+            state.class(tenant).queue.push(&group, loads, false);
+            self.0.wake(&mut state, tenant);
         }
         Ticket(Arc::downgrade(&group))
     }
 
     /// Adds a thread if all are stuck. For a request that has waited for some milliseconds.
-    pub fn remind(&self, purpose: Purpose) {
+    pub fn remind(&self, tenant: u32) {
         // Clients' writes must not run into a disk that may hang. Apply waits for it either way,
         // and would keep itself waiting for the pool just because the cores are busy.
-        if purpose != Purpose::Apply {
+        if tenant != Self::STORE {
             self.engine().0.credit.grant_one();
             self.engine().0.credit.record(0, 1);
         }
         let mut state = self.0.state.lock();
         state.reminded_at = Some(Instant::now());
-        self.0.wake(&mut state);
+        self.0.wake(&mut state, tenant);
     }
 
     /// Whether requests have lately waited for some milliseconds.
@@ -209,7 +210,7 @@ impl ReadPool {
     /// Drops the loads of a request that have not begun.
     pub fn cancel(&self, ticket: &Ticket) {
         if let Some(group) = ticket.0.upgrade() {
-            self.0.state.lock().queue.remove(&group);
+            self.0.state.lock().class(group.tenant).queue.remove(&group);
         }
     }
 
@@ -222,7 +223,7 @@ impl ReadPool {
             missed_commands: state.missed_commands,
             blocks: state.gauge.blocks,
             wait: state.gauge.wait,
-            queued: state.queue.len(),
+            queued: state.queued(),
             running: busy.count(),
             oldest,
             stalled: state.gauge.measured_at.map_or(oldest, |at| oldest.min(at.elapsed())),

@@ -30,7 +30,7 @@ fn hang(pool: &ReadPool) -> Sender<()> {
     submit(pool, 0, vec![load(move || assert!(released.recv().is_err()))]);
     while pool.stats().running == before {
         std::thread::sleep(Duration::from_millis(1));
-        pool.remind(Purpose::Miss);
+        pool.remind(0);
     }
     release
 }
@@ -52,6 +52,21 @@ fn tenants_take_turns_and_a_cancelled_request_has_none() {
     assert_eq!(pool.stats().queued, 6);
     drop((hung, sender));
     assert_eq!(Vec::from_iter(order), [10, 20, 11, 21, 12, 13]);
+}
+
+#[test]
+fn the_loads_of_the_store_keep_their_priority_and_wait_for_no_client() {
+    let (_dir, pool) = pool(1);
+    let niceness = || rustix::process::getpriority_process(None).unwrap();
+    let niceness_of = |tenant| {
+        let (sender, told) = mpsc::channel();
+        submit(&pool, tenant, vec![load(move || sender.send(niceness()).unwrap())]);
+        told.recv_timeout(Duration::from_secs(60)).unwrap()
+    };
+    let hung = hang(&pool);
+    assert_eq!(niceness_of(ReadPool::STORE), niceness());
+    drop(hung);
+    assert_eq!(niceness_of(0), (niceness() + 10).min(19));
 }
 
 #[test]
@@ -143,13 +158,13 @@ fn one_miss_does_not_pay_for_a_large_batch() {
     let (_dir, pool) = pool(1);
     pool.count_hits(320);
     pool.engine().0.credit.record(0, 9);
-    pool.remind(Purpose::Apply);
+    pool.remind(ReadPool::STORE);
     assert!(!pool.loads_in_advance());
     pool.engine().0.credit.record(0, 1);
     assert!(pool.loads_in_advance());
 
     // A client's wait for the disk cancels any debt.
     pool.count_hits(u64::MAX);
-    pool.remind(Purpose::Miss);
+    pool.remind(0);
     assert!(pool.loads_in_advance());
 }

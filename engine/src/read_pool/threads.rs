@@ -2,6 +2,10 @@
 //!
 //! A request wakes one thread, and each thread that takes a load wakes the next. So the
 //! caller pays for one system call, and no threads are woken that would only wait for a core.
+//!
+//! Loads of clients run at a low priority. Those of the store do not: a follower whose apply waited
+//! for such threads fell behind on busy cores. A thread cannot raise its priority again, so each
+//! priority has its own threads.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -13,7 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::gauge::Gauge;
 use super::queue::{Job, Queue};
-use super::{Load, Purpose};
+use super::{Load, Purpose, ReadPool};
 use crate::engine::Engine;
 use crate::misses::{blocks_read, timing_reads};
 
@@ -36,7 +40,8 @@ pub(super) struct Shared {
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) queue: Queue,
+    of_clients: Class,
+    of_store: Class,
     pub(super) gauge: Gauge,
     /// Zero once the pool has stopped.
     pub(super) max_threads: usize,
@@ -46,6 +51,14 @@ pub(super) struct State {
     pub(super) refused_at: Option<Instant>,
     pub(super) reminded_at: Option<Instant>,
     last_id: u64,
+}
+
+/// The loads and threads of one priority.
+#[derive(Default)]
+pub(super) struct Class {
+    pub(super) queue: Queue,
+    /// Threads that do not sleep.
+    awake: usize,
     /// The threads that sleep. The last is woken first, so that the others can exit.
     idle: Vec<u64>,
     /// Threads that were woken and have not run yet.
@@ -63,6 +76,27 @@ impl State {
         State { max_threads, ..State::default() }
     }
 
+    /// The class that runs the loads of a tenant.
+    pub(super) fn class(&mut self, tenant: u32) -> &mut Class {
+        if tenant == ReadPool::STORE { &mut self.of_store } else { &mut self.of_clients }
+    }
+
+    pub(super) fn queued(&self) -> usize {
+        self.of_clients.queue.len() + self.of_store.queue.len()
+    }
+
+    /// Whether a load of this tenant's class needs a thread, and the disk calls for one.
+    fn needs_thread(&mut self, tenant: u32, cores: usize) -> bool {
+        let is_full = self.of_clients.awake + self.of_store.awake >= self.max_threads;
+        let wanted = cores * self.gauge.threads_per_core();
+        let class = self.class(tenant);
+        let is_overdue = || class.taken_at.is_some_and(|at| at.elapsed() > OVERDUE);
+        // The first thread of a class is exempt from the limit: no other would wake it later.
+        class.queue.len() > class.waking
+            && (!is_full || class.awake == 0)
+            && (class.awake < wanted || class.waking == 0 && is_overdue())
+    }
+
     fn set_busy(&mut self, id: u64, since: Option<Instant>) {
         if let Some(worker) = self.workers.get_mut(&id) {
             worker.busy_since = since;
@@ -71,53 +105,54 @@ impl State {
 }
 
 impl Shared {
-    /// Wakes or starts a thread, if a load needs one and the disk calls for it.
-    pub(super) fn wake(self: &Arc<Self>, state: &mut MutexGuard<'_, State>) {
-        let awake = state.workers.len().saturating_sub(state.idle.len());
-        let is_overdue = || state.taken_at.is_some_and(|at| at.elapsed() > OVERDUE);
-        let is_wanted = state.queue.len() > state.waking
-            && awake < state.max_threads
-            && (awake < self.cores * state.gauge.threads_per_core()
-                || state.waking == 0 && is_overdue());
-        if !is_wanted {
+    /// Wakes or starts a thread, if a tenant's class needs one.
+    pub(super) fn wake(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, tenant: u32) {
+        if !state.needs_thread(tenant, self.cores) {
             return;
         }
-        if let Some(worker) = state.idle.pop().and_then(|id| state.workers.get(&id)) {
-            let thread = worker.thread.thread().clone();
-            state.waking += 1;
-            return MutexGuard::unlocked(state, || thread.unpark());
-        }
-        state.last_id += 1;
-        let (shared, id) = (Arc::clone(self), state.last_id);
-        let builder = thread::Builder::new().name("disk-read".into()).stack_size(STACK_BYTES);
-        match builder.spawn(move || shared.work(id)) {
-            Ok(thread) => {
-                state.workers.insert(id, Worker { thread, busy_since: None });
-                state.waking += 1;
-            }
+        let id = state.class(tenant).idle.pop().or_else(|| self.spawn(state, tenant));
+        let thread = id.and_then(|id| state.workers.get(&id)).map(|it| it.thread.thread().clone());
+        let class = state.class(tenant);
+        if let Some(thread) = thread {
+            class.awake += 1;
+            class.waking += 1;
+            MutexGuard::unlocked(state, || thread.unpark());
+        } else if class.awake == 0 {
             // Without any thread, commands read their rows themselves.
-            Err(_) if awake == 0 => {
-                let dropped = std::mem::take(&mut state.queue);
-                MutexGuard::unlocked(state, || drop(dropped));
-            }
-            Err(_) => {}
+            let dropped = std::mem::take(&mut class.queue);
+            MutexGuard::unlocked(state, || drop(dropped));
         }
     }
 
-    fn work(self: Arc<Self>, id: u64) {
-        // On Linux it applies to this thread only.
-        let _keeps_its_priority = rustix::process::nice(NICENESS);
+    /// Starts a thread in a tenant's class, and returns its id.
+    fn spawn(self: &Arc<Self>, state: &mut State, tenant: u32) -> Option<u64> {
+        state.last_id += 1;
+        let (shared, id) = (Arc::clone(self), state.last_id);
+        let builder = thread::Builder::new().name("disk-read".into()).stack_size(STACK_BYTES);
+        let thread = builder.spawn(move || shared.work(id, tenant)).ok()?;
+        state.workers.insert(id, Worker { thread, busy_since: None });
+        Some(id)
+    }
+
+    fn work(self: Arc<Self>, id: u64, tenant: u32) {
+        if tenant != ReadPool::STORE {
+            // On Linux it applies to this thread only.
+            let _keeps_its_priority = rustix::process::nice(NICENESS);
+        }
         let mut state = self.state.lock();
         while state.max_threads > 0 {
-            state.waking -= 1;
-            while let Some(job) = state.queue.pop() {
+            state.class(tenant).waking -= 1;
+            while let Some(job) = state.class(tenant).queue.pop() {
                 self.run(&mut state, id, job);
             }
-            state.idle.push(id);
+            let class = state.class(tenant);
+            // A pool that has stopped meanwhile has forgotten its counts.
+            class.awake = class.awake.saturating_sub(1);
+            class.idle.push(id);
             let until = Instant::now() + IDLE_TIMEOUT;
-            while state.max_threads > 0 && state.idle.contains(&id) {
+            while state.max_threads > 0 && state.class(tenant).idle.contains(&id) {
                 let Some(left) = until.checked_duration_since(Instant::now()) else {
-                    state.idle.retain(|other| *other != id);
+                    state.class(tenant).idle.retain(|other| *other != id);
                     state.workers.remove(&id);
                     return;
                 };
@@ -128,10 +163,10 @@ impl Shared {
 
     fn run(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, id: u64, (load, group): Job) {
         let now = Some(Instant::now());
-        state.taken_at = now;
+        state.class(group.tenant).taken_at = now;
         // A hint has many rows, so its age says nothing about one read.
         state.set_busy(id, now.filter(|_| group.purpose != Purpose::Hint));
-        self.wake(state);
+        self.wake(state, group.tenant);
         let (Load { work, is_first }, purpose) = (load, group.purpose);
         let (more, blocks, wait) = MutexGuard::unlocked(state, || {
             // A load that panics has only failed to bring rows into memory.
@@ -156,7 +191,7 @@ impl Shared {
             _ => credit.record(is_first.into(), blocks),
         }
         if let Some((loads, group)) = more.filter(|_| state.max_threads > 0) {
-            state.queue.push(&group, loads, purpose != Purpose::Hint);
+            state.class(group.tenant).queue.push(&group, loads, purpose != Purpose::Hint);
         }
     }
 }

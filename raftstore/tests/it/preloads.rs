@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
-use neokv_engine::read_pool::{Load, Purpose};
+use neokv_engine::read_pool::Load;
 
 use crate::threads::{Cluster, until};
 
@@ -38,7 +38,7 @@ async fn a_follower_that_is_behind_loads_all_waiting_entries_together() {
     let last = leader.region().status().applied;
     until("it has the entries", || follower.region().status().committed >= last).await;
     // These loads read no block, so nothing else tells the pool that the disk is slow.
-    follower.store.read_pool().remind(Purpose::Miss);
+    follower.store.read_pool().remind(0);
     disk.set(()).unwrap();
     cluster.compare().await;
 
