@@ -47,6 +47,9 @@ use crate::target::{About, Target};
 /// How long the followers that the majority did not need are waited for.
 const LAST_ANSWER: Duration = Duration::from_secs(1);
 
+/// How long the leader may take to write an entry that it has applied.
+const OWN_LOG: Duration = Duration::from_secs(3);
+
 /// Most times that MOVED is followed.
 const REDIRECTS: usize = 5;
 
@@ -313,7 +316,7 @@ impl<'a> Tracer<'a> {
 
     /// Looks what the write has left; `None` if it is not in the log.
     fn finish(self, store: Number, flush: bool, now_ms: u64) -> Result<Option<Write>, CliError> {
-        let (source, region) = (Source::online(self.session, now_ms)?, self.region.id);
+        let (mut source, region) = (Source::online(self.session, now_ms)?, self.region.id);
         let applied = source.progress.get(&region).and_then(|it| it.applied);
         let query = LogQuery {
             region: Some(region),
@@ -321,7 +324,17 @@ impl<'a> Tracer<'a> {
             to: applied,
             limit: usize::MAX,
         };
-        let entries = raft::log(&source, &query)?.entries;
+        // Followers can commit an entry before the leader has written it to its own log.
+        let began = Instant::now();
+        let entries = loop {
+            let entries = raft::log(&source, &query)?.entries;
+            let written = entries.last().map_or(self.applied, |entry| entry.index);
+            if Some(written) >= applied || began.elapsed() > OWN_LOG {
+                break entries;
+            }
+            std::thread::sleep(OWN_LOG / 100);
+            source = Source::online(self.session, now_ms)?;
+        };
         let Some(own) = entries.iter().rfind(|it| entry::commands(it).contains(self.command))
         else {
             return Ok(None);

@@ -125,7 +125,9 @@ fn a_leader_and_a_replica_move_and_the_timeline_tells_why() {
     real.transfer(1);
     real.transfer(2);
     real.says("raft timeline", 0, "store 1 transferred leadership (requested by a user)");
-    let steps = column(&real.json("trace -w SET a 1")["write"]["steps"], "/kind");
+    let traced = real.json("trace -w SET a 1");
+    assert!(traced["write"].is_object(), "{traced}");
+    let steps = column(&traced["write"]["steps"], "/kind");
     let place = |kind| steps.iter().position(|step| step == kind).unwrap();
     assert!(
         place("acknowledged") < place("committed") && place("committed") < place("applied"),
