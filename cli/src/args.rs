@@ -23,11 +23,12 @@ use clap::{Args as ClapArgs, CommandFactory as _, Parser, Subcommand};
 use clap_complete::Shell;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{RaftStateKind, RegionKind, UserKey};
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_encoding::slot::SLOTS;
 
 pub use self::backup::{Backup, BackupLocation, CreateBackup, OneBackup, PruneBackups};
 pub use self::diagnose::{Audit, Debugging, Diagnose};
+pub(crate) use self::directory::FilterArgs;
 pub use self::directory::{Annotate, DumpKey, EntryAt, Get, KeyFilter, Keys, Raft, RaftLog, Time};
 pub use self::encode::{
     CollectionArgs, CollectionValue, DataKey, Encode, EncodedValue, StringValue, SystemKey,
@@ -453,9 +454,9 @@ fn family() -> impl TypedValueParser<Value = Family> {
         .try_map(|name| Family::from_name(&name).ok_or("unknown column family"))
 }
 
-fn data_type() -> impl TypedValueParser<Value = DataType> {
-    PossibleValuesParser::new(DataType::VARIANTS.iter().map(|kind| kind.name()))
-        .try_map(|name| DataType::from_name(name.as_bytes()).ok_or("unknown type"))
+fn data_type() -> impl TypedValueParser<Value = KeyType> {
+    PossibleValuesParser::new(KeyType::ALL.iter().map(|kind| kind.name()))
+        .try_map(|name| KeyType::from_name(name.as_bytes()).ok_or("unknown type"))
 }
 
 fn raft_state_kind() -> impl TypedValueParser<Value = RaftStateKind> {

@@ -1,6 +1,7 @@
 //! Deprecated names of earlier releases. `docs/rust-api.md` lists their replacements.
 
 pub(crate) mod args;
+pub(crate) mod key_filter;
 
 use crate::command::explain::Reading;
 use crate::{CliError, Exit};

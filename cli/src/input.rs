@@ -11,6 +11,7 @@ use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use neokv_encoding::marker::FILE_NAME;
+use neokv_encoding::metadata::KeyType;
 use neokv_meta::client::ClusterSecret;
 use neokv_options::{
     MAX_CONFIG_BYTES, check_secret, expand_home, hide_stray_argument, read_secret,
@@ -92,6 +93,8 @@ pub(crate) struct CommandFlags {
     pub(crate) full: bool,
     /// `--token-file` of `namespace put`.
     pub(crate) token_file: Option<SecretFile>,
+    /// `--type` of `keys`, whose released field cannot hold every type.
+    pub(crate) key_type: Option<KeyType>,
 }
 
 impl CommandFlags {
@@ -122,6 +125,7 @@ impl FromArgMatches for CommandFlags {
         Ok(CommandFlags {
             full: matches!(matches.try_get_one::<bool>(Self::FULL), Ok(Some(true))),
             token_file: matches.try_get_one::<SecretFile>(Self::TOKEN_FILE).ok().flatten().cloned(),
+            key_type: matches.try_get_one::<KeyType>("kind").ok().flatten().copied(),
         })
     }
 

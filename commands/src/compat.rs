@@ -1,8 +1,18 @@
 //! Deprecated methods of earlier releases. `docs/rust-api.md` lists their replacements.
+#![expect(deprecated, reason = "they are declared here")]
 
 pub(crate) mod args;
+pub(crate) mod collection;
 pub(crate) mod keyspace;
+pub(crate) mod sample;
+pub(crate) mod string;
 
+use std::time::Duration;
+
+use neokv_encoding::metadata::{DataType, KeyType};
+
+use crate::command::Args;
+use crate::command::declare::Blocks;
 use crate::error::CommandError;
 use crate::keyspace::{ReplyLimit, View};
 
@@ -25,5 +35,18 @@ impl View<'_> {
     #[deprecated(note = "use `reply_limit`")]
     pub fn tally(&self) -> ReplyLimit {
         self.reply_limit()
+    }
+}
+
+impl Blocks {
+    /// A wait for a key of this type, with nothing to resolve or undo.
+    pub(crate) const fn new(kind: KeyType, timeout: fn(&Args) -> Option<Duration>) -> Blocks {
+        let Some(waits_for) = DataType::of(kind) else { panic!("no command waits for this type") };
+        Blocks { waits_for, timeout, resolve: None, undo: None }
+    }
+
+    /// The type of key that can end the wait.
+    pub fn key_type(&self) -> KeyType {
+        self.waits_for.key_type()
     }
 }

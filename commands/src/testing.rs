@@ -24,7 +24,7 @@ use bytes::{Bytes, BytesMut};
 use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
 use neokv_encoding::key::{self, ExpireKey, UserKey};
-use neokv_encoding::metadata::{DataType, Metadata, decode_deadlines};
+use neokv_encoding::metadata::{KeyRecord, KeyType, decode_deadlines};
 use neokv_encoding::region::{Descriptor, Epoch, RegionState};
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::slot_stats::SlotStats;
@@ -36,7 +36,7 @@ use tempfile::TempDir;
 use crate::command::declare::{ReadHandler, ReadMode};
 use crate::command::{Handler, table};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, CursorTable, Latest, View, ViewSource};
+use crate::keyspace::{CursorTable, Latest, OpenKey, View, ViewSource};
 use crate::machine::{Bounds, Draft, LogCommand, RedisMachine, Statement};
 use crate::namespace::OPEN_NAMESPACE;
 
@@ -179,12 +179,12 @@ impl Bench {
     /// Damages the header of a collection: stores a size that its rows contradict.
     pub fn miscount(&mut self, key: &'static str, size: u64) {
         let (view, key) = (self.view(), Bytes::from_static(key.as_bytes()));
-        let Some(Metadata::Collection(mut header)) = view.lookup(&key).unwrap() else {
+        let Some(KeyRecord::Parts(mut header)) = view.record(&key).unwrap() else {
             panic!("{key:?} is no collection")
         };
         header.size = size;
         let row = view.user_key(&key).metadata();
-        self.put(Family::Metadata, &row, Metadata::Collection(header).encode());
+        self.put(Family::Metadata, &row, header.encode());
     }
 
     /// Stores a row past the machine.
@@ -274,12 +274,12 @@ impl Bench {
     pub fn collection(
         &self,
         key: &str,
-        kind: DataType,
-    ) -> Option<(Collection, BTreeMap<String, Bytes>)> {
+        kind: KeyType,
+    ) -> Option<(OpenKey, BTreeMap<String, Bytes>)> {
         let view = self.view();
-        let found = view.collection(&Bytes::copy_from_slice(key.as_bytes()), kind).unwrap()?;
+        let found = view.open(&Bytes::copy_from_slice(key.as_bytes()), kind).unwrap()?;
         let mut subkeys = BTreeMap::new();
-        let mut rows = view.subkeys(&found, Direction::Forward).unwrap();
+        let mut rows = view.parts(&found, Direction::Forward).unwrap();
         while let Some((subkey, value)) = rows.next().unwrap() {
             subkeys.insert(String::from_utf8(subkey.to_vec()).unwrap(), value);
         }

@@ -9,7 +9,7 @@ use neokv_encoding::{
     explain::{self, render},
     family::Family,
     key::UserKey,
-    metadata::{Collection, DataType, encode_string},
+    metadata::{Header, KeyType, encode_string},
 };
 
 fn main() -> Result<(), hex::FromHexError> {
@@ -43,7 +43,7 @@ fn tour() {
     println!("ZADD board -1.5 ada\n");
     let user = UserKey::new(0, "board".into());
     let version = 0x018b_cfe5_6800_0003;
-    let set = Collection { size: 1, ..Collection::new(DataType::Zset, version) };
+    let set = Header::new(KeyType::Zset, version).with_size(1);
     record(Family::Metadata, &user.metadata(), &set.encode());
     record(Family::ZsetScore, &user.score(version, -1.5, b"ada"), b"");
 }

@@ -2,3 +2,4 @@
 #![expect(deprecated, reason = "they are declared here")]
 
 pub(crate) mod manifest;
+pub(crate) mod metadata;

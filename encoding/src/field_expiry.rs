@@ -19,8 +19,8 @@ use crate::layout::{self, Field, Reader, Result, Trace, evidence, show};
 const BY_FIELD: u8 = 3;
 const BY_TIME: u8 = 4;
 
-/// Set in a packed summary that holds a time. Times and counts are below it.
-const IS_TIME: u64 = 1 << 63;
+/// Times are below this.
+const TIME_LIMIT: u64 = 1 << 63;
 
 const TAG: &Field = &Field::new("side row tag", "the kind of row");
 const NAME: &Field = &Field::new("field", "the name of the field");
@@ -51,19 +51,6 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// As two numbers. `last_ms` is only set when the count equals the size, so they share one.
-    pub(crate) fn pack(self) -> (u64, u64) {
-        (self.first_ms, if self.last_ms == 0 { self.count } else { self.last_ms | IS_TIME })
-    }
-
-    /// The inverse of [`Summary::pack`], for a hash of `size` fields.
-    pub(crate) fn unpack((first_ms, rest): (u64, u64), size: u64) -> Summary {
-        match rest & IS_TIME {
-            0 => Summary { count: rest, first_ms, last_ms: 0 },
-            _ => Summary { count: size, first_ms, last_ms: rest & !IS_TIME },
-        }
-    }
-
     pub(crate) fn write(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.first_ms.to_be_bytes());
         out.extend_from_slice(&self.count.to_be_bytes());
@@ -237,7 +224,7 @@ pub(crate) fn read_expiry<T: Trace>(r: &mut Reader<'_, T>) -> Result<u64> {
 
 fn read_time<T: Trace>(r: &mut Reader<'_, T>, field: &'static Field) -> Result<u64> {
     match r.u64(field)? {
-        time @ 1..IS_TIME => Ok(time),
+        time @ 1..TIME_LIMIT => Ok(time),
         _ => Err(DecodeError::Invalid {
             what: field.name,
             why: "the time must be between 1 and 2^63 - 1",

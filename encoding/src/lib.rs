@@ -10,16 +10,16 @@
 //! `HSET user:{42} name Ada` ends as two records, both in the slot of the tag `42`:
 //!
 //! ```
-//! use neokv_encoding::metadata::{Collection, DataType, MetadataRef};
+//! use neokv_encoding::metadata::{Header, KeyType, KeyRecord};
 //! use neokv_encoding::{explain, family::Family, key::{SubkeyRef, UserKey}};
 //!
 //! let user = UserKey::new(0, "user:{42}".into());
 //! assert_eq!(user.slot, 8000);
 //!
 //! // Family metadata: what the key is. The version ties its fields to this incarnation of the key.
-//! let hash = Collection { size: 1, ..Collection::new(DataType::Hash, 7) };
+//! let hash = Header::new(KeyType::Hash, 7).with_size(1);
 //! let (key, value) = (user.metadata(), hash.encode());
-//! assert_eq!(MetadataRef::decode(&value), Ok(MetadataRef::Collection(hash)));
+//! assert_eq!(KeyRecord::decode(&value), Ok(KeyRecord::Parts(hash)));
 //!
 //! // Family subkey: one record per field. Its value is the field's.
 //! let field = user.subkey(7, b"name");
@@ -52,8 +52,8 @@
 //! | `field_expiry` | when the fields of a hash expire |
 //! | [`key`] | keys of every family, made to sort |
 //! | [`chunk`] | where the bytes of a long string are |
-//! | [`metadata`] | types, expiries, sizes: the record of a user key |
 //! | [`stream`] | entries, consumer groups and pending entries of a stream |
+//! | [`metadata`] | types, expiries, sizes: the record of a user key |
 //! | [`epoch`] | which shape of a Region a request or an entry refers to |
 //! | [`raft`] | log entries, votes, memberships |
 //! | [`region`] | replicas, descriptors, applied states |
@@ -77,7 +77,7 @@
 //! * A decoder accepts exactly what an encoder writes. Everything else is a [`DecodeError`], never
 //!   a panic, and no count in the bytes is trusted before that many bytes are there. Terms,
 //!   indexes, epochs and clocks are below 2^63, so that the next one can be computed.
-//! * On the hot path nothing is copied: [`metadata::MetadataRef`], [`key::SubkeyRef`] and
+//! * On the hot path nothing is copied: [`metadata::KeyRecord`], [`key::SubkeyRef`] and
 //!   [`key::ScoreRef`] borrow, and [`raft::Entry::decode`] shares the buffer it was given.
 //! * Each layout is written once (`layout.rs`): the decoder that the server runs is what `explain`
 //!   listens to.

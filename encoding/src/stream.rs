@@ -14,7 +14,7 @@
 //! groups and consumers sort by name, as Redis lists them.
 //!
 //! The metadata record holds what every append changes: the number of entries and the last id
-//! ([`Id::last_of`]). The rest is in the [`State`] row, so an append writes two rows. No row
+//! (`Header::last_id`). The rest is in the [`State`] row, so an append writes two rows. No row
 //! contains the key's name or version: a copy of the record and all rows is an equal stream.
 
 use std::fmt;
@@ -22,7 +22,6 @@ use std::fmt;
 use crate::{
     error::DecodeError,
     layout::{self, Field, Reader, Result, Trace, show},
-    metadata::Collection,
 };
 
 const ENTRY: u8 = 0;
@@ -80,16 +79,6 @@ impl Id {
     pub const ZERO: Id = Id { ms: 0, seq: 0 };
     /// The greatest id.
     pub const MAX: Id = Id { ms: u64::MAX, seq: u64::MAX };
-
-    /// The last id that a stream has generated.
-    pub fn last_of(record: &Collection) -> Id {
-        Id { ms: record.head, seq: record.tail }
-    }
-
-    /// Makes this the last id of a stream.
-    pub fn store_as_last(self, record: &mut Collection) {
-        (record.head, record.tail) = (self.ms, self.seq);
-    }
 
     /// The id right after this one.
     pub fn successor(self) -> Option<Id> {

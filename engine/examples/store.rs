@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{RegionKind, UserKey, region};
-use neokv_encoding::metadata::{Collection, DataType};
+use neokv_encoding::metadata::{Header, KeyType};
 use neokv_encoding::region::{Applied, Descriptor, Epoch, RegionState};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Direction, Durability, Engine, KeyRange, Options, Read, Result};
@@ -24,7 +24,7 @@ fn main() -> std::result::Result<(), Box<dyn std::error::Error>> {
     batch.put(
         Family::Metadata,
         key.metadata(),
-        Collection { size: 3, ..Collection::new(DataType::Hash, version) }.encode(),
+        Header::new(KeyType::Hash, version).with_size(3).encode(),
     );
     for (name, moons) in [("earth", "1"), ("mars", "2"), ("venus", "0")] {
         batch.put(Family::Subkey, key.subkey(version, name.as_bytes()), moons);

@@ -50,7 +50,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{RegionKind, decode_region, region};
-use neokv_encoding::metadata::MetadataRef;
+use neokv_encoding::metadata::KeyRecord;
 use neokv_encoding::region::{Applied, Descriptor};
 use neokv_encoding::slot::SlotRange;
 use rocksdb::compaction_filter::CompactionFilter;
@@ -273,9 +273,9 @@ impl View {
 /// Whether a metadata record keeps rows of `version` alive: one of a collection or of a string in
 /// chunks may. So may a record that cannot be read.
 pub(crate) fn carries(record: Option<&[u8]>, version: u64) -> bool {
-    match record.map(MetadataRef::decode) {
-        None | Some(Ok(MetadataRef::String(_))) => false,
-        Some(Ok(MetadataRef::Collection(collection))) => collection.version == version,
+    match record.map(KeyRecord::decode) {
+        None | Some(Ok(KeyRecord::Inline { .. })) => false,
+        Some(Ok(KeyRecord::Parts(collection))) => collection.version == version,
         Some(Err(_)) => true,
     }
 }

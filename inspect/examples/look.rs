@@ -18,7 +18,7 @@ use neokv_encoding::region::{Descriptor, Epoch, RegionState, Replica, ReplicaSta
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::slot_stats::SlotStats;
 use neokv_engine::{Durability, Engine, Options, identity};
-use neokv_inspect::key_list::{self, KeyQuery};
+use neokv_inspect::key_list::{self, KeySearch};
 use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::{Source, key_dump, region, store};
 
@@ -46,10 +46,10 @@ fn main() -> Result<(), Box<dyn Error>> {
             println!("  entry {} is {}: {:?}", entry.index, entry.state.name(), entry.payload);
         }
     }
-    let query = KeyQuery { limit: 1, ..KeyQuery::default() };
-    for listed in key_list::list(&source, &query)?.keys {
+    let query = KeySearch::first(1);
+    for listed in key_list::search(&source, &query)?.keys {
         println!("the first key: {listed:?}");
-        for group in key_dump::dump(&source, listed.user, 3)?.groups {
+        for group in key_dump::read(&source, listed.user, 3)?.groups {
             println!("  {} {} row(s) in {}", group.rows.len(), group.role.name(), group.family);
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 
-use crate::key_dump::{KeyDump, Role, StoredRow};
+use crate::key_dump::{KeyRow, KeyRows, Role};
 
 /// What has become of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl Change {
 
 /// The rows that differ, by family and key. Those behind the limit of a dump are left out.
 #[must_use]
-pub fn compare(before: &KeyDump, after: &KeyDump) -> Vec<(Change, StoredRow)> {
+pub fn compare(before: &KeyRows, after: &KeyRows) -> Vec<(Change, KeyRow)> {
     let (old, new) = (live(before), live(after));
     let put =
         new.iter().filter(|(place, row)| old.get(place).is_none_or(|old| old.value != row.value));
@@ -59,7 +59,7 @@ pub fn compare(before: &KeyDump, after: &KeyDump) -> Vec<(Change, StoredRow)> {
     changes
 }
 
-fn live(dump: &KeyDump) -> BTreeMap<(Family, &Bytes), &StoredRow> {
+fn live(dump: &KeyRows) -> BTreeMap<(Family, &Bytes), &KeyRow> {
     let rows =
         dump.groups.iter().filter(|group| group.role == Role::Live).flat_map(|group| &group.rows);
     rows.map(|row| ((row.family, &row.key), row)).collect()

@@ -25,12 +25,13 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{
     ExpireKey, ScoreRef, SubkeyFamilyRef, SubkeyRef, UserKey, prefix_end, slot_prefix,
 };
-use neokv_encoding::metadata::{DataType, Metadata};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_encoding::stream::Subkey;
 use neokv_encoding::{side, v1};
 use neokv_engine::{Direction, KeyRange};
 
-use self::side_rows::deadlines;
+#[expect(deprecated, reason = "the released path")]
+pub use crate::compat::key_dump::{Group, KeyDump, StoredRow, dump};
 use crate::error::InspectError;
 use crate::meta::is_record;
 use crate::source::Source;
@@ -40,13 +41,14 @@ const SEARCHED: usize = 100_000;
 
 /// Everything stored for one user key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyDump {
+#[non_exhaustive]
+pub struct KeyRows {
     /// The key, its namespace and slot.
     pub user: UserKey,
     /// Id of the Region that holds the slot, if one of this store does.
     pub region: Option<u64>,
     /// Type as TYPE answers it; `None` without a live record.
-    pub kind: Option<DataType>,
+    pub kind: Option<KeyType>,
     /// Whether clients see the key.
     pub state: KeyState,
     /// When it expires, or its last field does; `None` for never.
@@ -57,7 +59,7 @@ pub struct KeyDump {
     /// Version that live parts carry; `None` for strings that stand in their record.
     pub version: Option<u64>,
     /// The rows, by family and role.
-    pub groups: Vec<Group>,
+    pub groups: Vec<RowGroup>,
     /// What is damaged, and what does not agree, one sentence each.
     pub problems: Vec<String>,
 }
@@ -100,13 +102,14 @@ impl KeyState {
 
 /// Rows of one family in one role.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Group {
+#[non_exhaustive]
+pub struct RowGroup {
     /// The family.
     pub family: Family,
     /// What the rows are to the key.
     pub role: Role,
     /// The rows, in the order of the store.
-    pub rows: Vec<StoredRow>,
+    pub rows: Vec<KeyRow>,
     /// Whether rows were left out because of the limit.
     pub more: bool,
 }
@@ -142,7 +145,8 @@ impl Role {
 
 /// One record.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredRow {
+#[non_exhaustive]
+pub struct KeyRow {
     /// Family that it is in.
     pub family: Family,
     /// Its key.
@@ -150,10 +154,15 @@ pub struct StoredRow {
     /// Its value.
     pub value: Bytes,
     /// Type of what the value is known to be part of.
-    pub part_of: Option<DataType>,
+    pub part_of: Option<KeyType>,
 }
 
-impl StoredRow {
+impl KeyRow {
+    /// A row that is not known to be part of a value.
+    pub fn new(family: Family, key: Bytes, value: Bytes) -> KeyRow {
+        KeyRow { family, key, value, part_of: None }
+    }
+
     /// What each byte of the key is.
     #[must_use]
     pub fn explained_key(&self) -> Explained {
@@ -170,14 +179,14 @@ impl StoredRow {
             return explain::stream_value(subkey, &self.value);
         }
         match self.part_of {
-            Some(kind) if self.family == Family::Subkey => explain::part(kind, &self.value),
+            Some(kind) if self.family == Family::Subkey => explain::part_of(kind, &self.value),
             _ => explain::value(self.family, &self.key, &self.value),
         }
     }
 
     /// The subkey, if this is known to be a row of a stream.
     fn stream_subkey(&self) -> Option<&[u8]> {
-        let is_stream = (self.family, self.part_of) == (Family::Subkey, Some(DataType::Stream));
+        let is_stream = (self.family, self.part_of) == (Family::Subkey, Some(KeyType::Stream));
         is_stream.then(|| SubkeyRef::decode(&self.key).ok()).flatten().map(|part| part.subkey)
     }
 
@@ -200,8 +209,8 @@ impl StoredRow {
 ///
 /// # Errors
 /// The metadata record cannot be read. Damage elsewhere is a problem of the answer.
-pub fn dump(source: &Source, user: UserKey, limit: usize) -> Result<KeyDump, InspectError> {
-    let dump = KeyDump {
+pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyRows, InspectError> {
+    let dump = KeyRows {
         region: source.region_of(user.slot).map(|region| region.id),
         user,
         kind: None,
@@ -228,22 +237,22 @@ pub fn dump(source: &Source, user: UserKey, limit: usize) -> Result<KeyDump, Ins
 struct Collector<'a> {
     source: &'a Source,
     limit: usize,
-    metadata: Option<Metadata>,
-    dump: KeyDump,
+    metadata: Option<KeyRecord>,
+    dump: KeyRows,
 }
 
 /// Rows of one family, by role, in the order in which they were found.
 struct Sorted {
     family: Family,
     limit: usize,
-    groups: Vec<Group>,
+    groups: Vec<RowGroup>,
 }
 
 impl Sorted {
-    fn push(&mut self, role: Role, row: StoredRow) {
+    fn push(&mut self, role: Role, row: KeyRow) {
         let place = self.groups.iter().position(|group| group.role == role).unwrap_or_else(|| {
             let (family, rows) = (self.family, Vec::new());
-            self.groups.push(Group { family, role, rows, more: false });
+            self.groups.push(RowGroup { family, role, rows, more: false });
             self.groups.len() - 1
         });
         if let Some(group) = self.groups.get_mut(place) {
@@ -259,7 +268,7 @@ impl Sorted {
         self.groups.iter().any(|group| group.role == role && group.more)
     }
 
-    fn live(&self) -> Option<&Group> {
+    fn live(&self) -> Option<&RowGroup> {
         self.groups.iter().find(|group| group.role == Role::Live)
     }
 }
@@ -283,9 +292,9 @@ fn owner(family: Family, key: &[u8]) -> Owner {
     }
 }
 
-fn row(family: Family, key: &[u8], value: &[u8], part_of: Option<DataType>) -> StoredRow {
+fn row(family: Family, key: &[u8], value: &[u8], part_of: Option<KeyType>) -> KeyRow {
     let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-    StoredRow { family, key, value, part_of }
+    KeyRow { family, key, value, part_of }
 }
 
 impl Collector<'_> {
@@ -300,21 +309,21 @@ impl Collector<'_> {
     fn metadata(&mut self) -> Result<(), InspectError> {
         let key = self.dump.user.metadata();
         let Some(value) = self.source.get(Family::Metadata, &key)? else { return Ok(()) };
-        match Metadata::decode(&value) {
+        match KeyRecord::decode(&value) {
             Ok(metadata) => {
                 self.dump.kind = Some(metadata.kind());
-                if let Metadata::Collection(collection) = &metadata {
+                if let KeyRecord::Parts(collection) = &metadata {
                     self.dump.size = Some(collection.size);
                     self.dump.version = Some(collection.version);
                 }
-                self.expires(deadlines(&metadata).gone_ms());
-                self.metadata = Some(metadata);
+                self.expires(metadata.deadlines().gone_ms());
+                self.metadata = Some(metadata.into_owned());
             }
             Err(_) if is_record(&key, &value) => self.dump.state = KeyState::Meta,
             Err(_) => self.dump.state = KeyState::Damaged,
         }
         let rows = vec![row(Family::Metadata, &key, &value, None)];
-        let group = Group { family: Family::Metadata, role: Role::Live, rows, more: false };
+        let group = RowGroup { family: Family::Metadata, role: Role::Live, rows, more: false };
         self.dump.groups.push(group);
         Ok(())
     }
@@ -378,7 +387,7 @@ impl Collector<'_> {
     fn v1(&mut self, value: &[u8]) -> Role {
         match v1::decode_value(value) {
             Ok((expire_ms, _)) => {
-                self.dump.kind = Some(DataType::String);
+                self.dump.kind = Some(KeyType::String);
                 self.expires(expire_ms);
             }
             Err(_) => self.dump.state = KeyState::Damaged,
@@ -389,16 +398,16 @@ impl Collector<'_> {
     /// The metadata record says how many live rows there are, or how long a string is.
     fn count(&mut self, version: u64, sorted: &Sorted) {
         let (family, live) = (sorted.family, sorted.live());
-        if (family, self.dump.kind) == (Family::Subkey, Some(DataType::String)) {
+        if family == Family::Subkey && self.dump.kind.is_some_and(KeyType::is_blob) {
             return self.check_chunks(live);
         }
         // Of a stream's rows, the record counts only the entries.
-        let is_counted = |row: &&StoredRow| {
+        let is_counted = |row: &&KeyRow| {
             row.stream_subkey().is_none_or(|it| matches!(Subkey::decode(it), Ok(Subkey::Entry(_))))
         };
         let found = live.map_or(0, |group| group.rows.iter().filter(is_counted).count());
         let expected = match (family, self.dump.kind) {
-            (Family::ZsetScore, Some(DataType::Zset)) | (Family::Subkey, Some(_)) => {
+            (Family::ZsetScore, Some(KeyType::Zset)) | (Family::Subkey, Some(_)) => {
                 self.dump.size.unwrap_or(0)
             }
             _ => 0,
@@ -414,7 +423,7 @@ impl Collector<'_> {
 
     /// A chunk may be missing, or shorter than it could be: the rest of it is zeros. But none holds
     /// bytes behind the end of its string.
-    fn check_chunks(&mut self, live: Option<&Group>) {
+    fn check_chunks(&mut self, live: Option<&RowGroup>) {
         let length = self.dump.size.unwrap_or(0);
         for row in live.map_or(&[][..], |group| &group.rows) {
             let Ok(part) = SubkeyRef::decode(&row.key) else { continue };
@@ -434,7 +443,8 @@ impl Collector<'_> {
 
     /// The expiry that the metadata record names, and others of the same key in its slot.
     fn expiries(&mut self) -> Result<(), InspectError> {
-        let named = self.metadata.as_ref().map(|it| deadlines(it).purge_ms()).filter(|ms| *ms != 0);
+        let named =
+            self.metadata.as_ref().map(|it| it.deadlines().purge_ms()).filter(|ms| *ms != 0);
         let mut sorted = Sorted { family: Family::Expire, limit: self.limit, groups: Vec::new() };
         let walked = self.walk_expiries(named, &mut sorted);
         let is_missing = named.is_some() && sorted.live().is_none();
@@ -474,9 +484,9 @@ impl Collector<'_> {
         Ok(true)
     }
 
-    fn finish(mut self) -> KeyDump {
+    fn finish(mut self) -> KeyRows {
         let rows = self.dump.groups.iter().flat_map(|group| &group.rows);
-        let damaged: Vec<String> = rows.flat_map(StoredRow::problems).collect();
+        let damaged: Vec<String> = rows.flat_map(KeyRow::problems).collect();
         self.dump.problems.extend(damaged);
         self.dump
     }

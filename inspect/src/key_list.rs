@@ -3,16 +3,18 @@
 //! A key is what family `metadata` has a record of. Strings of the older format, which have none,
 //! are not listed; [`crate::key_dump`] finds them by name. A search for a prefix or a namespace
 //! reads every key of its slots until the limit is reached. A walk that ends early names the next
-//! key, and [`KeyQuery::from`] goes on there.
+//! key, and [`KeySearch::from`] goes on there.
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, slot_bounds};
-use neokv_encoding::metadata::{DataType, MetadataRef};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_encoding::slot::SlotRange;
 pub use neokv_engine::Direction;
 use neokv_engine::KeyRange;
 
+#[expect(deprecated, reason = "the released path")]
+pub use crate::compat::key_list::{KeyList, KeyQuery, ListedKey, in_batches, list, list_of};
 use crate::error::InspectError;
 use crate::key_dump::KeyState;
 use crate::meta::is_record;
@@ -21,7 +23,8 @@ use crate::source::Source;
 
 /// Which keys to list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyQuery {
+#[non_exhaustive]
+pub struct KeySearch {
     /// Only keys of these slots.
     pub slots: SlotRange,
     /// Only keys of this namespace; `None` for every one.
@@ -29,7 +32,7 @@ pub struct KeyQuery {
     /// Only keys that begin with these bytes.
     pub prefix: Bytes,
     /// Only keys of this type.
-    pub kind: Option<DataType>,
+    pub kind: Option<KeyType>,
     /// Where the walk begins. Forwards this key is included, backwards not. It need not exist.
     pub from: Option<UserKey>,
     /// Where it goes from there.
@@ -39,9 +42,9 @@ pub struct KeyQuery {
 }
 
 /// All keys.
-impl Default for KeyQuery {
-    fn default() -> KeyQuery {
-        KeyQuery {
+impl Default for KeySearch {
+    fn default() -> KeySearch {
+        KeySearch {
             slots: SlotRange::ALL,
             namespace: None,
             prefix: Bytes::new(),
@@ -53,7 +56,12 @@ impl Default for KeyQuery {
     }
 }
 
-impl KeyQuery {
+impl KeySearch {
+    /// At most this many keys, from the first on.
+    pub fn first(limit: usize) -> KeySearch {
+        KeySearch { limit, ..KeySearch::default() }
+    }
+
     /// Where those of its keys are in family `metadata` that are in these slots, if any can be.
     fn range(&self, slots: SlotRange) -> Option<KeyRange> {
         let both = SlotRange::new(slots.start.max(self.slots.start), slots.end.min(self.slots.end));
@@ -72,7 +80,7 @@ impl KeyQuery {
         self.namespace.is_none_or(|namespace| namespace == user.namespace)
             && user.key.starts_with(&self.prefix)
             && self.kind.is_none_or(|kind| {
-                MetadataRef::decode(record).ok().is_none_or(|it| it.kind() == kind)
+                KeyRecord::decode(record).ok().is_none_or(|it| it.kind() == kind)
             })
     }
 }
@@ -93,9 +101,10 @@ pub type Observer<'a> = &'a mut dyn FnMut(&UserKey) -> Step;
 
 /// Some keys of a store.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KeyList {
+#[non_exhaustive]
+pub struct KeyListing {
     /// The keys, in the order of the walk.
-    pub keys: Vec<ListedKey>,
+    pub keys: Vec<KeySummary>,
     /// The key before which the limit or the observer has ended the walk.
     pub next: Option<UserKey>,
     /// What cannot be read, one sentence each.
@@ -104,11 +113,12 @@ pub struct KeyList {
 
 /// One key.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListedKey {
+#[non_exhaustive]
+pub struct KeySummary {
     /// The key, its namespace and slot.
     pub user: UserKey,
     /// Its type; `None` if its record cannot be read.
-    pub kind: Option<DataType>,
+    pub kind: Option<KeyType>,
     /// Whether clients see it.
     pub state: KeyState,
     /// When it expires; `None` for never.
@@ -121,43 +131,43 @@ pub struct ListedKey {
 ///
 /// # Errors
 /// The family cannot be read at all. Damage behind the first key is a problem of the answer.
-pub fn list(source: &Source, query: &KeyQuery) -> Result<KeyList, InspectError> {
-    list_of(&[(source, SlotRange::ALL)], query, &mut |_| Step::Take)
+pub fn search(source: &Source, query: &KeySearch) -> Result<KeyListing, InspectError> {
+    search_parts(&[(source, SlotRange::ALL)], query, &mut |_| Step::Take)
 }
 
 /// A store, and the slots that it is asked about. The keys of a cluster are in several such parts.
 pub type Part<'a> = (&'a Source, SlotRange);
 
-/// As [`list`], from parts in the order of their slots.
+/// As [`search`], from parts in the order of their slots.
 ///
 /// # Errors
-/// Those of [`list`].
-pub fn list_of(
+/// Those of [`search`].
+pub fn search_parts(
     parts: &[Part<'_>],
-    query: &KeyQuery,
+    query: &KeySearch,
     observer: Observer<'_>,
-) -> Result<KeyList, InspectError> {
+) -> Result<KeyListing, InspectError> {
     let mut keys = Vec::new();
-    let mut rest = in_batches(parts, query, observer, |batch| keys.extend(batch))?;
+    let mut rest = search_in_batches(parts, query, observer, |batch| keys.extend(batch))?;
     keys.append(&mut rest.keys);
-    Ok(KeyList { keys, ..rest })
+    Ok(KeyListing { keys, ..rest })
 }
 
-/// Keys that [`in_batches`] hands over at once.
+/// Keys that [`search_in_batches`] hands over at once.
 pub const BATCH: usize = 4096;
 
-/// As [`list_of`], and hands `take` the keys while it reads. The answer has only the last ones: at
-/// least one, if there is any.
+/// As [`search_parts`], and hands `take` the keys while it reads. The answer has only the last
+/// ones: at least one, if there is any.
 ///
 /// # Errors
-/// Those of [`list`].
-pub fn in_batches(
+/// Those of [`search`].
+pub fn search_in_batches(
     parts: &[Part<'_>],
-    query: &KeyQuery,
+    query: &KeySearch,
     observer: Observer<'_>,
-    mut take: impl FnMut(Vec<ListedKey>),
-) -> Result<KeyList, InspectError> {
-    let (mut list, mut problems) = (KeyList::default(), Problems::default());
+    mut take: impl FnMut(Vec<KeySummary>),
+) -> Result<KeyListing, InspectError> {
+    let (mut list, mut problems) = (KeyListing::default(), Problems::default());
     list.next = walk(parts, query, observer, &mut problems, |user, record, now_ms, _| {
         if list.keys.len() == BATCH {
             take(std::mem::replace(&mut list.keys, Vec::with_capacity(BATCH)));
@@ -172,7 +182,7 @@ pub fn in_batches(
 /// if the walk has ended early.
 pub(crate) fn walk(
     parts: &[Part<'_>],
-    query: &KeyQuery,
+    query: &KeySearch,
     observer: Observer<'_>,
     problems: &mut Problems,
     mut visit: impl FnMut(UserKey, &[u8], u64, &mut Problems),
@@ -209,17 +219,17 @@ pub(crate) fn walk(
     Ok(None)
 }
 
-impl KeyList {
+impl KeyListing {
     fn push(&mut self, user: UserKey, value: &[u8], now_ms: u64) {
         let mut listed =
-            ListedKey { user, kind: None, state: KeyState::Damaged, expire_ms: None, size: None };
-        match MetadataRef::decode(value) {
+            KeySummary { user, kind: None, state: KeyState::Damaged, expire_ms: None, size: None };
+        match KeyRecord::decode(value) {
             Ok(metadata) => {
                 let expire_ms = metadata.expire_ms();
                 listed.kind = Some(metadata.kind());
                 listed.state = KeyState::at(now_ms, metadata.deadlines().gone_ms());
                 listed.expire_ms = (expire_ms != 0).then_some(expire_ms);
-                listed.size = size(&metadata);
+                listed.size = Some(metadata.size());
             }
             Err(_) if is_record(&listed.user.metadata(), value) => listed.state = KeyState::Meta,
             Err(error) => {
@@ -228,12 +238,5 @@ impl KeyList {
             }
         }
         self.keys.push(listed);
-    }
-}
-
-fn size(metadata: &MetadataRef<'_>) -> Option<u64> {
-    match metadata {
-        MetadataRef::String(string) => u64::try_from(string.value.len()).ok(),
-        MetadataRef::Collection(collection) => Some(collection.size),
     }
 }

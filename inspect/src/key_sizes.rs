@@ -7,18 +7,21 @@ use std::collections::BTreeMap;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::{DataType, MetadataRef};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 
+#[expect(deprecated, reason = "the released path")]
+pub use crate::compat::key_sizes::{KeySizes, TypeSizes, measure};
 use crate::key_dump::KeyState;
-use crate::key_list::{KeyQuery, Observer, Part, walk};
+use crate::key_list::{KeySearch, Observer, Part, walk};
 use crate::meta::is_record;
 use crate::scan::Problems;
 
 /// The keys of a store in numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeySizes {
+#[non_exhaustive]
+pub struct SizeReport {
     /// The types of which there are keys.
-    pub types: Vec<TypeSizes>,
+    pub types: Vec<TypeTotals>,
     /// The key before which the observer has ended the walk.
     pub next: Option<UserKey>,
     /// What cannot be read, one sentence each.
@@ -27,9 +30,10 @@ pub struct KeySizes {
 
 /// The keys of one type. Those that have expired count until they are removed, as for DBSIZE.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TypeSizes {
+#[non_exhaustive]
+pub struct TypeTotals {
     /// The type.
-    pub kind: DataType,
+    pub kind: KeyType,
     /// How many keys.
     pub keys: u64,
     /// Those of them that will expire.
@@ -45,12 +49,12 @@ pub struct TypeSizes {
 }
 
 /// Measures the keys that a query names. Its limit is that of the largest keys of each type.
-pub fn measure(parts: &[Part<'_>], query: &KeyQuery, observer: Observer<'_>) -> KeySizes {
-    let mut types: Vec<_> = DataType::VARIANTS.iter().copied().map(TypeSizes::new).collect();
+pub fn totals(parts: &[Part<'_>], query: &KeySearch, observer: Observer<'_>) -> SizeReport {
+    let mut types: Vec<_> = KeyType::ALL.iter().copied().map(TypeTotals::new).collect();
     let mut problems = Problems::default();
-    let all = KeyQuery { limit: usize::MAX, ..query.clone() };
+    let all = KeySearch { limit: usize::MAX, ..query.clone() };
     let walked = walk(parts, &all, observer, &mut problems, |user, record, now_ms, problems| {
-        match MetadataRef::decode(record) {
+        match KeyRecord::decode(record) {
             Err(_) if is_record(&user.metadata(), record) => {}
             Ok(record) => {
                 if let Some(sizes) = types.iter_mut().find(|sizes| sizes.kind == record.kind()) {
@@ -63,20 +67,17 @@ pub fn measure(parts: &[Part<'_>], query: &KeyQuery, observer: Observer<'_>) -> 
     let next = problems.note(walked).flatten();
     types.retain(|sizes| sizes.keys > 0);
     types.iter_mut().for_each(|sizes| sizes.keep_largest(query.limit));
-    KeySizes { types, next, problems: problems.sentences() }
+    SizeReport { types, next, problems: problems.sentences() }
 }
 
-impl TypeSizes {
-    fn new(kind: DataType) -> TypeSizes {
+impl TypeTotals {
+    fn new(kind: KeyType) -> TypeTotals {
         let (by_size, largest) = Default::default();
-        TypeSizes { kind, keys: 0, expiring: 0, expired: 0, total: 0, by_size, largest }
+        TypeTotals { kind, keys: 0, expiring: 0, expired: 0, total: 0, by_size, largest }
     }
 
-    fn add(&mut self, user: UserKey, record: &MetadataRef<'_>, now_ms: u64, limit: usize) {
-        let size = match record {
-            MetadataRef::String(string) => string.value.len() as u64,
-            MetadataRef::Collection(collection) => collection.size,
-        };
+    fn add(&mut self, user: UserKey, record: &KeyRecord<&[u8]>, now_ms: u64, limit: usize) {
+        let size = record.size();
         self.keys += 1;
         match KeyState::at(now_ms, record.deadlines().gone_ms()) {
             KeyState::Expired => self.expired += 1,

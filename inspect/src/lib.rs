@@ -46,6 +46,7 @@
 //! | [`key_dump`], [`key_diff`], [`key_list`], [`key_sizes`], [`value`] | answers about user keys |
 //! | [`storage`] | answers about files |
 //! | [`verify`], [`doctor`] | answers about what is wrong |
+//! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # Promises
 //!
@@ -77,7 +78,7 @@
 //! let now_ms = 1_700_000_000_000;
 //! let source = Source::open(dir, now_ms)?;
 //! assert!(!source.server.running);
-//! let dump = key_dump::dump(&source, user, 20)?;
+//! let dump = key_dump::read(&source, user, 20)?;
 //! assert_eq!(dump.groups[0].family, Family::Metadata);
 //! assert_eq!(dump.groups[0].rows[0].value, encode_string(0, b"hello"));
 //! # Ok::<(), Box<dyn std::error::Error>>(())
@@ -89,6 +90,7 @@
 //! the formats of [`neokv_encoding`] through the read-only side of [`neokv_engine`].
 
 mod backend;
+mod compat;
 mod copy;
 pub mod doctor;
 pub mod entry;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use neokv_encoding::DecodeError;
-use neokv_encoding::metadata::Collection;
+use neokv_encoding::metadata::Header;
 use neokv_encoding::stream::{self, Consumer, Group, Id, Pending, State, Subkey};
 
 /// A group's name, and a consumer's if the count is about one.
@@ -68,13 +68,13 @@ impl Census {
     }
 
     /// What disagrees once all rows are counted, one sentence each. The caller compares `entries`.
-    pub fn problems(&self, record: &Collection) -> Vec<String> {
+    pub fn problems(&self, record: &Header) -> Vec<String> {
         let mut problems = Vec::new();
         let (first, last) = self.ends.unwrap_or_default();
         problems.extend(differs("the first id", self.state.first, first));
         problems.extend(differs("the number of groups", self.state.groups, self.groups));
-        if last > Id::last_of(record) {
-            problems.push(format!("entry {last} is after the last id, {}", Id::last_of(record)));
+        if last > record.last_id() {
+            problems.push(format!("entry {last} is after the last id, {}", record.last_id()));
         }
         for ((group, consumer), Counts { row, found, indexed }) in &self.owners {
             let who = match consumer {

@@ -13,12 +13,14 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::{self, Row};
 use neokv_encoding::key::{ScoreKey, SubkeyKey, UserKey};
-use neokv_encoding::metadata::{DataType, Metadata};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_encoding::stream::{self, Id, Subkey};
 use neokv_encoding::{DecodeError, chunk, side, v1};
 
+#[expect(deprecated, reason = "the released path")]
+pub use crate::compat::value::{Found, Value, get};
 use crate::error::InspectError;
-use crate::key_dump::{self, KeyDump, KeyState, Role, StoredRow};
+use crate::key_dump::{self, KeyRow, KeyRows, KeyState, Role};
 use crate::source::Source;
 
 /// The longest string that is put together. A record that says more is damaged.
@@ -26,15 +28,16 @@ const LONGEST: usize = 1 << 30;
 
 /// What a client would get for a key.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Found {
+#[non_exhaustive]
+pub struct KeyValue {
     /// Whether clients see the key.
     pub state: KeyState,
     /// Its type, also if it has expired.
-    pub kind: Option<DataType>,
+    pub kind: Option<KeyType>,
     /// When it expires; `None` for never.
     pub expire_ms: Option<u64>,
     /// Its value; `None` if clients do not see the key, or it cannot be read.
-    pub value: Option<Value>,
+    pub value: Option<Contents>,
     /// Whether elements were left out because of the limit.
     pub more: bool,
     /// What is wrong with its rows, one sentence each.
@@ -43,9 +46,10 @@ pub struct Found {
 
 /// A value of any type.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Value {
-    /// All its bytes.
-    String(Bytes),
+#[non_exhaustive]
+pub enum Contents {
+    /// All bytes of a string or another blob.
+    Blob(Bytes),
     /// Fields with their values.
     Hash(Vec<(Bytes, Bytes)>),
     /// Elements from head to tail.
@@ -62,38 +66,38 @@ pub enum Value {
 ///
 /// # Errors
 /// The key's record cannot be read. Damage elsewhere is a problem of the answer.
-pub fn get(source: &Source, user: UserKey, limit: usize) -> Result<Found, InspectError> {
-    let mut dump = key_dump::dump(source, user.clone(), limit.max(1))?;
-    if let (Some(DataType::String), Some(length)) = (dump.kind, dump.size) {
+pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyValue, InspectError> {
+    let mut dump = key_dump::read(source, user.clone(), limit.max(1))?;
+    if let Some(length) = dump.size.filter(|_| dump.kind.is_some_and(KeyType::is_blob)) {
         let chunks = usize::try_from(chunk::number_of(length) + 1).unwrap_or(usize::MAX);
-        dump = key_dump::dump(source, user, chunks)?;
+        dump = key_dump::read(source, user, chunks)?;
     }
     let seen = dump.kind.filter(|_| dump.state == KeyState::Live);
     let mut value = seen.map(|kind| value(kind, &dump)).transpose().unwrap_or_else(|error| {
         dump.problems.push(format!("failed to reassemble the value: {error}"));
         None
     });
-    if let Some(Value::Hash(fields)) = &mut value {
+    if let Some(Contents::Hash(fields)) = &mut value {
         drop_expired(source, &mut dump, fields)?;
     }
     let more =
         dump.groups.iter().any(|group| group.role == Role::Live && group.more && !group.is_side());
     // The rows left out of a stream may all be about its groups.
     let more = match &value {
-        Some(Value::Stream(entries)) => more && dump.size > Some(entries.len() as u64),
+        Some(Contents::Stream(entries)) => more && dump.size > Some(entries.len() as u64),
         _ => more,
     };
-    let KeyDump { state, kind, expire_ms, problems, .. } = dump;
-    Ok(Found { state, kind, expire_ms, more: more && value.is_some(), value, problems })
+    let KeyRows { state, kind, expire_ms, problems, .. } = dump;
+    Ok(KeyValue { state, kind, expire_ms, more: more && value.is_some(), value, problems })
 }
 
 /// Leaves out the fields that have expired but are still stored.
 fn drop_expired(
     source: &Source,
-    dump: &mut KeyDump,
+    dump: &mut KeyRows,
     fields: &mut Vec<(Bytes, Bytes)>,
 ) -> Result<(), InspectError> {
-    let has_side_rows = dump.groups.iter().any(key_dump::Group::is_side);
+    let has_side_rows = dump.groups.iter().any(key_dump::RowGroup::is_side);
     let Some(version) = dump.version.filter(|_| has_side_rows) else { return Ok(()) };
     for field in std::mem::take(fields) {
         let row = dump.user.subkey(side::version_of(version), &Row::ByField(&field.0).encode());
@@ -107,31 +111,31 @@ fn drop_expired(
 }
 
 /// The rows of a family that clients see.
-fn live(dump: &KeyDump, family: Family) -> impl Iterator<Item = &StoredRow> {
+fn live(dump: &KeyRows, family: Family) -> impl Iterator<Item = &KeyRow> {
     let groups =
         dump.groups.iter().filter(move |group| (group.family, group.role) == (family, Role::Live));
     groups.filter(|group| !group.is_side()).flat_map(|group| &group.rows)
 }
 
-fn value(kind: DataType, dump: &KeyDump) -> Result<Value, DecodeError> {
+fn value(kind: KeyType, dump: &KeyRows) -> Result<Contents, DecodeError> {
     let parts = live(dump, Family::Subkey);
-    let name = |row: &StoredRow| SubkeyKey::decode(&row.key).map(|part| part.subkey);
+    let name = |row: &KeyRow| SubkeyKey::decode(&row.key).map(|part| part.subkey);
     let field = |row| name(row).map(|name| (name, row.value.clone()));
-    let scored = |row: &StoredRow| ScoreKey::decode(&row.key).map(|key| (key.member, key.score));
+    let scored = |row: &KeyRow| ScoreKey::decode(&row.key).map(|key| (key.member, key.score));
     match kind {
-        DataType::String => string(dump).map(Value::String),
-        DataType::Hash => parts.map(field).collect::<Result<_, _>>().map(Value::Hash),
-        DataType::List => Ok(Value::List(parts.map(|row| row.value.clone()).collect())),
-        DataType::Set => parts.map(name).collect::<Result<_, _>>().map(Value::Set),
-        DataType::Stream => entries(parts).map(Value::Stream),
-        DataType::Zset => {
-            live(dump, Family::ZsetScore).map(scored).collect::<Result<_, _>>().map(Value::Zset)
+        KeyType::Hash => parts.map(field).collect::<Result<_, _>>().map(Contents::Hash),
+        KeyType::List => Ok(Contents::List(parts.map(|row| row.value.clone()).collect())),
+        KeyType::Set => parts.map(name).collect::<Result<_, _>>().map(Contents::Set),
+        KeyType::Stream => entries(parts).map(Contents::Stream),
+        KeyType::Zset => {
+            live(dump, Family::ZsetScore).map(scored).collect::<Result<_, _>>().map(Contents::Zset)
         }
+        _ => blob(dump).map(Contents::Blob),
     }
 }
 
 fn entries<'a>(
-    rows: impl Iterator<Item = &'a StoredRow>,
+    rows: impl Iterator<Item = &'a KeyRow>,
 ) -> Result<Vec<(Id, Vec<Bytes>)>, DecodeError> {
     let mut entries = Vec::new();
     for row in rows {
@@ -143,7 +147,7 @@ fn entries<'a>(
     Ok(entries)
 }
 
-fn string(dump: &KeyDump) -> Result<Bytes, DecodeError> {
+fn blob(dump: &KeyRows) -> Result<Bytes, DecodeError> {
     let invalid = |why| DecodeError::Invalid { what: "string", why };
     let Some(record) = live(dump, Family::Metadata).next() else {
         let older = live(dump, Family::Subkey)
@@ -151,9 +155,9 @@ fn string(dump: &KeyDump) -> Result<Bytes, DecodeError> {
             .ok_or_else(|| invalid("no stored row was found for the key"))?;
         return Ok(older.value.slice_ref(v1::decode_value(&older.value)?.1));
     };
-    let length = match Metadata::decode(&record.value)? {
-        Metadata::String { value, .. } => return Ok(value),
-        Metadata::Collection(chunked) => usize::try_from(chunked.size).ok(),
+    let length = match KeyRecord::decode(&record.value)? {
+        KeyRecord::Inline { value, .. } => return Ok(record.value.slice_ref(value)),
+        KeyRecord::Parts(chunked) => usize::try_from(chunked.size).ok(),
     };
     let length = length.filter(|length| *length <= LONGEST);
     // What no chunk holds is zeros.

@@ -9,7 +9,7 @@ use neokv_encoding::explain::columns::cut;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::SlotRange;
 use neokv_inspect::entry::{EntryState, LogEntry};
-use neokv_inspect::key_list::{self, Direction, KeyList, KeyQuery, Step};
+use neokv_inspect::key_list::{self, Direction, KeyListing, KeySearch, Step};
 use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::storage::{self, SstFile};
 
@@ -42,7 +42,7 @@ pub enum KeysAt {
 pub struct KeyPage {
     /// Where it begins; `None` at the start.
     pub(crate) first: Option<UserKey>,
-    pub(crate) list: KeyList,
+    pub(crate) list: KeyListing,
 }
 
 /// A question. `store` names a store of a cluster.
@@ -140,13 +140,15 @@ fn keys(keyspace: &Keyspace, at: &KeysAt, filter: &str) -> Result<KeyPage, CliEr
         KeysAt::From(key) => (Some(key), Direction::Forward),
         KeysAt::Before(key) => (Some(key), Direction::Reverse),
     };
-    let query = KeyQuery { from, direction, limit: KEYS, ..KeyQuery::default() };
+    let mut query = KeySearch::first(KEYS);
+    query.from = from;
+    query.direction = direction;
     let (mut score, mut left) = (fuzzy(filter), 0..SEARCHED);
     let mut observer = |user: &UserKey| match left.next() {
         Some(_) => score(&String::from_utf8_lossy(&user.key)).map_or(Step::Skip, |_| Step::Take),
         None => Step::Stop,
     };
-    let mut list = keyspace.read(|parts| key_list::list_of(parts, &query, &mut observer))?;
+    let mut list = keyspace.read(|parts| key_list::search_parts(parts, &query, &mut observer))?;
     list.problems.extend(keyspace.header.problems());
     if direction == Direction::Forward {
         return Ok(KeyPage { first: query.from, list });

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 
 use super::{TEMPLATE, User, bytes, data_type, number, slot};
 use crate::bytes_input::BytesArg;
+pub use crate::compat::key_filter::KeyFilter;
 use crate::input;
 
 /// Arguments of `get`.
@@ -207,7 +208,7 @@ Examples:
 
 /// Some of the keys of a store.
 #[derive(Clone, Debug, Args)]
-pub struct KeyFilter {
+pub(crate) struct FilterArgs {
     /// Only include keys in this slot
     #[arg(long, value_parser = slot())]
     pub slot: Option<u16>,
@@ -219,7 +220,7 @@ pub struct KeyFilter {
     pub prefix: Option<BytesArg>,
     /// Only include keys of this type
     #[arg(long = "type", value_name = "TYPE", value_parser = data_type())]
-    pub kind: Option<DataType>,
+    pub kind: Option<KeyType>,
     /// Resume from the cursor printed by a truncated or interrupted run
     #[arg(long, value_name = "CURSOR", value_parser = bytes())]
     pub from: Option<BytesArg>,

@@ -1,7 +1,7 @@
 //! The rows that a command has written, as `trace` and `time` list them.
 
 use neokv_inspect::key_diff::Change;
-use neokv_inspect::key_dump::StoredRow;
+use neokv_inspect::key_dump::KeyRow;
 use serde::Serialize;
 
 use crate::output::json::UserBytes;
@@ -27,8 +27,8 @@ pub(super) struct ChangedRow {
     in_words: String,
 }
 
-impl From<(Change, StoredRow)> for ChangedRow {
-    fn from((change, row): (Change, StoredRow)) -> ChangedRow {
+impl From<(Change, KeyRow)> for ChangedRow {
+    fn from((change, row): (Change, KeyRow)) -> ChangedRow {
         let mut words = in_words(&row.explained_key());
         if change == Change::Put && !row.value.is_empty() {
             words = format!("{words} → {}", in_words(&row.explained_value()));

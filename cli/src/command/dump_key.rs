@@ -9,7 +9,7 @@ use bytes::Bytes;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::hash_tag;
 use neokv_inspect::Source;
-use neokv_inspect::key_dump::{self, Group, KeyDump, KeyState, StoredRow};
+use neokv_inspect::key_dump::{self, KeyRow, KeyRows, KeyState, RowGroup};
 use serde::{Serialize, Serializer};
 
 use super::limit;
@@ -23,7 +23,7 @@ use crate::output::{Answer, escape};
 /// Everything stored for one user key.
 #[derive(Debug)]
 pub struct Dump {
-    dump: KeyDump,
+    dump: KeyRows,
     annotate: Annotate,
     /// Why a key without rows may still exist.
     unapplied: Option<String>,
@@ -34,7 +34,7 @@ pub struct Dump {
 /// # Errors
 /// The metadata record cannot be read. Damage elsewhere is a problem of the answer.
 pub fn dump_key(args: &args::DumpKey, user: UserKey, source: &Source) -> Result<Dump, CliError> {
-    let dump = key_dump::dump(source, user, limit(args.limit))?;
+    let dump = key_dump::read(source, user, limit(args.limit))?;
     let unapplied = unapplied(&dump, source);
     Ok(Dump { dump, annotate: args.annotate, unapplied })
 }
@@ -52,7 +52,7 @@ pub(super) fn answer(
 }
 
 /// A note for a key that is absent from files which are behind their log.
-fn unapplied(dump: &KeyDump, source: &Source) -> Option<String> {
+fn unapplied(dump: &KeyRows, source: &Source) -> Option<String> {
     if dump.state != KeyState::Absent || source.session.is_some() {
         return None;
     }
@@ -104,7 +104,7 @@ struct GroupView<'a> {
 }
 
 /// One record; serialised as it is printed, so that only one is decoded at a time.
-struct RowView<'a>(&'a StoredRow);
+struct RowView<'a>(&'a KeyRow);
 
 /// `{key: {hex, escaped, decoded}, value: {hex, escaped, decoded}}`; decoded values are fields.
 impl Serialize for RowView<'_> {
@@ -120,7 +120,7 @@ impl Serialize for RowView<'_> {
             escaped: String,
             decoded: Field,
         }
-        let StoredRow { family, key, value, .. } = self.0;
+        let KeyRow { family, key, value, .. } = self.0;
         let decoded = Field::from(&self.0.explained_value().root);
         let value = Value { hex: hex::encode(value), escaped: escape::ascii(value), decoded };
         Record { key: StoredKey { family: *family, bytes: key.clone() }, value }
@@ -128,8 +128,8 @@ impl Serialize for RowView<'_> {
     }
 }
 
-impl<'a> From<&'a Group> for GroupView<'a> {
-    fn from(group: &'a Group) -> GroupView<'a> {
+impl<'a> From<&'a RowGroup> for GroupView<'a> {
+    fn from(group: &'a RowGroup) -> GroupView<'a> {
         GroupView {
             family: group.family.name(),
             role: group.role.name(),
@@ -141,7 +141,7 @@ impl<'a> From<&'a Group> for GroupView<'a> {
 
 impl Serialize for Dump {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let KeyDump { user, region, kind, state, expire_ms, size, version, groups, .. } =
+        let KeyRows { user, region, kind, state, expire_ms, size, version, groups, .. } =
             &self.dump;
         DumpView {
             key: UserBytes(user.key.clone()),

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::key;
-use neokv_encoding::metadata::{Collection, DataType, LIST_MIDDLE, encode_string};
+use neokv_encoding::metadata::{Header, KeyType, LIST_MIDDLE, encode_string};
 use neokv_encoding::proto::{ClientCommand, RedisWriteRequest, WriteCommand, write_command};
 use neokv_encoding::raft::{Entry, LogId, Payload};
 use neokv_encoding::region::Epoch;
@@ -122,13 +122,13 @@ fn value(args: &EncodedValue, environment: &mut Environment<'_>) -> Result<Made,
             Made::metadata("metadata value of a string", value)
         }
         EncodedValue::Hash(args) => {
-            Made::metadata("metadata value of a hash", collection(DataType::Hash, args))
+            Made::metadata("metadata value of a hash", collection(KeyType::Hash, args))
         }
         EncodedValue::Set(args) => {
-            Made::metadata("metadata value of a set", collection(DataType::Set, args))
+            Made::metadata("metadata value of a set", collection(KeyType::Set, args))
         }
         EncodedValue::Zset(args) => {
-            Made::metadata("metadata value of a zset", collection(DataType::Zset, args))
+            Made::metadata("metadata value of a zset", collection(KeyType::Zset, args))
         }
         EncodedValue::List { common, head, size } => {
             let head = head.unwrap_or(LIST_MIDDLE);
@@ -139,7 +139,8 @@ fn value(args: &EncodedValue, environment: &mut Environment<'_>) -> Result<Made,
                 ),
                 hint: format!("--head {LIST_MIDDLE}, the default for new lists"),
             })?;
-            let list = Collection { size: *size, head, tail, ..empty(DataType::List, *common) };
+            let mut list = empty(KeyType::List, *common);
+            list.set_positions(head..tail);
             Made::metadata("metadata value of a list", list.encode())
         }
         EncodedValue::Score { score } => {
@@ -176,13 +177,13 @@ fn entry(log_id: LogId, hlc: u64, words: Vec<Bytes>) -> Vec<u8> {
     Entry { log_id, payload: Payload::Command { epoch, command } }.encode()
 }
 
-fn collection(kind: DataType, args: &CollectionValue) -> Vec<u8> {
-    Collection { size: args.size, ..empty(kind, args.common) }.encode()
+fn collection(kind: KeyType, args: &CollectionValue) -> Vec<u8> {
+    empty(kind, args.common).with_size(args.size).encode()
 }
 
 /// A collection without elements.
-fn empty(kind: DataType, args: CollectionArgs) -> Collection {
-    Collection { expire_ms: args.expire_ms, ..Collection::new(kind, args.version) }
+fn empty(kind: KeyType, args: CollectionArgs) -> Header {
+    Header::new(kind, args.version).with_expiry(args.expire_ms)
 }
 
 impl Made {

@@ -5,7 +5,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::stream::Id;
 use neokv_inspect::Source;
 use neokv_inspect::key_dump::KeyState;
-use neokv_inspect::value::{self, Value};
+use neokv_inspect::value::{self, Contents};
 use neokv_resp::format_double;
 use serde::Serialize;
 
@@ -111,13 +111,13 @@ pub(super) fn answer(
 /// The key's record cannot be read.
 pub fn get(user: UserKey, limit: usize, source: &Source) -> Result<Got, CliError> {
     let key = UserBytes(user.key.clone());
-    let found = value::get(source, user, limit)?;
+    let found = value::read(source, user, limit)?;
     Ok(Got {
         key,
         kind: found.kind.map(|kind| kind.name()),
         state: found.state.name(),
         expire: found.expire_ms.map(Timestamp),
-        is_string: matches!(found.value, Some(Value::String(_))),
+        is_string: matches!(found.value, Some(Contents::Blob(_))),
         elements: found.value.map(elements).unwrap_or_default(),
         more: found.more,
         truncated_bytes: None,
@@ -125,7 +125,7 @@ pub fn get(user: UserKey, limit: usize, source: &Source) -> Result<Got, CliError
     })
 }
 
-fn elements(value: Value) -> Vec<Element> {
+fn elements(value: Contents) -> Vec<Element> {
     let plain = |value| Element::Value { value: UserBytes(value) };
     let field =
         |(field, value)| Element::Field { field: UserBytes(field), value: UserBytes(value) };
@@ -138,11 +138,12 @@ fn elements(value: Value) -> Vec<Element> {
         fields: fields.into_iter().map(UserBytes).collect(),
     };
     match value {
-        Value::String(string) => vec![plain(string)],
-        Value::List(values) | Value::Set(values) => values.into_iter().map(plain).collect(),
-        Value::Hash(fields) => fields.into_iter().map(field).collect(),
-        Value::Zset(members) => members.into_iter().map(scored).collect(),
-        Value::Stream(entries) => entries.into_iter().map(entry).collect(),
+        Contents::Blob(string) => vec![plain(string)],
+        Contents::List(values) | Contents::Set(values) => values.into_iter().map(plain).collect(),
+        Contents::Hash(fields) => fields.into_iter().map(field).collect(),
+        Contents::Zset(members) => members.into_iter().map(scored).collect(),
+        Contents::Stream(entries) => entries.into_iter().map(entry).collect(),
+        _ => Vec::new(),
     }
 }
 

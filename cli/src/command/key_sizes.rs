@@ -1,7 +1,6 @@
 //! `keys count`, `keys sizes` and `keys big`: three tables from the same walk over all keys.
 
-use neokv_encoding::metadata::DataType;
-use neokv_inspect::key_sizes::{KeySizes, TypeSizes};
+use neokv_inspect::key_sizes::{SizeReport, TypeTotals};
 use serde::Serialize;
 
 use super::cursor;
@@ -13,20 +12,20 @@ use crate::output::table::{Overflow, Page, Row, Table};
 const BAR: u64 = 30;
 
 /// Counts the keys of each type.
-pub fn count(measured: KeySizes) -> impl Answer {
+pub fn count(measured: SizeReport) -> impl Answer {
     Measured::new(measured, |sizes| {
         let [keys, expiring, expired, size] =
             [sizes.keys, sizes.expiring, sizes.expired, sizes.total].map(Number);
-        vec![Count { keys, expiring, expired, size, unit: unit(sizes) }]
+        vec![Count { keys, expiring, expired, size, unit: sizes.kind.unit() }]
     })
 }
 
 /// Counts the keys of each type by their sizes.
-pub fn sizes(measured: KeySizes) -> impl Answer {
+pub fn sizes(measured: SizeReport) -> impl Answer {
     Measured::new(measured, |sizes| {
         let bucket = |(&up_to, &keys)| Bucket {
             up_to: Number(up_to),
-            unit: unit(sizes),
+            unit: sizes.kind.unit(),
             keys: Number(keys),
             bar: (0..keys.saturating_mul(BAR).div_ceil(sizes.keys)).map(|_| '█').collect(),
         };
@@ -35,27 +34,17 @@ pub fn sizes(measured: KeySizes) -> impl Answer {
 }
 
 /// Finds the largest keys of each type.
-pub fn big(measured: KeySizes) -> impl Answer {
+pub fn big(measured: SizeReport) -> impl Answer {
     Measured::new(measured, |sizes| {
         let keys = sizes.largest.iter().map(|(size, user)| BigKey {
             size: Number(*size),
-            unit: unit(sizes),
+            unit: sizes.kind.unit(),
             slot: user.slot,
             namespace: user.namespace,
             key: UserBytes(user.key.clone()),
         });
         keys.collect()
     })
-}
-
-fn unit(sizes: &TypeSizes) -> &'static str {
-    match sizes.kind {
-        DataType::String => "bytes",
-        DataType::Hash => "fields",
-        DataType::List => "elements",
-        DataType::Set | DataType::Zset => "members",
-        DataType::Stream => "entries",
-    }
 }
 
 /// The columns of one of the tables, behind the type.
@@ -142,8 +131,8 @@ struct TypeRow<C> {
 
 impl<C> Measured<C> {
     fn new(
-        KeySizes { types, next, problems }: KeySizes,
-        rows: fn(&TypeSizes) -> Vec<C>,
+        SizeReport { types, next, problems, .. }: SizeReport,
+        rows: fn(&TypeTotals) -> Vec<C>,
     ) -> Measured<C> {
         let rows = types.iter().flat_map(|sizes| {
             rows(sizes).into_iter().map(|columns| TypeRow { kind: sizes.kind.name(), columns })

@@ -10,8 +10,8 @@ use std::sync::{Arc, mpsc};
 
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::{SLOTS, SlotRange};
-use neokv_inspect::key_list::{self, BATCH, KeyList, KeyQuery, Observer, Part, Step};
-use neokv_inspect::key_sizes::measure;
+use neokv_inspect::key_list::{self, BATCH, KeyListing, KeySearch, Observer, Part, Step};
+use neokv_inspect::key_sizes::totals;
 use signal_hook::consts::SIGINT;
 use signal_hook::flag;
 
@@ -32,22 +32,24 @@ pub(super) fn run(
     keys: &args::Keys,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let query = &query(keys, environment)?;
+    let mut query = query(keys, environment)?;
+    query.kind = query.kind.or(args.target.flags.key_type);
+    let query = &query;
     match keys {
         args::Keys::List { .. } if query.limit > BATCH && environment.columns.is_none() => {
             print_while_reading(args, query, environment)
         }
         args::Keys::List { .. } => walk(args, query, environment, |parts, observer| {
-            Ok(Keys::whole(key_list::list_of(parts, query, observer)?))
+            Ok(Keys::whole(key_list::search_parts(parts, query, observer)?))
         }),
         args::Keys::Count(_) => walk(args, query, environment, |parts, observer| {
-            Ok(key_sizes::count(measure(parts, query, observer)))
+            Ok(key_sizes::count(totals(parts, query, observer)))
         }),
         args::Keys::Sizes(_) => walk(args, query, environment, |parts, observer| {
-            Ok(key_sizes::sizes(measure(parts, query, observer)))
+            Ok(key_sizes::sizes(totals(parts, query, observer)))
         }),
         args::Keys::Big { .. } => walk(args, query, environment, |parts, observer| {
-            Ok(key_sizes::big(measure(parts, query, observer)))
+            Ok(key_sizes::big(totals(parts, query, observer)))
         }),
     }
 }
@@ -55,7 +57,7 @@ pub(super) fn run(
 /// Prints what `read` finds.
 fn walk<A: Answer>(
     args: &Args,
-    query: &KeyQuery,
+    query: &KeySearch,
     environment: &mut Environment<'_>,
     read: impl FnOnce(&[Part<'_>], Observer<'_>) -> Result<A, CliError>,
 ) -> Result<Exit, CliError> {
@@ -70,7 +72,7 @@ fn walk<A: Answer>(
 /// That thread never waits for the pipe, so a slow reader does not make a store keep old rows.
 fn print_while_reading(
     args: &Args,
-    query: &KeyQuery,
+    query: &KeySearch,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     let (walk, mut notes) = (&Walk::open(args, query, environment)?, Vec::new());
@@ -83,12 +85,16 @@ fn print_while_reading(
         let reading = scope.spawn(move || {
             let take = |batch| drop(send.send(batch));
             walk.read(progress, |parts, observer| {
-                key_list::in_batches(parts, query, observer, take)
+                key_list::search_in_batches(parts, query, observer, take)
             })
         });
         let keys = Keys::arriving(batches, move || {
             let read = reading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            let failed = |problem| KeyList { problems: vec![problem], ..KeyList::default() };
+            let failed = |problem| {
+                let mut list = KeyListing::default();
+                list.problems.push(problem);
+                list
+            };
             read.unwrap_or_else(|error| failed(format!("{error}: {}", error.why())))
         });
         let printed = print(&keys, Some(&walk.keyspace.header), &args.output, &mut printing);
@@ -111,7 +117,7 @@ struct Walk {
 impl Walk {
     fn open(
         args: &Args,
-        query: &KeyQuery,
+        query: &KeySearch,
         environment: &Environment<'_>,
     ) -> Result<Walk, CliError> {
         let SlotRange { start, end } = query.slots;
@@ -156,7 +162,7 @@ impl Walk {
 }
 
 /// What the arguments ask for.
-fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeyQuery, CliError> {
+fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeySearch, CliError> {
     let (args, limit) = match keys {
         args::Keys::List { filter, limit: most } | args::Keys::Big { filter, limit: most } => {
             (filter, limit(*most))
@@ -174,13 +180,11 @@ fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeyQuer
             CliError::usage("invalid cursor", why, "use the cursor printed by the previous run")
         })
     });
-    Ok(KeyQuery {
-        slots,
-        namespace: args.namespace,
-        prefix: prefix.transpose()?.unwrap_or_default(),
-        kind: args.kind,
-        from: from.transpose()?,
-        limit,
-        ..KeyQuery::default()
-    })
+    let mut query = KeySearch::first(limit);
+    query.slots = slots;
+    query.namespace = args.namespace;
+    query.prefix = prefix.transpose()?.unwrap_or_default();
+    query.kind = args.key_type();
+    query.from = from.transpose()?;
+    Ok(query)
 }

@@ -20,7 +20,7 @@ use neokv_encoding::proto::WriteCommand;
 use neokv_encoding::proto::write_command::Kind;
 use neokv_encoding::region::Descriptor;
 use neokv_inspect::entry::EntryState;
-use neokv_inspect::key_dump::KeyDump;
+use neokv_inspect::key_dump::KeyRows;
 use neokv_inspect::{Source, key_diff};
 use serde::Serialize;
 
@@ -190,7 +190,7 @@ fn writers(steps: &[Step], user: &UserKey, merge: Option<usize>) -> (usize, Vec<
 }
 
 impl AsOf {
-    fn new(index: u64, value: Option<Got>, dumps: Option<(KeyDump, KeyDump)>) -> AsOf {
+    fn new(index: u64, value: Option<Got>, dumps: Option<(KeyRows, KeyRows)>) -> AsOf {
         let mut groups =
             dumps.iter().flat_map(|(before, after)| before.groups.iter().chain(&after.groups));
         let more = groups.any(|group| group.more);

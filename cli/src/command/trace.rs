@@ -19,7 +19,7 @@ use neokv_encoding::key::{self, UserKey};
 use neokv_encoding::proto::WriteCommand;
 use neokv_encoding::region::Descriptor;
 use neokv_inspect::key_diff::{self, Change};
-use neokv_inspect::key_dump::{self, KeyDump, StoredRow};
+use neokv_inspect::key_dump::{self, KeyRow, KeyRows};
 use neokv_inspect::online::{Event, EventKind, Maintenance, Session};
 use neokv_inspect::raft::{self, LogQuery};
 use neokv_inspect::timeline::Timeline;
@@ -295,7 +295,7 @@ struct Tracer<'a> {
     region: &'a Descriptor,
     command: &'a WriteCommand,
     applied: u64,
-    before: Vec<(KeyDump, Option<StoredRow>)>,
+    before: Vec<(KeyRows, Option<KeyRow>)>,
 }
 
 impl<'a> Tracer<'a> {
@@ -445,10 +445,9 @@ impl<'a> Tracer<'a> {
 }
 
 /// The rows of a key, and that with the number of keys in its slot.
-fn rows_of(source: &Source, user: UserKey) -> Result<(KeyDump, Option<StoredRow>), CliError> {
+fn rows_of(source: &Source, user: UserKey) -> Result<(KeyRows, Option<KeyRow>), CliError> {
     let (family, key) =
         (Family::SlotStats, Bytes::copy_from_slice(&key::slot_stats(user.slot, user.namespace)));
-    let count =
-        source.get(family, &key)?.map(|value| StoredRow { family, key, value, part_of: None });
-    Ok((key_dump::dump(source, user, COMPARED)?, count))
+    let count = source.get(family, &key)?.map(|value| KeyRow::new(family, key, value));
+    Ok((key_dump::read(source, user, COMPARED)?, count))
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
 use neokv_inspect::Source;
-use neokv_inspect::key_dump::{self, KeyDump};
+use neokv_inspect::key_dump::{self, KeyRows};
 use neokv_resp::client::Value;
 
 use super::Student;
@@ -132,8 +132,8 @@ impl<'a> Class<'a> {
     }
 
     /// What is stored for a key. The student does not see it.
-    pub(super) fn dump(&self, key: &'static str) -> Result<KeyDump> {
-        Ok(key_dump::dump(&self.source()?, UserKey::new(0, Bytes::from(key)), usize::MAX)?)
+    pub(super) fn dump(&self, key: &'static str) -> Result<KeyRows> {
+        Ok(key_dump::read(&self.source()?, UserKey::new(0, Bytes::from(key)), usize::MAX)?)
     }
 
     /// One store of a cluster, as it is now.
@@ -142,8 +142,8 @@ impl<'a> Class<'a> {
     }
 
     /// What one store of a cluster has for a key. The student does not see it.
-    pub(super) fn dump_on(&self, store: u64, key: &'static str) -> Result<KeyDump> {
-        Ok(key_dump::dump(&self.store(store)?, UserKey::new(0, Bytes::from(key)), usize::MAX)?)
+    pub(super) fn dump_on(&self, store: u64, key: &'static str) -> Result<KeyRows> {
+        Ok(key_dump::read(&self.store(store)?, UserKey::new(0, Bytes::from(key)), usize::MAX)?)
     }
 
     /// How many rows a key has in a family, orphans too.

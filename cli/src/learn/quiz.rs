@@ -4,8 +4,8 @@ use fastrand::Rng;
 use neokv_encoding::family::Family;
 use neokv_encoding::raft::PeerRole;
 use neokv_encoding::slot::{SLOTS, SlotRange};
-use neokv_inspect::key_dump::{self, KeyDump, KeyState, Role};
-use neokv_inspect::key_list::{self, KeyQuery, Step};
+use neokv_inspect::key_dump::{self, KeyRows, KeyState, Role};
+use neokv_inspect::key_list::{self, KeySearch, Step};
 
 use super::Student;
 use super::class::{Class, Result};
@@ -43,18 +43,17 @@ pub fn quiz(student: &mut dyn Student, target: &Target, seed: u64, now_ms: u64) 
 }
 
 impl Quiz<'_> {
-    fn draw(&mut self, now_ms: u64) -> Result<Vec<KeyDump>> {
+    fn draw(&mut self, now_ms: u64) -> Result<Vec<KeyRows>> {
         let (target, mut keys) = (&self.class.target, Vec::new());
         let (keyspace, middle) =
             (target.keyspace(SlotRange::ALL, now_ms)?, self.random.u16(..SLOTS));
         for (start, end) in [(middle, SLOTS), (0, middle)] {
-            let query = KeyQuery {
-                slots: SlotRange { start, end },
-                limit: READ - keys.len(),
-                ..KeyQuery::default()
-            };
+            let mut query = KeySearch::first(READ - keys.len());
+            query.slots = SlotRange { start, end };
             keys.extend(
-                keyspace.read(|parts| key_list::list_of(parts, &query, &mut |_| Step::Take))?.keys,
+                keyspace
+                    .read(|parts| key_list::search_parts(parts, &query, &mut |_| Step::Take))?
+                    .keys,
             );
         }
         let drawn = self
@@ -63,7 +62,7 @@ impl Quiz<'_> {
         drawn
             .into_iter()
             .map(|key| {
-                Ok(key_dump::dump(
+                Ok(key_dump::read(
                     &target.open(About::Slot(key.user.slot), now_ms)?.0,
                     key.user,
                     READ,
@@ -90,7 +89,7 @@ impl Quiz<'_> {
     }
 
     /// What some bytes of a stored key are.
-    fn field(&mut self, dump: &KeyDump) -> Result {
+    fn field(&mut self, dump: &KeyRows) -> Result {
         let Some(row) = self.random.choice(&dump.groups).and_then(|group| group.rows.first())
         else {
             return Ok(());
@@ -116,7 +115,7 @@ impl Quiz<'_> {
     }
 
     /// How many rows a key takes.
-    fn rows(&mut self, dump: &KeyDump) -> Result {
+    fn rows(&mut self, dump: &KeyRows) -> Result {
         let live: Vec<_> = dump.groups.iter().filter(|group| group.role == Role::Live).collect();
         let Some(kind) = dump.kind.filter(|_| live.iter().all(|group| !group.more)) else {
             return Ok(());

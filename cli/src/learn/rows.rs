@@ -1,10 +1,10 @@
 //! Lessons on one server: how Redis's types become rows.
 
 use neokv_encoding::family::Family;
-use neokv_encoding::metadata::{LIST_MIDDLE, Metadata};
+use neokv_encoding::metadata::{KeyRecord, LIST_MIDDLE};
 use neokv_encoding::slot::slot_of;
 use neokv_inspect::key_diff::{self, Change};
-use neokv_inspect::key_list::{self, KeyQuery};
+use neokv_inspect::key_list::{self, KeySearch};
 use neokv_inspect::storage;
 
 use super::class::{Class, Result};
@@ -26,8 +26,8 @@ pub(super) fn keys(class: &mut Class<'_>, playground: &mut Playground) -> Result
     let order = class.predict("In which order are they stored?", &["a b c", "b c a", "c b a"])?;
     class.neoctl("keys list")?;
     class.neoctl("dump-key b")?;
-    let all = KeyQuery { limit: 3, ..KeyQuery::default() };
-    let keys = key_list::list(&class.source()?, &all)?.keys;
+    let all = KeySearch::first(3);
+    let keys = key_list::search(&class.source()?, &all)?.keys;
     let names: Vec<_> = keys.iter().map(|it| it.user.key.escape_ascii().to_string()).collect();
     let why = "Each row key starts with the slot, in big-endian order. Byte order is therefore \
                slot order, and a Region is one contiguous range of rows. In little-endian order, \
@@ -224,15 +224,18 @@ fn show_list(class: &mut Class<'_>) -> Result<u64> {
     class.neoctl("dump-key queue --annotate none")?;
     let dump = class.dump("queue")?;
     let row = dump.groups.iter().flat_map(|it| &it.rows).find(|it| it.family == Family::Metadata);
-    let Some(Ok(Metadata::Collection(list))) = row.map(|row| Metadata::decode(&row.value)) else {
+    let Some(Ok(KeyRecord::Parts(list))) = row.map(|row| KeyRecord::decode(&row.value)) else {
         return Err(CliError::local("read the list", "it has no valid metadata row"));
     };
-    let [head, tail] = [list.head, list.tail].map(|position| match position >= LIST_MIDDLE {
-        true => format!("middle + {}", position - LIST_MIDDLE),
-        false => format!("middle - {}", LIST_MIDDLE - position),
-    });
+    let [head, tail] =
+        [list.positions().start, list.positions().end].map(|position| {
+            match position >= LIST_MIDDLE {
+                true => format!("middle + {}", position - LIST_MIDDLE),
+                false => format!("middle - {}", LIST_MIDDLE - position),
+            }
+        });
     class.say(&format!("In the metadata row, head is {head} and tail is {tail}."))?;
-    Ok(list.head)
+    Ok(list.positions().start)
 }
 
 /// Runs a command on the list, shows the result, and counts the element rows that it wrote.

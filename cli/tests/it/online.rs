@@ -225,7 +225,7 @@ fn sessions_are_few_keep_their_state_and_do_not_hold_up_a_stop() {
     let before = Source::online(&sessions[0], 0).unwrap();
     real.redis("SET a 1");
     let has_it =
-        |source: &Source| value::get(source, user("a"), 1).map(|found| found.value.is_some());
+        |source: &Source| value::read(source, user("a"), 1).map(|found| found.value.is_some());
     assert!(
         !has_it(&before).unwrap() && has_it(&Source::online(&sessions[1], 0).unwrap()).unwrap()
     );

@@ -19,7 +19,7 @@ use super::declare::{Argument, commands};
 use super::string::MAX_STRING;
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{StringValue, Tx, View};
+use crate::keyspace::{Blob, Tx, View};
 
 const UNIT: Argument =
     one_of("index_unit", &[named_token("byte", "BYTE"), named_token("bit", "BIT")])
@@ -112,14 +112,14 @@ fn mask(offset: u64) -> u8 {
 }
 
 /// The byte at `at`; zero beyond the end.
-fn byte_at(view: &View<'_>, value: Option<&StringValue>, at: u64) -> Result<u8, CommandError> {
+fn byte_at(view: &View<'_>, value: Option<&Blob>, at: u64) -> Result<u8, CommandError> {
     let Some(value) = value.filter(|value| at < value.length()) else { return Ok(0) };
-    Ok(view.string_bytes(value, at..at + 1)?.first().copied().unwrap_or(0))
+    Ok(view.blob_bytes(value, at..at + 1)?.first().copied().unwrap_or(0))
 }
 
 fn getbit(view: &View<'_>, args: &Args) -> CommandResult {
     let offset = bit_offset(parse_integer(args::get(args, 2)?))?;
-    let value = view.open_string(args::get(args, 1)?)?.map(|(value, _)| value);
+    let value = view.find_string(args::get(args, 1)?)?.map(|(value, _)| value);
     let byte = byte_at(view, value.as_ref(), offset / 8)?;
     Ok(Reply::Integer(i64::from(byte & mask(offset) != 0)))
 }
@@ -131,11 +131,11 @@ fn setbit(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         Some(1) => true,
         _ => return Err(CommandError::custom("ERR bit is not an integer or out of range")),
     };
-    let (entry, at) = (tx.string_entry(args::get(args, 1)?)?, offset / 8);
+    let (entry, at) = (tx.edit_string(args::get(args, 1)?)?, offset / 8);
     let old = byte_at(&tx.view(), entry.current.as_ref().map(|(value, _)| value), at)?;
     let new = if is_set { old | mask(offset) } else { old & !mask(offset) };
     if new != old || at >= entry.length() {
-        tx.write_into_string(entry, at, &[new])?;
+        tx.write_into_blob(entry, at, &[new])?;
     }
     Ok(Reply::Integer(i64::from(old & mask(offset) != 0)))
 }

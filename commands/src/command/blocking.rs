@@ -10,7 +10,7 @@ mod undo;
 
 use std::time::Duration;
 
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
@@ -35,7 +35,7 @@ pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
         "Pop the head of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],
         answers: Stored,
-        blocks: waits(DataType::List, last_timeout, Some(undo::blpop)),
+        blocks: waits(KeyType::List, last_timeout, Some(undo::blpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
         +events: |it| it.each_changed('l', "lpop");
@@ -43,7 +43,7 @@ pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
         "Pop the tail of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],
         answers: Stored,
-        blocks: waits(DataType::List, last_timeout, Some(undo::brpop)),
+        blocks: waits(KeyType::List, last_timeout, Some(undo::brpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
         +events: |it| it.each_changed('l', "rpop");
@@ -51,7 +51,7 @@ pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
         "Like LMOVE, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
-        blocks: waits(DataType::List, |args| Some(parse_blmove(args).ok()?.1), None),
+        blocks: waits(KeyType::List, |args| Some(parse_blmove(args).ok()?.1), None),
         arguments: &[
             key("source", 0), key("destination", 1),
             one_of("wherefrom", SIDES), one_of("whereto", SIDES), TIMEOUT
@@ -61,7 +61,7 @@ pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
         "Like RPOPLPUSH, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
-        blocks: waits(DataType::List, last_timeout, None),
+        blocks: waits(KeyType::List, last_timeout, None),
         arguments: &[key("source", 0), key("destination", 1), TIMEOUT],
         history: FRACTIONS,
         deprecated: Some(("6.2.0", "`BLMOVE source destination RIGHT LEFT timeout`")),
@@ -71,7 +71,7 @@ pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
         "Like LMPOP, but wait up to the timeout for one of the lists to have an element.",
         keys: &[counted_at(2, &[Rw, Access, Delete])],
         answers: Stored,
-        blocks: waits(DataType::List, blmpop_timeout, Some(undo::blmpop)),
+        blocks: waits(KeyType::List, blmpop_timeout, Some(undo::blmpop)),
         arguments: &[
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", SIDES),
             integer("count").after("COUNT").optional()
@@ -82,7 +82,7 @@ pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
         keys: &[but_last(&[Rw, Access, Delete])],
         answers: Stored,
         group: CommandGroup::SortedSet,
-        blocks: waits(DataType::Zset, last_timeout, Some(undo::bzpop)),
+        blocks: waits(KeyType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
         +events: |it| it.each_changed('z', "zpopmin");
@@ -91,7 +91,7 @@ pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
         keys: &[but_last(&[Rw, Access, Delete])],
         answers: Stored,
         group: CommandGroup::SortedSet,
-        blocks: waits(DataType::Zset, last_timeout, Some(undo::bzpop)),
+        blocks: waits(KeyType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
         +events: |it| it.each_changed('z', "zpopmax");
@@ -100,7 +100,7 @@ pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
         keys: &[counted_at(2, &[Rw, Access, Delete])],
         answers: Stored,
         group: CommandGroup::SortedSet,
-        blocks: waits(DataType::Zset, bzmpop_timeout, Some(undo::bzmpop)),
+        blocks: waits(KeyType::Zset, bzmpop_timeout, Some(undo::bzmpop)),
         arguments: &[
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", ENDS),
             integer("count").after("COUNT").optional()
@@ -109,11 +109,11 @@ pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
 };
 
 const fn waits(
-    waits_for: DataType,
+    waits_for: KeyType,
     timeout: fn(&Args) -> Option<Duration>,
     undo: Option<Undo>,
 ) -> Option<Blocks> {
-    Some(Blocks { waits_for, timeout, resolve: None, undo })
+    Some(Blocks { undo, ..Blocks::new(waits_for, timeout) })
 }
 
 /// Reads a timeout in seconds. It is rounded up to milliseconds, so that a short one does not
@@ -170,7 +170,7 @@ fn brpop(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 fn pop_element(tx: &mut Tx<'_>, args: &Args, end: End) -> CommandResult {
     for key in keys_before_timeout(args)? {
-        if let Some(list) = tx.existing(key, DataType::List)? {
+        if let Some(list) = tx.open_existing(key, KeyType::List)? {
             let words = [key.clone()].into_iter().chain(ends::pop(tx, list, end, 1)?);
             return Ok(Reply::Array(words.map(Reply::Bulk).collect()));
         }
@@ -202,7 +202,7 @@ fn bzpopmax(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 fn pop_member(tx: &mut Tx<'_>, args: &Args, direction: Direction) -> CommandResult {
     for key in keys_before_timeout(args)? {
-        if let Some(zset) = tx.existing(key, DataType::Zset)? {
+        if let Some(zset) = tx.open_existing(key, KeyType::Zset)? {
             let mut reply = vec![Reply::Bulk(key.clone())];
             for (score, member) in remove::take(tx, zset, direction, 1)? {
                 reply.extend([Reply::Bulk(member), Reply::Double(score)]);

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use neokv_encoding::DecodeError;
 use neokv_encoding::level::FIELD_EXPIRY;
-use neokv_encoding::metadata::{DataType, Metadata};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_engine::Direction;
 use neokv_rdb::{Dump, DumpBuilder, Element};
 use neokv_resp::Reply;
@@ -58,15 +58,15 @@ pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
 
 fn dump(view: &View<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 1)?;
-    let Some((kind, _)) = view.header(key)? else { return Ok(Reply::Nil) };
+    let Some((kind, _)) = view.type_and_expiry(key)? else { return Ok(Reply::Nil) };
     let (view, mut payload) = (&view.uncounted(), DumpBuilder::new(rdb_kind(kind)));
-    if kind == DataType::String {
+    if kind == KeyType::String {
         let Some((string, _)) = view.string(key)? else { return Ok(Reply::Nil) };
         payload.push(Element::Bytes(&string)).map_err(unencodable)?;
-    } else if kind == DataType::Hash {
+    } else if kind == KeyType::Hash {
         let Some(hash) = view.visible_hash(key)? else { return Ok(Reply::Nil) };
         view.expect_rows(hash.size())?;
-        let (mut rows, mut limit) = (view.subkeys(&hash, Direction::Forward)?, view.reply_limit());
+        let (mut rows, mut limit) = (view.parts(&hash, Direction::Forward)?, view.reply_limit());
         let mut decoder = RowDecoder::new(hash.meta);
         while let Some((field, value)) = rows.next_ref()? {
             limit.add(field.len() + value.len())?;
@@ -77,10 +77,10 @@ fn dump(view: &View<'_>, args: &Args) -> CommandResult {
         }
         decoder.finish(&mut |_| Ok::<(), CommandError>(()))?;
     } else {
-        let Some(collection) = view.collection(key, kind)? else { return Ok(Reply::Nil) };
+        let Some(collection) = view.open(key, kind)? else { return Ok(Reply::Nil) };
         view.expect_rows(collection.size())?;
         let (mut decoder, mut limit) = (RowDecoder::new(collection.meta), view.reply_limit());
-        let mut rows = view.subkeys(&collection, Direction::Forward)?;
+        let mut rows = view.parts(&collection, Direction::Forward)?;
         while let Some((subkey, value)) = rows.next_ref()? {
             limit.add(subkey.len() + value.len())?;
             decoder
@@ -192,12 +192,10 @@ fn restore_events(it: &mut Events<'_>) {
 /// Whether the piece at `offset` was stored before. Fails if an earlier piece was not.
 fn has_piece(tx: &Tx<'_>, key: &Bytes, dump: &Dump<'_>, offset: u64) -> Result<bool, CommandError> {
     let (kind, expires) = (dump.kind(), dump.has_field_expiry() && tx.level() >= FIELD_EXPIRY);
-    let size = match tx.view().lookup(key)? {
+    let size = match tx.view().record(key)? {
         Some(record) if rdb_kind(record.kind()) != kind => return Err(CommandError::WrongType),
-        Some(Metadata::String { value, .. }) => Some(value.len() as u64),
-        Some(Metadata::Collection(meta)) => {
-            Some(meta.size.saturating_sub(meta.field_expiry().count))
-        }
+        Some(KeyRecord::Inline { value, .. }) => Some(value.len() as u64),
+        Some(KeyRecord::Parts(meta)) => Some(meta.size.saturating_sub(meta.field_expiry().count)),
         None => expires.then_some(0),
     };
     let size = size.filter(|size| *size >= offset);

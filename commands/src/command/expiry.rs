@@ -152,7 +152,7 @@ fn set_expiry(
     let conditions = Conditions::parse(args::rest(args, 3))?;
     let at = instant(number::integer(args::get(args, 2)?)?, expiry, tx.now_ms());
     let at = at.ok_or(CommandError::InvalidExpire(command))?;
-    let Some((_, old)) = tx.view().header(key)? else { return Ok(Reply::Integer(0)) };
+    let Some((_, old)) = tx.view().type_and_expiry(key)? else { return Ok(Reply::Integer(0)) };
     let old = (old != 0).then(|| i64::try_from(old).unwrap_or(i64::MAX));
     if !conditions.allow(old, at) {
         return Ok(Reply::Integer(0));
@@ -172,7 +172,7 @@ pub(super) fn instant(argument: i64, expiry: ExpiryUnit, now_ms: u64) -> Option<
 
 fn persist(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 1)?;
-    match tx.view().header(key)? {
+    match tx.view().type_and_expiry(key)? {
         Some((_, expire_ms)) if expire_ms != 0 => {
             Ok(Reply::Integer(i64::from(tx.set_expiry(key, 0)?)))
         }
@@ -205,7 +205,7 @@ fn pexpiretime(view: &View<'_>, args: &Args) -> CommandResult {
 /// What `shown` makes of the key's expiry and now, which is before it; -1 without expiry, -2
 /// without key.
 fn time(view: &View<'_>, args: &Args, shown: impl Fn(u64, u64) -> u64) -> CommandResult {
-    Ok(match view.header(args::get(args, 1)?)? {
+    Ok(match view.type_and_expiry(args::get(args, 1)?)? {
         None => Reply::Integer(-2),
         Some((_, 0)) => Reply::Integer(-1),
         Some((_, expire_ms)) => Reply::count(shown(expire_ms, view.now_ms())),

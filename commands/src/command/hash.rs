@@ -18,7 +18,7 @@
 //! HRANDFIELD chooses through [`sample`], HSCAN pages through [`page`].
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 use neokv_resp::parse_integer;
 use neokv_resp::{Bulks, Reply, Shape};
@@ -26,9 +26,11 @@ use neokv_resp::{Bulks, Reply, Shape};
 use super::declare::{Events, commands};
 use super::scan::page;
 use super::{Args, Command, CommandResult, args};
+#[expect(deprecated, reason = "the released path")]
+pub use crate::compat::collection::remove_subkeys;
 use crate::error::CommandError;
 use crate::keyspace::float::LongDouble;
-use crate::keyspace::{Collection, Tx, View, sample};
+use crate::keyspace::{OpenKey, Tx, View, sample};
 use crate::number;
 
 /// The hash commands.
@@ -132,12 +134,12 @@ fn set_fields(tx: &mut Tx<'_>, args: &Args, name: &'static str) -> Result<u64, C
     if !fields.len().is_multiple_of(2) {
         return Err(CommandError::WrongArity(name));
     }
-    let mut hash = tx.open(key, DataType::Hash)?;
+    let mut hash = tx.open_or_create(key, KeyType::Hash)?;
     let mut created = 0u64;
     for (field, value) in args::pairs(fields, 0) {
         created += u64::from(tx.put_field(&mut hash, (field, value), Some(0))?);
     }
-    tx.save(hash)?;
+    tx.store(hash)?;
     Ok(created)
 }
 
@@ -149,26 +151,26 @@ pub(super) fn written_events(it: &mut Events<'_>, event: &'static str) {
 
 fn hsetnx(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let [_, key, field, value] = args else { return Err(CommandError::WrongArity("hsetnx")) };
-    let mut hash = tx.open(key, DataType::Hash)?;
-    if tx.view().has_subkey(&hash, field)? {
+    let mut hash = tx.open_or_create(key, KeyType::Hash)?;
+    if tx.view().has_part(&hash, field)? {
         return Ok(Reply::Integer(0));
     }
     tx.put_field(&mut hash, (field, value), Some(0))?;
-    tx.save(hash)?;
+    tx.store(hash)?;
     Ok(Reply::Integer(1))
 }
 
 fn hincrby(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let [_, key, field, increment] = args else { return Err(CommandError::WrongArity("hincrby")) };
     let increment = number::integer(increment)?;
-    let mut hash = tx.open(key, DataType::Hash)?;
-    let old = match tx.view().subkey(&hash, field)? {
+    let mut hash = tx.open_or_create(key, KeyType::Hash)?;
+    let old = match tx.view().part(&hash, field)? {
         Some(value) => parse_integer(&value).ok_or(CommandError::HashNotInteger)?,
         None => 0,
     };
     let new = old.checked_add(increment).ok_or(CommandError::Overflow)?;
     tx.put_field(&mut hash, (field, new.to_string().as_bytes()), None)?;
-    tx.save(hash)?;
+    tx.store(hash)?;
     Ok(Reply::Integer(new))
 }
 
@@ -180,35 +182,37 @@ fn hincrbyfloat(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     if !increment.is_finite() {
         return Err(CommandError::IncrementNotFinite);
     }
-    let mut hash = tx.open(key, DataType::Hash)?;
-    let old = match tx.view().subkey(&hash, field)? {
+    let mut hash = tx.open_or_create(key, KeyType::Hash)?;
+    let old = match tx.view().part(&hash, field)? {
         Some(value) => LongDouble::parse(&value).ok_or(CommandError::HashNotFloat)?,
         None => LongDouble::ZERO,
     };
     let new = old.plus(increment).ok_or(CommandError::NotFinite)?.to_string();
     tx.put_field(&mut hash, (field, new.as_bytes()), None)?;
-    tx.save(hash)?;
+    tx.store(hash)?;
     Ok(Reply::bulk(new))
 }
 
 fn hdel(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let [_, key, fields @ ..] = args else { return Err(CommandError::WrongArity("hdel")) };
-    let Some(mut hash) = tx.existing(key, DataType::Hash)? else { return Ok(Reply::Integer(0)) };
-    let removed = remove_subkeys(tx, &mut hash, fields)?;
+    let Some(mut hash) = tx.open_existing(key, KeyType::Hash)? else {
+        return Ok(Reply::Integer(0));
+    };
+    let removed = remove_parts(tx, &mut hash, fields)?;
     if removed > 0 {
-        tx.save(hash)?;
+        tx.store(hash)?;
     }
     Ok(Reply::count(removed))
 }
 
 /// Removes those subkeys that exist and returns how many did; a repeated one counts once. The
 /// caller saves the collection.
-pub fn remove_subkeys(
+pub fn remove_parts(
     tx: &mut Tx<'_>,
-    from: &mut Collection,
+    from: &mut OpenKey,
     subkeys: &[Bytes],
 ) -> Result<u64, CommandError> {
-    if let Some(removed) = tx.remove_most(from, subkeys)? {
+    if let Some(removed) = tx.remove_by_rewrite(from, subkeys)? {
         return Ok(removed);
     }
     let mut removed = 0u64;
@@ -221,8 +225,8 @@ pub fn remove_subkeys(
                 tx.delete_field(from, subkey, expire_ms)?;
                 removed += 1;
             }
-        } else if tx.view().has_subkey(from, subkey)? {
-            tx.delete_subkey(from, subkey)?;
+        } else if tx.view().has_part(from, subkey)? {
+            tx.delete_part(from, subkey)?;
             from.shrink()?;
             removed += 1;
         }
@@ -231,14 +235,14 @@ pub fn remove_subkeys(
 }
 
 /// The hash `key`, if it exists.
-fn existing(view: &View<'_>, key: &Bytes) -> Result<Option<Collection>, CommandError> {
-    view.collection(key, DataType::Hash)
+fn existing(view: &View<'_>, key: &Bytes) -> Result<Option<OpenKey>, CommandError> {
+    view.open(key, KeyType::Hash)
 }
 
 /// The value of a field, if the hash and the field exist.
 fn value_of(view: &View<'_>, key: &Bytes, field: &[u8]) -> Result<Option<Bytes>, CommandError> {
     match existing(view, key)? {
-        Some(hash) => view.subkey(&hash, field),
+        Some(hash) => view.part(&hash, field),
         None => Ok(None),
     }
 }
@@ -255,7 +259,7 @@ fn hmget(view: &View<'_>, args: &Args) -> CommandResult {
     };
     let mut limit = view.reply_limit();
     let value = |field: &Bytes| {
-        let value = view.subkey(&hash, field)?;
+        let value = view.part(&hash, field)?;
         limit.add(value.as_ref().map_or(0, Bytes::len))?;
         Ok(value.map_or(Reply::Nil, Reply::Bulk))
     };
@@ -265,7 +269,7 @@ fn hmget(view: &View<'_>, args: &Args) -> CommandResult {
 fn hexists(view: &View<'_>, args: &Args) -> CommandResult {
     let [_, key, field] = args else { return Err(CommandError::WrongArity("hexists")) };
     let Some(hash) = existing(view, key)? else { return Ok(Reply::Integer(0)) };
-    Ok(Reply::Integer(i64::from(view.has_subkey(&hash, field)?)))
+    Ok(Reply::Integer(i64::from(view.has_part(&hash, field)?)))
 }
 
 fn hstrlen(view: &View<'_>, args: &Args) -> CommandResult {
@@ -302,7 +306,7 @@ fn all(
     if let Some(hash) = existing(view, args::get(args, 1)?)? {
         view.expect_rows(hash.size())?;
         strings = Bulks::expecting(hash.size());
-        let mut fields = view.subkeys(&hash, Direction::Forward)?;
+        let mut fields = view.parts(&hash, Direction::Forward)?;
         while let Some((field, value)) = fields.next_ref()? {
             add(&mut strings, field, value);
             view.check_reply(strings.size())?;
@@ -315,11 +319,11 @@ fn hrandfield(view: &View<'_>, args: &Args) -> CommandResult {
     let [_, key, options @ ..] = args else { return Err(CommandError::WrongArity("hrandfield")) };
     let Some(options) = RandomFields::parse(options)? else {
         let Some(hash) = view.visible_hash(key)? else { return Ok(Reply::Nil) };
-        let field = sample::one(view, &hash, &mut view.random())?;
+        let field = sample::pick_one(view, &hash, &mut view.random())?;
         return Ok(field.map_or(Reply::Nil, |(field, _)| Reply::Bulk(field)));
     };
     let fields = match view.visible_hash(key)? {
-        Some(hash) => sample::draw(view, &hash, options.count, &mut view.random())?,
+        Some(hash) => sample::pick(view, &hash, options.count, &mut view.random())?,
         None => Vec::new(),
     };
     let fields = fields.into_iter();
@@ -361,7 +365,7 @@ impl RandomFields {
 }
 
 fn hscan(view: &View<'_>, args: &Args) -> CommandResult {
-    page::scan_collection(view, args, DataType::Hash, |items, field, value| {
+    page::scan_elements(view, args, KeyType::Hash, |items, field, value| {
         items.push(Reply::bulk(Bytes::copy_from_slice(field)));
         items.push(Reply::bulk(Bytes::copy_from_slice(value)));
         Ok(())

@@ -7,7 +7,7 @@ mod options;
 
 use bytes::Bytes;
 use neokv_encoding::level::FIELD_EXPIRY;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_resp::Reply;
 
 use self::options::{Expiry, Options, fields, split};
@@ -17,7 +17,7 @@ use super::declare::{Argument, Events, commands};
 use super::expiry::{Conditions, rounded_seconds};
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, Tx, View};
+use crate::keyspace::{OpenKey, Tx, View};
 
 const NO_FIELD: Reply = Reply::Integer(-2);
 const NO_EXPIRY: Reply = Reply::Integer(-1);
@@ -112,9 +112,9 @@ pub(super) const COMMANDS: &[Command] = commands! { Hash, level: FIELD_EXPIRY;
 /// for the others. A field that is named twice sees its own first change.
 fn each_field(
     tx: &mut Tx<'_>,
-    hash: Option<Collection>,
+    hash: Option<OpenKey>,
     (fields, missing): (&Args, Reply),
-    mut change: impl FnMut(&mut Tx<'_>, &mut Collection, &[u8], u64) -> CommandResult,
+    mut change: impl FnMut(&mut Tx<'_>, &mut OpenKey, &[u8], u64) -> CommandResult,
 ) -> CommandResult {
     let Some(mut hash) = hash else { return Ok(Reply::Array(vec![missing; fields.len()])) };
     let (mut replies, mut limit) = (Vec::with_capacity(fields.len()), tx.view().reply_limit());
@@ -128,14 +128,14 @@ fn each_field(
         }
         replies.push(reply);
     }
-    tx.save(hash)?;
+    tx.store(hash)?;
     Ok(Reply::Array(replies))
 }
 
 /// Gives a field another expiry, or deletes it if that time has come. Returns HEXPIRE's reply.
 fn expire_field(
     tx: &mut Tx<'_>,
-    hash: &mut Collection,
+    hash: &mut OpenKey,
     field: &[u8],
     (old_ms, new_ms): (u64, u64),
 ) -> CommandResult {
@@ -151,7 +151,7 @@ fn expire(tx: &mut Tx<'_>, args: &Args, unit: ExpiryUnit, name: &'static str) ->
     let conditions = Conditions::parse(options)?;
     let fields = fields(rest, 1)?;
     let new_ms = options::time(args::get(args, 2)?, unit, tx.now_ms(), name)?;
-    let hash = tx.existing(args::get(args, 1)?, DataType::Hash)?;
+    let hash = tx.open_existing(args::get(args, 1)?, KeyType::Hash)?;
     each_field(tx, hash, (fields, NO_FIELD), |tx, hash, field, old_ms| {
         if !conditions.allow((old_ms != 0).then_some(old_ms.cast_signed()), new_ms.cast_signed()) {
             return Ok(Reply::Integer(0));
@@ -162,7 +162,7 @@ fn expire(tx: &mut Tx<'_>, args: &Args, unit: ExpiryUnit, name: &'static str) ->
 
 fn hpersist(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let fields = fields(args::rest(args, 2), 1)?;
-    let hash = tx.existing(args::get(args, 1)?, DataType::Hash)?;
+    let hash = tx.open_existing(args::get(args, 1)?, KeyType::Hash)?;
     each_field(tx, hash, (fields, NO_FIELD), |tx, hash, field, old_ms| match old_ms {
         0 => Ok(NO_EXPIRY),
         _ => tx.move_field_expiry(hash, field, old_ms, 0).map(|()| Reply::Integer(1)),
@@ -171,7 +171,7 @@ fn hpersist(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 fn time(view: &View<'_>, args: &Args, unit: ExpiryUnit) -> CommandResult {
     let fields = options::counted(args::rest(args, 2), 1)?.ok_or(CommandError::Syntax)?;
-    let Some(hash) = view.collection(args::get(args, 1)?, DataType::Hash)? else {
+    let Some(hash) = view.open(args::get(args, 1)?, KeyType::Hash)? else {
         return Ok(Reply::Array(vec![NO_FIELD; fields.len()]));
     };
     let base_ms = if unit.is_relative() { view.now_ms() } else { 0 };
@@ -186,13 +186,13 @@ fn time(view: &View<'_>, args: &Args, unit: ExpiryUnit) -> CommandResult {
     fields.iter().map(reply).collect::<Result<_, CommandError>>().map(Reply::Array)
 }
 
-fn value(tx: &Tx<'_>, hash: &Collection, field: &[u8]) -> CommandResult {
-    Ok(tx.view().subkey(hash, field)?.map_or(Reply::Nil, Reply::Bulk))
+fn value(tx: &Tx<'_>, hash: &OpenKey, field: &[u8]) -> CommandResult {
+    Ok(tx.view().part(hash, field)?.map_or(Reply::Nil, Reply::Bulk))
 }
 
 fn hgetex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let options = Options::of_hgetex(args)?;
-    let hash = tx.existing(args::get(args, 1)?, DataType::Hash)?;
+    let hash = tx.open_existing(args::get(args, 1)?, KeyType::Hash)?;
     let new_ms = options.time(tx.now_ms(), "hgetex")?;
     each_field(tx, hash, (options.fields, Reply::Nil), |tx, hash, field, old_ms| {
         let value = value(tx, hash, field)?;
@@ -207,7 +207,7 @@ fn hgetex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 fn hgetdel(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let fields = fields(args::rest(args, 2), 1)?;
-    let hash = tx.existing(args::get(args, 1)?, DataType::Hash)?;
+    let hash = tx.open_existing(args::get(args, 1)?, KeyType::Hash)?;
     each_field(tx, hash, (fields, Reply::Nil), |tx, hash, field, expire_ms| {
         let value = value(tx, hash, field)?;
         tx.delete_field(hash, field, expire_ms).map(|()| value)
@@ -216,14 +216,14 @@ fn hgetdel(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 fn hsetex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let options = Options::of_hsetex(args)?;
-    let mut hash = tx.open(args::get(args, 1)?, DataType::Hash)?;
+    let mut hash = tx.open_or_create(args::get(args, 1)?, KeyType::Hash)?;
     if options.key_exists.is_some_and(|wanted| wanted == hash.is_empty()) {
         return Ok(Reply::Integer(0));
     }
     let new_ms = options.time(tx.now_ms(), "hsetex")?;
     if let Some(wanted) = options.fields_exist {
         for (field, _) in args::pairs(options.fields, 0) {
-            if tx.view().has_subkey(&hash, field)? != wanted {
+            if tx.view().has_part(&hash, field)? != wanted {
                 return Ok(Reply::Integer(0));
             }
         }
@@ -240,7 +240,7 @@ fn hsetex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
             tx.put_field(&mut hash, (field, value), new_ms)?;
         }
     }
-    tx.save(hash)?;
+    tx.store(hash)?;
     Ok(Reply::Integer(1))
 }
 

@@ -21,7 +21,7 @@ use self::sketch::Sketch;
 use super::declare::commands;
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{StringEntry, StringValue, Tx, View};
+use crate::keyspace::{Blob, BlobEntry, Tx, View};
 
 /// The number of registers of a sketch.
 const REGISTERS: usize = 1 << 14;
@@ -55,13 +55,13 @@ fn corrupt() -> CommandError {
 }
 
 /// Reads no more of a string than it takes to see that it is too long for a sketch.
-fn load(view: &View<'_>, value: &StringValue) -> Result<Sketch, CommandError> {
+fn load(view: &View<'_>, value: &Blob) -> Result<Sketch, CommandError> {
     let length = value.length().min(sketch::MAX_BYTES as u64 + 1);
-    Sketch::parse(&view.string_bytes(value, 0..length)?)
+    Sketch::parse(&view.blob_bytes(value, 0..length)?)
 }
 
 fn open(view: &View<'_>, key: &Bytes) -> Result<Option<Sketch>, CommandError> {
-    view.open_string(key)?.map(|(value, _)| load(view, &value)).transpose()
+    view.find_string(key)?.map(|(value, _)| load(view, &value)).transpose()
 }
 
 /// The registers of the union of sketches, and whether one of them is dense.
@@ -77,8 +77,8 @@ fn union(view: &View<'_>, keys: &Args) -> Result<(Registers, bool), CommandError
 }
 
 /// Opens a key for writing, with its sketch if it exists.
-fn open_entry(tx: &mut Tx<'_>, key: &Bytes) -> Result<(StringEntry, Option<Sketch>), CommandError> {
-    let entry = tx.string_entry(key)?;
+fn open_entry(tx: &mut Tx<'_>, key: &Bytes) -> Result<(BlobEntry, Option<Sketch>), CommandError> {
+    let entry = tx.edit_string(key)?;
     let sketch = entry.current.as_ref().map(|(value, _)| load(&tx.view(), value)).transpose()?;
     Ok((entry, sketch))
 }
@@ -93,7 +93,7 @@ fn pfadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     }
     if is_changed {
         sketch.forget_count();
-        tx.put_string(&entry, &sketch.encode(), entry.expire_ms())?;
+        tx.put_blob(&entry, &sketch.encode(), entry.expire_ms())?;
     }
     Ok(Reply::Integer(i64::from(is_changed)))
 }
@@ -123,7 +123,7 @@ fn pfmerge(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     }
     sketch.forget_count();
     if old.as_ref() != Some(&sketch) {
-        tx.put_string(&entry, &sketch.encode(), entry.expire_ms())?;
+        tx.put_blob(&entry, &sketch.encode(), entry.expire_ms())?;
     }
     Ok(Reply::Ok)
 }

@@ -74,7 +74,7 @@ fn exists(view: &View<'_>, args: &Args) -> CommandResult {
 }
 
 fn kind(view: &View<'_>, args: &Args) -> CommandResult {
-    let header = view.header(args::get(args, 1)?)?;
+    let header = view.type_and_expiry(args::get(args, 1)?)?;
     Ok(Reply::Simple(header.map_or("none", |(kind, _)| kind.name()).into()))
 }
 

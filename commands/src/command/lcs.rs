@@ -11,7 +11,7 @@ use super::declare::commands;
 use super::string::MAX_STRING;
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{StringValue, View};
+use crate::keyspace::{Blob, View};
 use crate::number;
 
 /// The largest table, which bounds time and memory (16 MiB). Redis refuses at the same size, where
@@ -129,12 +129,12 @@ fn matches(mut a: &[u8], mut b: &[u8]) -> Vec<Match> {
 }
 
 /// A missing key counts as an empty string.
-fn open(view: &View<'_>, key: &Bytes) -> Result<StringValue, CommandError> {
-    match view.open_string(key) {
+fn open(view: &View<'_>, key: &Bytes) -> Result<Blob, CommandError> {
+    match view.find_string(key) {
         Err(CommandError::WrongType) => {
             Err(CommandError::custom("ERR The specified keys must contain string values"))
         }
-        found => Ok(found?.map_or(StringValue::Whole(Bytes::new()), |(value, _)| value)),
+        found => Ok(found?.map_or(Blob::Whole(Bytes::new()), |(value, _)| value)),
     }
 }
 
@@ -146,7 +146,7 @@ fn lcs(view: &View<'_>, args: &Args) -> CommandResult {
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
     }
-    let (a, b) = (view.string_bytes(&a, 0..a.length())?, view.string_bytes(&b, 0..b.length())?);
+    let (a, b) = (view.blob_bytes(&a, 0..a.length())?, view.blob_bytes(&b, 0..b.length())?);
     let found = matches(&a, &b);
     let length = integer(found.iter().map(|stretch| stretch.length).sum());
     if options.only_length {

@@ -10,7 +10,7 @@ use super::declare::commands;
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::float::LongDouble;
-use crate::keyspace::{StringValue, Tx};
+use crate::keyspace::{Blob, Tx};
 use crate::number;
 
 /// The commands of this file.
@@ -61,30 +61,28 @@ fn decrby(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 }
 
 fn change(tx: &mut Tx<'_>, args: &Args, by: i64) -> CommandResult {
-    let entry = tx.string_entry(args::get(args, 1)?)?;
+    let entry = tx.edit_string(args::get(args, 1)?)?;
     let old = match &entry.current {
-        Some((StringValue::Whole(value), _)) => number::integer(value)?,
+        Some((Blob::Whole(value), _)) => number::integer(value)?,
         // It is longer than any number.
-        Some((StringValue::Chunked(_), _)) => return Err(CommandError::NotInteger),
+        Some((Blob::Chunked(_), _)) => return Err(CommandError::NotInteger),
         None => 0,
     };
     let new = old.checked_add(by).ok_or(CommandError::Overflow)?;
-    tx.put_string(&entry, new.to_string().as_bytes(), entry.expire_ms())?;
+    tx.put_blob(&entry, new.to_string().as_bytes(), entry.expire_ms())?;
     Ok(Reply::Integer(new))
 }
 
 fn incrbyfloat(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    let entry = tx.string_entry(args::get(args, 1)?)?;
+    let entry = tx.edit_string(args::get(args, 1)?)?;
     let old = match &entry.current {
-        Some((StringValue::Whole(value), _)) => {
-            LongDouble::parse(value).ok_or(CommandError::NotFloat)?
-        }
-        Some((StringValue::Chunked(_), _)) => return Err(CommandError::NotFloat),
+        Some((Blob::Whole(value), _)) => LongDouble::parse(value).ok_or(CommandError::NotFloat)?,
+        Some((Blob::Chunked(_), _)) => return Err(CommandError::NotFloat),
         None => LongDouble::ZERO,
     };
     let by = LongDouble::parse(args::get(args, 2)?).ok_or(CommandError::NotFloat)?;
     let new = old.plus(by).ok_or(CommandError::NotFinite)?.to_string();
-    tx.put_string(&entry, new.as_bytes(), entry.expire_ms())?;
+    tx.put_blob(&entry, new.as_bytes(), entry.expire_ms())?;
     Ok(Reply::bulk(new))
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use neokv_encoding::chunk::CHUNK_BYTES;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::prefix_end;
-use neokv_encoding::metadata::{DataType, Metadata};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_encoding::rank::Shape;
 use neokv_encoding::side;
 use neokv_engine::{Direction, KeyRange};
@@ -94,26 +94,28 @@ pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
 
 fn encoding(view: &View<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 2)?;
-    let kind = match view.lookup(key)? {
+    let kind = match view.record(key)? {
         None => return Ok(Reply::Nil),
-        Some(Metadata::String { value, .. }) => return Ok(Reply::bulk(string_encoding(&value))),
-        Some(Metadata::Collection(meta)) if meta.kind == DataType::String => {
+        Some(KeyRecord::Inline { kind: KeyType::String, value, .. }) => {
+            return Ok(Reply::bulk(string_encoding(&value)));
+        }
+        Some(record) if record.kind().is_blob() => {
             return Ok(Reply::bulk("raw"));
         }
-        Some(Metadata::Collection(meta)) if meta.field_expiry().count != 0 => {
+        Some(KeyRecord::Parts(meta)) if meta.field_expiry().count != 0 => {
             return Ok(Reply::bulk("hashtable"));
         }
-        Some(Metadata::Collection(meta)) => meta.kind,
+        Some(record) => record.kind(),
     };
     let short = |subkey: &[u8], value: &[u8]| subkey.len().max(value.len()) <= LISTPACK_BYTES;
     let integer = |member: &[u8], _: &[u8]| parse_integer(member).is_some();
     Ok(Reply::bulk(match kind {
-        DataType::Hash if is_compact(view, key, kind, COMPACT_HASH, short)? => "listpack",
-        DataType::Zset if is_compact(view, key, kind, COMPACT_ZSET, short)? => "listpack",
-        DataType::Set if is_compact(view, key, kind, COMPACT_SET, integer)? => "intset",
-        DataType::Hash | DataType::Set => "hashtable",
-        DataType::Zset => "skiplist",
-        DataType::List => "quicklist",
+        KeyType::Hash if is_compact(view, key, kind, COMPACT_HASH, short)? => "listpack",
+        KeyType::Zset if is_compact(view, key, kind, COMPACT_ZSET, short)? => "listpack",
+        KeyType::Set if is_compact(view, key, kind, COMPACT_SET, integer)? => "intset",
+        KeyType::Hash | KeyType::Set => "hashtable",
+        KeyType::Zset => "skiplist",
+        KeyType::List => "quicklist",
         other => other.name(),
     }))
 }
@@ -130,15 +132,15 @@ fn string_encoding(value: &[u8]) -> &'static str {
 fn is_compact(
     view: &View<'_>,
     key: &Bytes,
-    kind: DataType,
+    kind: KeyType,
     most: u64,
     fits: fn(&[u8], &[u8]) -> bool,
 ) -> Result<bool, CommandError> {
-    let Some(c) = view.uncounted().collection(key, kind)?.filter(|c| c.size() <= most) else {
+    let Some(c) = view.uncounted().open(key, kind)?.filter(|c| c.size() <= most) else {
         return Ok(false);
     };
     view.expect_rows(c.size())?;
-    let mut rows = view.subkeys(&c, Direction::Forward)?;
+    let mut rows = view.parts(&c, Direction::Forward)?;
     while let Some((subkey, value)) = rows.next_ref()? {
         if !fits(subkey, value) {
             return Ok(false);
@@ -164,19 +166,18 @@ fn refcount(view: &View<'_>, args: &Args) -> CommandResult {
 
 fn usage(view: &View<'_>, args: &Args) -> CommandResult {
     let (key, samples) = (args::get(args, 2)?, samples(args)?);
-    let Some(record) = view.lookup(key)? else { return Ok(Reply::Nil) };
+    let Some(record) = view.record(key)? else { return Ok(Reply::Nil) };
     let user = view.user_key(key);
     let mut bytes = length(&user.metadata()) + length(&record.encode());
     let (expire_ms, meta) = match record {
-        Metadata::String { expire_ms, .. } => (expire_ms, None),
-        Metadata::Collection(meta) => (meta.deadlines().purge_ms(), Some(meta)),
+        KeyRecord::Inline { expire_ms, .. } => (expire_ms, None),
+        KeyRecord::Parts(meta) => (meta.deadlines().purge_ms(), Some(meta)),
     };
     if expire_ms != 0 {
         bytes += length(&user.expire(expire_ms));
     }
     if let Some(meta) = meta {
-        let is_string = meta.kind == DataType::String;
-        let rows = if is_string { meta.size.div_ceil(CHUNK_BYTES) } else { meta.size };
+        let rows = if meta.kind.is_blob() { meta.size.div_ceil(CHUNK_BYTES) } else { meta.size };
         let prefix = user.subkey_prefix(meta.version);
         for family in [Family::Subkey, Family::ZsetScore] {
             bytes = bytes.saturating_add(estimate(view, family, &prefix, rows, samples)?);

@@ -10,7 +10,7 @@ pub mod page;
 
 use neokv_encoding::key::{UserKey, slot_bounds};
 use neokv_encoding::level;
-use neokv_encoding::metadata::{DataType, decode_deadlines};
+use neokv_encoding::metadata::{KeyType, decode_deadlines};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::KeyRange;
 use neokv_resp::Reply;
@@ -102,12 +102,12 @@ struct KeyScan<'a> {
     form: CursorForm,
     options: ScanOptions,
     /// TYPE: `Some(None)` is a type that no key has.
-    wanted: Option<Option<DataType>>,
+    wanted: Option<Option<KeyType>>,
 }
 
 impl<'a> KeyScan<'a> {
     fn new(view: View<'a>, options: ScanOptions) -> KeyScan<'a> {
-        let wanted = options.kind.as_ref().map(|name| DataType::from_name(name));
+        let wanted = options.kind.as_ref().map(|name| KeyType::from_name(name));
         let owner = Owner::Keys { namespace: view.namespace() };
         KeyScan { view, owner, form: CursorForm::issued_at(view.level()), options, wanted }
     }

@@ -20,16 +20,16 @@
 //! [`set_algebra`](super::set_algebra).
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 use neokv_resp::{Bulks, Reply, Shape};
 
 use super::declare::{Events, commands};
-use super::hash::remove_subkeys;
+use super::hash::remove_parts;
 use super::scan::page;
 use super::{Args, Command, CommandResult};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, Tx, View, sample};
+use crate::keyspace::{OpenKey, Tx, View, sample};
 use crate::number;
 
 /// The commands on one set, and SMOVE.
@@ -94,22 +94,22 @@ pub const COMMANDS: &[Command] = commands! { Set;
 
 fn sadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let [_, key, members @ ..] = args else { return Err(CommandError::WrongArity("sadd")) };
-    let mut set = tx.open(key, DataType::Set)?;
+    let mut set = tx.open_or_create(key, KeyType::Set)?;
     let mut added = 0u64;
     for member in members {
         added += u64::from(add(tx, &mut set, member)?);
     }
     if added > 0 {
-        tx.save(set)?;
+        tx.store(set)?;
     }
     Ok(Reply::count(added))
 }
 
 /// Adds one member; returns whether it is new. The caller saves the set.
-fn add(tx: &mut Tx<'_>, set: &mut Collection, member: &[u8]) -> Result<bool, CommandError> {
-    let is_new = set.is_empty() || !tx.view().has_subkey(set, member)?;
+fn add(tx: &mut Tx<'_>, set: &mut OpenKey, member: &[u8]) -> Result<bool, CommandError> {
+    let is_new = set.is_empty() || !tx.view().has_part(set, member)?;
     if is_new {
-        tx.put_subkey(set, member, b"")?;
+        tx.put_part(set, member, b"")?;
         set.grow()?;
     }
     Ok(is_new)
@@ -117,10 +117,10 @@ fn add(tx: &mut Tx<'_>, set: &mut Collection, member: &[u8]) -> Result<bool, Com
 
 fn srem(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let [_, key, members @ ..] = args else { return Err(CommandError::WrongArity("srem")) };
-    let Some(mut set) = tx.existing(key, DataType::Set)? else { return Ok(Reply::Integer(0)) };
-    let removed = remove_subkeys(tx, &mut set, members)?;
+    let Some(mut set) = tx.open_existing(key, KeyType::Set)? else { return Ok(Reply::Integer(0)) };
+    let removed = remove_parts(tx, &mut set, members)?;
     if removed > 0 {
-        tx.save(set)?;
+        tx.store(set)?;
     }
     Ok(Reply::count(removed))
 }
@@ -128,16 +128,18 @@ fn srem(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 fn smove(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let [_, source, target, member] = args else { return Err(CommandError::WrongArity("smove")) };
     // Redis looks at the target's type only if the source exists.
-    let Some(mut from) = tx.existing(source, DataType::Set)? else { return Ok(Reply::Integer(0)) };
-    let mut to = tx.open(target, DataType::Set)?;
-    let is_member = tx.view().has_subkey(&from, member)?;
+    let Some(mut from) = tx.open_existing(source, KeyType::Set)? else {
+        return Ok(Reply::Integer(0));
+    };
+    let mut to = tx.open_or_create(target, KeyType::Set)?;
+    let is_member = tx.view().has_part(&from, member)?;
     if source == target || !is_member {
         return Ok(Reply::Integer(i64::from(is_member)));
     }
-    remove_subkeys(tx, &mut from, std::slice::from_ref(member))?;
-    tx.save(from)?;
+    remove_parts(tx, &mut from, std::slice::from_ref(member))?;
+    tx.store(from)?;
     if add(tx, &mut to, member)? {
-        tx.save(to)?;
+        tx.store(to)?;
     }
     Ok(Reply::Integer(1))
 }
@@ -160,48 +162,50 @@ fn spop(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 /// SPOP without a count.
 fn pop_one(tx: &mut Tx<'_>, key: &Bytes) -> CommandResult {
-    let Some(mut set) = tx.existing(key, DataType::Set)? else { return Ok(Reply::Nil) };
+    let Some(mut set) = tx.open_existing(key, KeyType::Set)? else { return Ok(Reply::Nil) };
     let mut random = tx.random().clone();
-    let Some((member, _)) = sample::one(&tx.view(), &set, &mut random)? else {
+    let Some((member, _)) = sample::pick_one(&tx.view(), &set, &mut random)? else {
         return Ok(Reply::Nil);
     };
-    remove_subkeys(tx, &mut set, std::slice::from_ref(&member))?;
-    tx.save(set)?;
+    remove_parts(tx, &mut set, std::slice::from_ref(&member))?;
+    tx.store(set)?;
     Ok(Reply::Bulk(member))
 }
 
 /// SPOP with a count. Popping everything deletes the key and leaves its rows to compaction.
 fn pop_many(tx: &mut Tx<'_>, key: &Bytes, count: u64) -> CommandResult {
-    let Some(mut set) = tx.existing(key, DataType::Set)? else { return Ok(Reply::Set(Vec::new())) };
+    let Some(mut set) = tx.open_existing(key, KeyType::Set)? else {
+        return Ok(Reply::Set(Vec::new()));
+    };
     let popped: Vec<Bytes> = if count >= set.size() {
         let members = members(&tx.view(), &set)?;
         tx.delete(key)?;
         members
     } else {
         let mut random = tx.random().clone();
-        let chosen = sample::distinct(&tx.view(), &set, count, &mut random)?;
+        let chosen = sample::pick_distinct(&tx.view(), &set, count, &mut random)?;
         let chosen: Vec<Bytes> = chosen.into_iter().map(|(member, _)| member).collect();
-        if tx.remove_most(&mut set, &chosen)?.is_none() {
+        if tx.remove_by_rewrite(&mut set, &chosen)?.is_none() {
             // They have just been read, so nobody needs to look for them.
             for member in &chosen {
-                tx.delete_subkey(&set, member)?;
+                tx.delete_part(&set, member)?;
                 set.shrink()?;
             }
         }
-        tx.save(set)?;
+        tx.store(set)?;
         chosen
     };
     Ok(Reply::Set(popped.into_iter().map(Reply::Bulk).collect()))
 }
 
 /// The set `key`, if it exists.
-fn existing(view: &View<'_>, key: &Bytes) -> Result<Option<Collection>, CommandError> {
-    view.collection(key, DataType::Set)
+fn existing(view: &View<'_>, key: &Bytes) -> Result<Option<OpenKey>, CommandError> {
+    view.open(key, KeyType::Set)
 }
 
 /// All members of a set, in order.
-fn members(view: &View<'_>, set: &Collection) -> Result<Vec<Bytes>, CommandError> {
-    let mut rows = view.subkeys(set, Direction::Forward)?;
+fn members(view: &View<'_>, set: &OpenKey) -> Result<Vec<Bytes>, CommandError> {
+    let mut rows = view.parts(set, Direction::Forward)?;
     let (mut members, mut limit) = (Vec::new(), view.reply_limit());
     while let Some((member, _)) = rows.next()? {
         limit.add(member.len())?;
@@ -213,14 +217,14 @@ fn members(view: &View<'_>, set: &Collection) -> Result<Vec<Bytes>, CommandError
 fn sismember(view: &View<'_>, args: &Args) -> CommandResult {
     let [_, key, member] = args else { return Err(CommandError::WrongArity("sismember")) };
     let Some(set) = existing(view, key)? else { return Ok(Reply::Integer(0)) };
-    Ok(Reply::Integer(i64::from(view.has_subkey(&set, member)?)))
+    Ok(Reply::Integer(i64::from(view.has_part(&set, member)?)))
 }
 
 fn smismember(view: &View<'_>, args: &Args) -> CommandResult {
     let [_, key, members @ ..] = args else { return Err(CommandError::WrongArity("smismember")) };
     let set = existing(view, key)?;
     let is_member = |member: &Bytes| match &set {
-        Some(set) => Ok(Reply::Integer(i64::from(view.has_subkey(set, member)?))),
+        Some(set) => Ok(Reply::Integer(i64::from(view.has_part(set, member)?))),
         None => Ok(Reply::Integer(0)),
     };
     members.iter().map(is_member).collect::<Result<_, CommandError>>().map(Reply::Array)
@@ -237,7 +241,7 @@ fn smembers(view: &View<'_>, args: &Args) -> CommandResult {
     if let Some(set) = existing(view, key)? {
         view.expect_rows(set.size())?;
         members = Bulks::expecting(set.size());
-        let mut rows = view.subkeys(&set, Direction::Forward)?;
+        let mut rows = view.parts(&set, Direction::Forward)?;
         while let Some((member, _)) = rows.next_ref()? {
             members.push(member);
             view.check_reply(members.size())?;
@@ -255,16 +259,16 @@ fn srandmember(view: &View<'_>, args: &Args) -> CommandResult {
     let set = existing(view, key)?;
     let mut random = view.random();
     let Some(count) = count else {
-        let member = set.map_or(Ok(None), |set| sample::one(view, &set, &mut random))?;
+        let member = set.map_or(Ok(None), |set| sample::pick_one(view, &set, &mut random))?;
         return Ok(member.map_or(Reply::Nil, |(member, _)| Reply::Bulk(member)));
     };
     let members =
-        set.map_or_else(|| Ok(Vec::new()), |set| sample::draw(view, &set, count, &mut random))?;
+        set.map_or_else(|| Ok(Vec::new()), |set| sample::pick(view, &set, count, &mut random))?;
     Ok(Reply::Array(members.into_iter().map(|(member, _)| Reply::Bulk(member)).collect()))
 }
 
 fn sscan(view: &View<'_>, args: &Args) -> CommandResult {
-    page::scan_collection(view, args, DataType::Set, |items, member, _| {
+    page::scan_elements(view, args, KeyType::Set, |items, member, _| {
         items.push(Reply::bulk(Bytes::copy_from_slice(member)));
         Ok(())
     })

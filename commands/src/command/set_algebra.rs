@@ -26,7 +26,7 @@
 use std::collections::{BTreeSet, HashSet};
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 use neokv_resp::parse_integer;
@@ -34,7 +34,7 @@ use neokv_resp::parse_integer;
 use super::declare::commands;
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, ReplyLimit, Subkeys, Tx, View};
+use crate::keyspace::{OpenKey, ReplyLimit, Subkeys, Tx, View};
 use crate::number;
 
 /// The commands that combine sets.
@@ -136,12 +136,12 @@ fn sdiffstore(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 /// Replaces whatever is under `target` by the result; an empty result deletes the key.
 fn store(tx: &mut Tx<'_>, target: &Bytes, plan: &Plan) -> CommandResult {
-    let mut set = tx.open_fresh(target, DataType::Set)?;
+    let mut set = tx.create(target, KeyType::Set)?;
     let mut start = Vec::new();
     loop {
         let MemberPage { members, more } = plan.page(&tx.view(), &start, PageLimit::of(PAGE))?;
         for member in &members {
-            tx.put_subkey(&set, member, b"")?;
+            tx.put_part(&set, member, b"")?;
             set.grow()?;
         }
         match members.last() {
@@ -150,7 +150,7 @@ fn store(tx: &mut Tx<'_>, target: &Bytes, plan: &Plan) -> CommandResult {
         }
     }
     let stored = set.size();
-    tx.save(set)?;
+    tx.store(set)?;
     Ok(Reply::count(stored))
 }
 
@@ -205,10 +205,10 @@ enum Plan {
     /// The result has no members.
     Empty,
     /// The members of all sets.
-    Union(Vec<Collection>),
+    Union(Vec<OpenKey>),
     /// The members of `walked` which all of `others` have (`wanted`), or none of them (not
     /// `wanted`).
-    Filter { walked: Collection, others: Vec<Collection>, wanted: bool },
+    Filter { walked: OpenKey, others: Vec<OpenKey>, wanted: bool },
 }
 
 impl Plan {
@@ -220,7 +220,7 @@ impl Plan {
         };
         // The smallest set is walked; the next smallest is asked first, as it is the likeliest to
         // say no.
-        sets.sort_by_key(Collection::size);
+        sets.sort_by_key(OpenKey::size);
         let mut sets = sets.into_iter();
         Ok(sets.next().map_or(Plan::Empty, |walked| Plan::Filter {
             walked,
@@ -244,7 +244,7 @@ impl Plan {
         };
         // The biggest set is asked first, as it is the likeliest to have a member and spare the
         // others the question.
-        let mut others: Vec<Collection> = sources.flatten().collect();
+        let mut others: Vec<OpenKey> = sources.flatten().collect();
         others.sort_by_key(|set| std::cmp::Reverse(set.size()));
         Ok(Plan::Filter { walked, others, wanted: false })
     }
@@ -288,10 +288,10 @@ impl PageLimit {
 
 /// The sets under the different ones of `keys`, in their order; `None` for a key that does not
 /// exist.
-fn resolve(view: &View<'_>, keys: &Args) -> Result<Vec<Option<Collection>>, CommandError> {
+fn resolve(view: &View<'_>, keys: &Args) -> Result<Vec<Option<OpenKey>>, CommandError> {
     let mut seen = HashSet::new();
     let different = keys.iter().filter(|key| seen.insert(*key));
-    different.map(|key| view.collection(key, DataType::Set)).collect()
+    different.map(|key| view.open(key, KeyType::Set)).collect()
 }
 
 /// The smallest members of `sets` from `start` on.
@@ -301,13 +301,13 @@ fn resolve(view: &View<'_>, keys: &Args) -> Result<Vec<Option<Collection>>, Comm
 /// at a time and one page is in memory.
 fn union_page(
     view: &View<'_>,
-    sets: &[Collection],
+    sets: &[OpenKey],
     start: &[u8],
     mut limit: PageLimit,
 ) -> Result<MemberPage, CommandError> {
     let (mut page, mut full) = (BTreeSet::new(), false);
     for set in sets {
-        let mut members = view.subkeys_from(set, start, Direction::Forward)?;
+        let mut members = view.parts_from(set, start, Direction::Forward)?;
         while let Some((member, _)) = members.next()? {
             full |= page.len() >= limit.members;
             if full && page.last().is_none_or(|last| member >= *last) {
@@ -328,7 +328,7 @@ fn union_page(
 /// `others` have.
 fn filter_page(
     view: &View<'_>,
-    (walked, others): (&Collection, &[Collection]),
+    (walked, others): (&OpenKey, &[OpenKey]),
     wanted: bool,
     start: &[u8],
     mut limit: PageLimit,
@@ -344,7 +344,7 @@ fn filter_page(
     });
     let mut probes = probes.collect::<Result<Vec<_>, _>>()?;
     let mut page = Vec::new();
-    let mut members = view.subkeys_from(walked, start, Direction::Forward)?;
+    let mut members = view.parts_from(walked, start, Direction::Forward)?;
     while page.len() < limit.members && !limit.bytes.is_exceeded() {
         let Some((member, _)) = members.next()? else {
             return Ok(MemberPage { members: page, more: false });
@@ -375,7 +375,7 @@ fn all_answer(
 /// Answers whether a set has a member; members are asked for in ascending order.
 enum Probe<'a> {
     /// By a look-up for each member.
-    Get(View<'a>, &'a Collection),
+    Get(View<'a>, &'a OpenKey),
     /// By a cursor that moves along.
     Cursor(Box<AscendingCursor<'a>>),
 }
@@ -384,7 +384,7 @@ impl Probe<'_> {
     /// Whether the set has `member`.
     fn has(&mut self, member: &Bytes) -> Result<bool, CommandError> {
         match self {
-            Probe::Get(view, set) => view.has_subkey(set, member),
+            Probe::Get(view, set) => view.has_part(set, member),
             Probe::Cursor(cursor) => cursor.has(member),
         }
     }
@@ -401,11 +401,11 @@ impl<'a> AscendingCursor<'a> {
     /// Stands on the first member from `start` on.
     fn new(
         view: &View<'a>,
-        set: &Collection,
+        set: &OpenKey,
         start: &[u8],
     ) -> Result<AscendingCursor<'a>, CommandError> {
         let mut cursor = AscendingCursor {
-            cursor: view.subkeys_from(set, start, Direction::Forward)?,
+            cursor: view.parts_from(set, start, Direction::Forward)?,
             current: None,
         };
         cursor.advance()?;

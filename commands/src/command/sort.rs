@@ -16,7 +16,7 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use neokv_encoding::key::list_subkey;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
@@ -25,7 +25,7 @@ use super::declare::argument::words as grammar;
 use super::declare::{Argument, commands};
 use super::{Args, Command, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, ReplyLimit, ScoreSpan, Tx, View};
+use crate::keyspace::{OpenKey, ReplyLimit, ScoreSpan, Tx, View};
 use crate::number;
 
 const COST: &str = "O(N+M*log(M)) for N elements, of which M are sorted";
@@ -137,15 +137,13 @@ fn sort(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let options = Options::parse(args, true)?;
     let values = results(&tx.view(), args::get(args, 1)?, &options)?;
     let Some(destination) = options.store else { return Ok(reply(values)) };
-    let mut list = tx.open_fresh(destination, DataType::List)?;
+    let mut list = tx.create(destination, KeyType::List)?;
     for value in values {
-        tx.put_subkey(&list, &list_subkey(list.meta.tail), &value.unwrap_or_default())?;
-        // A fresh list has room for 2^63 elements.
-        list.meta.tail += 1;
-        list.grow()?;
+        let position = list.grow_tail()?;
+        tx.put_part(&list, &list_subkey(position), &value.unwrap_or_default())?;
     }
     let size = list.size();
-    tx.save(list)?;
+    tx.store(list)?;
     Ok(Reply::count(size))
 }
 
@@ -159,11 +157,11 @@ fn results(
     key: &Bytes,
     options: &Options<'_>,
 ) -> Result<Vec<Option<Bytes>>, CommandError> {
-    let Some((kind, _)) = view.header(key)? else { return Ok(Vec::new()) };
-    if !matches!(kind, DataType::List | DataType::Set | DataType::Zset) {
+    let Some((kind, _)) = view.type_and_expiry(key)? else { return Ok(Vec::new()) };
+    if !matches!(kind, KeyType::List | KeyType::Set | KeyType::Zset) {
         return Err(CommandError::WrongType);
     }
-    let Some(source) = view.uncounted().collection(key, kind)? else { return Ok(Vec::new()) };
+    let Some(source) = view.uncounted().open(key, kind)? else { return Ok(Vec::new()) };
     let mut limit = view.reply_limit();
     let elements = if options.keeps_order {
         let direction = if options.descending { Direction::Reverse } else { Direction::Forward };
@@ -186,7 +184,7 @@ fn results(
 /// At most `count` elements in their stored order, behind the first `offset`.
 fn elements(
     view: &View<'_>,
-    source: &Collection,
+    source: &OpenKey,
     direction: Direction,
     (mut offset, count): (usize, usize),
     limit: &mut ReplyLimit,
@@ -203,22 +201,25 @@ fn elements(
         Ok(found.len() < count)
     };
     match source.meta.kind {
-        DataType::Zset => {
-            let mut rows = view.scores(source, &ScoreSpan::all(), direction)?;
+        KeyType::Zset => {
+            let mut rows = view.by_score(source, &ScoreSpan::all(), direction)?;
             while let Some((_, member)) = rows.next_ref()?
                 && add(member)?
             {}
         }
-        DataType::List => {
+        KeyType::List => {
             // Bounded by its ends, the walk meets no tombstones of popped elements.
-            let (head, tail) = (list_subkey(source.meta.head), list_subkey(source.meta.tail));
-            let mut rows = view.subkeys_between(source, &head, &tail, direction)?;
+            let (head, tail) = (
+                list_subkey(source.meta.positions().start),
+                list_subkey(source.meta.positions().end),
+            );
+            let mut rows = view.parts_between(source, &head, &tail, direction)?;
             while let Some((_, element)) = rows.next_ref()?
                 && add(element)?
             {}
         }
         _ => {
-            let mut rows = view.subkeys(source, direction)?;
+            let mut rows = view.parts(source, direction)?;
             while let Some((member, _)) = rows.next_ref()?
                 && add(member)?
             {}
@@ -234,7 +235,7 @@ struct Weight(f64, Option<Bytes>);
 /// The elements within LIMIT, by their weights.
 fn sorted(
     view: &View<'_>,
-    source: &Collection,
+    source: &OpenKey,
     options: &Options<'_>,
     limit: &mut ReplyLimit,
 ) -> Result<Vec<Bytes>, CommandError> {

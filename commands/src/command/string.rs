@@ -3,7 +3,7 @@
 //!
 //! A string of up to 16 KiB is stored in its metadata record, so a command costs one look-up and at
 //! most one write per key. A longer one is stored in chunks (see
-//! [`StringValue`](crate::keyspace::StringValue)): what concerns a part of it costs as much as that
+//! [`Blob`](crate::keyspace::Blob)): what concerns a part of it costs as much as that
 //! part.
 //!
 //! Corners of Redis 7.0 that are easy to get wrong:
@@ -199,7 +199,7 @@ fn mget(view: &View<'_>, args: &Args) -> CommandResult {
 fn getrange(view: &View<'_>, args: &Args) -> CommandResult {
     let start = number::integer(args::get(args, 2)?)?;
     let end = number::integer(args::get(args, 3)?)?;
-    let Some((value, _)) = view.open_string(key(args)?)? else {
+    let Some((value, _)) = view.find_string(key(args)?)? else {
         return Ok(Reply::Bulk(Bytes::new()));
     };
     let length = i64::try_from(value.length()).unwrap_or(i64::MAX);
@@ -212,7 +212,7 @@ fn getrange(view: &View<'_>, args: &Args) -> CommandResult {
         return Ok(Reply::Bulk(Bytes::new()));
     }
     let (start, end) = (u64::try_from(start).unwrap_or(0), u64::try_from(end).unwrap_or(0));
-    Ok(Reply::Bulk(view.string_bytes(&value, start..end + 1)?))
+    Ok(Reply::Bulk(view.blob_bytes(&value, start..end + 1)?))
 }
 
 /// The options that SET and GETEX share.
@@ -286,7 +286,7 @@ fn set(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         return Ok(Reply::Ok);
     }
     let old = if options.get { tx.view().string(key)?.map(|(value, _)| value) } else { None };
-    let header = tx.view().header(key)?;
+    let header = tx.view().type_and_expiry(key)?;
     let refused = match options.only_equal {
         Some(expected) => !holds(&tx.view(), key, expected)?,
         None if header.is_some() => options.only_absent,
@@ -325,13 +325,13 @@ fn set_overwrites(args: &Args) -> bool {
 
 /// Whether `key` holds the string `expected`. A string of another length is not read.
 fn holds(view: &View<'_>, key: &Bytes, expected: &[u8]) -> Result<bool, CommandError> {
-    let Some((value, _)) = view.open_string(key)? else { return Ok(false) };
+    let Some((value, _)) = view.find_string(key)? else { return Ok(false) };
     if value.length() != length(expected) {
         return Ok(false);
     }
     // In steps, because the whole may be more than a command is allowed to gather.
     for (start, part) in (0..).step_by(COMPARE_BYTES).zip(expected.chunks(COMPARE_BYTES)) {
-        if view.string_bytes(&value, start..start + length(part))? != part {
+        if view.blob_bytes(&value, start..start + length(part))? != part {
             return Ok(false);
         }
     }
@@ -382,29 +382,29 @@ fn set_with_expiry(
 }
 
 fn getset(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    let entry = tx.string_entry(key(args)?)?;
-    let old = tx.entry_bytes(&entry)?;
-    tx.put_string(&entry, args::get(args, 2)?, 0)?;
+    let entry = tx.edit_string(key(args)?)?;
+    let old = tx.current_bytes(&entry)?;
+    tx.put_blob(&entry, args::get(args, 2)?, 0)?;
     Ok(bulk_or_nil(old))
 }
 
 fn getdel(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    let entry = tx.string_entry(key(args)?)?;
-    let old = tx.entry_bytes(&entry)?;
+    let entry = tx.edit_string(key(args)?)?;
+    let old = tx.current_bytes(&entry)?;
     if old.is_some() {
-        tx.delete_string(&entry)?;
+        tx.delete_blob(&entry)?;
     }
     Ok(bulk_or_nil(old))
 }
 
 fn getex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let options = SetOptions::parse(args::rest(args, 2), false)?;
-    let entry = tx.string_entry(key(args)?)?;
-    let Some(value) = tx.entry_bytes(&entry)? else { return Ok(Reply::Nil) };
+    let entry = tx.edit_string(key(args)?)?;
+    let Some(value) = tx.current_bytes(&entry)? else { return Ok(Reply::Nil) };
     match options.instant(tx.now_ms(), "getex")? {
-        Some(expire_ms) if tx.view().is_expired(expire_ms) => tx.delete_string(&entry)?,
-        Some(expire_ms) => tx.put_expiry(&entry, expire_ms)?,
-        None if options.persist && entry.expire_ms() != 0 => tx.put_expiry(&entry, 0)?,
+        Some(expire_ms) if tx.view().is_expired(expire_ms) => tx.delete_blob(&entry)?,
+        Some(expire_ms) => tx.put_blob_expiry(&entry, expire_ms)?,
+        None if options.persist && entry.expire_ms() != 0 => tx.put_blob_expiry(&entry, 0)?,
         None => {}
     }
     Ok(Reply::Bulk(value))
@@ -442,22 +442,22 @@ fn check_pairs(args: &Args, command: &'static str) -> Result<(), CommandError> {
 }
 
 fn append(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    let entry = tx.string_entry(key(args)?)?;
+    let entry = tx.edit_string(key(args)?)?;
     let (end, tail) = (entry.length(), args::get(args, 2)?);
     check_length(end, length(tail))?;
-    Ok(Reply::count(tx.write_into_string(entry, end, tail)?))
+    Ok(Reply::count(tx.write_into_blob(entry, end, tail)?))
 }
 
 fn setrange(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let offset = number::integer(args::get(args, 2)?)?;
     let offset = u64::try_from(offset).map_err(|_| CommandError::OffsetOutOfRange)?;
-    let entry = tx.string_entry(key(args)?)?;
+    let entry = tx.edit_string(key(args)?)?;
     let patch = args::get(args, 3)?;
     if patch.is_empty() {
         return Ok(Reply::count(entry.length()));
     }
     check_length(offset, length(patch))?;
-    Ok(Reply::count(tx.write_into_string(entry, offset, patch)?))
+    Ok(Reply::count(tx.write_into_blob(entry, offset, patch)?))
 }
 
 /// Refuses a string that would be longer than [`MAX_STRING`].

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! **Invariant**: both families hold the same members with the same scores, and the header's `size`
-//! is their number. [`rows::set`], [`rows::remove`] and [`crate::keyspace::Tx::rewrite`] are the
+//! is their number. [`rows::set`], [`rows::remove`] and [`crate::keyspace::Tx::rewrite_as`] are the
 //! only code that writes either family, always both. A collection that becomes empty is deleted as
 //! a whole instead, by its header.
 //!

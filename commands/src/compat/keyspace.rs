@@ -9,7 +9,7 @@ use crate::keyspace::{Collection, View};
 impl<'a> View<'a> {
     /// Shows the values of subkeys, in their order, if memory has all of them: see
     /// [`neokv_engine::Read::get_cached`]. False if their keys together are long.
-    #[deprecated(note = "use `View::subkeys_between`: scans use and fill the cache")]
+    #[deprecated(note = "use `View::parts_between`: scans use and fill the cache")]
     pub fn subkeys_cached<const LEN: usize>(
         &self,
         c: &Collection,
@@ -30,7 +30,7 @@ impl<'a> View<'a> {
     }
 
     /// Keeps a subkey's value in memory: see [`neokv_engine::Read::keep`].
-    #[deprecated(note = "use `View::subkeys_between`: scans use and fill the cache")]
+    #[deprecated(note = "use `View::parts_between`: scans use and fill the cache")]
     pub fn keep_subkey(&self, c: &Collection, subkey: &[u8], value: &[u8]) {
         self.read().keep(Family::Subkey, &[c.prefix(), subkey].concat(), value);
     }

@@ -1,8 +1,9 @@
 //! An open hash, set, list or sorted set, or a string in chunks: its header, read once, changed in
-//! memory, written back by [`super::Tx::save`].
+//! memory, written back by [`super::Tx::store`].
 
 use neokv_encoding::key::UserKey;
-use neokv_encoding::{DecodeError, metadata, side};
+use neokv_encoding::metadata::Header;
+use neokv_encoding::{DecodeError, side};
 
 use super::fields::Expiries;
 use super::view::Stored;
@@ -10,18 +11,18 @@ use crate::error::CommandError;
 
 /// The header of a collection, and where its rows are.
 ///
-/// A handler opens it ([`super::View::collection`], [`super::Tx::open`]), changes `meta`, writes
-/// rows, and hands it to [`super::Tx::save`]. Between opening and saving nothing else may write the
-/// same key, and a command holds at most one open `Collection` per key: commands with a source and
-/// a destination must first ask whether both are the same key.
+/// A handler opens it ([`super::View::open`], [`super::Tx::open_or_create`]), changes `meta`,
+/// writes rows, and hands it to [`super::Tx::store`]. Between opening and saving nothing else may
+/// write the same key, and a command holds at most one open `OpenKey` per key: commands with a
+/// source and a destination must first ask whether both are the same key.
 #[derive(Clone, Debug)]
-pub struct Collection {
+pub struct OpenKey {
     /// The user key.
     pub key: UserKey,
-    /// The header. Handlers change `size`, lists and streams also `head` and `tail`; nothing else.
-    pub meta: metadata::Collection,
+    /// The header. Handlers change the size, a list's positions and a stream's last id.
+    pub meta: Header,
     /// The header as it is stored now, if it is.
-    pub(super) saved: Option<metadata::Collection>,
+    pub(super) saved: Option<Header>,
     /// What was stored under this key when the collection was opened.
     pub(super) stored: Stored,
     /// What the keys of all rows of this version start with, in `subkey` and in `zset_score`.
@@ -30,18 +31,13 @@ pub struct Collection {
     pub(super) expiries: Expiries,
 }
 
-impl Collection {
+impl OpenKey {
     /// A collection over a header; `saved` if that header is what is stored.
-    pub(super) fn new(
-        key: UserKey,
-        meta: metadata::Collection,
-        stored: Stored,
-        saved: bool,
-    ) -> Collection {
+    pub(super) fn new(key: UserKey, meta: Header, stored: Stored, saved: bool) -> OpenKey {
         let prefix = key.subkey_prefix(meta.version);
         let saved = saved.then_some(meta);
         let expiries = Expiries::new(meta.field_expiry());
-        Collection { key, meta, saved, stored, prefix, expiries }
+        OpenKey { key, meta, saved, stored, prefix, expiries }
     }
 
     /// Number of elements; of a string its length.
@@ -61,6 +57,18 @@ impl Collection {
     pub fn grow(&mut self) -> Result<(), CommandError> {
         self.meta.size = self.meta.size.checked_add(1).ok_or_else(wrong_size)?;
         Ok(())
+    }
+
+    /// Adds a position at the tail of a list, and returns it.
+    pub(crate) fn grow_tail(&mut self) -> Result<u64, CommandError> {
+        let old = self.meta.positions();
+        self.meta.set_positions(old.start..old.end.checked_add(1).ok_or_else(wrong_size)?);
+        Ok(old.end)
+    }
+
+    /// The same key with these public fields.
+    pub(crate) fn with(&self, key: &UserKey, meta: Header) -> OpenKey {
+        OpenKey { key: key.clone(), meta, ..self.clone() }
     }
 
     /// Counts an element that has been removed.
@@ -103,9 +111,9 @@ impl Collection {
     }
 
     /// The same collection, with its side rows in place of its elements.
-    pub(super) fn side(&self) -> Collection {
+    pub(super) fn side(&self) -> OpenKey {
         let prefix = self.key.subkey_prefix(side::version_of(self.meta.version));
-        Collection { prefix, expiries: Expiries::default(), ..self.clone() }
+        OpenKey { prefix, expiries: Expiries::default(), ..self.clone() }
     }
 
     /// The engine's key of the row of `subkey`.

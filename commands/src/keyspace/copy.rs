@@ -8,11 +8,11 @@
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, prefix_end};
-use neokv_encoding::metadata::{self, DataType, Metadata};
+use neokv_encoding::metadata::KeyRecord;
 use neokv_engine::{Direction, KeyRange};
 
 use super::view::Stored;
-use super::{Collection, Tx};
+use super::{OpenKey, Tx};
 use crate::error::CommandError;
 
 /// Bytes of rows that are read before they are written: a cursor borrows the batch.
@@ -27,18 +27,18 @@ impl Tx<'_> {
     /// # Errors
     /// [`CommandError::LimitExceeded`] if the value is more than the command may write.
     pub fn copy(&mut self, source: &Bytes, target: &UserKey) -> Result<bool, CommandError> {
-        let Some(record) = self.view().lookup(source)? else { return Ok(false) };
+        let Some(record) = self.view().record(source)? else { return Ok(false) };
         let stored = self.stored(target)?.0;
         match record {
             // A string of the older format may be too long for a record.
-            Metadata::String { expire_ms, value } => {
-                self.put_value(target, stored, &value, expire_ms)?;
+            KeyRecord::Inline { kind, expire_ms, value, .. } => {
+                self.put_value(target, stored, (kind, &value), expire_ms)?;
             }
-            Metadata::Collection(meta) => {
+            KeyRecord::Parts(meta) => {
                 let from =
-                    Collection::new(self.view().user_key(source), meta, Stored::default(), true);
-                let meta = metadata::Collection { version: self.version(), ..meta };
-                let to = Collection::new(target.clone(), meta, stored, false);
+                    OpenKey::new(self.view().user_key(source), meta, Stored::default(), true);
+                let meta = meta.with_version(self.version());
+                let to = OpenKey::new(target.clone(), meta, stored, false);
                 self.check_room(&to)?;
                 self.copy_rows(Family::Subkey, &from, &to)?;
                 self.copy_rows(Family::ZsetScore, &from, &to)?;
@@ -53,9 +53,9 @@ impl Tx<'_> {
     }
 
     /// Refuses, before the work is done, a copy whose number of elements is already too much.
-    fn check_room(&self, to: &Collection) -> Result<(), CommandError> {
-        // The size of a string is its length, and its runs of zeros may have no rows.
-        let rows = if to.meta.kind == DataType::String { 0 } else { to.size() };
+    fn check_room(&self, to: &OpenKey) -> Result<(), CommandError> {
+        // The size of a blob is its length, and its runs of zeros may have no rows.
+        let rows = if to.meta.kind.is_blob() { 0 } else { to.size() };
         let row = u64::try_from(ROW + to.prefix_len()).unwrap_or(u64::MAX);
         if rows.saturating_mul(row) > self.left() {
             return Err(CommandError::LimitExceeded);
@@ -66,8 +66,8 @@ impl Tx<'_> {
     fn copy_rows(
         &mut self,
         family: Family,
-        from: &Collection,
-        to: &Collection,
+        from: &OpenKey,
+        to: &OpenKey,
     ) -> Result<(), CommandError> {
         let mut next = Some(from.prefix.clone());
         while let Some(start) = next.take() {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use neokv_encoding::metadata::{self, DataType};
+use neokv_encoding::metadata::{Header, KeyType};
 use neokv_encoding::stream::{self, State, Subkey};
 use neokv_encoding::{DecodeError, chunk, double};
 use neokv_rdb::{Consumer, Element, Group, Id, Kind, Pending, StreamInfo};
@@ -18,7 +18,7 @@ pub(crate) type Emit<'e, E> = &'e mut dyn FnMut(Element<'_>) -> Result<(), E>;
 
 /// Turns the rows of a collection or a chunked string, in their order, into elements.
 pub(crate) struct RowDecoder {
-    meta: metadata::Collection,
+    meta: Header,
     /// Elements so far; of a string, bytes.
     size: u64,
     state: State,
@@ -26,7 +26,7 @@ pub(crate) struct RowDecoder {
 }
 
 impl RowDecoder {
-    pub(crate) fn new(meta: metadata::Collection) -> RowDecoder {
+    pub(crate) fn new(meta: Header) -> RowDecoder {
         RowDecoder { meta, size: 0, state: State::default(), groups: BTreeMap::new() }
     }
 
@@ -42,16 +42,11 @@ impl RowDecoder {
         emit: Emit<'_, E>,
     ) -> Result<(), E> {
         let element = match self.meta.kind {
-            DataType::String => {
-                let start = chunk::end(chunk::decode(subkey, value)?, &[]);
-                self.zeros_until(start.ok_or(INCONSISTENT)?, emit)?;
-                Element::Bytes(value)
-            }
-            DataType::Hash => Element::Field(subkey, value),
-            DataType::List => Element::Member(value),
-            DataType::Set => Element::Member(subkey),
-            DataType::Zset => Element::Scored(subkey, double::decode_value(value)?),
-            DataType::Stream => {
+            KeyType::Hash => Element::Field(subkey, value),
+            KeyType::List => Element::Member(value),
+            KeyType::Set => Element::Member(subkey),
+            KeyType::Zset => Element::Scored(subkey, double::decode_value(value)?),
+            KeyType::Stream => {
                 return match Subkey::decode(subkey)? {
                     Subkey::Entry(id) => {
                         let words = stream::decode_fields(value)?;
@@ -60,22 +55,28 @@ impl RowDecoder {
                     other => self.note(other, value).map_err(E::from),
                 };
             }
+            // A chunk of a blob.
+            _ => {
+                let start = chunk::end(chunk::decode(subkey, value)?, &[]);
+                self.zeros_until(start.ok_or(INCONSISTENT)?, emit)?;
+                Element::Bytes(value)
+            }
         };
         self.count(element, emit)
     }
 
     /// Emits what follows the last row.
     pub(crate) fn finish<E: From<DecodeError>>(mut self, emit: Emit<'_, E>) -> Result<(), E> {
-        if self.meta.kind == DataType::String {
+        if self.meta.kind.is_blob() {
             let length = self.meta.size;
             self.zeros_until(length, emit)?;
         }
         if self.size != self.meta.size {
             return Err(INCONSISTENT.into());
         }
-        if self.meta.kind == DataType::Stream {
+        if self.meta.kind == KeyType::Stream {
             emit(Element::Stream(StreamInfo {
-                last_id: rdb_id(stream::Id::last_of(&self.meta)),
+                last_id: rdb_id(self.meta.last_id()),
                 max_deleted: rdb_id(self.state.max_deleted),
                 entries_added: self.state.removed.wrapping_add(self.size),
                 groups: self.groups.len() as u64,
@@ -142,14 +143,14 @@ impl RowDecoder {
 }
 
 /// The RDB type of a stored type.
-pub(crate) fn rdb_kind(kind: DataType) -> Kind {
+pub(crate) fn rdb_kind(kind: KeyType) -> Kind {
     match kind {
-        DataType::String => Kind::String,
-        DataType::Hash => Kind::Hash,
-        DataType::List => Kind::List,
-        DataType::Set => Kind::Set,
-        DataType::Zset => Kind::Zset,
-        DataType::Stream => Kind::Stream,
+        KeyType::Hash => Kind::Hash,
+        KeyType::List => Kind::List,
+        KeyType::Set => Kind::Set,
+        KeyType::Zset => Kind::Zset,
+        KeyType::Stream => Kind::Stream,
+        _ => Kind::String,
     }
 }
 

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Deadlines;
 use neokv_encoding::key::{self, SubkeyFamilyRef, UserKey, prefix_end};
-use neokv_encoding::metadata::{self, DataType, MetadataRef};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::{DecodeError, v1};
 use neokv_engine::{Direction, KeyRange, Read, Snapshot};
@@ -119,7 +119,7 @@ struct Deferred {
 struct Batch {
     plain: Vec<Deferred>,
     /// Hashes with expiring fields.
-    expiring: Vec<(UserKey, Key, metadata::Collection)>,
+    expiring: Vec<(UserKey, Key, Header)>,
 }
 
 /// Strings of the older format, by the key that a record of theirs would have.
@@ -207,13 +207,11 @@ impl<W: Write> Export<W> {
             if let Some(skip) = self.skip_namespace(row)? {
                 return Ok(skip);
             }
-            let (user, record) = (UserKey::decode_metadata(row)?, MetadataRef::decode(value)?);
+            let (user, record) = (UserKey::decode_metadata(row)?, KeyRecord::decode(value)?);
             match (self.live_key(part, &user, record.kind(), record.deadlines()), record) {
                 (None, _) => {}
-                (Some(key), MetadataRef::String(string)) => {
-                    self.write_string(&key, string.value)?
-                }
-                (Some(key), MetadataRef::Collection(meta)) => {
+                (Some(key), KeyRecord::Inline { value, .. }) => self.write_string(&key, value)?,
+                (Some(key), KeyRecord::Parts(meta)) => {
                     bytes += RECORD_BYTES + 2 * row.len();
                     if meta.field_expiry().count == 0 {
                         let prefix = user.subkey_prefix(meta.version);
@@ -299,7 +297,7 @@ impl<W: Write> Export<W> {
             };
             let (expire_ms, string) = v1::decode_value(value)?;
             if let Some(key) =
-                self.live_key(part, &user, DataType::String, Deadlines::of_key(expire_ms))
+                self.live_key(part, &user, KeyType::String, Deadlines::of_key(expire_ms))
             {
                 bytes += RECORD_BYTES + 2 * row.len() + string.len();
                 batch.insert(user.metadata(), (key, string.to_vec()));
@@ -330,7 +328,7 @@ impl<W: Write> Export<W> {
         &mut self,
         part: &Part<'_>,
         user: &UserKey,
-        kind: DataType,
+        kind: KeyType,
         deadlines: Deadlines,
     ) -> Option<Key> {
         let expire_ms = Some(deadlines.expire_ms).filter(|ms| *ms != 0);

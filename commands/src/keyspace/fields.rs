@@ -12,10 +12,10 @@ use bytes::Bytes;
 use neokv_encoding::DecodeError;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::{self, Row, Summary};
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 
-use super::{Collection, Subkeys, Tx, View};
+use super::{OpenKey, Subkeys, Tx, View};
 use crate::error::CommandError;
 
 /// The fields that expiry has removed from the replicas of this process. Apply only adds to it.
@@ -27,7 +27,7 @@ pub(super) const INCONSISTENT: DecodeError = DecodeError::Invalid {
     why: "the record and the side rows of the hash do not agree",
 };
 
-/// The expiring fields of an open hash. [`Tx::save`] turns this into the record's [`Summary`].
+/// The expiring fields of an open hash. [`Tx::store`] turns this into the record's [`Summary`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Expiries {
     count: u64,
@@ -69,7 +69,7 @@ impl Expiries {
     }
 }
 
-impl Collection {
+impl OpenKey {
     /// The number of fields that have an expiry, whether or not it has passed.
     #[inline]
     pub(crate) fn expiring_fields(&self) -> u64 {
@@ -98,8 +98,8 @@ impl ByTime<'_> {
 impl<'a> View<'a> {
     /// The hash under `key` for reading only: its size leaves out the expired fields. This scans
     /// those that the cleaner has not purged yet.
-    pub(crate) fn visible_hash(&self, key: &Bytes) -> Result<Option<Collection>, CommandError> {
-        let Some(mut hash) = self.collection(key, DataType::Hash)? else { return Ok(None) };
+    pub(crate) fn visible_hash(&self, key: &Bytes) -> Result<Option<OpenKey>, CommandError> {
+        let Some(mut hash) = self.open(key, KeyType::Hash)? else { return Ok(None) };
         if self.may_hide_fields(&hash) {
             let mut rows = self.by_time(&hash, Direction::Forward)?;
             while rows.next()?.is_some_and(|(ms, _)| self.is_expired(ms)) {
@@ -112,7 +112,7 @@ impl<'a> View<'a> {
     /// The expiry of a field that clients can see; `None` if there is no such field.
     pub(crate) fn field_expiry(
         &self,
-        hash: &Collection,
+        hash: &OpenKey,
         field: &[u8],
     ) -> Result<Option<u64>, CommandError> {
         Ok(self.stored_field(hash, field)?.filter(|ms| !self.is_expired(*ms)))
@@ -126,7 +126,7 @@ impl<'a> View<'a> {
         if !self.is_expired(deadlines.fields.first_ms) {
             return Ok(Some(deadlines.purge_ms()));
         }
-        let hash = self.collection(key, DataType::Hash)?.ok_or(INCONSISTENT)?;
+        let hash = self.open(key, KeyType::Hash)?.ok_or(INCONSISTENT)?;
         let mut rows = self.by_time(&hash, Direction::Forward)?;
         rows.0.seek(&Row::ByTime(self.now_ms().saturating_add(1), &[]).encode())?;
         let next_ms = rows.next()?.map_or(0, |(ms, _)| ms);
@@ -135,18 +135,18 @@ impl<'a> View<'a> {
 
     /// Whether some stored fields may have expired.
     #[inline]
-    pub(super) fn may_hide_fields(&self, c: &Collection) -> bool {
+    pub(super) fn may_hide_fields(&self, c: &OpenKey) -> bool {
         c.expiries.count != 0 && self.is_expired(c.expiries.first.ms)
     }
 
     /// Whether a stored subkey is a field that has expired.
     #[inline]
-    pub(super) fn hides(&self, c: &Collection, subkey: &[u8]) -> Result<bool, CommandError> {
+    pub(super) fn hides(&self, c: &OpenKey, subkey: &[u8]) -> Result<bool, CommandError> {
         Ok(self.may_hide_fields(c) && self.is_expired(self.stored_expiry(c, subkey)?))
     }
 
     /// The expiry of a stored field, even if it has passed; `None` if the field is not stored.
-    fn stored_field(&self, hash: &Collection, field: &[u8]) -> Result<Option<u64>, CommandError> {
+    fn stored_field(&self, hash: &OpenKey, field: &[u8]) -> Result<Option<u64>, CommandError> {
         match self.stored_expiry(hash, field)? {
             0 => Ok(self.read().get(Family::Subkey, &hash.row(field))?.map(|_| 0)),
             ms => Ok(Some(ms)),
@@ -154,11 +154,7 @@ impl<'a> View<'a> {
     }
 
     /// The expiry of a field that is known to be stored.
-    pub(crate) fn stored_expiry(
-        &self,
-        hash: &Collection,
-        field: &[u8],
-    ) -> Result<u64, CommandError> {
+    pub(crate) fn stored_expiry(&self, hash: &OpenKey, field: &[u8]) -> Result<u64, CommandError> {
         if hash.expiries.count == 0 {
             return Ok(0);
         }
@@ -169,7 +165,7 @@ impl<'a> View<'a> {
     /// Scans the expiring fields. The bounds keep it off the tombstones of purged ones.
     pub(super) fn by_time(
         &self,
-        hash: &Collection,
+        hash: &OpenKey,
         direction: Direction,
     ) -> Result<ByTime<'a>, CommandError> {
         let Expiries { first, last, .. } = hash.expiries;
@@ -185,12 +181,12 @@ impl Tx<'_> {
     #[inline]
     pub(crate) fn put_field(
         &mut self,
-        hash: &mut Collection,
+        hash: &mut OpenKey,
         (field, value): (&[u8], &[u8]),
         expire_ms: Option<u64>,
     ) -> Result<bool, CommandError> {
         let stored = if hash.is_empty() { None } else { self.view().stored_field(hash, field)? };
-        self.put_subkey(hash, field, value)?;
+        self.put_part(hash, field, value)?;
         if stored.is_none() {
             hash.grow()?;
         }
@@ -208,7 +204,7 @@ impl Tx<'_> {
     /// Removes a stored field that has this expiry. The caller saves the hash.
     pub(crate) fn delete_field(
         &mut self,
-        hash: &mut Collection,
+        hash: &mut OpenKey,
         field: &[u8],
         expire_ms: u64,
     ) -> Result<(), CommandError> {
@@ -220,7 +216,7 @@ impl Tx<'_> {
     /// Changes the expiry of a stored field. The caller saves the hash.
     pub(crate) fn move_field_expiry(
         &mut self,
-        hash: &mut Collection,
+        hash: &mut OpenKey,
         field: &[u8],
         old_ms: u64,
         new_ms: u64,
@@ -245,7 +241,7 @@ impl Tx<'_> {
     /// Removes the rows of a field. That alone is no change for watches.
     pub(super) fn drop_field(
         &mut self,
-        hash: &mut Collection,
+        hash: &mut OpenKey,
         field: &[u8],
         expire_ms: u64,
     ) -> Result<(), CommandError> {
@@ -256,7 +252,7 @@ impl Tx<'_> {
 
     fn drop_field_expiry(
         &mut self,
-        hash: &mut Collection,
+        hash: &mut OpenKey,
         field: &[u8],
         expire_ms: u64,
     ) -> Result<(), CommandError> {
@@ -271,8 +267,8 @@ impl Tx<'_> {
     /// Brings the record of a hash that is being saved up to date with its side rows. If only
     /// expired fields are left, it makes the hash empty.
     #[inline]
-    pub(super) fn summarize_fields(&mut self, c: &mut Collection) -> Result<(), CommandError> {
-        if c.meta.kind != DataType::Hash {
+    pub(super) fn summarize_fields(&mut self, c: &mut OpenKey) -> Result<(), CommandError> {
+        if c.meta.kind != KeyType::Hash {
             return Ok(());
         }
         let Expiries { count, first, last } = c.expiries;
@@ -296,7 +292,7 @@ impl Tx<'_> {
     }
 
     /// The time of the first field in this direction, given the bound on that side.
-    fn exact(&self, c: &Collection, bound: Bound, from: Direction) -> Result<u64, CommandError> {
+    fn exact(&self, c: &OpenKey, bound: Bound, from: Direction) -> Result<u64, CommandError> {
         if bound.is_exact {
             return Ok(bound.ms);
         }

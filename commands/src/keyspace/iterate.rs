@@ -15,7 +15,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::prefix_end;
 use neokv_engine::{Cursor, Direction, KeyRange, Read};
 
-use super::{Collection, View};
+use super::{OpenKey, View};
 use crate::error::CommandError;
 
 /// A row of the score index ends inside its score.
@@ -35,7 +35,7 @@ pub struct Subkeys<'a> {
 /// What a scan needs to pass over the expired fields of a hash.
 struct ExpiryFilter<'a> {
     view: View<'a>,
-    hash: Collection,
+    hash: OpenKey,
     /// A copy of the latest field and value, because a loop cannot return what the cursor lends.
     row: (Vec<u8>, Vec<u8>),
 }
@@ -59,7 +59,7 @@ impl<'a> Subkeys<'a> {
     /// backwards). `None` is the respective end of the collection.
     pub(super) fn new(
         read: &'a dyn Read,
-        collection: &Collection,
+        collection: &OpenKey,
         start: Option<&[u8]>,
         end: Option<&[u8]>,
         direction: Direction,
@@ -74,7 +74,7 @@ impl<'a> Subkeys<'a> {
     /// Like [`Subkeys::new`], without the fields that have expired for this view.
     pub(super) fn visible(
         view: &View<'a>,
-        c: &Collection,
+        c: &OpenKey,
         start: Option<&[u8]>,
         end: Option<&[u8]>,
         direction: Direction,
@@ -166,7 +166,7 @@ impl<'a> Scores<'a> {
     /// Walks over a stretch of the score index.
     pub(super) fn new(
         read: &'a dyn Read,
-        collection: &Collection,
+        collection: &OpenKey,
         span: &ScoreSpan,
         direction: Direction,
     ) -> Result<Scores<'a>, CommandError> {

@@ -4,12 +4,12 @@
 //! compressed payload can expand to.
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_encoding::stream::{self, Id, State, Subkey};
 use neokv_encoding::{double, key, level};
 use neokv_rdb::{Difference, Dump, Element, Group, Kind};
 
-use super::{Collection, MAX_STRING, Tx};
+use super::{MAX_STRING, OpenKey, Tx};
 use crate::error::CommandError;
 
 const BAD_FORMAT: &str = "ERR Bad data format";
@@ -54,14 +54,15 @@ impl Tx<'_> {
     ) -> Result<(), CommandError> {
         let kind = match dump.kind() {
             Kind::String => return self.load_string(key, dump, expire_ms, appends),
-            Kind::List => DataType::List,
-            Kind::Set => DataType::Set,
-            Kind::Zset => DataType::Zset,
-            Kind::Hash => DataType::Hash,
-            Kind::Stream => DataType::Stream,
+            Kind::List => KeyType::List,
+            Kind::Set => KeyType::Set,
+            Kind::Zset => KeyType::Zset,
+            Kind::Hash => KeyType::Hash,
+            Kind::Stream => KeyType::Stream,
         };
-        let mut rows = if appends { self.open(key, kind)? } else { self.open_fresh(key, kind)? };
-        if kind == DataType::Stream {
+        let mut rows =
+            if appends { self.open_or_create(key, kind)? } else { self.create(key, kind)? };
+        if kind == KeyType::Stream {
             self.load_stream(&mut rows, dump)?;
         } else if dump.has_field_expiry() && self.level() >= level::FIELD_EXPIRY {
             self.load_expiring(&mut rows, dump, appends)?;
@@ -72,7 +73,7 @@ impl Tx<'_> {
             }
         }
         rows.meta.expire_ms = expire_ms;
-        self.save(rows)
+        self.store(rows)
     }
 
     fn load_string(
@@ -90,12 +91,12 @@ impl Tx<'_> {
             if !std::mem::replace(&mut appends, true) {
                 return self.set_string(key, part, expire_ms);
             }
-            let entry = self.string_entry(key)?;
+            let entry = self.edit_string(key)?;
             let end = entry.length();
             if end.saturating_add(element.size()) > MAX_STRING {
                 return Err(CommandError::StringTooLong);
             }
-            self.write_into_string(entry, end, part).map(drop)
+            self.write_into_blob(entry, end, part).map(drop)
         })
     }
 
@@ -103,7 +104,7 @@ impl Tx<'_> {
     /// one, so it may replace fields.
     fn load_expiring(
         &mut self,
-        hash: &mut Collection,
+        hash: &mut OpenKey,
         dump: Dump<'_>,
         appends: bool,
     ) -> Result<(), CommandError> {
@@ -127,13 +128,13 @@ impl Tx<'_> {
 
     fn load_element(
         &mut self,
-        rows: &mut Collection,
+        rows: &mut OpenKey,
         element: Element<'_>,
     ) -> Result<(), CommandError> {
         match element {
-            Element::Member(value) if rows.meta.kind == DataType::List => {
-                self.put_subkey(rows, &key::list_subkey(rows.meta.tail), value)?;
-                rows.meta.tail = rows.meta.tail.checked_add(1).ok_or_else(bad_format)?;
+            Element::Member(value) if rows.meta.kind == KeyType::List => {
+                let position = rows.grow_tail().map_err(|_| bad_format())?;
+                return self.put_part(rows, &key::list_subkey(position), value);
             }
             Element::Member(member) => self.put_new(rows, member, b"")?,
             // It may replace an expired field, which is still counted and has side rows.
@@ -146,7 +147,7 @@ impl Tx<'_> {
                 // Turns -0 into 0, as ZADD does.
                 let score = score + 0.0;
                 self.put_new(rows, member, &double::encode_value(score))?;
-                self.put_score(rows, score, member)?;
+                self.index_score(rows, score, member)?;
             }
             _ => return Err(bad_format()),
         }
@@ -154,37 +155,32 @@ impl Tx<'_> {
     }
 
     /// Stores a subkey that must not be there yet: a repeated one would be counted twice.
-    fn put_new(
-        &mut self,
-        rows: &Collection,
-        name: &[u8],
-        value: &[u8],
-    ) -> Result<(), CommandError> {
-        if self.view().has_subkey(rows, name)? {
+    fn put_new(&mut self, rows: &OpenKey, name: &[u8], value: &[u8]) -> Result<(), CommandError> {
+        if self.view().has_part(rows, name)? {
             return Err(bad_format());
         }
-        self.put_subkey(rows, name, value)
+        self.put_part(rows, name, value)
     }
 
-    fn load_stream(&mut self, rows: &mut Collection, dump: Dump<'_>) -> Result<(), CommandError> {
-        let stored = self.view().subkey(rows, &Subkey::State.encode())?;
+    fn load_stream(&mut self, rows: &mut OpenKey, dump: Dump<'_>) -> Result<(), CommandError> {
+        let stored = self.view().part(rows, &Subkey::State.encode())?;
         let stored = stored.map(|value| State::decode(&value)).transpose()?.unwrap_or_default();
         let mut state = stored;
         dump.elements(|element| -> Result<(), CommandError> {
-            let last = Id::last_of(&rows.meta);
+            let last = rows.meta.last_id();
             match element {
                 Element::Entry(id, words) if stored_id(id) > last => {
                     let id = stored_id(id);
                     let fields = stream::encode_fields(words);
-                    self.put_part(rows, &Subkey::Entry(id).encode(), fields)?;
+                    self.put_owned_part(rows, &Subkey::Entry(id).encode(), fields)?;
                     if rows.is_empty() {
                         state.first = id;
                     }
-                    id.store_as_last(&mut rows.meta);
+                    rows.meta.set_last_id(id);
                     rows.grow()
                 }
                 Element::Stream(info) if stored_id(info.last_id) >= last => {
-                    stored_id(info.last_id).store_as_last(&mut rows.meta);
+                    rows.meta.set_last_id(stored_id(info.last_id));
                     state.max_deleted = stored_id(info.max_deleted);
                     i64::try_from(info.entries_added).map_err(|_| bad_format())?;
                     state.removed = info.entries_added.saturating_sub(rows.size());
@@ -198,12 +194,12 @@ impl Tx<'_> {
             }
         })?;
         if state != stored {
-            self.put_subkey(rows, &Subkey::State.encode(), &state.encode())?;
+            self.put_part(rows, &Subkey::State.encode(), &state.encode())?;
         }
         Ok(())
     }
 
-    fn load_group(&mut self, rows: &Collection, group: &Group) -> Result<(), CommandError> {
+    fn load_group(&mut self, rows: &OpenKey, group: &Group) -> Result<(), CommandError> {
         let name = group.name.as_slice();
         if group.entries_read.is_some_and(|read| i64::try_from(read).is_err()) {
             return Err(bad_format());
@@ -226,12 +222,16 @@ impl Tx<'_> {
                 deliveries: pending.deliveries,
                 consumer: owner.name.clone(),
             };
-            self.put_part(rows, &Subkey::Pending(name, id).encode(), row.encode())?;
-            self.put_part(rows, &Subkey::Owned(name, &owner.name, id).encode(), Vec::new())?;
+            self.put_owned_part(rows, &Subkey::Pending(name, id).encode(), row.encode())?;
+            self.put_owned_part(rows, &Subkey::Owned(name, &owner.name, id).encode(), Vec::new())?;
         }
         for (consumer, pending) in group.consumers.iter().zip(counts) {
             let row = stream::Consumer { seen_ms: consumer.seen_ms, pending };
-            self.put_part(rows, &Subkey::Consumer(name, &consumer.name).encode(), row.encode())?;
+            self.put_owned_part(
+                rows,
+                &Subkey::Consumer(name, &consumer.name).encode(),
+                row.encode(),
+            )?;
         }
         Ok(())
     }

@@ -20,8 +20,8 @@
 //! * [`Tx`] writes, inside apply. It keeps the two things that follow from the metadata records
 //!   exactly in step with them: one `expire` row for every record with an expiry and no others, and
 //!   the Region's number of keys.
-//! * [`StringValue`] is a string, or where its chunks are.
-//! * [`Collection`] is an open hash, set, list or sorted set: its header, and the version that
+//! * [`Blob`] is a string, or where its chunks are.
+//! * [`OpenKey`] is an open hash, set, list or sorted set: its header, and the version that
 //!   separates its rows from those of everything that had the same name before. Deleting a
 //!   collection deletes the header alone; rows of a version that no header names are orphans,
 //!   invisible at once and dropped by compaction. What a command leaves of a collection of which it
@@ -65,7 +65,7 @@ mod tx;
 mod view;
 mod write_batch;
 
-pub use self::collection::Collection;
+pub use self::collection::OpenKey;
 pub use self::cursor_table::CursorTable;
 #[doc(hidden)]
 pub use self::fields::EXPIRED_FIELDS;
@@ -79,9 +79,14 @@ pub(crate) use self::ranks::RankIndex;
 pub use self::reply_limit::ReplyLimit;
 pub use self::rewrite::Survivors;
 pub(crate) use self::string_value::MAX_STRING;
-pub use self::string_value::{Chunks, StringEntry, StringValue};
+pub use self::string_value::{Blob, BlobEntry, Chunks};
 pub(crate) use self::tx::purge::{PURGE_BYTES, Removed};
 pub use self::tx::{Tx, TxSource};
 pub use self::view::{View, ViewSource};
 pub(crate) use self::write_batch::WriteBatch;
 pub use crate::compat::keyspace::*;
+#[expect(deprecated, reason = "their released paths")]
+pub use crate::compat::{
+    collection::Collection,
+    string::{StringEntry, StringValue},
+};

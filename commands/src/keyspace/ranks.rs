@@ -18,7 +18,7 @@ use neokv_encoding::side::Subkey;
 use neokv_engine::Direction;
 
 pub(super) use self::edit::Editor;
-use super::{Collection, ScoreSpan, View};
+use super::{OpenKey, ScoreSpan, View};
 use crate::error::CommandError;
 
 /// Up to this many rows, a scan costs about as much as a request's way through the network.
@@ -44,7 +44,7 @@ impl RankDemand for AtomicU64 {
 /// The rank index of one sorted set, for reading.
 pub(crate) struct RankIndex<'a> {
     view: View<'a>,
-    zset: &'a Collection,
+    zset: &'a OpenKey,
     root: Root,
 }
 
@@ -62,7 +62,7 @@ impl<'a> RankIndex<'a> {
     /// The index of a set, if it has one.
     pub(crate) fn open(
         view: View<'a>,
-        zset: &'a Collection,
+        zset: &'a OpenKey,
     ) -> Result<Option<RankIndex<'a>>, CommandError> {
         if !zset.meta.has_side_rows() {
             return Ok(None);
@@ -96,7 +96,7 @@ impl<'a> RankIndex<'a> {
         let Some(run) = run else { return Ok(None) };
         let start = whole(self.view, self.zset, &run.start)?;
         let span = ScoreSpan { start, end: Some(position.to_vec()) };
-        let mut rows = self.view.scores(self.zset, &span, Direction::Forward)?;
+        let mut rows = self.view.by_score(self.zset, &span, Direction::Forward)?;
         let mut below = run.before;
         while rows.next_ref()?.is_some() {
             below += 1;
@@ -188,7 +188,7 @@ impl<'a> RankIndex<'a> {
 }
 
 /// A row of the index that must exist.
-fn row(view: View<'_>, zset: &Collection, subkey: Subkey) -> Result<Bytes, CommandError> {
+fn row(view: View<'_>, zset: &OpenKey, subkey: Subkey) -> Result<Bytes, CommandError> {
     Ok(view.side_row(zset, subkey)?.ok_or(MISSING)?)
 }
 
@@ -203,7 +203,7 @@ fn child_of(height: u8, entry: &Entry, bytes: &Bytes) -> Result<Node, DecodeErro
 }
 
 /// All bytes of a separator.
-fn whole(view: View<'_>, zset: &Collection, of: &Separator) -> Result<Vec<u8>, CommandError> {
+fn whole(view: View<'_>, zset: &OpenKey, of: &Separator) -> Result<Vec<u8>, CommandError> {
     let rest = of.overflow.map(|id| row(view, zset, Subkey::RankOverflow(id))).transpose()?;
     Ok([&of.inline[..], &rest.unwrap_or_default()].concat())
 }
@@ -211,7 +211,7 @@ fn whole(view: View<'_>, zset: &Collection, of: &Separator) -> Result<Vec<u8>, C
 /// The entry of a node that a position belongs to: the last one that does not start above it.
 fn find(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     node: &Node,
     position: &[u8],
 ) -> Result<usize, CommandError> {

@@ -37,10 +37,10 @@
 
 use bytes::Bytes;
 use neokv_encoding::double;
-use neokv_encoding::metadata::{self, DataType};
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 
-use super::{Collection, Tx};
+use super::{OpenKey, Tx};
 use crate::error::CommandError;
 
 /// With fewer deleted rows, it is not worth the while.
@@ -50,7 +50,7 @@ const ROW: u64 = 128;
 /// Bytes of a score in the key of a row.
 const SCORE: u64 = 8;
 
-/// The elements that a command leaves, gathered to be written again. From [`Tx::survivors`].
+/// The elements that a command leaves, gathered to be written again. From [`Tx::plan_rewrite`].
 pub struct Survivors {
     rows: Vec<(Bytes, Vec<u8>)>,
     /// What a row of no length counts as, in all of its families.
@@ -90,8 +90,8 @@ fn length(bytes: &[u8]) -> u64 {
 impl Tx<'_> {
     /// Where a command that deletes `removed` elements of a collection gathers the others; `None`
     /// if it had better delete them one by one.
-    pub fn survivors(&self, c: &Collection, removed: u64) -> Option<Survivors> {
-        let factor = if c.meta.kind == DataType::List { 1 } else { 2 };
+    pub fn plan_rewrite(&self, c: &OpenKey, removed: u64) -> Option<Survivors> {
+        let factor = if c.meta.kind == KeyType::List { 1 } else { 2 };
         let most = removed.checked_mul(factor)?;
         let kept = c.size().saturating_sub(removed);
         // The times of expiring fields would stay behind with the old version.
@@ -102,7 +102,7 @@ impl Tx<'_> {
             return None;
         }
         let (copies, row) = match c.meta.kind {
-            DataType::Zset => (2, 2 * (length(c.prefix()) + ROW) + SCORE),
+            KeyType::Zset => (2, 2 * (length(c.prefix()) + ROW) + SCORE),
             _ => (1, length(c.prefix()) + ROW),
         };
         // The header is written too.
@@ -117,19 +117,19 @@ impl Tx<'_> {
     /// Makes a collection consist of these elements alone. The caller saves it, of a list after it
     /// has said where they are. A rank index stays behind with the old version, until a query asks
     /// for a new one.
-    pub fn rewrite(
+    pub fn rewrite_as(
         &mut self,
-        c: &mut Collection,
+        c: &mut OpenKey,
         survivors: Survivors,
     ) -> Result<(), CommandError> {
         let size = survivors.count();
-        let meta = metadata::Collection { version: self.version(), size, ..c.meta };
-        *c = Collection::new(c.key.clone(), meta.with_side_rows(false), c.stored, false);
+        let meta = c.meta.with_version(self.version()).with_size(size);
+        *c = OpenKey::new(c.key.clone(), meta.with_rank_index(false), c.stored, false);
         for (subkey, value) in survivors.rows {
-            if c.meta.kind == DataType::Zset {
-                self.put_score(c, double::decode_value(&value)?, &subkey)?;
+            if c.meta.kind == KeyType::Zset {
+                self.index_score(c, double::decode_value(&value)?, &subkey)?;
             }
-            self.put_part(c, &subkey, value)?;
+            self.put_owned_part(c, &subkey, value)?;
         }
         Ok(())
     }
@@ -139,17 +139,17 @@ impl Tx<'_> {
     /// saves the collection.
     ///
     /// Passes over the collection once, in place of a look-up for each subkey.
-    pub fn remove_most(
+    pub fn remove_by_rewrite(
         &mut self,
-        c: &mut Collection,
+        c: &mut OpenKey,
         subkeys: &[Bytes],
     ) -> Result<Option<u64>, CommandError> {
         let named = u64::try_from(subkeys.len()).unwrap_or(u64::MAX);
-        let Some(mut survivors) = self.survivors(c, named) else { return Ok(None) };
+        let Some(mut survivors) = self.plan_rewrite(c, named) else { return Ok(None) };
         let mut gone: Vec<&Bytes> = subkeys.iter().collect();
         gone.sort_unstable();
         let (mut gone, mut removed) = (gone.into_iter().peekable(), 0u64);
-        let mut rows = self.view().subkeys(c, Direction::Forward)?;
+        let mut rows = self.view().parts(c, Direction::Forward)?;
         while let Some((subkey, value)) = rows.next_ref()? {
             while gone.next_if(|gone| gone[..] < *subkey).is_some() {}
             if gone.peek().is_some_and(|gone| gone[..] == *subkey) {
@@ -160,10 +160,10 @@ impl Tx<'_> {
         }
         drop(rows);
         // Many of those that were named may not exist.
-        if self.survivors(c, removed).is_none() {
+        if self.plan_rewrite(c, removed).is_none() {
             return Ok(None);
         }
-        self.rewrite(c, survivors)?;
+        self.rewrite_as(c, survivors)?;
         Ok(Some(removed))
     }
 }

@@ -39,7 +39,9 @@ use neokv_engine::Direction;
 use neokv_raftstore::SplitMix64;
 
 use self::walk::Walker;
-use super::{Collection, ReplyLimit, View};
+use super::{OpenKey, ReplyLimit, View};
+#[expect(deprecated, reason = "the released path")]
+pub use crate::compat::sample::{distinct, draw, one, repeated};
 use crate::error::CommandError;
 
 /// A subkey and its value.
@@ -59,9 +61,9 @@ const MAX_REPEATED_BYTES: u64 = 512 << 20;
 pub const MAX_REPEATED: u64 = 1 << 20;
 
 /// One element, or `None` if the collection is empty.
-pub fn one(
+pub fn pick_one(
     view: &View<'_>,
-    from: &Collection,
+    from: &OpenKey,
     random: &mut SplitMix64,
 ) -> Result<Option<Element>, CommandError> {
     if from.size() <= COUNTABLE {
@@ -72,23 +74,23 @@ pub fn one(
 
 /// The elements that a count in a command asks for: up to `count` different ones, sorted by subkey,
 /// or, if `count` is negative, `-count` drawn one by one from all.
-pub fn draw(
+pub fn pick(
     view: &View<'_>,
-    from: &Collection,
+    from: &OpenKey,
     count: i64,
     random: &mut SplitMix64,
 ) -> Result<Vec<Element>, CommandError> {
     if count < 0 {
-        repeated(view, from, count.unsigned_abs(), random)
+        pick_repeated(view, from, count.unsigned_abs(), random)
     } else {
-        distinct(view, from, count.unsigned_abs(), random)
+        pick_distinct(view, from, count.unsigned_abs(), random)
     }
 }
 
 /// `count` different elements, or all if there are no more, sorted by subkey.
-pub fn distinct(
+pub fn pick_distinct(
     view: &View<'_>,
-    from: &Collection,
+    from: &OpenKey,
     count: u64,
     random: &mut SplitMix64,
 ) -> Result<Vec<Element>, CommandError> {
@@ -117,9 +119,9 @@ pub fn distinct(
 
 /// `count` elements, each drawn from all, in the order of the draws; empty if the collection is.
 /// More than [`MAX_REPEATED`] elements or 512 MiB of them are refused as out of range.
-pub fn repeated(
+pub fn pick_repeated(
     view: &View<'_>,
-    from: &Collection,
+    from: &OpenKey,
     count: u64,
     random: &mut SplitMix64,
 ) -> Result<Vec<Element>, CommandError> {
@@ -157,11 +159,11 @@ fn count_of(len: usize) -> u64 {
 }
 
 /// The element at `index` of those sorted by subkey, counted from the nearer end.
-fn nth(view: &View<'_>, from: &Collection, index: u64) -> Result<Option<Element>, CommandError> {
+fn nth(view: &View<'_>, from: &OpenKey, index: u64) -> Result<Option<Element>, CommandError> {
     let Some(back) = from.size().checked_sub(index + 1) else { return Ok(None) };
     let (direction, skip) =
         if back < index { (Direction::Reverse, back) } else { (Direction::Forward, index) };
-    let mut rows = view.subkeys(from, direction)?;
+    let mut rows = view.parts(from, direction)?;
     for _ in 0..skip {
         rows.next_ref()?;
     }
@@ -176,7 +178,7 @@ fn nth(view: &View<'_>, from: &Collection, index: u64) -> Result<Option<Element>
 /// rest.
 fn complete(
     view: &View<'_>,
-    from: &Collection,
+    from: &OpenKey,
     count: u64,
     chosen: &mut BTreeMap<Bytes, Bytes>,
     limit: &mut ReplyLimit,
@@ -191,7 +193,7 @@ fn complete(
     // Sorted like the rows, so each row is compared with one of them.
     let earlier: Vec<Bytes> = chosen.keys().cloned().collect();
     let (mut rows, mut earlier) =
-        (view.subkeys(from, Direction::Forward)?, earlier.iter().peekable());
+        (view.parts(from, Direction::Forward)?, earlier.iter().peekable());
     while missing > 0 && left > 0 {
         let Some((subkey, value)) = rows.next_ref()? else { break };
         if earlier.next_if(|it| **it == subkey).is_some() {
@@ -211,7 +213,7 @@ fn complete(
 /// in the order of the draws.
 fn draw_indexes(
     view: &View<'_>,
-    from: &Collection,
+    from: &OpenKey,
     count: u64,
     random: &mut SplitMix64,
 ) -> Result<Vec<Element>, CommandError> {
@@ -221,7 +223,7 @@ fn draw_indexes(
     let mut draws: Vec<(u64, u64)> =
         (0..count).map(|turn| (random.below(from.size()), turn)).collect();
     draws.sort_unstable();
-    let mut rows = view.subkeys(from, Direction::Forward)?;
+    let mut rows = view.parts(from, Direction::Forward)?;
     let (mut next, mut bytes, mut drawn) = (0u64, 0u64, Vec::<(u64, Element)>::new());
     for (index, turn) in draws {
         // An index that was drawn before is that of the row read last.

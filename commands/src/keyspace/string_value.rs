@@ -1,4 +1,4 @@
-//! Strings: whole in their record, or in chunks.
+//! Strings and other blobs: whole in their record, or in chunks.
 //!
 //! ```text
 //! up to 16 KiB   metadata  slot ns "s"            → string, expiry, value
@@ -29,13 +29,13 @@ use bytes::Bytes;
 use neokv_encoding::chunk::{self, CHUNK_BYTES, LONGEST_WHOLE};
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::{DataType, Metadata, MetadataRef, encode_string};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_encoding::{DecodeError, v1};
 use neokv_engine::Direction;
 
 pub use self::sparse::Chunks;
 use super::view::{HeaderRow, Stored};
-use super::{Collection, Tx, View};
+use super::{OpenKey, Tx, View};
 use crate::error::CommandError;
 
 /// The longest string.
@@ -45,36 +45,38 @@ pub(crate) const MAX_STRING: u64 = 512 * 1024 * 1024;
 /// and a chunk has a key besides its 8192.
 const CHUNK_ROWS: u64 = 36;
 
-/// The value of a string, or where it is.
+/// The bytes of a blob, or where they are.
 #[derive(Clone, Debug)]
-pub enum StringValue {
+#[expect(clippy::large_enum_variant, reason = "it lives on the stack for one command")]
+pub enum Blob {
     /// It stands in the record, or in a row of the older format.
     Whole(Bytes),
     /// It stands in chunks.
-    Chunked(Collection),
+    Chunked(OpenKey),
 }
 
-impl StringValue {
+impl Blob {
     /// Length in bytes.
     pub fn length(&self) -> u64 {
         match self {
-            StringValue::Whole(value) => length(value),
-            StringValue::Chunked(c) => c.meta.size,
+            Blob::Whole(value) => length(value),
+            Blob::Chunked(c) => c.meta.size,
         }
     }
 }
 
-/// A key that is open as a string: its value, and what must be known to write it back without
+/// A key that is open as a blob: its value, and what must be known to write it back without
 /// reading again.
-#[derive(Debug)]
-pub struct StringEntry {
+#[derive(Clone, Debug)]
+pub struct BlobEntry {
     user: UserKey,
+    kind: KeyType,
     stored: Stored,
     /// The value and its expiry, if the key exists.
-    pub current: Option<(StringValue, u64)>,
+    pub current: Option<(Blob, u64)>,
 }
 
-impl StringEntry {
+impl BlobEntry {
     /// Length of the value; 0 if the key does not exist.
     pub fn length(&self) -> u64 {
         self.current.as_ref().map_or(0, |(value, _)| value.length())
@@ -87,31 +89,31 @@ impl StringEntry {
 }
 
 impl HeaderRow<'_> {
-    /// The value of a string, or where it is. `None`: it is no string.
-    fn string_value(
+    /// The bytes of a blob of this type, or where they are. `None`: it is something else.
+    #[inline]
+    fn blob(
         &self,
+        wanted: KeyType,
         user: &UserKey,
         stored: Stored,
-    ) -> Result<Option<StringValue>, DecodeError> {
+    ) -> Result<Option<Blob>, DecodeError> {
         Ok(match self.metadata()? {
-            Metadata::String { value, .. } => Some(StringValue::Whole(value)),
-            Metadata::Collection(meta) if meta.kind == DataType::String => {
-                let c = Collection::new(user.clone(), meta, stored, true);
-                Some(StringValue::Chunked(c))
+            KeyRecord::Inline { kind, value, .. } if kind == wanted => Some(Blob::Whole(value)),
+            KeyRecord::Parts(meta) if meta.kind == wanted && wanted.is_blob() => {
+                let c = OpenKey::new(user.clone(), meta, stored, true);
+                Some(Blob::Chunked(c))
             }
-            Metadata::Collection(_) => None,
+            _ => None,
         })
     }
 
     /// The length of a string, without copying its value. `None`: it is no string.
     fn string_length(&self) -> Result<Option<u64>, DecodeError> {
         Ok(match self {
-            HeaderRow::Record(bytes) => match MetadataRef::decode(bytes)? {
-                MetadataRef::String(string) => Some(length(string.value)),
-                MetadataRef::Collection(meta) => {
-                    (meta.kind == DataType::String).then_some(meta.size)
-                }
-            },
+            HeaderRow::Record(bytes) => {
+                let record = KeyRecord::decode(bytes)?;
+                (record.kind() == KeyType::String).then(|| record.size())
+            }
             HeaderRow::V1(bytes) => Some(length(v1::decode_value(bytes)?.1)),
         })
     }
@@ -120,16 +122,26 @@ impl HeaderRow<'_> {
 impl View<'_> {
     /// The string under `key` with its expiry, all of it; WRONGTYPE if there is something else.
     pub fn string(&self, key: &Bytes) -> Result<Option<(Bytes, u64)>, CommandError> {
-        let Some((value, expire_ms)) = self.open_string(key)? else { return Ok(None) };
-        Ok(Some((self.string_bytes(&value, 0..value.length())?, expire_ms)))
+        let Some((value, expire_ms)) = self.find_string(key)? else { return Ok(None) };
+        Ok(Some((self.blob_bytes(&value, 0..value.length())?, expire_ms)))
     }
 
     /// The string under `key` with its expiry, without its chunks; WRONGTYPE if there is something
     /// else.
-    pub fn open_string(&self, key: &Bytes) -> Result<Option<(StringValue, u64)>, CommandError> {
+    pub fn find_string(&self, key: &Bytes) -> Result<Option<(Blob, u64)>, CommandError> {
+        self.find_blob(key, KeyType::String)
+    }
+
+    /// Like [`View::find_string`], for a blob of any type.
+    #[inline]
+    pub fn find_blob(
+        &self,
+        key: &Bytes,
+        kind: KeyType,
+    ) -> Result<Option<(Blob, u64)>, CommandError> {
         let user = self.user_key(key);
         let Some((row, _, deadlines)) = self.live_row(&user)? else { return Ok(None) };
-        let value = row.string_value(&user, row.stored(deadlines, true))?;
+        let value = row.blob(kind, &user, row.stored(deadlines, true))?;
         Ok(Some((value.ok_or(CommandError::WrongType)?, deadlines.expire_ms)))
     }
 
@@ -145,19 +157,15 @@ impl View<'_> {
     ///
     /// # Errors
     /// [`CommandError::LimitExceeded`] if it is too much for a reply.
-    pub fn string_bytes(
-        &self,
-        value: &StringValue,
-        range: Range<u64>,
-    ) -> Result<Bytes, CommandError> {
+    pub fn blob_bytes(&self, value: &Blob, range: Range<u64>) -> Result<Bytes, CommandError> {
         debug_assert!(range.start <= range.end && range.end <= value.length(), "{range:?}");
         match value {
-            StringValue::Whole(value) => Ok(value.slice(size(range.start)..size(range.end))),
-            StringValue::Chunked(c) => self.chunked_bytes(c, range),
+            Blob::Whole(value) => Ok(value.slice(size(range.start)..size(range.end))),
+            Blob::Chunked(c) => self.chunked_bytes(c, range),
         }
     }
 
-    fn chunked_bytes(&self, c: &Collection, range: Range<u64>) -> Result<Bytes, CommandError> {
+    fn chunked_bytes(&self, c: &OpenKey, range: Range<u64>) -> Result<Bytes, CommandError> {
         let Some(last) = range.end.checked_sub(1).filter(|last| *last >= range.start) else {
             return Ok(Bytes::new());
         };
@@ -174,7 +182,7 @@ impl View<'_> {
             return Ok(bytes.into());
         }
         let (start, end) = (chunk::subkey(first), chunk::subkey(last + 1));
-        let mut rows = self.subkeys_between(c, &start, &end, Direction::Forward)?;
+        let mut rows = self.parts_between(c, &start, &end, Direction::Forward)?;
         while let Some((subkey, row)) = rows.next_ref()? {
             copy_chunk(chunk::decode(subkey, row)?, row, &mut bytes, range.start);
         }
@@ -206,110 +214,118 @@ impl Tx<'_> {
     ) -> Result<(), CommandError> {
         let user = self.view().user_key(key);
         let stored = self.stored(&user)?.0;
-        self.put_value(&user, stored, value, expire_ms)
+        self.put_value(&user, stored, (KeyType::String, value), expire_ms)
     }
 
     /// Opens `key` as a string; WRONGTYPE if there is something else.
-    pub fn string_entry(&mut self, key: &Bytes) -> Result<StringEntry, CommandError> {
+    pub fn edit_string(&mut self, key: &Bytes) -> Result<BlobEntry, CommandError> {
+        self.edit_blob(key, KeyType::String)
+    }
+
+    /// Like [`Tx::edit_string`], for a blob of any type.
+    #[inline]
+    pub fn edit_blob(&mut self, key: &Bytes, kind: KeyType) -> Result<BlobEntry, CommandError> {
         let view = self.view();
         let user = view.user_key(key);
         let Some(row) = view.row(&user)? else {
-            return Ok(StringEntry { user, stored: Stored::default(), current: None });
+            return Ok(BlobEntry { user, kind, stored: Stored::default(), current: None });
         };
         let (_, deadlines) = row.header()?;
         let live = !view.is_expired(deadlines.gone_ms());
         let stored = row.stored(deadlines, live);
         let current = if live {
-            let value = row.string_value(&user, stored)?;
+            let value = row.blob(kind, &user, stored)?;
             Some((value.ok_or(CommandError::WrongType)?, deadlines.expire_ms))
         } else {
             None
         };
         drop(row);
-        Ok(StringEntry { user, stored, current })
+        Ok(BlobEntry { user, kind, stored, current })
     }
 
-    /// All of the value of a string opened by [`Tx::string_entry`].
+    /// All of the value of a blob opened by [`Tx::edit_blob`].
     ///
     /// # Errors
     /// [`CommandError::LimitExceeded`] if it is too much for a reply.
-    pub fn entry_bytes(&self, entry: &StringEntry) -> Result<Option<Bytes>, CommandError> {
+    pub fn current_bytes(&self, entry: &BlobEntry) -> Result<Option<Bytes>, CommandError> {
         let value = entry.current.as_ref().map(|(value, _)| value);
-        value.map(|value| self.view().string_bytes(value, 0..value.length())).transpose()
+        value.map(|value| self.view().blob_bytes(value, 0..value.length())).transpose()
     }
 
-    /// Replaces a string opened by [`Tx::string_entry`], without having written that key in
+    /// Replaces a blob opened by [`Tx::edit_blob`], without having written that key in
     /// between.
-    pub fn put_string(
+    pub fn put_blob(
         &mut self,
-        entry: &StringEntry,
+        entry: &BlobEntry,
         value: &[u8],
         expire_ms: u64,
     ) -> Result<(), CommandError> {
-        self.put_value(&entry.user, entry.stored, value, expire_ms)
+        self.put_value(&entry.user, entry.stored, (entry.kind, value), expire_ms)
     }
 
-    /// Gives a string opened by [`Tx::string_entry`] another expiry, without having written that
+    /// Gives a blob opened by [`Tx::edit_blob`] another expiry, without having written that
     /// key in between. Nothing happens if the key does not exist.
-    pub fn put_expiry(&mut self, entry: &StringEntry, expire_ms: u64) -> Result<(), CommandError> {
+    pub fn put_blob_expiry(
+        &mut self,
+        entry: &BlobEntry,
+        expire_ms: u64,
+    ) -> Result<(), CommandError> {
         match &entry.current {
-            Some((StringValue::Whole(value), _)) => {
-                let record = encode_string(expire_ms, value);
-                self.put_record(&entry.user, entry.stored, expire_ms, record)
+            Some((Blob::Whole(value), _)) => {
+                self.put_inline(&entry.user, entry.stored, (entry.kind, value), expire_ms)
             }
-            Some((StringValue::Chunked(c), _)) => {
+            Some((Blob::Chunked(c), _)) => {
                 let mut c = c.clone();
                 c.meta.expire_ms = expire_ms;
-                self.save(c)
+                self.store(c)
             }
             None => Ok(()),
         }
     }
 
-    /// Writes `bytes` into a string opened by [`Tx::string_entry`], without having written that key
+    /// Writes `bytes` into a blob opened by [`Tx::edit_blob`], without having written that key
     /// in between, at offset `at`; zeros fill what is between the end and `at`. The new string is
     /// not longer than a string may be. Returns its length.
-    pub fn write_into_string(
+    pub fn write_into_blob(
         &mut self,
-        entry: StringEntry,
+        entry: BlobEntry,
         at: u64,
         bytes: &[u8],
     ) -> Result<u64, CommandError> {
         let expire_ms = entry.expire_ms();
         let new_length = entry.length().max(at + length(bytes));
-        let StringEntry { user, stored, current } = entry;
+        let BlobEntry { user, kind, stored, current } = entry;
         let mut c = match current {
-            Some((StringValue::Chunked(c), _)) => c,
+            Some((Blob::Chunked(c), _)) => c,
             current => {
                 let old = match current {
-                    Some((StringValue::Whole(value), _)) => value,
+                    Some((Blob::Whole(value), _)) => value,
                     _ => Bytes::new(),
                 };
                 if new_length <= LONGEST_WHOLE {
                     let mut value = Vec::with_capacity(size(new_length));
                     value.extend_from_slice(&old);
                     overwrite(&mut value, size(at), bytes);
-                    let record = encode_string(expire_ms, &value);
-                    self.put_record(&user, stored, expire_ms, record)?;
+                    self.put_inline(&user, stored, (kind, &value), expire_ms)?;
                     return Ok(new_length);
                 }
                 // It grows over the threshold.
-                let mut c = self.fresh_string(user, stored)?;
+                let mut c = self.fresh_blob(user, stored, kind)?;
                 c.meta.expire_ms = expire_ms;
                 self.write_chunks(&mut c, 0, &old)?;
                 c
             }
         };
         self.write_chunks(&mut c, at, bytes)?;
-        self.save(c)?;
+        self.store(c)?;
         Ok(new_length)
     }
 
-    /// Deletes a string opened by [`Tx::string_entry`], without having written that key in between.
+    /// Deletes a blob opened by [`Tx::edit_blob`], without having written that key in between.
     ///
     /// # Errors
     /// If the store cannot be read.
-    pub fn delete_string(&mut self, entry: &StringEntry) -> Result<(), CommandError> {
+    pub fn delete_blob(&mut self, entry: &BlobEntry) -> Result<(), CommandError> {
         self.drop_record(&entry.user, entry.stored)
     }
 
@@ -318,25 +334,30 @@ impl Tx<'_> {
         &mut self,
         user: &UserKey,
         stored: Stored,
-        value: &[u8],
+        (kind, value): (KeyType, &[u8]),
         expire_ms: u64,
     ) -> Result<(), CommandError> {
         if length(value) <= LONGEST_WHOLE {
-            return self.put_record(user, stored, expire_ms, encode_string(expire_ms, value));
+            return self.put_inline(user, stored, (kind, value), expire_ms);
         }
-        let mut c = self.fresh_string(user.clone(), stored)?;
+        let mut c = self.fresh_blob(user.clone(), stored, kind)?;
         c.meta.expire_ms = expire_ms;
         self.write_chunks(&mut c, 0, value)?;
-        self.save(c)
+        self.store(c)
     }
 
-    /// A string of this command's version, of which no chunk is stored.
-    fn fresh_string(&mut self, user: UserKey, stored: Stored) -> Result<Collection, CommandError> {
-        let c = self.fresh(user, stored, DataType::String);
+    /// A blob of this command's version, of which no chunk is stored.
+    fn fresh_blob(
+        &mut self,
+        user: UserKey,
+        stored: Stored,
+        kind: KeyType,
+    ) -> Result<OpenKey, CommandError> {
+        let c = self.fresh(user, stored, kind);
         if std::mem::replace(&mut self.has_chunks, true) {
             // This command may have stored the key before, with the same version.
             let (mut chunks, view) = (Vec::new(), self.view());
-            let mut rows = view.subkeys(&c, Direction::Forward)?;
+            let mut rows = view.parts(&c, Direction::Forward)?;
             while let Some((subkey, _)) = rows.next_ref()? {
                 chunks.push(c.row(subkey));
             }
@@ -347,12 +368,7 @@ impl Tx<'_> {
     }
 
     /// Writes bytes into the chunks that they touch, and counts them.
-    fn write_chunks(
-        &mut self,
-        c: &mut Collection,
-        at: u64,
-        bytes: &[u8],
-    ) -> Result<(), CommandError> {
+    fn write_chunks(&mut self, c: &mut OpenKey, at: u64, bytes: &[u8]) -> Result<(), CommandError> {
         let (old_length, end) = (c.meta.size, at + length(bytes));
         let mut rest = bytes;
         for piece in chunk::pieces(at..end) {
@@ -368,14 +384,14 @@ impl Tx<'_> {
                 self.chunk(c, &subkey)?
             };
             overwrite(&mut value, piece.start, part);
-            self.put_part(c, &subkey, value)?;
+            self.put_owned_part(c, &subkey, value)?;
         }
         c.meta.size = old_length.max(end);
         Ok(())
     }
 
     /// What is stored of a chunk.
-    fn chunk(&self, c: &Collection, subkey: &[u8]) -> Result<Vec<u8>, CommandError> {
+    fn chunk(&self, c: &OpenKey, subkey: &[u8]) -> Result<Vec<u8>, CommandError> {
         let view = self.view();
         let Some(row) = view.read().get(Family::Subkey, &c.row(subkey))? else {
             return Ok(Vec::new());

@@ -18,6 +18,7 @@
 //! (`DEL k k`, `MSET k 1 k 2`) sees its own first change.
 
 mod changes;
+mod clear;
 mod import;
 mod indexes;
 pub(super) mod purge;
@@ -28,19 +29,17 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Cause;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::{self, DataType, Metadata, encode_string};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::slot_stats::SlotStats;
 use neokv_encoding::{double, key};
-use neokv_engine::{Direction, KeyRange};
 use neokv_raftstore::{DataChange, SplitMix64};
 
 use super::ranks::Editor;
 use super::view::Stored;
 use super::write_batch::WriteBatch;
-use super::{Collection, View, ViewSource};
+use super::{OpenKey, View, ViewSource};
 use crate::error::CommandError;
-use crate::namespace::OPEN_NAMESPACE;
 
 /// What a [`Tx`] is made from.
 pub struct TxSource<'a> {
@@ -177,108 +176,56 @@ impl<'a> Tx<'a> {
         let record = row.metadata()?;
         drop(row);
         match record {
-            Metadata::String { value, .. } => {
-                self.put_record(&user, stored, expire_ms, encode_string(expire_ms, &value))?;
+            KeyRecord::Inline { kind, value, .. } => {
+                self.put_inline(&user, stored, (kind, &value), expire_ms)?;
             }
-            Metadata::Collection(meta) => {
-                self.put_header(&user, stored, &metadata::Collection { expire_ms, ..meta })?;
+            KeyRecord::Parts(meta) => {
+                self.put_header(&user, stored, &meta.with_expiry(expire_ms))?;
             }
         }
         Ok(true)
     }
 
-    /// Removes every key of the namespace from the Region. Must be the only command of its entry:
-    /// later reads through the batch would still see the old rows.
-    ///
-    /// Whatever the number of keys, this costs one range for each family of data; where namespaces
-    /// share the Region, one for each slot that has keys of this one. That range has the records
-    /// alone. Without them the rows of collections are orphans, which compaction drops, and the
-    /// cleaner removes the rows in `expire` when their instant comes.
-    pub fn clear(&mut self) -> Result<(), CommandError> {
-        self.clear_namespaces(&[self.source.namespace])
-    }
-
-    /// Like [`Tx::clear`], for all of these namespaces in one pass.
-    pub fn clear_namespaces(&mut self, namespaces: &[u32]) -> Result<(), CommandError> {
-        let (slots, is_shared) = self.occupied_slots(namespaces)?;
-        self.list_flush(namespaces);
-        self.mark();
-        // Strings of the older format are all of namespace 0, and no slot counts them.
-        if namespaces.contains(&OPEN_NAMESPACE) && !is_shared {
-            let (start, end) = key::slot_bounds(self.source.slots);
-            for family in Family::DATA {
-                self.source.batch.delete_range(family, &start, &end);
-            }
-            return Ok(());
-        }
-        for (slot, namespace) in &slots {
-            let start = key::metadata_slot_prefix(*slot, *namespace);
-            self.source.batch.delete_range(Family::Metadata, &start, &key::prefix_end(&start));
-        }
-        for (slot, namespace) in slots {
-            self.source.batch.delete(Family::SlotStats, &key::slot_stats(slot, namespace));
-        }
-        Ok(())
-    }
-
-    /// Where each of these namespaces has keys, and whether any slot has keys of another one.
-    fn occupied_slots(&self, of: &[u32]) -> Result<(Vec<(u16, u32)>, bool), CommandError> {
-        let (start, end) = key::slot_bounds(self.source.slots);
-        let range = KeyRange::new(start, end);
-        let read = self.source.batch.as_read();
-        let mut rows = read.cursor(Family::SlotStats, range, Direction::Forward)?;
-        let (mut slots, mut is_shared) = (Vec::new(), false);
-        while let Some((row, _)) = rows.next()? {
-            let (slot, namespace) = key::decode_slot_stats(row)?;
-            if of.contains(&namespace) {
-                slots.push((slot, namespace));
-            } else {
-                is_shared = true;
-            }
-        }
-        Ok((slots, is_shared))
-    }
-
     /// The collection under `key`, or a fresh one of which nothing is written yet; WRONGTYPE if
     /// there is something else.
-    pub fn open(&mut self, key: &Bytes, kind: DataType) -> Result<Collection, CommandError> {
+    pub fn open_or_create(&mut self, key: &Bytes, kind: KeyType) -> Result<OpenKey, CommandError> {
         let (found, user, stored) = self.find(key, kind)?;
         Ok(match found {
-            Some(meta) => Collection::new(user, meta, stored, true),
+            Some(meta) => OpenKey::new(user, meta, stored, true),
             None => self.fresh(user, stored, kind),
         })
     }
 
     /// A fresh collection that replaces whatever is under `key` when it is saved.
-    pub fn open_fresh(&mut self, key: &Bytes, kind: DataType) -> Result<Collection, CommandError> {
+    pub fn create(&mut self, key: &Bytes, kind: KeyType) -> Result<OpenKey, CommandError> {
         let user = self.view().user_key(key);
         let stored = self.stored(&user)?.0;
         Ok(self.fresh(user, stored, kind))
     }
 
     /// The collection under `key`, if there is one; WRONGTYPE if there is something else.
-    pub fn existing(
+    pub fn open_existing(
         &mut self,
         key: &Bytes,
-        kind: DataType,
-    ) -> Result<Option<Collection>, CommandError> {
-        self.view().collection(key, kind)
+        kind: KeyType,
+    ) -> Result<Option<OpenKey>, CommandError> {
+        self.view().open(key, kind)
     }
 
     /// Stores a subkey. The handler counts: only it changes `size`.
-    pub fn put_subkey(
+    pub fn put_part(
         &mut self,
-        c: &Collection,
+        c: &OpenKey,
         subkey: &[u8],
         value: &[u8],
     ) -> Result<(), CommandError> {
-        self.put_part(c, subkey, value.to_vec())
+        self.put_owned_part(c, subkey, value.to_vec())
     }
 
     /// Stores a row of family `subkey`.
-    pub(super) fn put_part(
+    pub(super) fn put_owned_part(
         &mut self,
-        c: &Collection,
+        c: &OpenKey,
         subkey: &[u8],
         value: Vec<u8>,
     ) -> Result<(), CommandError> {
@@ -289,7 +236,7 @@ impl<'a> Tx<'a> {
     pub(super) fn put_in(
         &mut self,
         family: Family,
-        c: &Collection,
+        c: &OpenKey,
         suffix: &[u8],
         value: Vec<u8>,
     ) -> Result<(), CommandError> {
@@ -300,7 +247,7 @@ impl<'a> Tx<'a> {
     }
 
     /// Removes a subkey.
-    pub fn delete_subkey(&mut self, c: &Collection, subkey: &[u8]) -> Result<(), CommandError> {
+    pub fn delete_part(&mut self, c: &OpenKey, subkey: &[u8]) -> Result<(), CommandError> {
         self.build_row(c, None, subkey);
         self.mark();
         self.source.batch.delete(Family::Subkey, &self.scratch);
@@ -308,10 +255,10 @@ impl<'a> Tx<'a> {
     }
 
     /// Writes the header of a collection; without elements, deletes the key, unless it is a stream.
-    pub fn save(&mut self, mut c: Collection) -> Result<(), CommandError> {
+    pub fn store(&mut self, mut c: OpenKey) -> Result<(), CommandError> {
         self.save_ranks(&c)?;
         self.summarize_fields(&mut c)?;
-        if c.is_empty() && c.meta.kind != DataType::Stream {
+        if c.is_empty() && c.meta.kind != KeyType::Stream {
             self.drop_record(&c.key, c.stored)?;
         } else if c.saved.as_ref() != Some(&c.meta) {
             self.put_header(&c.key, c.stored, &c.meta)?;
@@ -323,8 +270,8 @@ impl<'a> Tx<'a> {
     fn find(
         &self,
         key: &Bytes,
-        kind: DataType,
-    ) -> Result<(Option<metadata::Collection>, UserKey, Stored), CommandError> {
+        kind: KeyType,
+    ) -> Result<(Option<Header>, UserKey, Stored), CommandError> {
         let view = self.view();
         let user = view.user_key(key);
         let Some(row) = view.row(&user)? else { return Ok((None, user, Stored::default())) };
@@ -338,21 +285,18 @@ impl<'a> Tx<'a> {
             return Err(CommandError::WrongType);
         }
         match row.metadata()? {
-            Metadata::Collection(meta) => Ok((Some(meta), user, stored)),
-            Metadata::String { .. } => Err(CommandError::WrongType),
+            KeyRecord::Parts(meta) => Ok((Some(meta), user, stored)),
+            KeyRecord::Inline { .. } => Err(CommandError::WrongType),
         }
     }
 
     /// A collection without elements, of this command's version.
-    pub(super) fn fresh(&self, user: UserKey, stored: Stored, kind: DataType) -> Collection {
-        Collection::new(user, metadata::Collection::new(kind, self.source.version), stored, false)
+    pub(super) fn fresh(&self, user: UserKey, stored: Stored, kind: KeyType) -> OpenKey {
+        OpenKey::new(user, Header::new(kind, self.source.version), stored, false)
     }
 
     /// What stands under a key, and its type.
-    pub(super) fn stored(
-        &self,
-        user: &UserKey,
-    ) -> Result<(Stored, Option<DataType>), CommandError> {
+    pub(super) fn stored(&self, user: &UserKey) -> Result<(Stored, Option<KeyType>), CommandError> {
         let view = self.view();
         let Some(row) = view.row(user)? else { return Ok((Stored::default(), None)) };
         let (kind, deadlines) = row.header()?;
@@ -364,20 +308,21 @@ impl<'a> Tx<'a> {
         &mut self,
         user: &UserKey,
         stored: Stored,
-        meta: &metadata::Collection,
+        meta: &Header,
     ) -> Result<(), CommandError> {
         let deadlines = meta.deadlines();
         self.put_any_record(user, stored, (deadlines.purge_ms(), deadlines.cause()), meta.encode())
     }
 
-    /// Writes the record of a string over what is stored.
-    pub(super) fn put_record(
+    /// Writes the record of a short blob over what is stored.
+    pub(super) fn put_inline(
         &mut self,
         user: &UserKey,
         stored: Stored,
+        (kind, value): (KeyType, &[u8]),
         expire_ms: u64,
-        record: Vec<u8>,
     ) -> Result<(), CommandError> {
+        let record = KeyRecord::inline(kind, expire_ms, value).encode();
         self.put_any_record(user, stored, (expire_ms, Cause::Key), record)
     }
 
@@ -485,7 +430,7 @@ impl<'a> Tx<'a> {
     }
 
     /// Builds the key of a row of `c` in the scratch space.
-    fn build_row(&mut self, c: &Collection, score: Option<f64>, subkey: &[u8]) {
+    fn build_row(&mut self, c: &OpenKey, score: Option<f64>, subkey: &[u8]) {
         self.note_change(&c.key);
         self.scratch.clear();
         self.scratch.extend_from_slice(&c.prefix);

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::{Cause, Deadlines};
 use neokv_encoding::key::{self, UserKey};
-use neokv_encoding::metadata::{self, DataType, Metadata};
+use neokv_encoding::metadata::{self, KeyRecord, KeyType};
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_encoding::slot_stats::SlotStats;
 use neokv_encoding::{DecodeError, side, v1};
@@ -28,7 +28,7 @@ use neokv_engine::{Direction, KeyRange, Read, Slice};
 use neokv_raftstore::SplitMix64;
 
 use super::ranks::{LONG_SCAN, RankDemand};
-use super::{Collection, CursorTable, Lookups, ReplyLimit, ScoreSpan, Scores, Subkeys};
+use super::{CursorTable, Lookups, OpenKey, ReplyLimit, ScoreSpan, Scores, Subkeys};
 use crate::error::CommandError;
 
 /// Whether this process has come across a string of the older format.
@@ -107,22 +107,22 @@ pub(super) enum HeaderRow<'a> {
 impl HeaderRow<'_> {
     /// Type and deadlines.
     #[inline]
-    pub fn header(&self) -> Result<(DataType, Deadlines), DecodeError> {
+    pub fn header(&self) -> Result<(KeyType, Deadlines), DecodeError> {
         match self {
             HeaderRow::Record(bytes) => metadata::decode_deadlines(bytes),
             HeaderRow::V1(bytes) => {
-                Ok((DataType::String, Deadlines::of_key(v1::decode_value(bytes)?.0)))
+                Ok((KeyType::String, Deadlines::of_key(v1::decode_value(bytes)?.0)))
             }
         }
     }
 
     /// Everything that stands in the row; copies a string's value.
-    pub fn metadata(&self) -> Result<Metadata, DecodeError> {
+    pub fn metadata(&self) -> Result<KeyRecord, DecodeError> {
         match self {
-            HeaderRow::Record(bytes) => Metadata::decode(bytes),
+            HeaderRow::Record(bytes) => KeyRecord::decode(bytes).map(KeyRecord::into_owned),
             HeaderRow::V1(bytes) => {
                 let (expire_ms, value) = v1::decode_value(bytes)?;
-                Ok(Metadata::String { expire_ms, value: Bytes::copy_from_slice(value) })
+                Ok(KeyRecord::inline(KeyType::String, expire_ms, Bytes::copy_from_slice(value)))
             }
         }
     }
@@ -193,7 +193,7 @@ impl<'a> View<'a> {
     }
 
     /// Notes that a query has scanned this many rows of a sorted set only to count them.
-    pub(crate) fn note_counted(&self, zset: &Collection, rows: u64) {
+    pub(crate) fn note_counted(&self, zset: &OpenKey, rows: u64) {
         if let Some(demand) = self.rank_demand.filter(|_| rows > LONG_SCAN) {
             demand.report(&zset.key, rows);
         }
@@ -258,7 +258,7 @@ impl<'a> View<'a> {
     }
 
     /// The live record of `key`, of any type.
-    pub fn lookup(&self, key: &Bytes) -> Result<Option<Metadata>, CommandError> {
+    pub fn record(&self, key: &Bytes) -> Result<Option<KeyRecord>, CommandError> {
         match self.live_row(&self.user_key(key))? {
             Some((row, ..)) => Ok(Some(row.metadata()?)),
             None => Ok(None),
@@ -266,36 +266,32 @@ impl<'a> View<'a> {
     }
 
     /// Type and expiry of the live record of `key`, without copying its value.
-    pub fn header(&self, key: &Bytes) -> Result<Option<(DataType, u64)>, CommandError> {
+    pub fn type_and_expiry(&self, key: &Bytes) -> Result<Option<(KeyType, u64)>, CommandError> {
         Ok(self.live_row(&self.user_key(key))?.map(|(_, kind, it)| (kind, it.expire_ms)))
     }
 
     /// Whether `key` exists.
     pub fn exists(&self, key: &Bytes) -> Result<bool, CommandError> {
-        Ok(self.header(key)?.is_some())
+        Ok(self.type_and_expiry(key)?.is_some())
     }
 
     /// The collection under `key`; WRONGTYPE if there is something else than `kind`.
-    pub fn collection(
-        &self,
-        key: &Bytes,
-        kind: DataType,
-    ) -> Result<Option<Collection>, CommandError> {
+    pub fn open(&self, key: &Bytes, kind: KeyType) -> Result<Option<OpenKey>, CommandError> {
         let user = self.user_key(key);
         let Some((row, found, deadlines)) = self.live_row(&user)? else { return Ok(None) };
         if found != kind {
             return Err(CommandError::WrongType);
         }
         match row.metadata()? {
-            Metadata::Collection(meta) => {
-                Ok(Some(Collection::new(user, meta, row.stored(deadlines, true), true)))
+            KeyRecord::Parts(meta) => {
+                Ok(Some(OpenKey::new(user, meta, row.stored(deadlines, true), true)))
             }
-            Metadata::String { .. } => Err(CommandError::WrongType),
+            KeyRecord::Inline { .. } => Err(CommandError::WrongType),
         }
     }
 
     /// The value of a subkey.
-    pub fn subkey(&self, c: &Collection, subkey: &[u8]) -> Result<Option<Bytes>, CommandError> {
+    pub fn part(&self, c: &OpenKey, subkey: &[u8]) -> Result<Option<Bytes>, CommandError> {
         if self.hides(c, subkey)? {
             return Ok(None);
         }
@@ -306,7 +302,7 @@ impl<'a> View<'a> {
     /// The value of a side row.
     pub(crate) fn side_row(
         &self,
-        c: &Collection,
+        c: &OpenKey,
         subkey: side::Subkey,
     ) -> Result<Option<Bytes>, CommandError> {
         let value = self.source.read.get(Family::Subkey, &c.side_row(subkey))?;
@@ -314,25 +310,21 @@ impl<'a> View<'a> {
     }
 
     /// Whether a subkey exists.
-    pub fn has_subkey(&self, c: &Collection, subkey: &[u8]) -> Result<bool, CommandError> {
+    pub fn has_part(&self, c: &OpenKey, subkey: &[u8]) -> Result<bool, CommandError> {
         Ok(self.source.read.get(Family::Subkey, &c.row(subkey))?.is_some()
             && !self.hides(c, subkey)?)
     }
 
     /// All subkeys with their values.
-    pub fn subkeys(
-        &self,
-        c: &Collection,
-        direction: Direction,
-    ) -> Result<Subkeys<'a>, CommandError> {
+    pub fn parts(&self, c: &OpenKey, direction: Direction) -> Result<Subkeys<'a>, CommandError> {
         Subkeys::visible(self, c, None, None, direction)
     }
 
     /// The subkeys from `start` on: forwards `start` and what is above it, backwards `start` and
     /// what is below it.
-    pub fn subkeys_from(
+    pub fn parts_from(
         &self,
-        c: &Collection,
+        c: &OpenKey,
         start: &[u8],
         direction: Direction,
     ) -> Result<Subkeys<'a>, CommandError> {
@@ -348,9 +340,9 @@ impl<'a> View<'a> {
     }
 
     /// The subkeys from `start` (included) to `end` (excluded).
-    pub fn subkeys_between(
+    pub fn parts_between(
         &self,
-        c: &Collection,
+        c: &OpenKey,
         start: &[u8],
         end: &[u8],
         direction: Direction,
@@ -359,9 +351,9 @@ impl<'a> View<'a> {
     }
 
     /// The value of a list's subkey. If the cache lacked it, the next ones are loaded too.
-    pub(crate) fn subkey_and_ahead(
+    pub(crate) fn part_and_ahead(
         &self,
-        c: &Collection,
+        c: &OpenKey,
         subkey: &[u8],
         direction: Direction,
     ) -> Result<Option<Bytes>, CommandError> {
@@ -369,7 +361,7 @@ impl<'a> View<'a> {
             return Ok(None);
         };
         if value.was_missed()
-            && let Ok(rows) = self.subkeys_from(c, subkey, direction)
+            && let Ok(rows) = self.parts_from(c, subkey, direction)
         {
             rows.read_ahead();
         }
@@ -377,9 +369,9 @@ impl<'a> View<'a> {
     }
 
     /// A stretch of a sorted set's score index.
-    pub fn scores(
+    pub fn by_score(
         &self,
-        c: &Collection,
+        c: &OpenKey,
         span: &ScoreSpan,
         direction: Direction,
     ) -> Result<Scores<'a>, CommandError> {
@@ -460,7 +452,7 @@ impl<'a> View<'a> {
     pub(super) fn live_row(
         &self,
         user: &UserKey,
-    ) -> Result<Option<(HeaderRow<'a>, DataType, Deadlines)>, CommandError> {
+    ) -> Result<Option<(HeaderRow<'a>, KeyType, Deadlines)>, CommandError> {
         // The row is large, so it is moved only once.
         let row = self.row(user);
         let header = row.as_ref().ok().and_then(Option::as_ref).map(HeaderRow::header);

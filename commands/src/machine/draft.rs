@@ -356,7 +356,7 @@ impl<'e> Draft<'e> {
     #[doc(hidden)]
     pub fn project(self) -> (Option<Bytes>, Option<Projection>) {
         // Near its limit a bulk removal deletes row by row, where apply, which has no limit, may
-        // rewrite the collection (`Tx::survivors`).
+        // rewrite the collection (`Tx::plan_rewrite`).
         let is_exact = !self.scratch.is_limited.load(Ordering::Relaxed);
         let held = self.logged_bytes.saturating_add(self.answered);
         let held = usize::try_from(held).unwrap_or(usize::MAX / 2);

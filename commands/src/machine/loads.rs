@@ -14,7 +14,7 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
 use neokv_encoding::key::{SubkeyRef, UserKey};
-use neokv_encoding::metadata::{DataType, MetadataRef};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::read_pool::Load;
 use neokv_engine::{
@@ -104,7 +104,7 @@ pub fn add_call(
 
 /// Whether a record is all that there is to read of its key.
 fn is_plain(record: Option<Slice<'_>>) -> bool {
-    record.is_some_and(|it| matches!(MetadataRef::decode(&it), Ok(MetadataRef::String(_))))
+    record.is_some_and(|it| matches!(KeyRecord::decode(&it), Ok(KeyRecord::Inline { .. })))
 }
 
 /// A command, as its loads share it.
@@ -176,14 +176,14 @@ impl Call {
     }
 
     fn guess(&self, view: &View<'_>, key: &Bytes) -> Result<(), CommandError> {
-        let kind = view.header(key)?.map(|(kind, _)| kind).filter(|it| *it != DataType::String);
+        let kind = view.type_and_expiry(key)?.map(|(kind, _)| kind).filter(|it| !it.is_blob());
         let Some(kind) = kind else { return Ok(()) };
-        let Some(collection) = view.collection(key, kind)? else { return Ok(()) };
+        let Some(collection) = view.open(key, kind)? else { return Ok(()) };
         if collection.size() > SMALL {
             let mut names = self.args.iter().skip(2).rev().take(MAX_GUESSES);
-            return names.try_for_each(|name| view.has_subkey(&collection, name).map(drop));
+            return names.try_for_each(|name| view.has_part(&collection, name).map(drop));
         }
-        let scores = (kind == DataType::Zset).then_some(Family::ZsetScore);
+        let scores = (kind == KeyType::Zset).then_some(Family::ZsetScore);
         for family in [Family::Subkey].into_iter().chain(scores) {
             let range = KeyRange::prefix(collection.prefix());
             let mut rows = view.read().cursor(family, range, Direction::Forward)?;

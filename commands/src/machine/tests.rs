@@ -141,9 +141,8 @@ fn entries_that_nobody_can_have_meant_stop_the_region() {
 fn the_clock_never_goes_back_and_versions_are_never_reused() {
     let mut bench = Bench::new();
     let version = |bench: &Bench, key: &'static [u8]| {
-        let set = bench
-            .view()
-            .collection(&Bytes::from_static(key), neokv_encoding::metadata::DataType::Set);
+        let set =
+            bench.view().open(&Bytes::from_static(key), neokv_encoding::metadata::KeyType::Set);
         set.unwrap().unwrap().meta.version
     };
     bench.apply_entry(&entry(5 << 16, &[&["sadd", "a", "1"], &["sadd", "b", "1"]])).unwrap();

@@ -7,7 +7,7 @@ use neokv_encoding::{
     backup, double, explain,
     identity::Identity,
     marker::{self, Marker},
-    metadata::{self, Metadata},
+    metadata::{self, KeyRecord},
     raft::{LogId, Membership, Vote},
     region::{Applied, Descriptor, Replica},
     slot_stats::SlotStats,
@@ -18,9 +18,9 @@ use neokv_encoding::{
 };
 
 fuzz_target!(|bytes: &[u8]| {
-    if let Ok(metadata) = Metadata::decode(bytes) {
+    if let Ok(metadata) = KeyRecord::decode(bytes) {
         assert_eq!(metadata.encode(), bytes);
-        assert_eq!(metadata::decode_header(bytes), Ok((metadata.kind(), metadata.expire_ms())));
+        assert_eq!(metadata::decode_deadlines(bytes), Ok((metadata.kind(), metadata.deadlines())));
     }
     if let Ok((expire_ms, payload)) = v1::decode_value(bytes) {
         assert_eq!(v1::encode_value(expire_ms, payload), bytes);

@@ -5,7 +5,7 @@ use libfuzzer_sys::fuzz_target;
 use neokv_encoding::{
     explain::{self, Explained, render},
     family::Family,
-    metadata::DataType,
+    metadata::KeyType,
 };
 
 fn check(explained: &Explained, bytes: &[u8]) {
@@ -28,8 +28,8 @@ fuzz_target!(|bytes: &[u8]| {
         let (key, value) = bytes.split_at(bytes.len().min(9));
         check(&explain::value(family, key, value), value);
     }
-    for &kind in DataType::VARIANTS {
-        check(&explain::part(kind, bytes), bytes);
+    for &kind in KeyType::ALL {
+        check(&explain::part_of(kind, bytes), bytes);
     }
     check(&explain::entry(bytes), bytes);
     check(&explain::write_request(bytes), bytes);

@@ -32,7 +32,7 @@
 //!   these limits are still checked, and appear as spans named `omitted`.
 //!
 //! [`key()`] and [`value`] explain records whose family is known; [`entry`], [`write_request`] and
-//! [`part`] pieces of them; [`guess()`] tries every reading. [`render`] prints, in
+//! [`part_of`] pieces of them; [`guess()`] tries every reading. [`render`] prints, in
 //! the [`columns`] of a screen.
 
 pub mod columns;
@@ -51,6 +51,8 @@ pub use self::{
     limit::{MAX_DEPTH, MAX_FIELDS},
     span::{Explained, Span},
 };
+#[expect(deprecated, reason = "its released path")]
+pub use crate::compat::metadata::part;
 pub use crate::layout::show::utc;
 use crate::{
     backup, chunk, double,
@@ -60,7 +62,7 @@ use crate::{
     key::{self, DefaultKey, RaftStateKind, RegionKind, SubkeyFamilyRef},
     layout::{Field, Reader, Result, Trace},
     marker, meta,
-    metadata::{self, DataType},
+    metadata::{self, KeyType},
     raft, region, slot, slot_stats, snapshot, stream, synced, v1,
 };
 
@@ -229,7 +231,7 @@ const PART: Format =
     Format { name: "subkey value", why: "one field, member, element or string chunk" };
 
 /// Explains a value of family `subkey` where the type of what it is part of is known.
-pub fn part(kind: DataType, value: &[u8]) -> Explained {
+pub fn part_of(kind: KeyType, value: &[u8]) -> Explained {
     const FIELD_VALUE: &Field = &Field::new("field value", "the field name is stored in the key");
     const ELEMENT: &Field = &Field::new("element", "the list position is stored in the key");
     const CHUNK: &Field =
@@ -243,12 +245,12 @@ pub fn part(kind: DataType, value: &[u8]) -> Explained {
         .0
     };
     match kind {
-        DataType::Hash => rest(FIELD_VALUE),
-        DataType::List => rest(ELEMENT),
-        DataType::Set => empty(value),
-        DataType::Stream => rest(STREAM_ROW),
-        DataType::Zset => record(&PART, value, double::read_value).0,
-        DataType::String => {
+        KeyType::Hash => rest(FIELD_VALUE),
+        KeyType::List => rest(ELEMENT),
+        KeyType::Set => empty(value),
+        KeyType::Stream => rest(STREAM_ROW),
+        KeyType::Zset => record(&PART, value, double::read_value).0,
+        KeyType::String => {
             let mut explained = rest(CHUNK);
             if let Err(error) = chunk::decode(&chunk::subkey(0), value) {
                 explained.add_problem("chunk", error.to_string());

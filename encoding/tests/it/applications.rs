@@ -1,4 +1,5 @@
 //! Golden bytes of streams, transactions and evaluated entries.
+#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 use neokv_encoding::explain;
 use neokv_encoding::metadata::{Collection, DataType, Metadata};

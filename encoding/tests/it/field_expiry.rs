@@ -4,7 +4,7 @@ use neokv_encoding::explain;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::{self, Cause, Row, Summary};
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::{Collection, DataType, Metadata, decode_deadlines};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType, decode_deadlines};
 use neokv_encoding::side;
 
 use crate::applications::golden;
@@ -19,10 +19,10 @@ fn the_summary_in_the_record() {
         (4, (1, 5, 0), "a2 #4 #7 #3 #5 #1", (4, 4, "02")),
     ] {
         let summary = Summary { count, first_ms, last_ms };
-        let plain = Collection { size: 3, expire_ms, ..Collection::new(DataType::Hash, 7) };
+        let plain = Header::new(KeyType::Hash, 7).with_size(3).with_expiry(expire_ms);
         let (record, bytes) = (plain.with_field_expiry(summary), golden(bytes));
         assert_eq!((record.encode(), record.field_expiry()), (bytes.clone(), summary));
-        assert_eq!(Metadata::decode(&bytes), Ok(Metadata::Collection(record)));
+        assert_eq!(KeyRecord::decode(&bytes), Ok(KeyRecord::Parts(record)));
         assert!(explain::value(Family::Metadata, &[], &bytes).is_clean());
         let (_, it) = decode_deadlines(&bytes).unwrap();
         let cause = golden(deadlines.2);
@@ -32,7 +32,7 @@ fn the_summary_in_the_record() {
     }
     let late = "8000000000000000 #1";
     for end in ["", "#0 #1", "#5 #0", "#5 #4", "#5 #3", "#5 #3 #4", "#5 #2 #8", late] {
-        assert!(Metadata::decode(&golden(&format!("a2 #0 #7 #3 {end}"))).is_err(), "{end}");
+        assert!(KeyRecord::decode(&golden(&format!("a2 #0 #7 #3 {end}"))).is_err(), "{end}");
     }
     for refused in ["00", "03", "0101"] {
         assert!(Cause::decode(&golden(refused)).is_err(), "{refused}");

@@ -14,7 +14,7 @@ use neokv_encoding::{
     identity::Identity,
     key::{self, RaftStateKind, RegionKind, UserKey},
     marker,
-    metadata::{Collection, DataType, Metadata},
+    metadata::{Header, KeyRecord, KeyType},
     raft::{Entry, LogId, Membership, Payload, Peer, PeerRole, Vote},
     rank::{self, Node, Root, Separator, Shape},
     region::{Applied, Descriptor, Epoch, RegionState, Replica, ReplicaState},
@@ -81,19 +81,19 @@ fn entries() -> Vec<Vec<u8>> {
 }
 
 fn metadata() -> Vec<Vec<u8>> {
-    let string = |value: &'static [u8]| Metadata::String { expire_ms: 0, value: value.into() };
-    let collection = |kind| Metadata::Collection(Collection::new(kind, 7));
-    let long = Collection { size: 20_005, ..Collection::new(DataType::String, 7) };
-    let expiring = Collection { size: 1, ..Collection::new(DataType::Hash, 7) }.with_field_expiry(
+    let string = |value: &'static [u8]| KeyRecord::inline(KeyType::String, 0, value);
+    let collection = |kind| KeyRecord::Parts(Header::new(kind, 7));
+    let long = Header::new(KeyType::String, 7).with_size(20_005);
+    let expiring = Header::new(KeyType::Hash, 7).with_size(1).with_field_expiry(
         neokv_encoding::field_expiry::Summary { count: 1, first_ms: 5, last_ms: 5 },
     );
     let records = [
         string(b"value"),
         string(b""),
-        Metadata::Collection(long),
-        collection(DataType::Hash),
-        collection(DataType::List),
-        Metadata::Collection(expiring),
+        KeyRecord::Parts(long),
+        collection(KeyType::Hash),
+        collection(KeyType::List),
+        KeyRecord::Parts(expiring),
     ];
     records.map(|record| record.encode()).into()
 }
@@ -175,7 +175,7 @@ fn formats() -> Vec<(String, Vec<Explained>)> {
     formats.push(("phase-1 string key".into(), explained.collect()));
     let old = vec![v1::encode_value(0, b"value"), v1::encode_value(5, b"")];
     formats.push(("phase-1 string".into(), value_of(old_keys[0].clone(), old)));
-    let score = explain::part(DataType::Zset, &double::encode_value(1.5));
+    let score = explain::part_of(KeyType::Zset, &double::encode_value(1.5));
     formats.push(("score".into(), vec![score]));
     formats.push(("rank index root".into(), rank_roots()));
     let manifests = descriptors().into_iter().zip(applied()).enumerate();

@@ -1,5 +1,6 @@
 //! Constants that are on disks. A change here is a change of the format: raise the version, keep
 //! the old readable, and only then change this test.
+#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 use neokv_encoding::{FORMAT_VERSION, double, family::Family, key, metadata, slot, v1};
 

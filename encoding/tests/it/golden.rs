@@ -15,6 +15,7 @@
 //! | `explain key FAMILY HEX`, `explain value FAMILY KEY VALUE` | annotated bytes |
 //! | `guess HEX` | every plausible reading |
 //! | `bounds START END`, `prefix_end HEX` | ends of ranges |
+#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 use std::{collections::BTreeMap, error::Error, fmt::Debug, fmt::Write as _, path::Path};
 

@@ -1,5 +1,6 @@
 //! Laws that hold for any input: order, round trip, totality, tiling, and that explain and the
 //! decoders agree.
+#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -400,7 +401,8 @@ proptest! {
 
         let region = |kind| explain::value(Family::Region, &key::region(1, kind), bytes);
         let state = |kind| explain::value(Family::RaftState, &key::raft_state(1, kind), bytes);
-        agree(&Metadata::decode(bytes), &explain::value(Family::Metadata, b"", bytes), bytes, "");
+        let record = metadata::KeyRecord::decode(bytes);
+        agree(&record, &explain::value(Family::Metadata, b"", bytes), bytes, "");
         agree(&Vote::decode(bytes), &state(RaftStateKind::Vote), bytes, "");
         agree(&LogId::decode(bytes), &state(RaftStateKind::Purged), bytes, "");
         agree(&Descriptor::decode(bytes), &region(RegionKind::Descriptor), bytes, "");
@@ -441,8 +443,8 @@ proptest! {
         for family in Family::ALL {
             check(&explain::value(family, &other, &input), &input);
         }
-        for &kind in DataType::VARIANTS {
-            check(&explain::part(kind, &input), &input);
+        for &kind in metadata::KeyType::ALL {
+            check(&explain::part_of(kind, &input), &input);
         }
         let guesses = explain::guess(&input);
         prop_assert_eq!(&guesses.last().unwrap().what, "raw bytes");

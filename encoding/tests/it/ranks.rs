@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::{Collection, DataType, Metadata};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
 use neokv_encoding::rank::{Entry, Node, Root, Separator, Shape};
 use neokv_encoding::side::{self, Subkey};
 use neokv_encoding::{explain, hlc};
@@ -17,13 +17,13 @@ fn row(subkey: Subkey) -> Vec<u8> {
 
 #[test]
 fn the_flag_in_the_record() {
-    let plain = Collection { size: 3, ..Collection::new(DataType::Zset, 7) };
-    for (record, bytes) in [(plain, "85 #0 #7 #3"), (plain.with_side_rows(true), "a5 #0 #7 #3")] {
+    let plain = Header::new(KeyType::Zset, 7).with_size(3);
+    for (record, bytes) in [(plain, "85 #0 #7 #3"), (plain.with_rank_index(true), "a5 #0 #7 #3")] {
         assert_eq!(record.encode(), golden(bytes));
-        assert_eq!(Metadata::decode(&golden(bytes)), Ok(Metadata::Collection(record)));
+        assert_eq!(KeyRecord::decode(&golden(bytes)), Ok(KeyRecord::Parts(record)));
     }
     for refused in ["a1 #0", "a3 #0 #7 #0 #1 #1", "a8 #0 #7 #0 #1 #1"] {
-        assert!(Metadata::decode(&golden(refused)).is_err(), "{refused}");
+        assert!(KeyRecord::decode(&golden(refused)).is_err(), "{refused}");
     }
 }
 

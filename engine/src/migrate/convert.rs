@@ -6,7 +6,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::format1::{self, CHUNK_VERSION, LOG_PROGRESS, MIGRATED_VERSION};
 use neokv_encoding::identity::Identity;
 use neokv_encoding::key::{self, IDENTITY, RegionKind, UserKey};
-use neokv_encoding::metadata::{Collection, DataType, MetadataRef, StringRef};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
 use neokv_encoding::region::{Applied, Descriptor, Replica, ReplicaState};
 use neokv_encoding::slot_stats::SlotStats;
 use neokv_encoding::{DecodeError, chunk};
@@ -131,10 +131,10 @@ fn convert_keys(pass: &mut Pass<'_>) -> Result<(u64, u64)> {
         counted.get_or_insert((row, SlotStats::default())).1.keys += 1;
         keys += 1;
         // A value that cannot be decoded stays: it fails its own key, as before, and no other.
-        if let Ok(MetadataRef::String(string)) = MetadataRef::decode(value)
-            && string.value.len() as u64 > chunk::LONGEST_WHOLE
+        if let Ok(KeyRecord::Inline { expire_ms, value: string, .. }) = KeyRecord::decode(value)
+            && string.len() as u64 > chunk::LONGEST_WHOLE
         {
-            move_into_chunks(pass, key, &string)?;
+            move_into_chunks(pass, key, string, expire_ms)?;
             long_strings += 1;
         }
         pass.commit_if_full()
@@ -145,18 +145,18 @@ fn convert_keys(pass: &mut Pass<'_>) -> Result<(u64, u64)> {
 
 /// The record is replaced last: until then it has the whole string, and a restart writes the same
 /// chunks again.
-fn move_into_chunks(pass: &mut Pass<'_>, key: &[u8], string: &StringRef<'_>) -> Result<()> {
+fn move_into_chunks(pass: &mut Pass<'_>, key: &[u8], string: &[u8], expire_ms: u64) -> Result<()> {
     let user = UserKey::decode_metadata(key).map_err(undecodable("key"))?;
-    let size = string.value.len() as u64;
-    let mut rest = string.value;
+    let size = string.len() as u64;
+    let mut rest = string;
     for piece in chunk::pieces(0..size) {
         let Some((part, after)) = rest.split_at_checked(piece.len) else { break };
         rest = after;
         pass.put(Family::Subkey, &user.subkey(CHUNK_VERSION, &chunk::subkey(piece.number)), part)?;
         pass.commit_if_full()?;
     }
-    let empty = Collection::new(DataType::String, CHUNK_VERSION);
-    let record = Collection { expire_ms: string.expire_ms, size, ..empty };
+    let empty = Header::new(KeyType::String, CHUNK_VERSION);
+    let record = empty.with_expiry(expire_ms).with_size(size);
     pass.put(Family::Metadata, key, &record.encode())
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-use neokv_encoding::metadata::MetadataRef;
+use neokv_encoding::metadata::KeyRecord;
 use tempfile::TempDir;
 
 use super::*;
@@ -89,9 +89,9 @@ fn a_crash_or_power_loss_at_any_step_changes_nothing_in_the_result() {
 fn long_strings_move_into_chunks_and_no_progress_record_stays() {
     let rows = rows(sample().path()).unwrap();
     let of = |family| rows.iter().filter(move |row| row.0 == family);
-    let is_chunked = |value: &[u8]| match MetadataRef::decode(value).unwrap() {
-        MetadataRef::Collection(it) => it.version == format1::CHUNK_VERSION,
-        MetadataRef::String(_) => false,
+    let is_chunked = |value: &[u8]| match KeyRecord::decode(value).unwrap() {
+        KeyRecord::Parts(it) => it.version == format1::CHUNK_VERSION,
+        KeyRecord::Inline { .. } => false,
     };
     assert_eq!(of(Family::Metadata).filter(|row| is_chunked(&row.2)).count(), 8);
     assert_eq!(of(Family::Default).count(), 1);

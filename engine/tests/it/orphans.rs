@@ -1,7 +1,7 @@
 //! The orphan filter: what it reclaims, and what it must leave alone.
 
 use neokv_encoding::family::Family;
-use neokv_encoding::metadata::{Collection, DataType, encode_string};
+use neokv_encoding::metadata::{Header, KeyType, encode_string};
 use neokv_encoding::{chunk, side};
 use neokv_engine::{Direction, Durability, Engine, KeyRange, Read};
 
@@ -53,7 +53,7 @@ fn chunks_go_with_their_string() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     let put_long = |key: &'static str, version: u64| {
-        let long = Collection { size: 20_000, ..Collection::new(DataType::String, version) };
+        let long = Header::new(KeyType::String, version).with_size(20_000);
         put(&engine, Family::Metadata, &user(key).metadata(), &long.encode());
         for number in 0..3 {
             let row = user(key).subkey(version, &chunk::subkey(number));
@@ -252,11 +252,11 @@ fn snapshots_stay_whole_while_compactions_run() {
 
 /// Either the key is absent, or every field of its version is there.
 fn check_whole(snapshot: &dyn Read, key: &neokv_encoding::key::UserKey, fields: usize) -> bool {
-    use neokv_encoding::metadata::Metadata;
+    use neokv_encoding::metadata::KeyRecord;
     let Some(bytes) = snapshot.get(Family::Metadata, &key.metadata()).unwrap() else {
         return false;
     };
-    let Ok(Metadata::Collection(collection)) = Metadata::decode(&bytes) else { panic!("metadata") };
+    let Ok(KeyRecord::Parts(collection)) = KeyRecord::decode(&bytes) else { panic!("metadata") };
     let range = KeyRange::prefix(&key.subkey_prefix(collection.version));
     assert_eq!(keys(snapshot, Family::Subkey, range, Direction::Forward).len(), fields);
     true

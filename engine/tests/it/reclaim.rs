@@ -1,7 +1,7 @@
 //! The space of deleted data returns without further writes.
 
 use neokv_encoding::family::Family;
-use neokv_encoding::metadata::{Collection, DataType};
+use neokv_encoding::metadata::{Header, KeyType};
 use neokv_engine::reclaim::ReclaimState;
 use neokv_engine::{Durability, Engine, KeyRange};
 
@@ -56,7 +56,7 @@ fn keys_deleted_one_by_one_are_reclaimed() {
 fn a_collection_is_reclaimed_once_it_is_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
-    let hash = Collection { size: ROWS.into(), ..Collection::new(DataType::Hash, 10) };
+    let hash = Header::new(KeyType::Hash, 10).with_size(ROWS.into());
     put(&engine, Family::Metadata, &user("large").metadata(), &hash.encode());
     set_clock(&engine, 20);
     load(&engine, Family::Subkey, |row| user("large").subkey(10, &key(row)));

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{RegionKind, UserKey, region};
-use neokv_encoding::metadata::{Collection, DataType};
+use neokv_encoding::metadata::{Header, KeyType};
 use neokv_encoding::region::{Applied, Descriptor, Epoch, RegionState};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Cursor, Direction, Durability, Engine, KeyRange, Options, Read, identity};
@@ -90,7 +90,7 @@ pub fn put_hash(engine: &Engine, key: &UserKey, version: u64, fields: &[&str]) {
     batch.put(
         Family::Metadata,
         key.metadata(),
-        Collection { size, ..Collection::new(DataType::Hash, version) }.encode(),
+        Header::new(KeyType::Hash, version).with_size(size).encode(),
     );
     for field in fields {
         batch.put(Family::Subkey, key.subkey(version, field.as_bytes()), b"value");

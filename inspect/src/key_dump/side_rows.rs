@@ -1,30 +1,21 @@
 //! The side rows of a key. They are live, but no elements, so they get a group of their own.
 
 use neokv_encoding::family::Family;
-use neokv_encoding::field_expiry::Deadlines;
 use neokv_encoding::key::SubkeyRef;
-use neokv_encoding::metadata::Metadata;
+use neokv_encoding::metadata::KeyRecord;
 use neokv_encoding::side;
 use neokv_engine::KeyRange;
 
-use super::{Collector, Group, Role, Sorted, StoredRow, row};
+use super::{Collector, KeyRow, Role, RowGroup, Sorted, row};
 use crate::error::InspectError;
 use crate::scan;
 
-/// When a key and its fields expire.
-pub(super) fn deadlines(record: &Metadata) -> Deadlines {
-    match record {
-        Metadata::String { expire_ms, .. } => Deadlines::of_key(*expire_ms),
-        Metadata::Collection(collection) => collection.deadlines(),
-    }
-}
-
-impl Group {
+impl RowGroup {
     /// Whether these are the key's live side rows, which are not elements.
     #[doc(hidden)]
     #[must_use]
     pub fn is_side(&self) -> bool {
-        let is_side = |row: &StoredRow| {
+        let is_side = |row: &KeyRow| {
             SubkeyRef::decode(&row.key).is_ok_and(|part| side::is_side(part.version))
         };
         (self.family, self.role) == (Family::Subkey, Role::Live)
@@ -35,7 +26,7 @@ impl Group {
 impl Collector<'_> {
     /// The side rows of the live version.
     pub(super) fn side_rows(&mut self) -> Result<(), InspectError> {
-        let Some(Metadata::Collection(record)) = self.metadata else { return Ok(()) };
+        let Some(KeyRecord::Parts(record)) = self.metadata else { return Ok(()) };
         let prefix = self.dump.user.subkey_prefix(side::version_of(record.version));
         let mut sorted = Sorted { family: Family::Subkey, limit: self.limit, groups: Vec::new() };
         scan::rows(self.source, Family::Subkey, KeyRange::prefix(&prefix), &mut |key, value| {

@@ -5,7 +5,7 @@ use std::error::Error;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::{self, Row, Summary};
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::Collection;
+use neokv_encoding::metadata::Header;
 use neokv_encoding::side;
 use neokv_engine::{Direction, KeyRange};
 
@@ -15,7 +15,7 @@ use crate::source::Source;
 pub(super) fn check(
     source: &Source,
     user: &UserKey,
-    record: &Collection,
+    record: &Header,
 ) -> Result<u64, Box<dyn Error>> {
     let side_row = |row: Row<'_>| user.subkey(side::version_of(record.version), &row.encode());
     let prefix = side_row(Row::ByField(&[]));

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Deadlines;
 use neokv_encoding::key::{self, ExpireKey, ScoreRef, SubkeyFamilyRef, UserKey};
-use neokv_encoding::metadata::{Collection, DataType, MetadataRef};
+use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
 use neokv_encoding::slot::slot_of;
 use neokv_encoding::slot_stats::SlotStats;
 use neokv_encoding::{DecodeError, chunk, double, side, v1};
@@ -85,9 +85,9 @@ impl Checker<'_> {
                 &format!("stored in the wrong slot ({}), so lookups will not find it", user.slot),
             );
         }
-        let record = MetadataRef::decode(value)?;
+        let record = KeyRecord::decode(value)?;
         self.expiry(&user, record.deadlines());
-        if let MetadataRef::Collection(collection) = record {
+        if let KeyRecord::Parts(collection) = record {
             self.collection(&user, &collection);
             self.side_rows(&user, &collection);
         }
@@ -112,9 +112,9 @@ impl Checker<'_> {
         self.counted.expiries += 1;
     }
 
-    fn collection(&mut self, user: &UserKey, record: &Collection) {
+    fn collection(&mut self, user: &UserKey, record: &Header) {
         let (source, prefix) = (self.source, user.subkey_prefix(record.version));
-        let mut stream = (record.kind == DataType::Stream).then(Census::default);
+        let mut stream = (record.kind == KeyType::Stream).then(Census::default);
         let parts =
             scan(source, Family::Subkey, KeyRange::prefix(&prefix), &mut |_| {}, |key, value| {
                 let name = key.get(prefix.len()..).unwrap_or_default();
@@ -133,7 +133,7 @@ impl Checker<'_> {
         }
         let parts = stream.map_or(parts, |census| census.entries);
         // The size of a string is in bytes, and it needs no chunk for zeros.
-        if record.kind != DataType::String && parts != record.size {
+        if !record.kind.is_blob() && parts != record.size {
             self.wrong(
                 user,
                 &format!(
@@ -142,7 +142,7 @@ impl Checker<'_> {
                 ),
             );
         }
-        if record.kind == DataType::Zset {
+        if record.kind == KeyType::Zset {
             let scores =
                 scan(source, Family::ZsetScore, KeyRange::prefix(&prefix), &mut |_| {}, |_, _| {});
             let Some(scores) = self.problems.note(scores) else { return };
@@ -155,9 +155,9 @@ impl Checker<'_> {
     }
 
     /// The side rows of a collection must be exactly those that its record announces.
-    fn side_rows(&mut self, user: &UserKey, record: &Collection) {
+    fn side_rows(&mut self, user: &UserKey, record: &Header) {
         // For other types, a scan each would slow the check down for the sake of a rare defect.
-        if record.kind != DataType::Zset && !record.has_side_rows() {
+        if record.kind != KeyType::Zset && !record.has_side_rows() {
             return;
         }
         let range = KeyRange::prefix(&user.subkey_prefix(side::version_of(record.version)));
@@ -165,7 +165,7 @@ impl Checker<'_> {
         let Some(stored) = self.problems.note(stored) else { return };
         self.counted.parts += stored;
         let used = record.has_side_rows().then(|| match record.kind {
-            DataType::Hash => fields::check(self.source, user, record),
+            KeyType::Hash => fields::check(self.source, user, record),
             _ => ranks::check(self.source, user, record.version),
         });
         match used.unwrap_or(Ok(0)) {
@@ -179,33 +179,33 @@ impl Checker<'_> {
     fn part(
         &mut self,
         user: &UserKey,
-        record: &Collection,
+        record: &Header,
         name: &[u8],
         value: &[u8],
     ) -> Result<(), Box<dyn std::error::Error>> {
         let (fits, why) = match record.kind {
-            DataType::Hash | DataType::Set | DataType::Stream => return Ok(()),
-            DataType::String => {
+            kind if kind.is_blob() => {
                 let end = chunk::end(chunk::decode(name, value)?, value);
                 (
                     end.is_some_and(|end| end <= record.size),
                     "the chunk extends past the end of the string",
                 )
             }
-            DataType::List => {
-                let is_inside = |position| (record.head..record.tail).contains(&position);
+            KeyType::List => {
+                let is_inside = |position| record.positions().contains(&position);
                 (
                     key::list_position(name).is_some_and(is_inside),
                     "the position is outside the list's head-to-tail range",
                 )
             }
-            DataType::Zset => {
+            KeyType::Zset => {
                 let indexed = user.score(record.version, double::decode_value(value)?, name);
                 (
                     !self.lacks(Family::ZsetScore, &indexed),
                     "the member is missing from the score index",
                 )
             }
+            _ => return Ok(()),
         };
         if fits { Ok(()) } else { Err(why.into()) }
     }

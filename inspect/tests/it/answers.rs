@@ -1,4 +1,5 @@
 //! Each question, asked of a store that is known down to the row.
+#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 use bytes::Bytes;
 use neokv_encoding::chunk;

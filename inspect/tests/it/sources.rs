@@ -29,13 +29,13 @@ fn a_running_server_is_seen_and_followed() {
         }
         let source = Source::open(dir.path(), NOW_MS).unwrap();
         assert!(source.server.running);
-        assert_eq!(key_dump::dump(&source, user, 1).unwrap().state, KeyState::Live);
+        assert_eq!(key_dump::read(&source, user, 1).unwrap().state, KeyState::Live);
     }
     drop(engine);
     assert_eq!(Server::on(dir.path()), Server { running: false, pid: None });
     let source = Source::open(dir.path(), NOW_MS).unwrap();
     assert!(!source.server.running);
-    assert_eq!(key_dump::dump(&source, user("key:19"), 1).unwrap().state, KeyState::Live);
+    assert_eq!(key_dump::read(&source, user("key:19"), 1).unwrap().state, KeyState::Live);
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn a_source_stands_still() {
     let mut batch = engine.batch();
     batch.put(Family::Metadata, user("later").metadata(), encode_string(0, b"x"));
     engine.write(batch, Durability::Synced).unwrap();
-    let state = |source| key_dump::dump(source, user("later"), 1).unwrap().state;
+    let state = |source| key_dump::read(source, user("later"), 1).unwrap().state;
     assert_eq!(state(&source), KeyState::Absent);
     assert_eq!(state(&Source::open(dir.path(), NOW_MS).unwrap()), KeyState::Live);
 }
@@ -95,7 +95,7 @@ fn half_of_a_write_is_told_until_a_start_has_finished_it() {
     let source = Source::open(dir.path(), NOW_MS).unwrap();
     let [problem] = &source.problems[..] else { panic!("{:?}", source.problems) };
     assert!(problem.contains("a partial write") && problem.contains("on restart"), "{problem}");
-    let dump = key_dump::dump(&source, user("late"), 5).unwrap();
+    let dump = key_dump::read(&source, user("late"), 5).unwrap();
     assert!(
         dump.problems.concat().contains("missing from column family expire"),
         "{:?}",
@@ -105,7 +105,7 @@ fn half_of_a_write_is_told_until_a_start_has_finished_it() {
     drop(Engine::open(dir.path(), &Options::default()).unwrap());
     let source = Source::open(dir.path(), NOW_MS).unwrap();
     assert_eq!(source.problems, [""; 0]);
-    assert_eq!(key_dump::dump(&source, user("late"), 5).unwrap().problems, [""; 0]);
+    assert_eq!(key_dump::read(&source, user("late"), 5).unwrap().problems, [""; 0]);
 }
 
 #[test]

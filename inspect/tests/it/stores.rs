@@ -9,7 +9,7 @@ use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
 use neokv_encoding::key::{self, RaftStateKind, RegionKind, UserKey};
-use neokv_encoding::metadata::{Collection, DataType, encode_string};
+use neokv_encoding::metadata::{Header, KeyType, encode_string};
 use neokv_encoding::proto::{
     AdminCommand, ClientCommand, ExpiredKey, PurgeExpired, RedisWriteRequest, Split, WriteCommand,
     admin_command, write_command::Kind,
@@ -154,7 +154,7 @@ fn strings(batch: &mut Batch<'_>) {
 fn collections(batch: &mut Batch<'_>) {
     let version = version();
     let hash = user("user:{42}");
-    let record = Collection { size: 2, ..Collection::new(DataType::Hash, version) };
+    let record = Header::new(KeyType::Hash, version).with_size(2);
     batch.put(Family::Metadata, hash.metadata(), record.encode());
     batch.put(Family::Subkey, hash.subkey(version, b"born"), b"1815");
     batch.put(Family::Subkey, hash.subkey(version, b"name"), b"Ada");
@@ -166,22 +166,22 @@ fn collections(batch: &mut Batch<'_>) {
     batch.put(Family::Subkey, hash.v1_string(), v1::encode_value(0, b"string once"));
 
     let list = user("todo");
-    let mut record = Collection { size: 3, ..Collection::new(DataType::List, version + 1) };
-    record.tail += 3;
+    let mut record = Header::new(KeyType::List, version + 1).with_size(3);
+    record.set_positions(record.positions().start..record.positions().start + 3);
     batch.put(Family::Metadata, list.metadata(), record.encode());
-    for (position, element) in (record.head..).zip([&b"it's"[..], b"\x00\xff", b""]) {
+    for (position, element) in record.positions().zip([&b"it's"[..], b"\x00\xff", b""]) {
         batch.put(Family::Subkey, list.subkey(version + 1, &position.to_be_bytes()), element);
     }
 
     let set = user("colours");
-    let record = Collection { size: 2, ..Collection::new(DataType::Set, version) };
+    let record = Header::new(KeyType::Set, version).with_size(2);
     batch.put(Family::Metadata, set.metadata(), record.encode());
     for member in [b"blue", b"teal"] {
         batch.put(Family::Subkey, set.subkey(version, member), b"");
     }
 
     let zset = user("board");
-    let record = Collection { size: 3, ..Collection::new(DataType::Zset, version) };
+    let record = Header::new(KeyType::Zset, version).with_size(3);
     batch.put(Family::Metadata, zset.metadata(), record.encode());
     for (member, score) in [("ada", -1.5), ("bob", 10.0), ("cy", f64::INFINITY)] {
         batch.put(
@@ -212,8 +212,7 @@ pub fn damaged(dir: &Path) -> Engine {
     batch.put(Family::Metadata, user("greeting").metadata(), b"\x87\0\0\0\0\0\0\0\0x");
     // A hash that says that it has more fields than there are; an expiry that the cleaner cannot
     // find.
-    let hash =
-        Collection { size: 5, expire_ms: NOW_MS + 9, ..Collection::new(DataType::Hash, version()) };
+    let hash = Header::new(KeyType::Hash, version()).with_size(5).with_expiry(NOW_MS + 9);
     batch.put(Family::Metadata, user("user:{42}").metadata(), hash.encode());
     // A score that is none.
     batch.put(Family::Subkey, user("board").subkey(version(), b"bob"), b"\x7f\xf8\0\0\0\0\0\0");

@@ -7,7 +7,7 @@ use neokv_encoding::field_expiry::{Cause, Row, Summary, encode_time};
 use neokv_encoding::key::{self, RaftStateKind};
 use neokv_encoding::meta::proto::{self, record::Kind};
 use neokv_encoding::meta::{Name, Stored};
-use neokv_encoding::metadata::{Collection, DataType, LIST_MIDDLE, encode_string};
+use neokv_encoding::metadata::{Header, KeyType, LIST_MIDDLE, encode_string};
 use neokv_encoding::raft::{Entry, LogId, Payload};
 use neokv_encoding::rank::{self, Root, Separator, Shape};
 use neokv_encoding::region::{Descriptor, Epoch, RegionState};
@@ -104,22 +104,22 @@ fn keys_that_disagree_with_their_rows_are_found() {
 fn a_string_whose_length_is_wrong_is_found_and_not_put_together() {
     let long = |size| {
         move |batch: &mut Batch<'_>| {
-            let record = Collection { size, ..Collection::new(DataType::String, 5) };
+            let record = Header::new(KeyType::String, 5).with_size(size);
             batch.put(Metadata, user("greeting").metadata(), record.encode());
             batch.put(Subkey, user("greeting").subkey(5, &9_u64.to_be_bytes()), b"x");
         }
     };
     finds("extends past the end of the string", long(20_000));
     for size in [20_000, u64::MAX] {
-        let found = value::get(&changed(long(size)).0, user("greeting"), 1).unwrap();
+        let found = value::read(&changed(long(size)).0, user("greeting"), 1).unwrap();
         assert!(found.value.is_none() && !found.problems.is_empty(), "{found:?}");
     }
 }
 
 /// Gives the sorted set an index whose two runs have these counts. The right ones are 1 and 2.
 fn index(counts: [u64; 2], batch: &mut Batch<'_>) {
-    let record = Collection { size: 3, ..Collection::new(DataType::Zset, version()) };
-    batch.put(Metadata, user("board").metadata(), record.with_side_rows(true).encode());
+    let record = Header::new(KeyType::Zset, version()).with_size(3);
+    batch.put(Metadata, user("board").metadata(), record.with_rank_index(true).encode());
     let mut root = Root::new(Shape::DEFAULT, counts[0]);
     let separator = Separator::new(&neokv_encoding::double::encode_key(10.0), None);
     root.node.entries.push(rank::Entry::new(separator, counts[1], 0));
@@ -136,8 +136,11 @@ fn expiry_row(row: Row<'_>) -> Vec<u8> {
 
 /// Lets the field `born` of the hash expire now.
 fn expire_field(batch: &mut Batch<'_>) {
-    let record = Collection { size: 2, ..Collection::new(DataType::Hash, version()) }
-        .with_field_expiry(Summary { count: 1, first_ms: NOW_MS, last_ms: 0 });
+    let record = Header::new(KeyType::Hash, version()).with_size(2).with_field_expiry(Summary {
+        count: 1,
+        first_ms: NOW_MS,
+        last_ms: 0,
+    });
     batch.put(Metadata, user("user:{42}").metadata(), record.encode());
     batch.put(Expire, user("user:{42}").expire(NOW_MS), Cause::Fields.encode());
     batch.put(Subkey, expiry_row(Row::ByField(b"born")), encode_time(NOW_MS));
@@ -148,12 +151,12 @@ fn expire_field(batch: &mut Batch<'_>) {
 fn field_expiry_is_shown_and_checked() {
     let (source, _dir) = changed(expire_field);
     assert_eq!(verify(&source, &mut |_| {}).problems, Vec::<String>::new());
-    let dump = key_dump::dump(&source, user("user:{42}"), 9).unwrap();
+    let dump = key_dump::read(&source, user("user:{42}"), 9).unwrap();
     let side = dump.groups.iter().find(|group| group.is_side()).unwrap();
     assert_eq!(side.rows[0].explained_value().what, "field expiry");
     assert!(dump.problems.is_empty(), "{dump:?}");
-    let seen = value::Value::Hash(vec![("name".into(), "Ada".into())]);
-    assert_eq!(value::get(&source, user("user:{42}"), 9).unwrap().value, Some(seen));
+    let seen = value::Contents::Hash(vec![("name".into(), "Ada".into())]);
+    assert_eq!(value::read(&source, user("user:{42}"), 9).unwrap().value, Some(seen));
     let (ours, other) = (Row::ByField(b"born"), Row::ByField(b"other"));
     for (expected, family, row, value) in [
         ("missing from the index", Subkey, expiry_row(Row::ByTime(NOW_MS, b"born")), None),
@@ -177,7 +180,7 @@ fn a_rank_index_is_shown_and_its_counts_are_checked() {
     let (source, _dir) = changed(|batch| index([1, 2], batch));
     let verified = verify(&source, &mut |_| {});
     assert_eq!((verified.problems, verified.parts, verified.orphans), (Vec::new(), 11, 2));
-    let dump = key_dump::dump(&source, user("board"), 9).unwrap();
+    let dump = key_dump::read(&source, user("board"), 9).unwrap();
     let side = dump.groups.iter().find(|group| group.is_side()).unwrap();
     assert_eq!(side.rows[0].explained_value().what, "rank index root");
     assert!(dump.problems.is_empty(), "{dump:?}");
@@ -195,8 +198,8 @@ fn a_rank_index_is_shown_and_its_counts_are_checked() {
 /// Replaces a string with a stream that has one entry, pending for one consumer.
 fn stream_without(missing: Option<stream::Subkey<'_>>, batch: &mut Batch<'_>) {
     let (key, id) = (user("greeting"), Id { ms: 1, seq: 2 });
-    let mut record = Collection { size: 1, ..Collection::new(DataType::Stream, 5) };
-    id.store_as_last(&mut record);
+    let mut record = Header::new(KeyType::Stream, 5).with_size(1);
+    record.set_last_id(id);
     batch.put(Metadata, key.metadata(), record.encode());
     let group = Group { consumers: 1, pending: 1, first_pending: id, ..Group::default() };
     let pending = Pending { delivered_ms: 1, deliveries: 1, consumer: b"c".to_vec() };
@@ -218,10 +221,10 @@ fn a_stream_is_read_and_its_counts_are_checked() {
     let id = Id { ms: 1, seq: 2 };
     let (source, _dir) = changed(|batch| stream_without(None, batch));
     assert_eq!(verify(&source, &mut |_| {}).problems, [""; 0]);
-    assert_eq!(key_dump::dump(&source, user("greeting"), 9).unwrap().problems, [""; 0]);
-    let found = value::get(&source, user("greeting"), 1).unwrap();
+    assert_eq!(key_dump::read(&source, user("greeting"), 9).unwrap().problems, [""; 0]);
+    let found = value::read(&source, user("greeting"), 1).unwrap();
     let entries = vec![(id, vec!["f".into(), "v".into()])];
-    assert_eq!((found.value, found.more), (Some(value::Value::Stream(entries)), false));
+    assert_eq!((found.value, found.more), (Some(value::Contents::Stream(entries)), false));
     let owned = stream::Subkey::Owned(b"g", b"c", id);
     finds("index should be 1, but is 0", |batch| stream_without(Some(owned), batch));
 }

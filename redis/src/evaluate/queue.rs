@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_commands::command::stream::{self, Awaited};
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_encoding::stream::Id;
 
 use super::waiter::Waiter;
@@ -23,7 +23,7 @@ type Place = (u64, u64);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lane {
     /// An element of a list or a sorted set.
-    Pop(DataType),
+    Pop(KeyType),
     /// A stream entry, without a consumer group.
     Read,
     /// A stream entry that the consumer group of this name has not read.
@@ -88,8 +88,8 @@ impl Queue {
 /// The keys that a blocking command waits for, each with its lane and the ID of its turn.
 pub(super) fn awaited<'a>(command: &'static Command, args: &'a Args) -> Vec<(&'a Bytes, Lane, Id)> {
     let keys = keys(command.keys.get(..1).unwrap_or_default(), args);
-    let Some(kind) = command.blocks.map(|blocks| blocks.waits_for) else { return Vec::new() };
-    let (lane, ids) = match (kind == DataType::Stream).then(|| stream::awaited(args)) {
+    let Some(kind) = command.blocks.map(|blocks| blocks.key_type()) else { return Vec::new() };
+    let (lane, ids) = match (kind == KeyType::Stream).then(|| stream::awaited(args)) {
         None => (Lane::Pop(kind), Vec::new()),
         Some(Awaited::After(ids)) => (Lane::Read, ids),
         // An argument shares the connection's read buffer.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_resp::Reply;
 
 use super::queue::{Lane, Queue, awaited};
@@ -20,7 +20,7 @@ use crate::machine::{Mark, Statement};
 
 /// What a key holds for its waiters.
 struct Supply {
-    kind: Option<DataType>,
+    kind: Option<KeyType>,
     /// Of a list or a sorted set, the number of its elements.
     elements: Option<u64>,
 }
@@ -102,7 +102,7 @@ impl Run<'_> {
         let groups = self.evaluator.interests.with_queue(self.region(), key, |it| it.groups());
         groups.iter().flatten().for_each(|lane| self.serve_lane(key, lane));
         match self.supply(key).kind {
-            Some(DataType::Stream) => self.serve_lane(key, &Lane::Read),
+            Some(KeyType::Stream) => self.serve_lane(key, &Lane::Read),
             Some(kind) if is_popped(kind) => self.serve_lane(key, &Lane::Pop(kind)),
             _ => {}
         }
@@ -163,8 +163,8 @@ impl Run<'_> {
 
     /// Whether a key holds a type that a waiter ignores.
     fn is_ignored(&self, waiter: &Waiter, key: &Bytes) -> bool {
-        let header = self.draft.view(waiter.namespace).header(key).ok().flatten();
-        let wanted = waiter.command.blocks.map(|blocks| blocks.waits_for);
+        let header = self.draft.view(waiter.namespace).type_and_expiry(key).ok().flatten();
+        let wanted = waiter.command.blocks.map(|blocks| blocks.key_type());
         !is_consumer(waiter) && header.is_some_and(|(kind, _)| Some(kind) != wanted)
     }
 
@@ -179,9 +179,9 @@ impl Run<'_> {
     /// A key that cannot be read has nothing; the command that changed it has reported that.
     fn supply(&self, key: &UserKey) -> Supply {
         let view = self.draft.view(key.namespace);
-        let kind = view.header(&key.key).ok().flatten().map(|(kind, _)| kind);
+        let kind = view.type_and_expiry(&key.key).ok().flatten().map(|(kind, _)| kind);
         let popped = kind.filter(|kind| is_popped(*kind));
-        let collection = popped.and_then(|kind| view.collection(&key.key, kind).ok().flatten());
+        let collection = popped.and_then(|kind| view.open(&key.key, kind).ok().flatten());
         Supply { kind, elements: collection.map(|collection| collection.size()) }
     }
 }
@@ -195,7 +195,7 @@ fn statement(waiter: &Waiter, args: &[Bytes], keep: impl Fn(&Bytes) -> bool) -> 
 /// Whether it reads for a consumer group. Its wait ends with an error when that is gone.
 fn is_consumer(waiter: &Waiter) -> bool {
     let command = waiter.command;
-    command.is_write() && command.blocks.is_some_and(|blocks| !is_popped(blocks.waits_for))
+    command.is_write() && command.blocks.is_some_and(|blocks| !is_popped(blocks.key_type()))
 }
 
 fn is_nothing(reply: &Reply) -> bool {
@@ -203,6 +203,6 @@ fn is_nothing(reply: &Reply) -> bool {
 }
 
 /// Whether waiters take the elements of this type away from each other.
-fn is_popped(kind: DataType) -> bool {
-    matches!(kind, DataType::List | DataType::Zset)
+fn is_popped(kind: KeyType) -> bool {
+    matches!(kind, KeyType::List | KeyType::Zset)
 }

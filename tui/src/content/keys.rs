@@ -13,9 +13,9 @@
 
 use neoctl::output::amount::Size;
 use neokv_encoding::explain::columns::cut;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_inspect::key_dump::KeyState;
-use neokv_inspect::key_list::ListedKey;
+use neokv_inspect::key_list::KeySummary;
 use ratatui::text::{Line, Span};
 
 use super::{Content, Pick, Row, View, key_arguments, or_dash};
@@ -34,7 +34,7 @@ const BRANCH: usize = 6;
 /// A key, with the names of the two branches that lead to it.
 struct Leaf<'a> {
     path: [String; 2],
-    listed: &'a ListedKey,
+    listed: &'a KeySummary,
 }
 
 pub(super) fn fill(content: &mut Content, model: &Model) {
@@ -111,9 +111,9 @@ fn leaves(model: &Model) -> Vec<Leaf<'_>> {
     let keys = page(model).into_iter().flat_map(|page| &page.list.keys);
     let mut keys: Vec<_> =
         keys.filter(|it| score(&String::from_utf8_lossy(&it.user.key)).is_some()).collect();
-    keys.sort_by_key(|it| (is_by_slot.then_some(it.user.slot), it.kind.map(DataType::name)));
+    keys.sort_by_key(|it| (is_by_slot.then_some(it.user.slot), it.kind.map(KeyType::name)));
     let leaves = keys.into_iter().map(|listed| {
-        let (slot, kind) = (listed.user.slot.to_string(), or_dash(listed.kind.map(DataType::name)));
+        let (slot, kind) = (listed.user.slot.to_string(), or_dash(listed.kind.map(KeyType::name)));
         Leaf { path: if is_by_slot { [slot, kind] } else { [kind, slot] }, listed }
     });
     leaves.collect()
@@ -152,7 +152,7 @@ fn draw(model: &Model, leaves: &[Leaf<'_>], depth: usize, left: [String; 2], row
 }
 
 /// The name of a key, and its size.
-fn key(model: &Model, listed: &ListedKey) -> [Span<'static>; 2] {
+fn key(model: &Model, listed: &KeySummary) -> [Span<'static>; 2] {
     let mut name = cut(&model.display(&listed.user.key), NAME);
     if listed.user.namespace != 0 {
         name += &format!(" (namespace {})", listed.user.namespace);
@@ -163,10 +163,10 @@ fn key(model: &Model, listed: &ListedKey) -> [Span<'static>; 2] {
         state => model.theme.span(Look::Dim, format!("{name} ({})", state.name())),
     };
     let size = listed.size.map(|size| match (listed.kind, size) {
-        (Some(DataType::String), 1) => "  1 byte".into(),
-        (Some(DataType::String), _) => format!("  {}", Size(size)),
-        (Some(DataType::Stream), 1) => "  1 entry".into(),
-        (Some(DataType::Stream), _) => format!("  {size} entries"),
+        (Some(kind), 1) if kind.is_blob() => "  1 byte".into(),
+        (Some(kind), _) if kind.is_blob() => format!("  {}", Size(size)),
+        (Some(KeyType::Stream), 1) => "  1 entry".into(),
+        (Some(KeyType::Stream), _) => format!("  {size} entries"),
         (_, 1) => "  1 element".into(),
         _ => format!("  {size} elements"),
     });

@@ -4,12 +4,12 @@
 use neokv_encoding::double;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{SubkeyKey, list_position};
-use neokv_encoding::metadata::{DataType, LIST_MIDDLE};
+use neokv_encoding::metadata::{KeyType, LIST_MIDDLE};
 use neokv_encoding::rank::{Node, Root};
 use neokv_encoding::slot::hash_tag;
 use neokv_encoding::{field_expiry, side, stream};
 use neokv_inspect::key::Key;
-use neokv_inspect::key_dump::{Group, KeyDump, KeyState, Role, StoredRow};
+use neokv_inspect::key_dump::{KeyRow, KeyRows, KeyState, Role, RowGroup};
 
 use crate::args::Annotate;
 use crate::output::escape;
@@ -18,7 +18,7 @@ use crate::output::stored_key::in_words;
 use crate::output::table::{self, Overflow, Page, Table};
 
 /// `is_behind`: the log has entries that the rows do not reflect.
-pub(super) fn write(dump: &KeyDump, annotate: Annotate, is_behind: bool, page: &mut Page) {
+pub(super) fn write(dump: &KeyRows, annotate: Annotate, is_behind: bool, page: &mut Page) {
     page.heading(&summary(dump));
     page.dim(&place(dump));
     if dump.groups.is_empty() {
@@ -42,7 +42,7 @@ pub(super) fn write(dump: &KeyDump, annotate: Annotate, is_behind: bool, page: &
 }
 
 /// `"cart": hash with 2 elements, never expires`.
-fn summary(dump: &KeyDump) -> String {
+fn summary(dump: &KeyRows) -> String {
     let key = quoted(&dump.user.key);
     let Some(kind) = dump.kind else {
         return match dump.state {
@@ -54,7 +54,7 @@ fn summary(dump: &KeyDump) -> String {
     };
     let size = match dump.size {
         None => String::new(),
-        Some(size) if kind == DataType::String => format!(" of {size} bytes in chunks"),
+        Some(size) if kind.is_blob() => format!(" of {size} bytes in chunks"),
         Some(1) => " with 1 element".into(),
         Some(size) => format!(" with {size} elements"),
     };
@@ -66,7 +66,7 @@ fn summary(dump: &KeyDump) -> String {
     format!("{key}: {}{size}, {expiry}", kind.name())
 }
 
-fn place(dump: &KeyDump) -> String {
+fn place(dump: &KeyRows) -> String {
     let (user, hashed) = (&dump.user, hash_tag(&dump.user.key));
     let hashed =
         if hashed == user.key { String::new() } else { format!(" (hash tag {})", quoted(hashed)) };
@@ -77,7 +77,7 @@ fn place(dump: &KeyDump) -> String {
     format!("slot {}{hashed} · namespace {} · {region}", user.slot, user.namespace)
 }
 
-fn write_group(group: &Group, dump: &KeyDump, annotate: Annotate, page: &mut Page) {
+fn write_group(group: &RowGroup, dump: &KeyRows, annotate: Annotate, page: &mut Page) {
     let rows = match (group.rows.len(), group.more) {
         (1, false) => "1 row".to_string(),
         (count, false) => format!("{count} rows"),
@@ -109,13 +109,13 @@ fn write_group(group: &Group, dump: &KeyDump, annotate: Annotate, page: &mut Pag
     }
 }
 
-fn meaning(group: &Group, dump: &KeyDump) -> &'static str {
+fn meaning(group: &RowGroup, dump: &KeyRows) -> &'static str {
     match (group.role, group.family) {
         (Role::Orphan, _) => "orphaned rows from other versions of this key; removed by compaction",
         (Role::Shadowed, _) => "legacy-format row, superseded by the metadata record",
         (Role::Stale, _) => "stale expiry index entry, removed in the background",
         (Role::Damaged, _) => "corrupt keys",
-        _ if group.is_side() && dump.kind == Some(DataType::Hash) => {
+        _ if group.is_side() && dump.kind == Some(KeyType::Hash) => {
             "field expiry: each time by its field, and the fields by their times"
         }
         _ if group.is_side() => "rank index: counts of members, used by ZRANK and ZCOUNT",
@@ -123,22 +123,23 @@ fn meaning(group: &Group, dump: &KeyDump) -> &'static str {
         (Role::Live, Family::Expire) => "expiry index entry",
         (Role::Live, Family::ZsetScore) => "score index: members sorted by score, used by ZRANGE",
         (Role::Live, _) => match dump.kind {
-            Some(DataType::Hash) => "fields and values",
-            Some(DataType::List) => "elements by position",
-            Some(DataType::Set) => "members",
-            Some(DataType::Zset) => "members and their scores, used by ZSCORE",
-            Some(DataType::Stream) => "entries, groups, consumers, pending entries and state",
-            Some(DataType::String) if dump.version.is_some() => {
+            Some(KeyType::Hash) => "fields and values",
+            Some(KeyType::List) => "elements by position",
+            Some(KeyType::Set) => "members",
+            Some(KeyType::Zset) => "members and their scores, used by ZSCORE",
+            Some(KeyType::Stream) => "entries, groups, consumers, pending entries and state",
+            Some(KeyType::String) if dump.version.is_some() => {
                 "string chunks; missing chunks read as zeros"
             }
-            Some(DataType::String) | None => "legacy-format string; the next write migrates it",
+            Some(_) if dump.version.is_some() => "chunks of the value",
+            _ => "legacy-format string; the next write migrates it",
         },
     }
 }
 
 /// All rows of a group, a line each.
-fn list(group: &Group, dump: &KeyDump) -> Table {
-    if group.is_side() && dump.kind == Some(DataType::Hash) {
+fn list(group: &RowGroup, dump: &KeyRows) -> Table {
+    if group.is_side() && dump.kind == Some(KeyType::Hash) {
         let rows = group.rows.iter().map(|row| table::Row::new(expiry_cells(row))).collect();
         return Table { titles: vec!["by", "field", "expires"], rows, overflow: Overflow::Cut };
     }
@@ -152,12 +153,12 @@ fn list(group: &Group, dump: &KeyDump) -> Table {
         (Family::Expire, _) => vec!["expires", "key"],
         (Family::ZsetScore, Some(_)) => vec![">score", "member"],
         (Family::ZsetScore, None) => vec![">version", ">score", "member"],
-        (Family::Subkey, Some(DataType::Hash)) => vec!["field", "value"],
-        (Family::Subkey, Some(DataType::List)) => vec!["position", "element"],
-        (Family::Subkey, Some(DataType::Set)) => vec!["member"],
-        (Family::Subkey, Some(DataType::Zset)) => vec!["member", "score"],
-        (Family::Subkey, Some(DataType::Stream)) => vec!["row", "value"],
-        (Family::Subkey, Some(DataType::String)) if dump.version.is_some() => {
+        (Family::Subkey, Some(KeyType::Hash)) => vec!["field", "value"],
+        (Family::Subkey, Some(KeyType::List)) => vec!["position", "element"],
+        (Family::Subkey, Some(KeyType::Set)) => vec!["member"],
+        (Family::Subkey, Some(KeyType::Zset)) => vec!["member", "score"],
+        (Family::Subkey, Some(KeyType::Stream)) => vec!["row", "value"],
+        (Family::Subkey, Some(_)) if dump.version.is_some() => {
             vec![">chunk", "bytes"]
         }
         (Family::Subkey, None) => vec![">version", "subkey", "value"],
@@ -168,7 +169,7 @@ fn list(group: &Group, dump: &KeyDump) -> Table {
     Table { titles, rows, overflow: Overflow::Cut }
 }
 
-fn expiry_cells(row: &StoredRow) -> Vec<String> {
+fn expiry_cells(row: &KeyRow) -> Vec<String> {
     let subkey = SubkeyKey::decode(&row.key).map(|key| key.subkey).unwrap_or_default();
     let (by, field, time) = match field_expiry::Row::decode(&subkey) {
         Ok(field_expiry::Row::ByField(field)) => {
@@ -180,7 +181,7 @@ fn expiry_cells(row: &StoredRow) -> Vec<String> {
     vec![by.into(), quoted(field), time.map(|ms| Timestamp(ms).to_string()).unwrap_or_default()]
 }
 
-fn side_cells(row: &StoredRow) -> Vec<String> {
+fn side_cells(row: &KeyRow) -> Vec<String> {
     let subkey = SubkeyKey::decode(&row.key).and_then(|key| side::Subkey::decode(&key.subkey));
     let node = match subkey {
         Ok(side::Subkey::RankRoot) => Root::decode(&row.value).map(|root| root.node).ok(),
@@ -194,7 +195,7 @@ fn side_cells(row: &StoredRow) -> Vec<String> {
     ]
 }
 
-fn cells(row: &StoredRow, columns: usize) -> Vec<String> {
+fn cells(row: &KeyRow, columns: usize) -> Vec<String> {
     let mut cells = match Key::decode(row.family, &row.key) {
         Ok(Key::Expire(expire)) => {
             vec![Timestamp(expire.expire_ms).to_string(), quoted(&expire.key)]
@@ -219,27 +220,27 @@ fn cells(row: &StoredRow, columns: usize) -> Vec<String> {
     cells
 }
 
-fn subkey_text(row: &StoredRow, subkey: &[u8]) -> String {
+fn subkey_text(row: &KeyRow, subkey: &[u8]) -> String {
     match (row.part_of, list_position(subkey)) {
-        (Some(DataType::List), Some(position)) => {
+        (Some(KeyType::List), Some(position)) => {
             let sign = if position < LIST_MIDDLE { '-' } else { '+' };
             format!("middle {sign} {}", position.abs_diff(LIST_MIDDLE))
         }
-        (Some(DataType::String), _) => match subkey.try_into() {
+        (Some(kind), _) if kind.is_blob() => match subkey.try_into() {
             Ok(number) => u64::from_be_bytes(number).to_string(),
             Err(_) => quoted(subkey),
         },
-        (Some(DataType::Stream), _) => {
+        (Some(KeyType::Stream), _) => {
             stream::Subkey::decode(subkey).map_or_else(|_| quoted(subkey), |it| it.to_string())
         }
         _ => quoted(subkey),
     }
 }
 
-fn part_value(row: &StoredRow) -> String {
+fn part_value(row: &KeyRow) -> String {
     match (row.part_of, double::decode_value(&row.value)) {
-        (Some(DataType::Zset), Ok(score)) => neokv_resp::format_double(score),
-        (Some(DataType::Stream), _) => in_words(&row.explained_value()),
+        (Some(KeyType::Zset), Ok(score)) => neokv_resp::format_double(score),
+        (Some(KeyType::Stream), _) => in_words(&row.explained_value()),
         _ => quoted(&row.value),
     }
 }

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::sync::mpsc::{self, Receiver};
 
 use bytes::Bytes;
-use neokv_inspect::key_list::{KeyList, ListedKey};
+use neokv_inspect::key_list::{KeyListing, KeySummary};
 use serde::Serialize;
 use serde::ser::{SerializeStruct as _, Serializer};
 
@@ -18,24 +18,24 @@ use crate::output::table::{Overflow, Page, Row, Table};
 /// Some keys of a store. They can be printed once.
 pub(super) struct Keys<'a> {
     /// All keys but the last ones.
-    batches: Receiver<Vec<ListedKey>>,
+    batches: Receiver<Vec<KeySummary>>,
     /// The last keys, and how the walk has ended. A look at it waits for that end.
-    rest: LazyCell<KeyList, Box<dyn FnOnce() -> KeyList + 'a>>,
+    rest: LazyCell<KeyListing, Box<dyn FnOnce() -> KeyListing + 'a>>,
 }
 
 impl<'a> Keys<'a> {
-    pub(super) fn whole(list: KeyList) -> Keys<'a> {
+    pub(super) fn whole(list: KeyListing) -> Keys<'a> {
         Keys::arriving(mpsc::channel().1, || list)
     }
 
     pub(super) fn arriving(
-        batches: Receiver<Vec<ListedKey>>,
-        rest: impl FnOnce() -> KeyList + 'a,
+        batches: Receiver<Vec<KeySummary>>,
+        rest: impl FnOnce() -> KeyListing + 'a,
     ) -> Keys<'a> {
         Keys { batches, rest: LazyCell::new(Box::new(rest)) }
     }
 
-    fn each(&self) -> impl Iterator<Item = ListedKey> {
+    fn each(&self) -> impl Iterator<Item = KeySummary> {
         self.batches.iter().chain(std::iter::once_with(|| self.rest.keys.clone())).flatten()
     }
 }
@@ -58,7 +58,7 @@ struct KeyView<K, T> {
 }
 
 impl<K, T> KeyView<K, T> {
-    fn new(listed: ListedKey, key: impl Fn(Bytes) -> K, time: fn(u64) -> T) -> KeyView<K, T> {
+    fn new(listed: KeySummary, key: impl Fn(Bytes) -> K, time: fn(u64) -> T) -> KeyView<K, T> {
         KeyView {
             key: key(listed.user.key),
             namespace: listed.user.namespace,
@@ -134,8 +134,8 @@ impl Answer for Keys<'_> {
     }
 }
 
-fn row(listed: ListedKey) -> Row {
-    let ListedKey { user, kind, state, expire_ms, size } = listed;
+fn row(listed: KeySummary) -> Row {
+    let KeySummary { user, kind, state, expire_ms, size, .. } = listed;
     let expire = expire_ms.map(Timestamp);
     let values: [&dyn Display; 7] = [
         &user.slot,

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use neokv_encoding::hlc;
 use neokv_inspect::Source;
-use neokv_inspect::key_dump::KeyDump;
 use serde::Serialize;
 
 use super::{AsOf, Lineage, Replay, UNKNOWN};
@@ -64,7 +63,14 @@ pub(crate) fn of(region: Option<u64>, index: u64, source: &Source) -> Result<Eff
         let was_known = before.is_some();
         // A key that only this entry makes known has all its rows from it.
         let dumps = replay.dump(user)?.map(|after| {
-            (before.unwrap_or_else(|| KeyDump { groups: Vec::new(), ..after.clone() }), after)
+            (
+                before.unwrap_or_else(|| {
+                    let mut empty = after.clone();
+                    empty.groups.clear();
+                    empty
+                }),
+                after,
+            )
         });
         let after = AsOf::new(index, replay.value(user, hlc::ms(replay.clock))?, dumps);
         Ok(Effect { key: UserBytes(user.key.clone()), namespace: user.namespace, was_known, after })

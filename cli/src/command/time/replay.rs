@@ -12,7 +12,7 @@ use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_engine::{Engine, Options};
 use neokv_inspect::Source;
-use neokv_inspect::key_dump::{self, KeyDump};
+use neokv_inspect::key_dump::{self, KeyRows};
 use neokv_redis::command::declare::Extras;
 use tempfile::TempDir;
 
@@ -132,8 +132,8 @@ impl Replay {
         self.source(user, now_ms)?.map(|source| get(user.clone(), ELEMENTS, &source)).transpose()
     }
 
-    pub(super) fn dump(&self, user: &UserKey) -> Result<Option<KeyDump>, CliError> {
+    pub(super) fn dump(&self, user: &UserKey) -> Result<Option<KeyRows>, CliError> {
         let source = self.source(user, hlc::ms(self.clock))?;
-        Ok(source.map(|source| key_dump::dump(&source, user.clone(), COMPARED)).transpose()?)
+        Ok(source.map(|source| key_dump::read(&source, user.clone(), COMPARED)).transpose()?)
     }
 }

@@ -101,8 +101,8 @@ fn read(
     budget: &mut ReplyLimit,
 ) -> Result<Chunks, CommandError> {
     let (mut chunks, mut cost) = (Chunks::new(), SEEK_BYTES);
-    if let Some((value, _)) = view.open_string(key)? {
-        view.string_parts(&value, window, |at, part| {
+    if let Some((value, _)) = view.find_string(key)? {
+        view.blob_parts(&value, window, |at, part| {
             cost += chunk::CHUNK_BYTES;
             chunks.insert(chunk::number_of(at), part.to_vec());
             ControlFlow::Continue(())

@@ -14,7 +14,7 @@ use super::bit_offset;
 use crate::command::string::MAX_STRING;
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{StringValue, Tx, View};
+use crate::keyspace::{Blob, Tx, View};
 use crate::number;
 
 /// The type and the place of an integer.
@@ -161,13 +161,13 @@ pub fn only_reads(args: &Args) -> bool {
 
 /// A string with changes that are not written yet.
 struct Draft {
-    stored: StringValue,
+    stored: Blob,
     changes: BTreeMap<u64, u8>,
 }
 
 impl Draft {
     fn open(view: &View<'_>, key: &Bytes) -> Result<Draft, CommandError> {
-        let stored = view.open_string(key)?.map_or(StringValue::Whole(Bytes::new()), |(v, _)| v);
+        let stored = view.find_string(key)?.map_or(Blob::Whole(Bytes::new()), |(v, _)| v);
         Ok(Draft { stored, changes: BTreeMap::new() })
     }
 
@@ -175,7 +175,7 @@ impl Draft {
     fn bytes(&self, view: &View<'_>, range: Range<u64>) -> Result<Vec<u8>, CommandError> {
         let length = self.stored.length();
         let stored =
-            view.string_bytes(&self.stored, range.start.min(length)..range.end.min(length))?;
+            view.blob_bytes(&self.stored, range.start.min(length)..range.end.min(length))?;
         let bytes = range.zip(stored.iter().chain(std::iter::repeat(&0)));
         Ok(bytes.map(|(at, byte)| *self.changes.get(&at).unwrap_or(byte)).collect())
     }
@@ -219,8 +219,8 @@ impl Draft {
             next = (chunk::number_of(first) + 1) * chunk::CHUNK_BYTES;
             let last = self.changes.range(first..next).next_back().map_or(first, |(at, _)| *at);
             let bytes = self.bytes(&tx.view(), first..last + 1)?;
-            let entry = tx.string_entry(key)?;
-            tx.write_into_string(entry, first, &bytes)?;
+            let entry = tx.edit_string(key)?;
+            tx.write_into_blob(entry, first, &bytes)?;
         }
         Ok(())
     }

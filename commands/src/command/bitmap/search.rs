@@ -10,7 +10,7 @@ use neokv_resp::Reply;
 
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{StringValue, View};
+use crate::keyspace::{Blob, View};
 use crate::number;
 
 /// The number of bits that an index stands for.
@@ -34,7 +34,7 @@ fn parse_range(words: &Args) -> Result<(i64, Option<i64>, u64), CommandError> {
 }
 
 /// The bits from index `start` to index `end`, both included; negative ones count from the end.
-fn bit_range(value: &StringValue, start: i64, end: i64, unit: u64) -> Range<u64> {
+fn bit_range(value: &Blob, start: i64, end: i64, unit: u64) -> Range<u64> {
     let total = value.length().saturating_mul(8) / unit;
     let place = |index: i64| {
         u64::try_from(index).unwrap_or_else(|_| total.saturating_sub(index.unsigned_abs()))
@@ -58,13 +58,13 @@ fn within(bits: &Range<u64>, at: u64) -> u8 {
 
 pub(super) fn bitcount(view: &View<'_>, args: &Args) -> CommandResult {
     let (start, end, unit) = parse_range(args::rest(args, 2))?;
-    let (found, end) = (view.open_string(args::get(args, 1)?)?, end.unwrap_or(-1));
+    let (found, end) = (view.find_string(args::get(args, 1)?)?, end.unwrap_or(-1));
     let Some((value, _)) = found.filter(|_| start >= 0 || end >= start) else {
         return Ok(Reply::Integer(0));
     };
     let bits = bit_range(&value, start, end, unit);
     let mut count = 0u64;
-    view.string_parts(&value, byte_range(&bits), |at, part| {
+    view.blob_parts(&value, byte_range(&bits), |at, part| {
         // Only the bytes at the ends of a part can have bits outside the range.
         let edge = |at: u64, byte: u8| u64::from((byte & within(&bits, at)).count_ones());
         count += match part {
@@ -93,7 +93,7 @@ pub(super) fn bitpos(view: &View<'_>, args: &Args) -> CommandResult {
         _ => return Err(CommandError::custom("ERR The bit argument must be 1 or 0.")),
     };
     let (start, end, unit) = parse_range(args::rest(args, 3))?;
-    let Some((value, _)) = view.open_string(args::get(args, 1)?)? else {
+    let Some((value, _)) = view.find_string(args::get(args, 1)?)? else {
         return Ok(Reply::Integer(if wanted { -1 } else { 0 }));
     };
     let bits = bit_range(&value, start, end.unwrap_or(-1), unit);
@@ -108,13 +108,13 @@ pub(super) fn bitpos(view: &View<'_>, args: &Args) -> CommandResult {
 /// The offset of the first of `bits` that is `wanted`.
 fn find(
     view: &View<'_>,
-    value: &StringValue,
+    value: &Blob,
     bits: &Range<u64>,
     wanted: bool,
 ) -> Result<Option<u64>, CommandError> {
     let other = if wanted { 0 } else { u8::MAX };
     let (mut found, mut searched) = (None, bits.start);
-    view.string_parts(value, byte_range(bits), |at, part| {
+    view.blob_parts(value, byte_range(bits), |at, part| {
         if !wanted && at * 8 > searched {
             return ControlFlow::Break(());
         }

@@ -9,7 +9,7 @@ use std::collections::{HashMap, HashSet};
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::{DataType, decode_deadlines};
+use neokv_encoding::metadata::{KeyType, decode_deadlines};
 use neokv_resp::Reply;
 
 use super::{Command, CommandGroup, keys};
@@ -222,5 +222,5 @@ fn presence(view: &View<'_>, key: &UserKey) -> Presence {
 }
 
 fn stream_length(view: &View<'_>, key: &UserKey) -> u64 {
-    view.collection(&key.key, DataType::Stream).ok().flatten().map_or(0, |stream| stream.size())
+    view.open(&key.key, KeyType::Stream).ok().flatten().map_or(0, |stream| stream.size())
 }

@@ -42,7 +42,6 @@ use std::any::Any;
 use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
 use neokv_resp::Reply;
 
 pub use self::argument::Argument;
@@ -169,9 +168,10 @@ pub enum Answers {
 /// then parks the command, and runs it again whenever one of the keys of its first key
 /// specification changes.
 #[derive(Clone, Copy)]
+#[allow(deprecated, reason = "the released type of a field")]
 pub struct Blocks {
     /// The type of key that can end the wait.
-    pub waits_for: DataType,
+    pub waits_for: neokv_encoding::metadata::DataType,
     /// How long this call may wait; zero is forever. `None` if it does not wait, or if its
     /// arguments are invalid: the handler reports that.
     pub timeout: fn(&Args) -> Option<Duration>,

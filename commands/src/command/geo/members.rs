@@ -9,7 +9,7 @@ use crate::command::zset::{add, rows};
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::reply_limit::reply_bytes;
-use crate::keyspace::{Collection, Tx, View};
+use crate::keyspace::{OpenKey, Tx, View};
 
 /// `GEOADD key [NX|XX] [CH] longitude latitude member [longitude latitude member ...]`
 pub fn geoadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
@@ -47,7 +47,7 @@ pub fn geodist(view: &View<'_>, args: &Args) -> CommandResult {
         [unit] => words::unit(unit)?,
         _ => return Err(CommandError::Syntax),
     };
-    let zset = view.collection(args::get(args, 1)?, rows::TYPE)?;
+    let zset = view.open(args::get(args, 1)?, rows::TYPE)?;
     let place = |at| locate(view, zset.as_ref(), args::get(args, at)?);
     Ok(match place(2)?.zip(place(3)?) {
         Some((from, to)) => words::distance_reply(area::distance(from, to) / unit),
@@ -58,7 +58,7 @@ pub fn geodist(view: &View<'_>, args: &Args) -> CommandResult {
 /// Where a member is, if there is such a key and such a member.
 pub fn locate(
     view: &View<'_>,
-    zset: Option<&Collection>,
+    zset: Option<&OpenKey>,
     member: &[u8],
 ) -> Result<Option<Point>, CommandError> {
     let Some(zset) = zset else { return Ok(None) };
@@ -67,7 +67,7 @@ pub fn locate(
 
 /// One reply for each member that follows the key.
 fn describe(view: &View<'_>, args: &Args, show: fn(Option<Point>) -> Reply) -> CommandResult {
-    let zset = view.collection(args::get(args, 1)?, rows::TYPE)?;
+    let zset = view.open(args::get(args, 1)?, rows::TYPE)?;
     let (mut replies, mut limit) = (Vec::new(), view.reply_limit());
     for member in args::rest(args, 2) {
         let reply = show(locate(view, zset.as_ref(), member)?);

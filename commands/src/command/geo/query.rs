@@ -11,7 +11,7 @@ use super::{members, words};
 use crate::command::zset::rows;
 use crate::command::{Args, args};
 use crate::error::{CommandError, shown};
-use crate::keyspace::{Collection, View};
+use crate::keyspace::{OpenKey, View};
 use crate::number;
 
 /// Which command it is.
@@ -52,7 +52,7 @@ pub enum Order {
 #[derive(Default)]
 pub struct Query {
     /// The sorted set that is searched, if it exists.
-    pub source: Option<Collection>,
+    pub source: Option<OpenKey>,
     center: Option<Point>,
     /// The shape, and the meters in its unit.
     size: Option<(Shape, f64)>,
@@ -87,7 +87,7 @@ impl Query {
             query.destination = Some(args::get(args, 1)?.clone());
             source_at = 2;
         }
-        query.source = view.collection(args::get(args, source_at)?, rows::TYPE)?;
+        query.source = view.open(args::get(args, source_at)?, rows::TYPE)?;
         let mut rest = query.parse_circle(view, args::rest(args, source_at + 1), form)?;
         while let [word, others @ ..] = rest {
             rest = match query.parse_option(word, others, form)? {

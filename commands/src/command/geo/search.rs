@@ -100,7 +100,7 @@ fn find(view: &View<'_>, query: &Query) -> Result<Vec<Match>, CommandError> {
         let scores = cell.scores();
         let end = Some(ScoreSpan::position(scores.end, b""));
         let span = ScoreSpan { start: ScoreSpan::position(scores.start, b""), end };
-        let mut rows = view.scores(zset, &span, Direction::Forward)?;
+        let mut rows = view.by_score(zset, &span, Direction::Forward)?;
         while let Some((score, member)) = rows.next_ref()? {
             let point = Point::of_score(score);
             let is_inside = |_: &f64| query.polygon.as_ref().is_none_or(|it| it.contains(point));

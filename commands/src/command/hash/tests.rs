@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 
 use crate::testing::Bench;
 use neokv_raftstore::SplitMix64;
@@ -13,7 +13,7 @@ const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong ki
 /// The fields with their values, after checking that the header counts them and that no empty hash
 /// exists.
 fn fields(bench: &Bench, key: &str) -> BTreeMap<String, String> {
-    let rows = bench.collection(key, DataType::Hash).map(|(_, rows)| rows).unwrap_or_default();
+    let rows = bench.collection(key, KeyType::Hash).map(|(_, rows)| rows).unwrap_or_default();
     let text = |value: Bytes| String::from_utf8(value.to_vec()).unwrap();
     rows.into_iter().map(|(field, value)| (field, text(value))).collect()
 }

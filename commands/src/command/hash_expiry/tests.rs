@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::{self, Row};
 use neokv_encoding::key::{self, ExpireKey, RegionKind, SubkeyRef};
-use neokv_encoding::metadata::MetadataRef;
+use neokv_encoding::metadata::KeyRecord;
 use neokv_encoding::region::Applied;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::{level, side};
@@ -47,7 +47,7 @@ fn restore(bench: &mut Bench, line: &str, payload: &[u8]) -> String {
 fn check_rows(bench: &Bench, key: &'static str) {
     let (user, read) = (bench.view().user_key(&key.into()), bench.view().read());
     let Some(record) = read.get(Family::Metadata, &user.metadata()).unwrap() else { return };
-    let Ok(MetadataRef::Collection(meta)) = MetadataRef::decode(&record) else { panic!("{key}") };
+    let Ok(KeyRecord::Parts(meta)) = KeyRecord::decode(&record) else { panic!("{key}") };
     let range = KeyRange::prefix(&user.subkey_prefix(side::version_of(meta.version)));
     let mut rows = read.cursor(Family::Subkey, range, neokv_engine::Direction::Forward).unwrap();
     let (mut by_field, mut by_time) = (Vec::new(), Vec::new());
@@ -194,7 +194,7 @@ fn a_purge_is_bounded_and_leaves_what_has_changed() {
     assert!(!clean(&mut bench).is_cut);
     assert!(bench.rows(Family::Expire).is_empty());
     for key in ["h", "z"] {
-        assert_eq!(bench.collection(key, DataType::Hash).unwrap().1.len(), 1);
+        assert_eq!(bench.collection(key, KeyType::Hash).unwrap().1.len(), 1);
         check_rows(&bench, key);
     }
 }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_resp::Reply;
 
 use super::End;
@@ -11,12 +11,13 @@ use super::elements::{self, ElementCursor};
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::range::IndexRange;
-use crate::keyspace::{Collection, Tx, View};
+use crate::keyspace::{OpenKey, Tx, View};
 use crate::number;
 
 /// `LSET key index element`
 pub fn lset(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    let list = tx.existing(args::get(args, 1)?, DataType::List)?.ok_or(CommandError::NoSuchKey)?;
+    let list =
+        tx.open_existing(args::get(args, 1)?, KeyType::List)?.ok_or(CommandError::NoSuchKey)?;
     let index = number::integer(args::get(args, 2)?)?;
     let position = elements::position(&list, index).ok_or(CommandError::IndexOutOfRange)?;
     elements::put(tx, &list, position, args::get(args, 3)?)?;
@@ -30,7 +31,7 @@ pub fn linsert(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     if !after && !args::is(place, "BEFORE") {
         return Err(CommandError::Syntax);
     }
-    let Some(mut list) = tx.existing(args::get(args, 1)?, DataType::List)? else {
+    let Some(mut list) = tx.open_existing(args::get(args, 1)?, KeyType::List)? else {
         return Ok(Reply::Integer(0));
     };
     let pivot = find(tx.view(), &list, args::get(args, 3)?, End::Left, 1)?;
@@ -38,14 +39,14 @@ pub fn linsert(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let position = open_gap(tx, &mut list, pivot + u64::from(after))?;
     elements::put(tx, &list, position, args::get(args, 4)?)?;
     let size = list.size();
-    tx.save(list)?;
+    tx.store(list)?;
     Ok(Reply::count(size))
 }
 
 /// Makes room for one element in front of position `at`, which may be the tail, by moving the
 /// shorter side of the list away from it. Returns the free position.
-fn open_gap(tx: &mut Tx<'_>, list: &mut Collection, at: u64) -> Result<u64, CommandError> {
-    let (head, tail) = (list.meta.head, list.meta.tail);
+fn open_gap(tx: &mut Tx<'_>, list: &mut OpenKey, at: u64) -> Result<u64, CommandError> {
+    let Range { start: head, end: tail } = list.meta.positions();
     if at - head < tail - at {
         let new_head = elements::next_toward(End::Left, head)?;
         let gap = elements::pack(tx, list, head..at, &[], End::Left, new_head)?;
@@ -62,7 +63,7 @@ fn open_gap(tx: &mut Tx<'_>, list: &mut Collection, at: u64) -> Result<u64, Comm
 /// `LREM key count element`
 pub fn lrem(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let count = number::integer(args::get(args, 2)?)?;
-    let Some(mut list) = tx.existing(args::get(args, 1)?, DataType::List)? else {
+    let Some(mut list) = tx.open_existing(args::get(args, 1)?, KeyType::List)? else {
         return Ok(Reply::Integer(0));
     };
     let from = if count < 0 { End::Right } else { End::Left };
@@ -71,7 +72,7 @@ pub fn lrem(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     gone.sort_unstable();
     close_gaps(tx, &mut list, &gone)?;
     if !gone.is_empty() {
-        tx.save(list)?;
+        tx.store(list)?;
     }
     Ok(Reply::count(gone.len().try_into().unwrap_or(u64::MAX)))
 }
@@ -79,12 +80,12 @@ pub fn lrem(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 /// The positions of up to `most` elements that equal `element`, in the order in which they are met.
 fn find(
     view: View<'_>,
-    list: &Collection,
+    list: &OpenKey,
     element: &Bytes,
     from: End,
     most: u64,
 ) -> Result<Vec<u64>, CommandError> {
-    let mut cursor = ElementCursor::new(view, list, list.meta.head..list.meta.tail, from)?;
+    let mut cursor = ElementCursor::new(view, list, list.meta.positions(), from)?;
     let (mut found, mut left) = (Vec::new(), most);
     while left > 0
         && let Some((position, stored)) = cursor.next()?
@@ -106,8 +107,8 @@ fn find(
 ///             a  x  b  c  d  e  f  x  g
 ///                a  b  c  d  e  f  g
 /// ```
-fn close_gaps(tx: &mut Tx<'_>, list: &mut Collection, gone: &[u64]) -> Result<(), CommandError> {
-    let (head, tail) = (list.meta.head, list.meta.tail);
+fn close_gaps(tx: &mut Tx<'_>, list: &mut OpenKey, gone: &[u64]) -> Result<(), CommandError> {
+    let Range { start: head, end: tail } = list.meta.positions();
     let stays = longest_run(head, tail, gone);
     if stays.is_empty() {
         // Nothing is left. The list is deleted, and its rows with it.
@@ -146,15 +147,15 @@ fn longest_run(head: u64, tail: u64, gone: &[u64]) -> Range<u64> {
 /// `LTRIM key start stop`
 pub fn ltrim(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let range = IndexRange::parse(args::get(args, 2)?, args::get(args, 3)?)?;
-    let Some(mut list) = tx.existing(args::get(args, 1)?, DataType::List)? else {
+    let Some(mut list) = tx.open_existing(args::get(args, 1)?, KeyType::List)? else {
         return Ok(Reply::Ok);
     };
     let kept = range.resolve(list.size());
     if kept == (0..list.size()) {
         return Ok(Reply::Ok);
     }
-    let head = list.meta.head;
+    let head = list.meta.positions().start;
     elements::keep(tx, &mut list, head + kept.start..head + kept.end)?;
-    tx.save(list)?;
+    tx.store(list)?;
     Ok(Reply::Ok)
 }

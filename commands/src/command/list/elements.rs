@@ -10,7 +10,7 @@ use neokv_engine::Direction;
 use super::End;
 use crate::error::CommandError;
 use crate::keyspace::range::from_either_end;
-use crate::keyspace::{Collection, Subkeys, Tx, View};
+use crate::keyspace::{OpenKey, Subkeys, Tx, View};
 
 /// How many elements are read before they are written elsewhere, when a run of them moves.
 const MOVED_AT_ONCE: u64 = 256;
@@ -18,9 +18,9 @@ const MOVED_AT_ONCE: u64 = 256;
 const MOVED_BYTES: usize = 1 << 20;
 
 /// The position of the element that `index` names, -1 being the last one.
-pub fn position(list: &Collection, index: i64) -> Option<u64> {
+pub fn position(list: &OpenKey, index: i64) -> Option<u64> {
     let offset = from_either_end(index, list.size()).filter(|offset| *offset < list.size())?;
-    list.meta.head.checked_add(offset)
+    list.meta.positions().start.checked_add(offset)
 }
 
 /// The position next to `position` in the direction of `end`. Lists start in the middle of all
@@ -39,40 +39,43 @@ pub fn next_toward(end: End, position: u64) -> Result<u64, CommandError> {
 }
 
 /// The element at a position inside the list.
-pub fn get(view: View<'_>, list: &Collection, position: u64) -> Result<Bytes, CommandError> {
-    view.subkey(list, &list_subkey(position))?.ok_or_else(hole)
+pub fn get(view: View<'_>, list: &OpenKey, position: u64) -> Result<Bytes, CommandError> {
+    view.part(list, &list_subkey(position))?.ok_or_else(hole)
 }
 
 /// The element at one end of a list, from which it is about to be removed. Unless memory has it,
 /// those next to it are read too: whoever works off a long list comes for them next.
-pub fn get_end(view: View<'_>, list: &Collection, position: u64) -> Result<Bytes, CommandError> {
-    let direction =
-        if position == list.meta.head { Direction::Forward } else { Direction::Reverse };
-    view.subkey_and_ahead(list, &list_subkey(position), direction)?.ok_or_else(hole)
+pub fn get_end(view: View<'_>, list: &OpenKey, position: u64) -> Result<Bytes, CommandError> {
+    let direction = if position == list.meta.positions().start {
+        Direction::Forward
+    } else {
+        Direction::Reverse
+    };
+    view.part_and_ahead(list, &list_subkey(position), direction)?.ok_or_else(hole)
 }
 
 /// Writes the element at a position.
 pub fn put(
     tx: &mut Tx<'_>,
-    list: &Collection,
+    list: &OpenKey,
     position: u64,
     element: &[u8],
 ) -> Result<(), CommandError> {
-    tx.put_subkey(list, &list_subkey(position), element)
+    tx.put_part(list, &list_subkey(position), element)
 }
 
 /// Deletes the rows at these positions.
 pub fn delete(
     tx: &mut Tx<'_>,
-    list: &Collection,
+    list: &OpenKey,
     mut positions: Range<u64>,
 ) -> Result<(), CommandError> {
-    positions.try_for_each(|position| tx.delete_subkey(list, &list_subkey(position)))
+    positions.try_for_each(|position| tx.delete_part(list, &list_subkey(position)))
 }
 
 /// Makes a list consist of the elements at the positions `kept`. The caller saves it.
-pub fn keep(tx: &mut Tx<'_>, list: &mut Collection, kept: Range<u64>) -> Result<(), CommandError> {
-    let (head, tail) = (list.meta.head, list.meta.tail);
+pub fn keep(tx: &mut Tx<'_>, list: &mut OpenKey, kept: Range<u64>) -> Result<(), CommandError> {
+    let Range { start: head, end: tail } = list.meta.positions();
     // A list that becomes empty is deleted, and its rows with it.
     if !kept.is_empty() && !rewrite(tx, list, kept.clone(), &[])? {
         delete(tx, list, head..kept.start)?;
@@ -88,13 +91,13 @@ pub fn keep(tx: &mut Tx<'_>, list: &mut Collection, kept: Range<u64>) -> Result<
 /// where the list then lies.
 pub fn rewrite(
     tx: &mut Tx<'_>,
-    list: &mut Collection,
+    list: &mut OpenKey,
     kept: Range<u64>,
     gone: &[u64],
 ) -> Result<bool, CommandError> {
     let left = (kept.end - kept.start).checked_sub(u64::try_from(gone.len()).unwrap_or(u64::MAX));
     let removed = left.and_then(|left| list.size().checked_sub(left)).unwrap_or(0);
-    let Some(mut survivors) = tx.survivors(list, removed) else { return Ok(false) };
+    let Some(mut survivors) = tx.plan_rewrite(list, removed) else { return Ok(false) };
     let mut to = kept.start;
     let mut gone = gone.iter().peekable();
     let mut cursor = ElementCursor::new(tx.view(), list, kept, End::Left)?;
@@ -108,15 +111,13 @@ pub fn rewrite(
         to += 1;
     }
     drop(cursor);
-    tx.rewrite(list, survivors)?;
+    tx.rewrite_as(list, survivors)?;
     Ok(true)
 }
 
 /// Notes where the list now lies. The caller takes care of its rows.
-pub fn place(list: &mut Collection, head: u64, tail: u64) {
-    list.meta.head = head;
-    list.meta.tail = tail;
-    list.meta.size = tail - head;
+pub fn place(list: &mut OpenKey, head: u64, tail: u64) {
+    list.meta.set_positions(head..tail);
 }
 
 fn hole() -> CommandError {
@@ -138,7 +139,7 @@ impl<'a> ElementCursor<'a> {
     /// Walks `positions`, which must lie inside the list, starting at their end `from`.
     pub fn new(
         view: View<'a>,
-        list: &Collection,
+        list: &OpenKey,
         positions: Range<u64>,
         from: End,
     ) -> Result<ElementCursor<'a>, CommandError> {
@@ -147,7 +148,7 @@ impl<'a> ElementCursor<'a> {
             End::Right => Direction::Reverse,
         };
         let (start, end) = (list_subkey(positions.start), list_subkey(positions.end));
-        let rows = view.subkeys_between(list, &start, &end, direction)?;
+        let rows = view.parts_between(list, &start, &end, direction)?;
         Ok(ElementCursor { rows, left: positions, from })
     }
 
@@ -170,7 +171,7 @@ impl<'a> ElementCursor<'a> {
 /// All elements of a run of positions, in order, beginning at its end `from`.
 pub fn read(
     view: View<'_>,
-    list: &Collection,
+    list: &OpenKey,
     positions: Range<u64>,
     from: End,
 ) -> Result<Vec<Bytes>, CommandError> {
@@ -196,7 +197,7 @@ pub fn read(
 /// ```
 pub fn pack(
     tx: &mut Tx<'_>,
-    list: &Collection,
+    list: &OpenKey,
     from: Range<u64>,
     gone: &[u64],
     toward: End,

@@ -1,8 +1,10 @@
 //! List commands that work at the ends: LPUSH, RPUSH, LPUSHX, RPUSHX, LPOP, RPOP, LMOVE, RPOPLPUSH,
 //! LMPOP.
 
+use std::ops::Range;
+
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_resp::Reply;
 
 use super::End;
@@ -11,20 +13,20 @@ use crate::command::declare::Events;
 use crate::command::multi_pop::MultiPop;
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, Tx};
+use crate::keyspace::{OpenKey, Tx};
 use crate::number;
 
 /// `LPUSH key element [element ...]`
 pub fn lpush(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 1)?;
-    let list = tx.open(key, DataType::List)?;
+    let list = tx.open_or_create(key, KeyType::List)?;
     push_all(tx, list, End::Left, args)
 }
 
 /// `RPUSH key element [element ...]`
 pub fn rpush(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 1)?;
-    let list = tx.open(key, DataType::List)?;
+    let list = tx.open_or_create(key, KeyType::List)?;
     push_all(tx, list, End::Right, args)
 }
 
@@ -39,18 +41,18 @@ pub fn rpushx(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 }
 
 fn push_existing(tx: &mut Tx<'_>, end: End, args: &Args) -> CommandResult {
-    match tx.existing(args::get(args, 1)?, DataType::List)? {
+    match tx.open_existing(args::get(args, 1)?, KeyType::List)? {
         Some(list) => push_all(tx, list, end, args),
         None => Ok(Reply::Integer(0)),
     }
 }
 
-fn push_all(tx: &mut Tx<'_>, mut list: Collection, end: End, args: &Args) -> CommandResult {
+fn push_all(tx: &mut Tx<'_>, mut list: OpenKey, end: End, args: &Args) -> CommandResult {
     for element in args::rest(args, 2) {
         push(tx, &mut list, end, element)?;
     }
     let size = list.size();
-    tx.save(list)?;
+    tx.store(list)?;
     Ok(Reply::count(size))
 }
 
@@ -70,7 +72,7 @@ fn pop_command(tx: &mut Tx<'_>, end: End, name: &'static str, args: &Args) -> Co
         [_, _, count] => Some(number::positive_count(count)?),
         _ => return Err(CommandError::WrongArity(name)),
     };
-    let list = tx.existing(args::get(args, 1)?, DataType::List)?;
+    let list = tx.open_existing(args::get(args, 1)?, KeyType::List)?;
     match (list, count) {
         (None, None) => Ok(Reply::Nil),
         (None, Some(_)) => Ok(Reply::NilArray),
@@ -90,7 +92,7 @@ pub fn lmpop(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 pub fn pop_first(tx: &mut Tx<'_>, request: &MultiPop<'_, End>) -> CommandResult {
     let MultiPop { keys, end, count } = *request;
     for key in keys {
-        if let Some(list) = tx.existing(key, DataType::List)? {
+        if let Some(list) = tx.open_existing(key, KeyType::List)? {
             let popped = pop(tx, list, end, count)?;
             return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), array(popped)]));
         }
@@ -128,46 +130,41 @@ pub fn rpoplpush(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 /// Moves an element from the list that `args[1]` names to that of `args[2]`.
 pub fn move_element(tx: &mut Tx<'_>, args: &Args, from: End, to: End) -> CommandResult {
     let (source, destination) = (args::get(args, 1)?, args::get(args, 2)?);
-    let Some(mut list) = tx.existing(source, DataType::List)? else { return Ok(Reply::Nil) };
+    let Some(mut list) = tx.open_existing(source, KeyType::List)? else { return Ok(Reply::Nil) };
     if source == destination {
         // Popping first could empty the list, which would delete the key and its expiry.
         return rotate(tx, list, from, to);
     }
-    let mut target = tx.open(destination, DataType::List)?;
+    let mut target = tx.open_or_create(destination, KeyType::List)?;
     let element = pop_one(tx, &mut list, from)?;
-    tx.save(list)?;
+    tx.store(list)?;
     push(tx, &mut target, to, &element)?;
-    tx.save(target)?;
+    tx.store(target)?;
     Ok(Reply::Bulk(element))
 }
 
 /// Moves an element within a list: nothing changes unless it goes to the other end.
-fn rotate(tx: &mut Tx<'_>, mut list: Collection, from: End, to: End) -> CommandResult {
+fn rotate(tx: &mut Tx<'_>, mut list: OpenKey, from: End, to: End) -> CommandResult {
     if from == to || list.size() == 1 {
         return Ok(Reply::Bulk(elements::get(tx.view(), &list, outermost(&list, from)?)?));
     }
     let element = pop_one(tx, &mut list, from)?;
     push(tx, &mut list, to, &element)?;
-    tx.save(list)?;
+    tx.store(list)?;
     Ok(Reply::Bulk(element))
 }
 
 /// The position of the element at one end of a list that has any.
-fn outermost(list: &Collection, end: End) -> Result<u64, CommandError> {
+fn outermost(list: &OpenKey, end: End) -> Result<u64, CommandError> {
     match end {
-        End::Left => Ok(list.meta.head),
-        End::Right => elements::next_toward(End::Left, list.meta.tail),
+        End::Left => Ok(list.meta.positions().start),
+        End::Right => elements::next_toward(End::Left, list.meta.positions().end),
     }
 }
 
 /// Adds one element. The caller saves the list.
-fn push(
-    tx: &mut Tx<'_>,
-    list: &mut Collection,
-    end: End,
-    element: &[u8],
-) -> Result<(), CommandError> {
-    let (head, tail) = (list.meta.head, list.meta.tail);
+fn push(tx: &mut Tx<'_>, list: &mut OpenKey, end: End, element: &[u8]) -> Result<(), CommandError> {
+    let Range { start: head, end: tail } = list.meta.positions();
     match end {
         End::Left => {
             let head = elements::next_toward(End::Left, head)?;
@@ -183,11 +180,11 @@ fn push(
 }
 
 /// Removes one element of a list that has any. The caller saves the list.
-fn pop_one(tx: &mut Tx<'_>, list: &mut Collection, end: End) -> Result<Bytes, CommandError> {
+fn pop_one(tx: &mut Tx<'_>, list: &mut OpenKey, end: End) -> Result<Bytes, CommandError> {
     let position = outermost(list, end)?;
     let element = elements::get_end(tx.view(), list, position)?;
     elements::delete(tx, list, position..position + 1)?;
-    let (head, tail) = (list.meta.head, list.meta.tail);
+    let Range { start: head, end: tail } = list.meta.positions();
     match end {
         End::Left => elements::place(list, position + 1, tail),
         End::Right => elements::place(list, head, position),
@@ -199,7 +196,7 @@ fn pop_one(tx: &mut Tx<'_>, list: &mut Collection, end: End) -> Result<Bytes, Co
 /// popped.
 pub fn pop(
     tx: &mut Tx<'_>,
-    mut list: Collection,
+    mut list: OpenKey,
     end: End,
     count: u64,
 ) -> Result<Vec<Bytes>, CommandError> {
@@ -209,17 +206,17 @@ pub fn pop(
     }
     if count == 1 {
         let element = pop_one(tx, &mut list, end)?;
-        tx.save(list)?;
+        tx.store(list)?;
         return Ok(vec![element]);
     }
-    let (head, tail) = (list.meta.head, list.meta.tail);
+    let Range { start: head, end: tail } = list.meta.positions();
     let (taken, kept) = match end {
         End::Left => (head..head + count, head + count..tail),
         End::Right => (tail - count..tail, head..tail - count),
     };
     let popped = elements::read(tx.view(), &list, taken, end)?;
     elements::keep(tx, &mut list, kept)?;
-    tx.save(list)?;
+    tx.store(list)?;
     Ok(popped)
 }
 

@@ -1,6 +1,6 @@
 //! List commands that only look: LLEN, LINDEX, LRANGE, LPOS.
 
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_resp::parse_integer;
 use neokv_resp::{Bulks, Reply, Shape};
 
@@ -14,13 +14,13 @@ use crate::number;
 
 /// `LLEN key`
 pub fn llen(view: &View<'_>, args: &Args) -> CommandResult {
-    let list = view.collection(args::get(args, 1)?, DataType::List)?;
+    let list = view.open(args::get(args, 1)?, KeyType::List)?;
     Ok(Reply::count(list.map_or(0, |list| list.size())))
 }
 
 /// `LINDEX key index`
 pub fn lindex(view: &View<'_>, args: &Args) -> CommandResult {
-    let Some(list) = view.collection(args::get(args, 1)?, DataType::List)? else {
+    let Some(list) = view.open(args::get(args, 1)?, KeyType::List)? else {
         return Ok(Reply::Nil);
     };
     match elements::position(&list, number::integer(args::get(args, 2)?)?) {
@@ -32,11 +32,11 @@ pub fn lindex(view: &View<'_>, args: &Args) -> CommandResult {
 /// `LRANGE key start stop`
 pub fn lrange(view: &View<'_>, args: &Args) -> CommandResult {
     let range = IndexRange::parse(args::get(args, 2)?, args::get(args, 3)?)?;
-    let Some(list) = view.collection(args::get(args, 1)?, DataType::List)? else {
+    let Some(list) = view.open(args::get(args, 1)?, KeyType::List)? else {
         return Ok(Reply::Array(Vec::new()));
     };
     let range = range.resolve(list.size());
-    let head = list.meta.head;
+    let head = list.meta.positions().start;
     let positions = head + range.start..head + range.end;
     let count = positions.end - positions.start;
     view.expect_rows(count)?;
@@ -113,9 +113,10 @@ pub fn lpos(view: &View<'_>, args: &Args) -> CommandResult {
     let search = Search::parse(args::rest(args, 3))?;
     let wanted = args::get(args, 2)?;
     let (mut found, mut limit) = (Vec::new(), view.reply_limit());
-    if let Some(list) = view.collection(args::get(args, 1)?, DataType::List)? {
-        let head = list.meta.head;
-        let mut cursor = ElementCursor::new(*view, &list, head..list.meta.tail, search.from)?;
+    if let Some(list) = view.open(args::get(args, 1)?, KeyType::List)? {
+        let head = list.meta.positions().start;
+        let mut cursor =
+            ElementCursor::new(*view, &list, head..list.meta.positions().end, search.from)?;
         let (mut seen, mut matches) = (0u64, 0i64);
         while (search.maxlen == 0 || seen < search.maxlen)
             && let Some((position, element)) = cursor.next()?

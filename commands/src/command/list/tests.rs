@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use bytes::Bytes;
-use neokv_encoding::metadata::{DataType, LIST_MIDDLE};
+use neokv_encoding::metadata::{KeyType, LIST_MIDDLE};
 use neokv_engine::Direction;
 
 use crate::testing::Bench;
@@ -13,16 +13,15 @@ use neokv_raftstore::SplitMix64;
 /// The positions of a list, after checking that each has exactly one row and no row lies outside.
 fn positions(bench: &Bench, key: &str) -> Range<u64> {
     let view = bench.view();
-    let list =
-        view.collection(&Bytes::copy_from_slice(key.as_bytes()), DataType::List).unwrap().unwrap();
-    let mut rows = view.subkeys(&list, Direction::Forward).unwrap();
-    for position in list.meta.head..list.meta.tail {
+    let list = view.open(&Bytes::copy_from_slice(key.as_bytes()), KeyType::List).unwrap().unwrap();
+    let mut rows = view.parts(&list, Direction::Forward).unwrap();
+    for position in list.meta.positions() {
         let (subkey, _) = rows.next().unwrap().expect("a row for every position");
         assert_eq!(*subkey, position.to_be_bytes());
     }
     assert_eq!(rows.next().unwrap(), None, "a row outside of the list");
-    assert_eq!(list.size(), list.meta.tail - list.meta.head);
-    list.meta.head..list.meta.tail
+    assert_eq!(list.size(), list.meta.positions().end - list.meta.positions().start);
+    list.meta.positions()
 }
 
 #[test]
@@ -380,7 +379,10 @@ fn a_long_key_is_not_copied_for_each_of_many_elements() {
         bench.run(&format!("RPUSH {key} {elements}"));
         let snapshot = bench.engine.snapshot();
         let view = bench.view_over(&snapshot);
-        let list = view.collection(&Bytes::from(key), DataType::List).unwrap().unwrap();
+        let list = view
+            .collection(&Bytes::from(key), neokv_encoding::metadata::DataType::List)
+            .unwrap()
+            .unwrap();
         let positions = (list.meta.head..list.meta.tail).map(u64::to_be_bytes);
         let mut shown = 0;
         let has_all = view.subkeys_cached(&list, positions, &mut |_| shown += 1).unwrap();

@@ -17,17 +17,19 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
 use crate::command::declare::Argument;
 use crate::command::declare::argument::words::{KEY, integer, pattern};
 use crate::command::{Args, CommandResult, args};
+#[expect(deprecated, reason = "the released path")]
+pub use crate::compat::collection::{collection_page, scan_collection};
 use crate::error::CommandError;
 use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Order, Owner};
 use crate::keyspace::glob::Pattern;
-use crate::keyspace::{Collection, ReplyLimit, View};
+use crate::keyspace::{OpenKey, ReplyLimit, View};
 use crate::number;
 
 /// Collections up to this size are returned at once.
@@ -47,8 +49,8 @@ const MATCH: Argument = pattern("pattern").after("MATCH").optional();
 const COUNT: Argument = integer("count").after("COUNT").optional();
 
 /// The options that ask for names only, each with its type and the command that takes it.
-const ONLY_NAMES: [(&str, DataType, &str); 2] =
-    [("NOVALUES", DataType::Hash, "HSCAN"), ("NOSCORES", DataType::Zset, "ZSCAN")];
+const ONLY_NAMES: [(&str, KeyType, &str); 2] =
+    [("NOVALUES", KeyType::Hash, "HSCAN"), ("NOSCORES", KeyType::Zset, "ZSCAN")];
 
 /// [`SCAN_ARGUMENTS`] and one more.
 pub(crate) const fn arguments_with(last: Argument) -> [Argument; 5] {
@@ -78,7 +80,7 @@ impl ScanOptions {
     /// Reads the options of HSCAN, SSCAN or ZSCAN, and whether they ask for names only.
     pub(crate) fn of_collection(
         args: &Args,
-        kind: DataType,
+        kind: KeyType,
     ) -> Result<(ScanOptions, bool), CommandError> {
         ScanOptions::read(args::rest(args, 3), false, Some(kind))
     }
@@ -86,7 +88,7 @@ impl ScanOptions {
     fn read(
         words: &Args,
         with_type: bool,
-        scanned: Option<DataType>,
+        scanned: Option<KeyType>,
     ) -> Result<(ScanOptions, bool), CommandError> {
         let mut options = ScanOptions { pattern: None, count: DEFAULT_COUNT, kind: None };
         let (mut words, mut only_names) = (words.iter(), false);
@@ -264,30 +266,30 @@ pub trait Emit: FnMut(&mut Vec<Reply>, &[u8], &[u8]) -> Result<(), CommandError>
 impl<F: FnMut(&mut Vec<Reply>, &[u8], &[u8]) -> Result<(), CommandError>> Emit for F {}
 
 /// HSCAN, SSCAN and ZSCAN: `args` are `name key cursor [MATCH pattern] [COUNT count]`.
-pub fn scan_collection(
+pub fn scan_elements(
     view: &View<'_>,
     args: &Args,
-    kind: DataType,
+    kind: KeyType,
     emit: impl Emit,
 ) -> CommandResult {
     let cursor = parse_cursor(args::get(args, 2)?)?;
-    let Some(collection) = view.collection(args::get(args, 1)?, kind)? else {
+    let Some(collection) = view.open(args::get(args, 1)?, kind)? else {
         return Ok(page_reply(0, Vec::new()));
     };
     let (options, only_names) = ScanOptions::of_collection(args, kind)?;
     if only_names {
-        return collection_page(view, &collection, cursor, &options, |items, name, _| {
+        return elements_page(view, &collection, cursor, &options, |items, name, _| {
             items.push(Reply::bulk(Bytes::copy_from_slice(name)));
             Ok(())
         });
     }
-    collection_page(view, &collection, cursor, &options, emit)
+    elements_page(view, &collection, cursor, &options, emit)
 }
 
 /// The page of a collection that `cursor` stands for, and the cursor of the next one.
-pub fn collection_page(
+pub fn elements_page(
     view: &View<'_>,
-    collection: &Collection,
+    collection: &OpenKey,
     cursor: u64,
     options: &ScanOptions,
     emit: impl Emit,
@@ -312,13 +314,13 @@ pub fn collection_page(
 /// The elements from `start` on, by their subkeys.
 fn page_by_name(
     view: &View<'_>,
-    collection: &Collection,
+    collection: &OpenKey,
     start: &[u8],
     options: &ScanOptions,
     mut emit: impl Emit,
 ) -> CommandResult {
     let owner = Owner::Collection { prefix: collection.key_prefix() };
-    let mut rows = view.subkeys_from(collection, start, Direction::Forward)?;
+    let mut rows = view.parts_from(collection, start, Direction::Forward)?;
     let mut budget =
         if collection.size() <= SMALL { PageBudget::all(view) } else { options.budget(view) };
     let mut items = Vec::new();
@@ -340,12 +342,12 @@ fn page_by_name(
 /// The first subkey with this hash.
 fn find_hash(
     view: &View<'_>,
-    collection: &Collection,
+    collection: &OpenKey,
     form: CursorForm,
     hash: u64,
 ) -> Result<Option<Bytes>, CommandError> {
     let layout = form.layout(Owner::Collection { prefix: collection.key_prefix() }, Order::Bytes);
-    let mut rows = view.subkeys(collection, Direction::Forward)?;
+    let mut rows = view.parts(collection, Direction::Forward)?;
     while let Some((subkey, _)) = rows.next_ref()? {
         if layout.hash(subkey) == hash {
             return Ok(Some(Bytes::copy_from_slice(subkey)));
@@ -357,13 +359,13 @@ fn find_hash(
 /// The elements with the smallest hashes from `from` on.
 fn page_by_hash(
     view: &View<'_>,
-    collection: &Collection,
+    collection: &OpenKey,
     (form, from): (CursorForm, u64),
     options: &ScanOptions,
     mut emit: impl Emit,
 ) -> CommandResult {
     let layout = form.layout(Owner::Collection { prefix: collection.key_prefix() }, Order::Hashes);
-    let mut rows = view.subkeys(collection, Direction::Forward)?;
+    let mut rows = view.parts(collection, Direction::Forward)?;
     let mut page = options.hash_page(view, from);
     while let Some((subkey, value)) = rows.next_ref()? {
         let hash = layout.hash(subkey);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 
 use crate::testing::Bench;
 use neokv_raftstore::SplitMix64;
@@ -11,7 +11,7 @@ const WRONG_TYPE: &str = "WRONGTYPE Operation against a key holding the wrong ki
 
 /// The members, after checking that the header counts them and that no empty set exists.
 fn members(bench: &Bench, key: &str) -> BTreeSet<String> {
-    let rows = bench.collection(key, DataType::Set).map(|(_, rows)| rows).unwrap_or_default();
+    let rows = bench.collection(key, KeyType::Set).map(|(_, rows)| rows).unwrap_or_default();
     assert!(rows.values().all(|value| value.is_empty()));
     rows.into_keys().collect()
 }

@@ -8,7 +8,7 @@
 //! | without `*` | none |
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_encoding::slot::slot_of;
 
 use crate::error::CommandError;
@@ -82,8 +82,8 @@ fn stored(
     field: Option<&[u8]>,
 ) -> Result<Option<Bytes>, CommandError> {
     let Some(field) = field else { return Ok(view.string(key)?.map(|(value, _)| value)) };
-    match view.collection(key, DataType::Hash)? {
-        Some(hash) => view.subkey(&hash, field),
+    match view.open(key, KeyType::Hash)? {
+        Some(hash) => view.part(&hash, field),
         None => Ok(None),
     }
 }

@@ -110,7 +110,7 @@ fn create(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         return Err(refusal("BUSYGROUP Consumer Group name already exists"));
     }
     let group = Group { last_delivered, entries_read, ..Group::default() };
-    tx.put_subkey(&stream.rows, &Subkey::Group(name).encode(), &group.encode())?;
+    tx.put_part(&stream.rows, &Subkey::Group(name).encode(), &group.encode())?;
     step(&mut stream.state.groups, 1)?;
     stream.save(tx)?;
     Ok(Reply::Ok)

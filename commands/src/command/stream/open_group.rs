@@ -14,7 +14,7 @@ use neokv_engine::Direction;
 use super::open_stream::{INCONSISTENT, OpenStream, walk};
 use super::parse::{self, ALL, Ids};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, ReplyLimit, Tx, View};
+use crate::keyspace::{OpenKey, ReplyLimit, Tx, View};
 
 /// How many pending entries are held in memory while all of them are released.
 const PAGE: usize = 100;
@@ -32,7 +32,7 @@ pub(super) fn one_more_delivery(tx: &Tx<'_>, deliveries: u64) -> u64 {
 
 /// A group. Changes to `row` and to its consumers are stored by [`OpenGroup::save`].
 pub(super) struct OpenGroup<'a> {
-    rows: &'a Collection,
+    rows: &'a OpenKey,
     pub name: Bytes,
     pub row: Group,
     stored: Group,
@@ -54,7 +54,7 @@ impl<'a> OpenGroup<'a> {
         stream: &'a OpenStream,
         name: &Bytes,
     ) -> Result<Option<OpenGroup<'a>>, CommandError> {
-        let Some(value) = view.subkey(&stream.rows, &Subkey::Group(name).encode())? else {
+        let Some(value) = view.part(&stream.rows, &Subkey::Group(name).encode())? else {
             return Ok(None);
         };
         Ok(Some(OpenGroup::new(stream, name.clone(), Group::decode(&value)?)))
@@ -79,11 +79,11 @@ impl<'a> OpenGroup<'a> {
         for (name, (stored, consumer)) in &self.used {
             if *stored != Some(*consumer) {
                 let subkey = Subkey::Consumer(&self.name, name).encode();
-                tx.put_subkey(self.rows, &subkey, &consumer.encode())?;
+                tx.put_part(self.rows, &subkey, &consumer.encode())?;
             }
         }
         if self.row != self.stored {
-            tx.put_subkey(self.rows, &Subkey::Group(&self.name).encode(), &self.row.encode())?;
+            tx.put_part(self.rows, &Subkey::Group(&self.name).encode(), &self.row.encode())?;
         }
         Ok(())
     }
@@ -93,9 +93,9 @@ impl<'a> OpenGroup<'a> {
         self.release_all(tx, None)?;
         let view = tx.view();
         for (name, _) in self.consumers(&view, &mut view.reply_limit())? {
-            tx.delete_subkey(self.rows, &Subkey::Consumer(&self.name, &name).encode())?;
+            tx.delete_part(self.rows, &Subkey::Consumer(&self.name, &name).encode())?;
         }
-        tx.delete_subkey(self.rows, &Subkey::Group(&self.name).encode())
+        tx.delete_part(self.rows, &Subkey::Group(&self.name).encode())
     }
 
     /// A consumer as it is stored.
@@ -104,7 +104,7 @@ impl<'a> OpenGroup<'a> {
         view: &View<'_>,
         name: &[u8],
     ) -> Result<Option<ConsumerRow>, CommandError> {
-        let value = view.subkey(self.rows, &Subkey::Consumer(&self.name, name).encode())?;
+        let value = view.part(self.rows, &Subkey::Consumer(&self.name, name).encode())?;
         Ok(value.map(|value| ConsumerRow::decode(&value)).transpose()?)
     }
 
@@ -146,12 +146,12 @@ impl<'a> OpenGroup<'a> {
         self.release_all(tx, Some(name))?;
         self.used.remove(name);
         step(&mut self.row.consumers, -1)?;
-        tx.delete_subkey(self.rows, &Subkey::Consumer(&self.name, name).encode())
+        tx.delete_part(self.rows, &Subkey::Consumer(&self.name, name).encode())
     }
 
     /// The pending entry with this id.
     pub fn pending(&self, view: &View<'_>, id: Id) -> Result<Option<Pending>, CommandError> {
-        let value = view.subkey(self.rows, &Subkey::Pending(&self.name, id).encode())?;
+        let value = view.part(self.rows, &Subkey::Pending(&self.name, id).encode())?;
         Ok(value.map(|value| Pending::decode(&value)).transpose()?)
     }
 
@@ -215,7 +215,7 @@ impl<'a> OpenGroup<'a> {
                 self.own(tx, id, &new.consumer)?;
             }
         }
-        tx.put_subkey(self.rows, &Subkey::Pending(&self.name, id).encode(), &new.encode())
+        tx.put_part(self.rows, &Subkey::Pending(&self.name, id).encode(), &new.encode())
     }
 
     /// Deletes a pending entry that exists.
@@ -223,7 +223,7 @@ impl<'a> OpenGroup<'a> {
         self.disown(tx, id, &old.consumer)?;
         step(&mut self.row.pending, -1)?;
         self.has_lost_first |= id == self.row.first_pending;
-        tx.delete_subkey(self.rows, &Subkey::Pending(&self.name, id).encode())
+        tx.delete_part(self.rows, &Subkey::Pending(&self.name, id).encode())
     }
 
     fn release_all(&mut self, tx: &mut Tx<'_>, owner: Option<&[u8]>) -> Result<(), CommandError> {
@@ -242,12 +242,12 @@ impl<'a> OpenGroup<'a> {
 
     fn own(&mut self, tx: &mut Tx<'_>, id: Id, consumer: &[u8]) -> Result<(), CommandError> {
         step(&mut self.member(&tx.view(), consumer)?.pending, 1)?;
-        tx.put_subkey(self.rows, &Subkey::Owned(&self.name, consumer, id).encode(), b"")
+        tx.put_part(self.rows, &Subkey::Owned(&self.name, consumer, id).encode(), b"")
     }
 
     fn disown(&mut self, tx: &mut Tx<'_>, id: Id, consumer: &[u8]) -> Result<(), CommandError> {
         step(&mut self.member(&tx.view(), consumer)?.pending, -1)?;
-        tx.delete_subkey(self.rows, &Subkey::Owned(&self.name, consumer, id).encode())
+        tx.delete_part(self.rows, &Subkey::Owned(&self.name, consumer, id).encode())
     }
 
     /// A consumer to be changed; a new one if there is none of this name.
@@ -285,7 +285,7 @@ pub(super) fn acknowledge(
 pub(super) fn has_consumer(view: &View<'_>, key: &Bytes, group: &[u8], name: &[u8]) -> bool {
     let subkey = Subkey::Consumer(group, name).encode();
     let stream = OpenStream::find(view, key).ok().flatten();
-    stream.is_some_and(|stream| view.has_subkey(&stream.rows, &subkey).unwrap_or(false))
+    stream.is_some_and(|stream| view.has_part(&stream.rows, &subkey).unwrap_or(false))
 }
 
 /// Changes a stored count.
@@ -297,7 +297,7 @@ pub(super) fn step(count: &mut u64, change: i64) -> Result<(), CommandError> {
 /// Reads the rows whose subkeys are `nameless` followed by a name.
 fn named<T>(
     view: &View<'_>,
-    rows: &Collection,
+    rows: &OpenKey,
     nameless: Subkey<'_>,
     limit: &mut ReplyLimit,
     read: impl Fn(Bytes, &[u8]) -> Result<T, CommandError>,
@@ -305,8 +305,7 @@ fn named<T>(
     /// About what the description of a group or a consumer adds to its name in a reply.
     const DESCRIPTION: usize = 512;
     let prefix = nameless.encode();
-    let mut cursor =
-        view.subkeys_between(rows, &prefix, &prefix_end(&prefix), Direction::Forward)?;
+    let mut cursor = view.parts_between(rows, &prefix, &prefix_end(&prefix), Direction::Forward)?;
     let mut found = Vec::new();
     while let Some((subkey, value)) = cursor.next_ref()? {
         let name = subkey.get(prefix.len()..).unwrap_or_default();

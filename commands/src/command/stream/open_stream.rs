@@ -3,14 +3,14 @@
 use bytes::Bytes;
 use neokv_encoding::DecodeError;
 use neokv_encoding::level;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_encoding::stream::{self, Group, Id, State, Subkey};
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
 use super::parse::{ALL, Ids};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, ReplyLimit, Tx, View};
+use crate::keyspace::{OpenKey, ReplyLimit, Tx, View};
 
 /// A stored count or id that the rows contradict.
 pub(super) const INCONSISTENT: DecodeError =
@@ -18,7 +18,7 @@ pub(super) const INCONSISTENT: DecodeError =
 
 /// A stream. Changes to `rows.meta` and `state` are stored by [`OpenStream::save`].
 pub(super) struct OpenStream {
-    pub rows: Collection,
+    pub rows: OpenKey,
     pub state: State,
     stored: State,
 }
@@ -26,24 +26,24 @@ pub(super) struct OpenStream {
 impl OpenStream {
     /// The stream under `key`, if there is one.
     pub fn find(view: &View<'_>, key: &Bytes) -> Result<Option<OpenStream>, CommandError> {
-        let Some(rows) = view.collection(key, DataType::Stream)? else { return Ok(None) };
-        let stored = view.subkey(&rows, &Subkey::State.encode())?;
+        let Some(rows) = view.open(key, KeyType::Stream)? else { return Ok(None) };
+        let stored = view.part(&rows, &Subkey::State.encode())?;
         let stored = stored.map(|value| State::decode(&value)).transpose()?.unwrap_or_default();
         Ok(Some(OpenStream { rows, state: stored, stored }))
     }
 
     /// An empty stream, of which nothing is written yet.
     pub fn create(tx: &mut Tx<'_>, key: &Bytes) -> Result<OpenStream, CommandError> {
-        let rows = tx.open_fresh(key, DataType::Stream)?;
+        let rows = tx.create(key, KeyType::Stream)?;
         Ok(OpenStream { rows, state: State::default(), stored: State::default() })
     }
 
     /// Writes what has changed.
     pub fn save(self, tx: &mut Tx<'_>) -> Result<(), CommandError> {
         if self.state != self.stored {
-            tx.put_subkey(&self.rows, &Subkey::State.encode(), &self.state.encode())?;
+            tx.put_part(&self.rows, &Subkey::State.encode(), &self.state.encode())?;
         }
-        tx.save(self.rows)
+        tx.store(self.rows)
     }
 
     pub fn length(&self) -> u64 {
@@ -51,7 +51,7 @@ impl OpenStream {
     }
 
     pub fn last_id(&self) -> Id {
-        Id::last_of(&self.rows.meta)
+        self.rows.meta.last_id()
     }
 
     /// How many entries were ever added. XSETID may set any number, so it wraps as in Redis.
@@ -61,16 +61,16 @@ impl OpenStream {
 
     /// The stored fields of an entry.
     pub fn entry(&self, view: &View<'_>, id: Id) -> Result<Option<Bytes>, CommandError> {
-        view.subkey(&self.rows, &Subkey::Entry(id).encode())
+        view.part(&self.rows, &Subkey::Entry(id).encode())
     }
 
     pub fn has_entry(&self, view: &View<'_>, id: Id) -> Result<bool, CommandError> {
-        view.has_subkey(&self.rows, &Subkey::Entry(id).encode())
+        view.has_part(&self.rows, &Subkey::Entry(id).encode())
     }
 
     /// Deletes an entry that exists. The caller corrects `state.first`.
     pub fn remove(&mut self, tx: &mut Tx<'_>, id: Id) -> Result<(), CommandError> {
-        tx.delete_subkey(&self.rows, &Subkey::Entry(id).encode())?;
+        tx.delete_part(&self.rows, &Subkey::Entry(id).encode())?;
         self.state.removed = self.state.removed.wrapping_add(1);
         self.rows.shrink()
     }
@@ -184,7 +184,7 @@ impl OpenStream {
 /// Visits the rows whose subkeys `subkey` makes of `ids`, until `visit` returns false.
 pub(super) fn walk<'a>(
     view: &View<'_>,
-    rows: &Collection,
+    rows: &OpenKey,
     subkey: impl Fn(Id) -> Subkey<'a>,
     ids: Ids,
     direction: Direction,
@@ -195,7 +195,7 @@ pub(super) fn walk<'a>(
     }
     let (start, mut end) = (subkey(*ids.start()).encode(), subkey(*ids.end()).encode());
     end.push(0);
-    let mut cursor = view.subkeys_between(rows, &start, &end, direction)?;
+    let mut cursor = view.parts_between(rows, &start, &end, direction)?;
     while let Some((subkey, value)) = cursor.next_ref()? {
         if !visit(Subkey::decode(subkey)?.id().ok_or(INCONSISTENT)?, value)? {
             break;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_encoding::stream::{Id, Pending};
 use neokv_engine::Direction;
 use neokv_resp::Reply;
@@ -19,22 +19,16 @@ use crate::keyspace::{ReplyLimit, Tx, View};
 use crate::number;
 
 pub(super) const XREAD_BLOCKS: Blocks = Blocks {
-    waits_for: DataType::Stream,
-    timeout: |args| Request::parse(args, false).ok()?.timeout,
     resolve: Some(resolve),
-    undo: None,
+    ..Blocks::new(KeyType::Stream, |args| Request::parse(args, false).ok()?.timeout)
 };
 
 /// Needs no undo: what a lost reply held stays pending, and can be claimed.
-pub(super) const XREADGROUP_BLOCKS: Blocks = Blocks {
-    waits_for: DataType::Stream,
-    timeout: |args| Request::parse(args, true).ok()?.timeout,
-    resolve: None,
-    undo: None,
-};
+pub(super) const XREADGROUP_BLOCKS: Blocks =
+    Blocks::new(KeyType::Stream, |args| Request::parse(args, true).ok()?.timeout);
 
 pub(super) fn xlen(view: &View<'_>, args: &Args) -> CommandResult {
-    let stream = view.collection(args::get(args, 1)?, DataType::Stream)?;
+    let stream = view.open(args::get(args, 1)?, KeyType::Stream)?;
     Ok(Reply::count(stream.map_or(0, |stream| stream.size())))
 }
 

@@ -132,12 +132,12 @@ pub(super) fn xadd(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         None => OpenStream::create(tx, key)?,
     };
     let id = next_id(stream.last_id(), wanted, tx.now_ms())?;
-    tx.put_subkey(&stream.rows, &Subkey::Entry(id).encode(), &stream::encode_fields(fields))?;
+    tx.put_part(&stream.rows, &Subkey::Entry(id).encode(), &stream::encode_fields(fields))?;
     if stream.length() == 0 {
         stream.state.first = id;
     }
     stream.rows.grow()?;
-    id.store_as_last(&mut stream.rows.meta);
+    stream.rows.meta.set_last_id(id);
     trim(tx, &mut stream, &options)?;
     stream.save(tx)?;
     Ok(id_reply(id))
@@ -280,7 +280,7 @@ pub(super) fn xsetid(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     if max_deleted != Id::ZERO {
         stream.state.max_deleted = max_deleted;
     }
-    last.store_as_last(&mut stream.rows.meta);
+    stream.rows.meta.set_last_id(last);
     stream.save(tx)?;
     Ok(Reply::Ok)
 }

@@ -60,7 +60,8 @@ fn msetex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         }
     }
     for (key, value) in args::pairs(pairs, 0) {
-        let kept = if options.keep { tx.view().header(key)?.map(|(_, ms)| ms) } else { None };
+        let kept =
+            if options.keep { tx.view().type_and_expiry(key)?.map(|(_, ms)| ms) } else { None };
         store(tx, key, value, expire_ms.or(kept).unwrap_or(0))?;
     }
     Ok(Reply::Integer(1))

@@ -7,7 +7,7 @@ use super::rows;
 use crate::command::declare::Events;
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, Tx};
+use crate::keyspace::{OpenKey, Tx};
 use crate::number;
 
 /// The options of ZADD.
@@ -123,9 +123,9 @@ fn add(tx: &mut Tx<'_>, args: &Args, mut options: ZaddOptions) -> CommandResult 
     }
     let key = args::get(args, 1)?;
     let zset = if options.only_existing {
-        tx.existing(key, rows::TYPE)?
+        tx.open_existing(key, rows::TYPE)?
     } else {
-        Some(tx.open(key, rows::TYPE)?)
+        Some(tx.open_or_create(key, rows::TYPE)?)
     };
     let counts = match zset {
         Some(zset) => add_all(tx, zset, &scored, options)?,
@@ -143,7 +143,7 @@ fn add(tx: &mut Tx<'_>, args: &Args, mut options: ZaddOptions) -> CommandResult 
 /// sorted set.
 fn add_all(
     tx: &mut Tx<'_>,
-    mut zset: Collection,
+    mut zset: OpenKey,
     scored: &[(f64, &Bytes)],
     options: ZaddOptions,
 ) -> Result<Counts, CommandError> {
@@ -160,6 +160,6 @@ fn add_all(
         }
         rows::set(tx, &mut zset, member, current, new)?;
     }
-    tx.save(zset)?;
+    tx.store(zset)?;
     Ok(counts)
 }

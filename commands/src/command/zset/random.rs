@@ -11,18 +11,18 @@ use neokv_resp::Reply;
 use super::rows::{self, ScoredMember};
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, RankIndex, ScoreSpan, View, sample};
+use crate::keyspace::{OpenKey, RankIndex, ScoreSpan, View, sample};
 use crate::number;
 
 /// `ZRANDMEMBER key [count [WITHSCORES]]`
 pub fn zrandmember(view: &View<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 1)?;
     let [count, options @ ..] = args::rest(args, 2) else {
-        let Some(zset) = view.collection(key, rows::TYPE)? else { return Ok(Reply::Nil) };
+        let Some(zset) = view.open(key, rows::TYPE)? else { return Ok(Reply::Nil) };
         if let Some(mut drawn) = draw_ranks(*view, &zset, 1)? {
             return Ok(drawn.pop().map_or(Reply::Nil, |(_, member)| Reply::Bulk(member)));
         }
-        let drawn = sample::one(view, &zset, &mut view.random())?;
+        let drawn = sample::pick_one(view, &zset, &mut view.random())?;
         return Ok(drawn.map_or(Reply::Nil, |(member, _)| Reply::Bulk(member)));
     };
     let count = number::integer_between(count, -i64::MAX, i64::MAX)?;
@@ -35,11 +35,11 @@ pub fn zrandmember(view: &View<'_>, args: &Args) -> CommandResult {
     if with_scores && count.abs() > i64::MAX / 2 {
         return Err(CommandError::OutOfRange);
     }
-    let Some(zset) = view.collection(key, rows::TYPE)? else { return Ok(Reply::Array(Vec::new())) };
+    let Some(zset) = view.open(key, rows::TYPE)? else { return Ok(Reply::Array(Vec::new())) };
     if let Some(members) = draw_ranks(*view, &zset, count)? {
         return Ok(rows::reply(members, with_scores));
     }
-    let members = sample::draw(view, &zset, count, &mut view.random())?
+    let members = sample::pick(view, &zset, count, &mut view.random())?
         .into_iter()
         .map(|(member, value)| Ok((double::decode_value(&value)?, member)))
         .collect::<Result<_, CommandError>>()?;
@@ -50,7 +50,7 @@ pub fn zrandmember(view: &View<'_>, args: &Args) -> CommandResult {
 /// if one pass over the set is cheaper.
 fn draw_ranks(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     count: i64,
 ) -> Result<Option<Vec<ScoredMember>>, CommandError> {
     let Some(index) = RankIndex::open(view, zset)? else { return Ok(None) };
@@ -68,7 +68,7 @@ fn draw_ranks(
         }
         let shortcut = index.skip(&ScoreSpan::all(), Direction::Forward, rank)?;
         let Some((span, skip)) = shortcut else { return Ok(None) };
-        let mut rows = view.scores(zset, &span, Direction::Forward)?;
+        let mut rows = view.by_score(zset, &span, Direction::Forward)?;
         for _ in 0..skip {
             rows.next_ref()?;
         }

@@ -162,6 +162,6 @@ fn select(
         By::Score => Selection::Score(ScoreRange::parse(min, max)?),
         By::Lex => Selection::Lex(LexRange::parse(min, max)?),
     };
-    let Some(zset) = view.collection(key, rows::TYPE)? else { return Ok(Vec::new()) };
+    let Some(zset) = view.open(key, rows::TYPE)? else { return Ok(Vec::new()) };
     rows::select(*view, &zset, &selection, direction, options.limit())
 }

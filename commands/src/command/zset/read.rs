@@ -11,20 +11,20 @@ use crate::command::scan::page;
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::range::{LexRange, ScoreRange};
-use crate::keyspace::{Collection, View};
+use crate::keyspace::{OpenKey, View};
 
 /// Members up to this length keep a small sorted set of Redis in its compact encoding.
 const COMPACT_MEMBER: usize = 64;
 
 /// `ZCARD key`
 pub fn zcard(view: &View<'_>, args: &Args) -> CommandResult {
-    let zset = view.collection(args::get(args, 1)?, rows::TYPE)?;
+    let zset = view.open(args::get(args, 1)?, rows::TYPE)?;
     Ok(Reply::count(zset.map_or(0, |zset| zset.size())))
 }
 
 /// `ZSCORE key member`
 pub fn zscore(view: &View<'_>, args: &Args) -> CommandResult {
-    let Some(zset) = view.collection(args::get(args, 1)?, rows::TYPE)? else {
+    let Some(zset) = view.open(args::get(args, 1)?, rows::TYPE)? else {
         return Ok(Reply::Nil);
     };
     Ok(rows::score(*view, &zset, args::get(args, 2)?)?.map_or(Reply::Nil, Reply::Double))
@@ -32,7 +32,7 @@ pub fn zscore(view: &View<'_>, args: &Args) -> CommandResult {
 
 /// `ZMSCORE key member [member ...]`
 pub fn zmscore(view: &View<'_>, args: &Args) -> CommandResult {
-    let zset = view.collection(args::get(args, 1)?, rows::TYPE)?;
+    let zset = view.open(args::get(args, 1)?, rows::TYPE)?;
     let score = |member: &Bytes| match &zset {
         Some(zset) => Ok(rows::score(*view, zset, member)?.map_or(Reply::Nil, Reply::Double)),
         None => Ok(Reply::Nil),
@@ -55,7 +55,7 @@ fn rank(
     view: &View<'_>,
     args: &Args,
     name: &'static str,
-    convert: fn(&Collection, u64) -> Result<u64, CommandError>,
+    convert: fn(&OpenKey, u64) -> Result<u64, CommandError>,
 ) -> CommandResult {
     let with_score = match args::rest(args, 3) {
         [] => false,
@@ -64,7 +64,7 @@ fn rank(
         _ => return Err(CommandError::WrongArity(name)),
     };
     let missing = if with_score { Reply::NilArray } else { Reply::Nil };
-    let Some(zset) = view.collection(args::get(args, 1)?, rows::TYPE)? else { return Ok(missing) };
+    let Some(zset) = view.open(args::get(args, 1)?, rows::TYPE)? else { return Ok(missing) };
     let member = args::get(args, 2)?;
     let Some(score) = rows::score(*view, &zset, member)? else { return Ok(missing) };
     let rank = Reply::count(convert(&zset, rows::rank(*view, &zset, score, member)?)?);
@@ -74,7 +74,7 @@ fn rank(
 /// `ZCOUNT key min max`
 pub fn zcount(view: &View<'_>, args: &Args) -> CommandResult {
     let range = ScoreRange::parse(args::get(args, 2)?, args::get(args, 3)?)?;
-    let Some(zset) = view.collection(args::get(args, 1)?, rows::TYPE)? else {
+    let Some(zset) = view.open(args::get(args, 1)?, rows::TYPE)? else {
         return Ok(Reply::Integer(0));
     };
     Ok(Reply::count(rows::count_scores(*view, &zset, &range)?))
@@ -83,7 +83,7 @@ pub fn zcount(view: &View<'_>, args: &Args) -> CommandResult {
 /// `ZLEXCOUNT key min max`
 pub fn zlexcount(view: &View<'_>, args: &Args) -> CommandResult {
     let range = LexRange::parse(args::get(args, 2)?, args::get(args, 3)?)?;
-    let Some(zset) = view.collection(args::get(args, 1)?, rows::TYPE)? else {
+    let Some(zset) = view.open(args::get(args, 1)?, rows::TYPE)? else {
         return Ok(Reply::Integer(0));
     };
     Ok(Reply::count(rows::count_lex(*view, &zset, &range)?))
@@ -94,7 +94,7 @@ pub fn zlexcount(view: &View<'_>, args: &Args) -> CommandResult {
 /// A small sorted set comes at once and ordered by score, as from the compact encoding of Redis.
 pub fn zscan(view: &View<'_>, args: &Args) -> CommandResult {
     let cursor = page::parse_cursor(args::get(args, 2)?)?;
-    let Some(zset) = view.collection(args::get(args, 1)?, rows::TYPE)? else {
+    let Some(zset) = view.open(args::get(args, 1)?, rows::TYPE)? else {
         return Ok(page::page_reply(0, Vec::new()));
     };
     let (options, only_names) = page::ScanOptions::of_collection(args, rows::TYPE)?;
@@ -102,7 +102,7 @@ pub fn zscan(view: &View<'_>, args: &Args) -> CommandResult {
         let items = small_page(view, &zset, &options)?.into_iter();
         return Ok(page::page_reply(0, items.step_by(if only_names { 2 } else { 1 }).collect()));
     }
-    page::collection_page(view, &zset, cursor, &options, |items, member, score| {
+    page::elements_page(view, &zset, cursor, &options, |items, member, score| {
         items.push(Reply::bulk(Bytes::copy_from_slice(member)));
         if !only_names {
             items.push(Reply::bulk(format_double(double::decode_value(score)?)));
@@ -114,7 +114,7 @@ pub fn zscan(view: &View<'_>, args: &Args) -> CommandResult {
 /// All members of a small sorted set that MATCH lets pass, and their scores.
 fn small_page(
     view: &View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     options: &page::ScanOptions,
 ) -> Result<Vec<Reply>, CommandError> {
     let members = rows::first(*view, zset, Direction::Forward, zset.size())?;

@@ -12,17 +12,17 @@ use crate::command::multi_pop::MultiPop;
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::range::{IndexRange, LexRange, ScoreRange};
-use crate::keyspace::{Collection, Tx};
+use crate::keyspace::{OpenKey, Tx};
 use crate::number;
 
 /// `ZREM key member [member ...]`
 pub fn zrem(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    let Some(mut zset) = tx.existing(args::get(args, 1)?, rows::TYPE)? else {
+    let Some(mut zset) = tx.open_existing(args::get(args, 1)?, rows::TYPE)? else {
         return Ok(Reply::Integer(0));
     };
     let members = args::rest(args, 2);
-    if let Some(removed) = tx.remove_most(&mut zset, members)? {
-        tx.save(zset)?;
+    if let Some(removed) = tx.remove_by_rewrite(&mut zset, members)? {
+        tx.store(zset)?;
         return Ok(Reply::count(removed));
     }
     let mut removed = 0u64;
@@ -32,7 +32,7 @@ pub fn zrem(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
             removed += 1;
         }
     }
-    tx.save(zset)?;
+    tx.store(zset)?;
     Ok(Reply::count(removed))
 }
 
@@ -54,7 +54,7 @@ fn pop(tx: &mut Tx<'_>, args: &Args, direction: Direction) -> CommandResult {
         [count] => Some(number::positive_count(count)?),
         _ => return Err(CommandError::Syntax),
     };
-    let zset = tx.existing(args::get(args, 1)?, rows::TYPE)?;
+    let zset = tx.open_existing(args::get(args, 1)?, rows::TYPE)?;
     let (Some(zset), true) = (zset, count != Some(0)) else { return Ok(Reply::Array(Vec::new())) };
     let popped = take(tx, zset, direction, count.unwrap_or(1))?;
     let pairs =
@@ -69,7 +69,7 @@ fn pop(tx: &mut Tx<'_>, args: &Args, direction: Direction) -> CommandResult {
 /// sorted set.
 pub fn take(
     tx: &mut Tx<'_>,
-    zset: Collection,
+    zset: OpenKey,
     direction: Direction,
     count: u64,
 ) -> Result<Vec<ScoredMember>, CommandError> {
@@ -98,7 +98,7 @@ pub fn parse_end(arg: &[u8]) -> Result<Direction, CommandError> {
 /// nested in RESP2 too.
 pub fn pop_first(tx: &mut Tx<'_>, request: &MultiPop<'_, Direction>) -> CommandResult {
     for key in request.keys {
-        if let Some(zset) = tx.existing(key, rows::TYPE)? {
+        if let Some(zset) = tx.open_existing(key, rows::TYPE)? {
             let pairs = take(tx, zset, request.end, request.count)?
                 .into_iter()
                 .map(|(score, name)| Reply::Array(vec![Reply::Bulk(name), Reply::Double(score)]));
@@ -117,13 +117,13 @@ pub(crate) fn pop_first_events(it: &mut Events<'_>, at: usize) {
 /// `ZREMRANGEBYRANK key start stop`
 pub fn zremrangebyrank(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let range = IndexRange::parse(args::get(args, 2)?, args::get(args, 3)?)?;
-    let Some(mut zset) = tx.existing(args::get(args, 1)?, rows::TYPE)? else {
+    let Some(mut zset) = tx.open_existing(args::get(args, 1)?, rows::TYPE)? else {
         return Ok(Reply::Integer(0));
     };
     let ranks = range.resolve(zset.size());
     // Nobody needs to read the members in between.
     if survivors::keep_outside(tx, &mut zset, &ranks)? {
-        tx.save(zset)?;
+        tx.store(zset)?;
         return Ok(Reply::count(ranks.end - ranks.start));
     }
     remove_selected(tx, zset, &Selection::Index(range))
@@ -132,7 +132,7 @@ pub fn zremrangebyrank(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 /// `ZREMRANGEBYSCORE key min max`
 pub fn zremrangebyscore(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let range = ScoreRange::parse(args::get(args, 2)?, args::get(args, 3)?)?;
-    match tx.existing(args::get(args, 1)?, rows::TYPE)? {
+    match tx.open_existing(args::get(args, 1)?, rows::TYPE)? {
         Some(zset) => remove_selected(tx, zset, &Selection::Score(range)),
         None => Ok(Reply::Integer(0)),
     }
@@ -141,13 +141,13 @@ pub fn zremrangebyscore(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 /// `ZREMRANGEBYLEX key min max`
 pub fn zremrangebylex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let range = LexRange::parse(args::get(args, 2)?, args::get(args, 3)?)?;
-    match tx.existing(args::get(args, 1)?, rows::TYPE)? {
+    match tx.open_existing(args::get(args, 1)?, rows::TYPE)? {
         Some(zset) => remove_selected(tx, zset, &Selection::Lex(range)),
         None => Ok(Reply::Integer(0)),
     }
 }
 
-fn remove_selected(tx: &mut Tx<'_>, zset: Collection, selection: &Selection) -> CommandResult {
+fn remove_selected(tx: &mut Tx<'_>, zset: OpenKey, selection: &Selection) -> CommandResult {
     let (scanned, key) = (Scanned::default(), zset.key.key.clone());
     let view = scanned.view(tx);
     let selected = rows::select(view, &zset, selection, Direction::Forward, Limit::ALL)?;

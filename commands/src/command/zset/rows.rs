@@ -3,17 +3,17 @@
 
 use bytes::Bytes;
 use neokv_encoding::double;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
 use super::survivors;
 use crate::error::CommandError;
 use crate::keyspace::range::{IndexRange, LexRange, ScoreRange};
-use crate::keyspace::{Collection, RankIndex, ScoreSpan, Tx, View};
+use crate::keyspace::{OpenKey, RankIndex, ScoreSpan, Tx, View};
 
 /// The type of every collection here.
-pub const TYPE: DataType = DataType::Zset;
+pub const TYPE: KeyType = KeyType::Zset;
 
 /// Up to this size Redis keeps a sorted set in an array, and a range by name over members of
 /// *different* scores has a defined answer, which [`visit_lex`] gives too.
@@ -27,12 +27,8 @@ pub type ScoredMember = (f64, Bytes);
 pub type Visitor<'v> = dyn FnMut(f64, &[u8]) -> bool + 'v;
 
 /// The score of a member.
-pub fn score(
-    view: View<'_>,
-    zset: &Collection,
-    member: &[u8],
-) -> Result<Option<f64>, CommandError> {
-    match view.subkey(zset, member)? {
+pub fn score(view: View<'_>, zset: &OpenKey, member: &[u8]) -> Result<Option<f64>, CommandError> {
+    match view.part(zset, member)? {
         Some(value) => Ok(Some(double::decode_value(&value)?)),
         None => Ok(None),
     }
@@ -42,19 +38,19 @@ pub fn score(
 /// the sorted set.
 pub fn set(
     tx: &mut Tx<'_>,
-    zset: &mut Collection,
+    zset: &mut OpenKey,
     member: &[u8],
     old: Option<f64>,
     new: f64,
 ) -> Result<(), CommandError> {
     match old {
-        Some(old) => tx.delete_score(zset, old, member)?,
+        Some(old) => tx.unindex_score(zset, old, member)?,
         None => zset.grow()?,
     }
     // Adding 0 turns -0 into 0 and changes nothing else: both families then hold the same score.
     let new = new + 0.0;
-    tx.put_score(zset, new, member)?;
-    tx.put_subkey(zset, member, &double::encode_value(new))
+    tx.index_score(zset, new, member)?;
+    tx.put_part(zset, member, &double::encode_value(new))
 }
 
 /// Replaces whatever is under `key` with these members, which must all differ; without any, deletes
@@ -64,12 +60,12 @@ pub fn store(
     key: &Bytes,
     members: impl IntoIterator<Item = ScoredMember>,
 ) -> Result<u64, CommandError> {
-    let mut zset = tx.open_fresh(key, TYPE)?;
+    let mut zset = tx.create(key, TYPE)?;
     for (score, member) in members {
         set(tx, &mut zset, &member, None, score)?;
     }
     let size = zset.size();
-    tx.save(zset)?;
+    tx.store(zset)?;
     Ok(size)
 }
 
@@ -88,19 +84,19 @@ pub fn reply(members: Vec<ScoredMember>, with_scores: bool) -> Reply {
 /// Removes a member, whose score is `score`. The caller saves the sorted set.
 pub fn remove(
     tx: &mut Tx<'_>,
-    zset: &mut Collection,
+    zset: &mut OpenKey,
     score: f64,
     member: &[u8],
 ) -> Result<(), CommandError> {
     zset.shrink()?;
-    tx.delete_score(zset, score, member)?;
-    tx.delete_subkey(zset, member)
+    tx.unindex_score(zset, score, member)?;
+    tx.delete_part(zset, member)
 }
 
 /// Removes members, with their scores, and saves the sorted set.
 pub fn remove_all(
     tx: &mut Tx<'_>,
-    mut zset: Collection,
+    mut zset: OpenKey,
     rows: &[ScoredMember],
 ) -> Result<(), CommandError> {
     let removed = u64::try_from(rows.len()).unwrap_or(u64::MAX);
@@ -112,7 +108,7 @@ pub fn remove_all(
             remove(tx, &mut zset, *score, member)?;
         }
     }
-    tx.save(zset)
+    tx.store(zset)
 }
 
 /// A choice of members, as a command's arguments describe it.
@@ -143,7 +139,7 @@ impl Limit {
 /// The selected members in ascending or descending order. The limit does not apply to ranks.
 pub fn select(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     selection: &Selection,
     direction: Direction,
     limit: Limit,
@@ -166,7 +162,7 @@ pub fn select(
 /// The first members in `direction`, `most` of them if there are so many.
 pub fn first(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     direction: Direction,
     most: u64,
 ) -> Result<Vec<ScoredMember>, CommandError> {
@@ -176,7 +172,7 @@ pub fn first(
 /// How many members lie in a range of scores.
 pub fn count_scores(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     range: &ScoreRange,
 ) -> Result<u64, CommandError> {
     if range.is_everything() {
@@ -186,7 +182,7 @@ pub fn count_scores(
 }
 
 /// How many members lie in a range of names.
-pub fn count_lex(view: View<'_>, zset: &Collection, range: &LexRange) -> Result<u64, CommandError> {
+pub fn count_lex(view: View<'_>, zset: &OpenKey, range: &LexRange) -> Result<u64, CommandError> {
     match lex_order(view, zset, range)? {
         LexOrder::Span(span) => count_span(view, zset, &span),
         order => count(|visit| visit_lex(view, zset, (range, order), Direction::Forward, 0, visit)),
@@ -194,7 +190,7 @@ pub fn count_lex(view: View<'_>, zset: &Collection, range: &LexRange) -> Result<
 }
 
 /// How many members lie in a stretch of the score index.
-fn count_span(view: View<'_>, zset: &Collection, span: &ScoreSpan) -> Result<u64, CommandError> {
+fn count_span(view: View<'_>, zset: &OpenKey, span: &ScoreSpan) -> Result<u64, CommandError> {
     if let Some(index) = RankIndex::open(view, zset)?
         && let Some(count) = index.count(span)?
     {
@@ -209,7 +205,7 @@ fn count_span(view: View<'_>, zset: &Collection, span: &ScoreSpan) -> Result<u64
 /// from the member in both directions at once, which costs twice the distance to the nearer end.
 pub fn rank(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     score: f64,
     member: &[u8],
 ) -> Result<u64, CommandError> {
@@ -222,9 +218,9 @@ pub fn rank(
     let mut after = here.clone();
     after.push(0);
     let mut lower =
-        view.scores(zset, &ScoreSpan { start: Vec::new(), end: Some(here) }, Direction::Reverse)?;
+        view.by_score(zset, &ScoreSpan { start: Vec::new(), end: Some(here) }, Direction::Reverse)?;
     let mut higher =
-        view.scores(zset, &ScoreSpan { start: after, end: None }, Direction::Forward)?;
+        view.by_score(zset, &ScoreSpan { start: after, end: None }, Direction::Forward)?;
     let mut steps = 0u64;
     let rank = loop {
         if lower.next_ref()?.is_none() {
@@ -251,7 +247,7 @@ pub fn opposite(direction: Direction) -> Direction {
 /// nearer.
 fn by_index(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     range: IndexRange,
     direction: Direction,
 ) -> Result<Vec<ScoredMember>, CommandError> {
@@ -309,7 +305,7 @@ fn count(
 /// Visits a stretch of the score index, but for its first `skip` members.
 pub fn visit_scores(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     span: &ScoreSpan,
     direction: Direction,
     skip: u64,
@@ -321,7 +317,7 @@ pub fn visit_scores(
         None => None,
     };
     let (span, skip) = shortcut.as_ref().map_or((span, skip), |(span, skip)| (span, *skip));
-    let (mut rows, mut skipped) = (view.scores(zset, span, direction)?, 0);
+    let (mut rows, mut skipped) = (view.by_score(zset, span, direction)?, 0);
     while let Some((score, member)) = rows.next_ref()? {
         if skipped < skip {
             skipped += 1;
@@ -350,15 +346,11 @@ enum LexOrder {
     Names,
 }
 
-fn lex_order(
-    view: View<'_>,
-    zset: &Collection,
-    range: &LexRange,
-) -> Result<LexOrder, CommandError> {
+fn lex_order(view: View<'_>, zset: &OpenKey, range: &LexRange) -> Result<LexOrder, CommandError> {
     let Some((start, end)) = range.span() else { return Ok(LexOrder::Empty) };
     let everything = ScoreSpan::all();
-    let lowest = view.scores(zset, &everything, Direction::Forward)?.next()?;
-    let highest = view.scores(zset, &everything, Direction::Reverse)?.next()?;
+    let lowest = view.by_score(zset, &everything, Direction::Forward)?.next()?;
+    let highest = view.by_score(zset, &everything, Direction::Reverse)?.next()?;
     let Some(((score, first), (highest, last))) = lowest.zip(highest) else {
         return Ok(LexOrder::Empty);
     };
@@ -380,7 +372,7 @@ fn lex_order(
 /// Visits a range of names, but for its first `skip` members.
 fn visit_lex(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     (range, order): (&LexRange, LexOrder),
     direction: Direction,
     skip: u64,
@@ -400,7 +392,7 @@ fn visit_lex(
 /// them, and goes on up to one that is after the range.
 fn visit_mixed(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     range: &LexRange,
     direction: Direction,
     mut skip: u64,
@@ -425,7 +417,7 @@ fn visit_mixed(
 /// Visits the members in a range of names by name, whatever their scores, but for the first `skip`.
 fn visit_names(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     range: &LexRange,
     direction: Direction,
     mut skip: u64,
@@ -433,9 +425,9 @@ fn visit_names(
 ) -> Result<(), CommandError> {
     let Some((start, end)) = range.span() else { return Ok(()) };
     let mut rows = match (direction, end) {
-        (Direction::Forward, _) => view.subkeys_from(zset, &start, direction)?,
-        (Direction::Reverse, Some(end)) => view.subkeys_between(zset, &start, &end, direction)?,
-        (Direction::Reverse, None) => view.subkeys(zset, direction)?,
+        (Direction::Forward, _) => view.parts_from(zset, &start, direction)?,
+        (Direction::Reverse, Some(end)) => view.parts_between(zset, &start, &end, direction)?,
+        (Direction::Reverse, None) => view.parts(zset, direction)?,
     };
     while let Some((member, value)) = rows.next_ref()? {
         if !range.reaches(member) || !range.holds(member) {

@@ -12,16 +12,16 @@ use neokv_engine::Direction;
 
 use super::rows::{self, ScoredMember};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, ScoreSpan, Survivors, Tx, View};
+use crate::keyspace::{OpenKey, ScoreSpan, Survivors, Tx, View};
 
 /// Removes the members at these ranks, if it is best done by writing the others again. False:
 /// nothing is done. The caller saves the sorted set.
 pub fn keep_outside(
     tx: &mut Tx<'_>,
-    zset: &mut Collection,
+    zset: &mut OpenKey,
     ranks: &Range<u64>,
 ) -> Result<bool, CommandError> {
-    let Some(mut survivors) = tx.survivors(zset, ranks.end - ranks.start) else {
+    let Some(mut survivors) = tx.plan_rewrite(zset, ranks.end - ranks.start) else {
         return Ok(false);
     };
     let (view, everything) = (tx.view(), ScoreSpan::all());
@@ -35,11 +35,11 @@ pub fn keep_outside(
 /// The caller saves the sorted set.
 pub fn keep_others(
     tx: &mut Tx<'_>,
-    zset: &mut Collection,
+    zset: &mut OpenKey,
     removed: &[ScoredMember],
 ) -> Result<bool, CommandError> {
     let count = u64::try_from(removed.len()).unwrap_or(u64::MAX);
-    let Some(mut survivors) = tx.survivors(zset, count) else { return Ok(false) };
+    let Some(mut survivors) = tx.plan_rewrite(zset, count) else { return Ok(false) };
     let order = |one: &&ScoredMember, other: &&ScoredMember| {
         one.0.total_cmp(&other.0).then_with(|| one.1.cmp(&other.1))
     };
@@ -57,14 +57,14 @@ pub fn keep_others(
     }
     // There are others in between, as in a range by name over different scores.
     let members: Vec<Bytes> = removed.iter().map(|(_, member)| member.clone()).collect();
-    Ok(tx.remove_most(zset, &members)?.is_some())
+    Ok(tx.remove_by_rewrite(zset, &members)?.is_some())
 }
 
 /// Adds the first `most` members of a stretch of the score index to the survivors. Returns whether
 /// they fit.
 fn gather(
     view: View<'_>,
-    zset: &Collection,
+    zset: &OpenKey,
     span: &ScoreSpan,
     direction: Direction,
     mut most: u64,
@@ -84,14 +84,14 @@ fn gather(
 /// Leaves the survivors alone, if they are all: `removed` fewer than there were.
 fn replace(
     tx: &mut Tx<'_>,
-    zset: &mut Collection,
+    zset: &mut OpenKey,
     survivors: Survivors,
     fit: bool,
     removed: u64,
 ) -> Result<bool, CommandError> {
     let complete = fit && zset.size().checked_sub(removed) == Some(survivors.count());
     if complete {
-        tx.rewrite(zset, survivors)?;
+        tx.rewrite_as(zset, survivors)?;
     }
     Ok(complete)
 }

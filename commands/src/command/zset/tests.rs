@@ -22,7 +22,7 @@ fn members(bench: &Bench, key: &str) -> BTreeMap<String, f64> {
         rows.into_iter().map(|(member, value)| (member, score(value))).collect();
     let view = bench.view();
     let mut by_score = BTreeMap::new();
-    let mut scores = view.scores(&zset, &ScoreSpan::all(), Direction::Forward).unwrap();
+    let mut scores = view.by_score(&zset, &ScoreSpan::all(), Direction::Forward).unwrap();
     while let Some((score, member)) = scores.next().unwrap() {
         let twice = by_score.insert(String::from_utf8(member.to_vec()).unwrap(), score);
         assert_eq!(twice, None, "{member:?} stands under two scores");
@@ -424,7 +424,7 @@ fn a_damaged_size_is_a_fault_and_no_panic() {
 fn a_damaged_row_of_the_index_is_not_its_end() {
     let mut bench = Bench::new();
     bench.run("ZADD z 1 a 2 b");
-    let zset = bench.view().collection(&Bytes::from_static(b"z"), rows::TYPE).unwrap().unwrap();
+    let zset = bench.view().open(&Bytes::from_static(b"z"), rows::TYPE).unwrap().unwrap();
     bench.put(Family::ZsetScore, &[zset.prefix(), &[0xbf][..]].concat(), Vec::new());
     let reply = bench.run("ZRANGE z 0 -1");
     assert!(reply.starts_with("ERR a stored record is corrupt: "), "{reply}");

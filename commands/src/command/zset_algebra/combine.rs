@@ -71,7 +71,7 @@ fn filter_first(
         others.iter().filter_map(|input| Some((input, input.rows.as_ref()?))).collect();
     walk(view, first, |mut total, member| {
         for (input, rows) in &others {
-            match (view.subkey(rows, member)?, query.operation == Operation::Diff) {
+            match (view.part(rows, member)?, query.operation == Operation::Diff) {
                 (Some(value), false) => {
                     total = aggregate(query.aggregate, total, weighted(input, &value)?);
                 }
@@ -90,7 +90,7 @@ fn walk(
     mut visit: impl FnMut(f64, &[u8]) -> Result<bool, CommandError>,
 ) -> Result<(), CommandError> {
     let Some(rows) = &input.rows else { return Ok(()) };
-    let mut rows = view.subkeys(rows, Direction::Forward)?;
+    let mut rows = view.parts(rows, Direction::Forward)?;
     while let Some((member, value)) = rows.next_ref()? {
         if !visit(number_or_zero(weighted(input, value)?), member)? {
             break;

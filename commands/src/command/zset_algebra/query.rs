@@ -2,11 +2,11 @@
 //! checked before the options are read.
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 
 use crate::command::{Args, args};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, View};
+use crate::keyspace::{OpenKey, View};
 use crate::number;
 
 /// Which members the result has.
@@ -45,7 +45,7 @@ pub enum Aggregate {
 /// One of the keys.
 pub struct Input {
     /// Its rows; `None` if the key is missing.
-    pub rows: Option<Collection>,
+    pub rows: Option<OpenKey>,
     /// It is a sorted set, not a set.
     pub has_scores: bool,
     /// What its scores are multiplied by.
@@ -54,10 +54,8 @@ pub struct Input {
 
 impl Input {
     fn open(view: &View<'_>, key: &Bytes) -> Result<Input, CommandError> {
-        let (rows, has_scores) = match view.collection(key, DataType::Zset) {
-            Err(CommandError::WrongType) => {
-                (view.uncounted().collection(key, DataType::Set)?, false)
-            }
+        let (rows, has_scores) = match view.open(key, KeyType::Zset) {
+            Err(CommandError::WrongType) => (view.uncounted().open(key, KeyType::Set)?, false),
             found => (found?, true),
         };
         Ok(Input { rows, has_scores, weight: 1.0 })
@@ -65,7 +63,7 @@ impl Input {
 
     /// The number of its members.
     pub fn size(&self) -> u64 {
-        self.rows.as_ref().map_or(0, Collection::size)
+        self.rows.as_ref().map_or(0, OpenKey::size)
     }
 }
 

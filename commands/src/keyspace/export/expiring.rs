@@ -8,7 +8,7 @@ use std::io::Write;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::{self, Cause, Row};
 use neokv_encoding::key::{self, ExpireKey, UserKey, prefix_end};
-use neokv_encoding::metadata::{self, decode_deadlines};
+use neokv_encoding::metadata::{Header, decode_deadlines};
 use neokv_encoding::side;
 use neokv_encoding::slot::SlotRange;
 use neokv_rdb::{Element, Key};
@@ -59,7 +59,7 @@ impl<W: Write> Export<W> {
     pub(super) fn write_expiring(
         &mut self,
         source: &dyn RowSource,
-        (user, key, meta): &(UserKey, Key, metadata::Collection),
+        (user, key, meta): &(UserKey, Key, Header),
     ) -> Result<(), ExportError> {
         self.counts.keys += 1;
         self.counts.has_field_expiry = true;

@@ -12,21 +12,21 @@ use std::collections::BTreeMap;
 use std::mem;
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_encoding::rank::{Entry, INLINE_BYTES, Node, Root, Separator, Shape};
 use neokv_encoding::side::Subkey;
 use neokv_engine::Direction;
 
 use super::{MISCOUNTED, MISSING, child_of, find, row, whole};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, ScoreSpan, Tx};
+use crate::keyspace::{OpenKey, ScoreSpan, Tx};
 
 /// A build step counts this many bytes of key and member as one more row.
 const BYTES_PER_ROW: usize = 256;
 
 /// The index of one sorted set, while a command changes it.
 pub(in crate::keyspace) struct Editor {
-    zset: Collection,
+    zset: OpenKey,
     root: Root,
     /// The other nodes that were read or made, by id.
     nodes: BTreeMap<u64, Node>,
@@ -51,7 +51,7 @@ impl Tx<'_> {
     /// Counts a row of family `zset_score` that has just been added or removed.
     pub(in crate::keyspace) fn count_score(
         &mut self,
-        zset: &Collection,
+        zset: &OpenKey,
         (score, member): (f64, &[u8]),
         is_added: bool,
     ) -> Result<(), CommandError> {
@@ -74,7 +74,7 @@ impl Tx<'_> {
     }
 
     /// Writes what the command has changed in the index of a collection that is being saved.
-    pub(in crate::keyspace) fn save_ranks(&mut self, c: &Collection) -> Result<(), CommandError> {
+    pub(in crate::keyspace) fn save_ranks(&mut self, c: &OpenKey) -> Result<(), CommandError> {
         match self.ranks.take_if(|editor| editor.zset.prefix == c.prefix) {
             Some(editor) if !c.is_empty() => editor.write(self),
             _ => Ok(()),
@@ -90,7 +90,7 @@ impl Tx<'_> {
         shape: Shape,
         rows: u64,
     ) -> Result<bool, CommandError> {
-        let Some(zset) = self.existing(key, DataType::Zset)? else { return Ok(false) };
+        let Some(zset) = self.open_existing(key, KeyType::Zset)? else { return Ok(false) };
         let mut editor = if zset.meta.has_side_rows() {
             Editor::open(self, &zset)?
         } else {
@@ -107,12 +107,12 @@ impl Tx<'_> {
 }
 
 impl Editor {
-    fn new(zset: &Collection, root: Root) -> Editor {
+    fn new(zset: &OpenKey, root: Root) -> Editor {
         let (nodes, stored) = Default::default();
         Editor { zset: zset.clone(), root, nodes, stored, scanned: 0 }
     }
 
-    fn open(tx: &Tx<'_>, zset: &Collection) -> Result<Editor, CommandError> {
+    fn open(tx: &Tx<'_>, zset: &OpenKey) -> Result<Editor, CommandError> {
         let bytes = row(tx.view(), zset, Subkey::RankRoot)?;
         let mut editor = Editor::new(zset, Root::decode(&bytes)?);
         editor.stored.insert(Subkey::RankRoot, bytes);
@@ -216,7 +216,7 @@ impl Editor {
         members: u64,
     ) -> Result<Vec<u8>, CommandError> {
         let span = ScoreSpan { start: whole(tx.view(), &self.zset, start)?, end: None };
-        let mut rows = tx.view().scores(&self.zset, &span, Direction::Forward)?;
+        let mut rows = tx.view().by_score(&self.zset, &span, Direction::Forward)?;
         let (mut last, mut next) = (Vec::new(), Vec::new());
         for left in (0..=members).rev() {
             let (score, member) = rows.next_ref()?.ok_or(MISCOUNTED)?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, RegionKind};
-use neokv_encoding::metadata::Metadata;
+use neokv_encoding::metadata::KeyRecord;
 use neokv_encoding::region::Applied;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Durability, KeyRange};
@@ -41,9 +41,9 @@ fn fill(bench: &mut Bench, kind: &str) {
 }
 
 /// The header of `k`.
-fn header(bench: &Bench) -> metadata::Collection {
-    match bench.view().lookup(&Bytes::from_static(b"k")).unwrap() {
-        Some(Metadata::Collection(header)) => header,
+fn header(bench: &Bench) -> neokv_encoding::metadata::Header {
+    match bench.view().record(&Bytes::from_static(b"k")).unwrap() {
+        Some(KeyRecord::Parts(header)) => header,
         other => panic!("{other:?}"),
     }
 }
@@ -110,7 +110,7 @@ fn the_survivors_stand_under_the_version_of_the_command_and_nothing_is_deleted()
             rows(&bench, Family::ZsetScore, before.version),
             rows(&bench, Family::ZsetScore, after.version),
         );
-        if after.kind == DataType::Zset {
+        if after.kind == KeyType::Zset {
             // Both families have the same members with the same scores.
             assert_eq!(old_scores.len(), ALL);
             let scores: BTreeMap<Vec<u8>, f64> = new_scores
@@ -253,15 +253,15 @@ fn no_command_fails_that_could_have_deleted_its_rows() {
     let prefix = bench.view().user_key(&Bytes::from_static(b"k")).subkey_prefix(row.version).len();
     let deletes = 2000 * (prefix as u64 + 128 + 6);
     let remove = |tx: &mut Tx<'_>| {
-        let mut hash = tx.existing(&Bytes::from_static(b"k"), DataType::Hash).unwrap().unwrap();
-        let removed = tx.remove_most(&mut hash, &gone).unwrap();
+        let mut hash = tx.open_existing(&Bytes::from_static(b"k"), KeyType::Hash).unwrap().unwrap();
+        let removed = tx.remove_by_rewrite(&mut hash, &gone).unwrap();
         if removed.is_none() {
             for field in &gone {
-                tx.delete_subkey(&hash, field).unwrap();
+                tx.delete_part(&hash, field).unwrap();
                 hash.shrink().unwrap();
             }
         }
-        tx.save(hash).unwrap();
+        tx.store(hash).unwrap();
         removed
     };
     assert_eq!(transact(&mut bench, deletes + 512, remove), None);
@@ -277,15 +277,15 @@ fn a_collection_that_the_command_has_just_created_keeps_its_version() {
     let mut bench = Bench::new();
     transact(&mut bench, u64::MAX, |tx| {
         let key = Bytes::from_static(b"k");
-        let mut set = tx.open_fresh(&key, DataType::Set).unwrap();
+        let mut set = tx.create(&key, KeyType::Set).unwrap();
         for number in 0..ALL {
-            tx.put_subkey(&set, name(number).as_bytes(), b"").unwrap();
+            tx.put_part(&set, name(number).as_bytes(), b"").unwrap();
             set.grow().unwrap();
         }
-        tx.save(set).unwrap();
-        let mut set = tx.existing(&key, DataType::Set).unwrap().unwrap();
-        assert!(tx.survivors(&set, 3900).is_none());
-        assert_eq!(tx.remove_most(&mut set, &words(&names(0..3900))).unwrap(), None);
+        tx.store(set).unwrap();
+        let mut set = tx.open_existing(&key, KeyType::Set).unwrap().unwrap();
+        assert!(tx.plan_rewrite(&set, 3900).is_none());
+        assert_eq!(tx.remove_by_rewrite(&mut set, &words(&names(0..3900))).unwrap(), None);
     });
 }
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 
 use super::*;
 use crate::testing::Bench;
@@ -20,8 +20,8 @@ pub(super) fn filled(members: impl Iterator<Item = String>) -> Bench {
 }
 
 /// The set `s`.
-pub(super) fn set(bench: &Bench) -> Collection {
-    bench.view().collection(&Bytes::from_static(b"s"), DataType::Set).unwrap().unwrap()
+pub(super) fn set(bench: &Bench) -> OpenKey {
+    bench.view().open(&Bytes::from_static(b"s"), KeyType::Set).unwrap().unwrap()
 }
 
 /// Members without any regularity, all of the same length.
@@ -48,10 +48,10 @@ fn chi_square(counts: &BTreeMap<Bytes, u32>, size: u32) -> f64 {
     seen + unseen * expected
 }
 
-/// `count` elements, each by a call of [`one`].
+/// `count` elements, each by a call of [`pick_one`].
 fn draw(bench: &Bench, count: usize, random: &mut SplitMix64) -> Vec<Element> {
     let set = set(bench);
-    (0..count).map(|_| one(&bench.view(), &set, random).unwrap().unwrap()).collect()
+    (0..count).map(|_| pick_one(&bench.view(), &set, random).unwrap().unwrap()).collect()
 }
 
 #[test]
@@ -67,9 +67,9 @@ fn small_collections_are_drawn_from_uniformly() {
 fn samples_are_uniform() {
     let bench = filled((0..20).map(|number| format!("m{number}")));
     let (view, set, mut random) = (bench.view(), set(&bench), SplitMix64::new(2));
-    let different = (0..2000).flat_map(|_| distinct(&view, &set, 5, &mut random).unwrap());
+    let different = (0..2000).flat_map(|_| pick_distinct(&view, &set, 5, &mut random).unwrap());
     let different = counts(different);
-    let repeated = counts(repeated(&view, &set, 10_000, &mut random).unwrap());
+    let repeated = counts(pick_repeated(&view, &set, 10_000, &mut random).unwrap());
     for counts in [different, repeated] {
         assert_eq!(counts.len(), 20);
         let statistic = chi_square(&counts, 20);
@@ -106,7 +106,7 @@ fn walks_learn_which_branches_are_crowded() {
     let (view, set, mut random) = (bench.view(), set(&bench), SplitMix64::new(11));
     let mut digits = [0u32; 10];
     for _ in 0..300 {
-        for (member, _) in distinct(&view, &set, 100, &mut random).unwrap() {
+        for (member, _) in pick_distinct(&view, &set, 100, &mut random).unwrap() {
             digits[usize::from(member[5] - b'0')] += 1;
         }
     }
@@ -123,7 +123,7 @@ fn walks_find_what_is_crowded_a_few_levels_down() {
     let long = (0..19_000).map(|number| format!("zz:a-long-common-prefix:{number}"));
     let bench = filled(scattered(1000).chain(long));
     let (view, set, mut random) = (bench.view(), set(&bench), SplitMix64::new(12));
-    let drawn = (0..50).flat_map(|_| distinct(&view, &set, 100, &mut random).unwrap());
+    let drawn = (0..50).flat_map(|_| pick_distinct(&view, &set, 100, &mut random).unwrap());
     let crowded = drawn.filter(|(member, _)| member.starts_with(b"zz:")).count();
     assert!((4650..=4850).contains(&crowded), "{crowded} of 5000, 4750 would be even");
 }
@@ -137,7 +137,8 @@ fn walks_end_on_hostile_members() {
     );
     let set = set(&chain);
     for count in 1..=11 {
-        let chosen = distinct(&chain.view(), &set, count, &mut SplitMix64::new(count)).unwrap();
+        let chosen =
+            pick_distinct(&chain.view(), &set, count, &mut SplitMix64::new(count)).unwrap();
         assert_eq!(counts(chosen).len() as u64, count);
     }
 }
@@ -167,7 +168,7 @@ fn distinct_elements_are_distinct_and_all_if_asked() {
         let bench = filled(members.iter().cloned());
         let (view, set) = (bench.view(), set(&bench));
         for count in [0, 1, 2, 3, 15, 16, 40, size / 2, size - 1, size, size + 1, u64::MAX] {
-            let chosen = distinct(&view, &set, count, &mut SplitMix64::new(count)).unwrap();
+            let chosen = pick_distinct(&view, &set, count, &mut SplitMix64::new(count)).unwrap();
             assert_eq!(chosen.len() as u64, count.min(size), "{count} of {size}");
             assert!(chosen.is_sorted_by(|left, right| left.0 < right.0), "{count} of {size}");
             assert!(
@@ -185,7 +186,7 @@ fn repeated_elements_come_in_the_order_of_the_draws() {
         let bench = filled(scattered(size));
         let (view, set) = (bench.view(), set(&bench));
         for count in [0, 1, 10, 5000] {
-            let drawn = repeated(&view, &set, count, &mut SplitMix64::new(8)).unwrap();
+            let drawn = pick_repeated(&view, &set, count, &mut SplitMix64::new(8)).unwrap();
             assert_eq!(drawn.len() as u64, count);
             let ascending = drawn.windows(2).filter(|pair| pair[0].0 <= pair[1].0).count();
             assert!(
@@ -201,7 +202,7 @@ fn repetition_is_bounded() {
     let bench = filled(["x".repeat(1 << 20)].into_iter());
     let (view, set) = (bench.view(), set(&bench));
     let draw =
-        |count| repeated(&view, &set, count, &mut SplitMix64::new(9)).map(|drawn| drawn.len());
+        |count| pick_repeated(&view, &set, count, &mut SplitMix64::new(9)).map(|drawn| drawn.len());
     assert_eq!(draw(512).unwrap(), 512);
     assert!(matches!(draw(513), Err(CommandError::OutOfRange)));
     assert!(matches!(draw(MAX_REPEATED + 1), Err(CommandError::OutOfRange)));
@@ -216,14 +217,14 @@ fn an_empty_collection_yields_nothing() {
     // A header that promises rows which are not there is a fault of the store, and still no reason
     // to spin or panic.
     for size in [0, 1, 5000] {
-        let mut empty = Collection::new(other.clone(), set.meta, Default::default(), false);
+        let mut empty = OpenKey::new(other.clone(), set.meta, Default::default(), false);
         empty.meta.size = size;
         let mut random = SplitMix64::new(10);
-        assert_eq!(one(&view, &empty, &mut random).unwrap(), None);
-        assert_eq!(distinct(&view, &empty, 3, &mut random).unwrap(), []);
-        assert_eq!(repeated(&view, &empty, 3, &mut random).unwrap(), []);
-        assert_eq!(distinct(&view, &empty, 5000, &mut random).unwrap(), []);
-        assert_eq!(repeated(&view, &empty, 5000, &mut random).unwrap(), []);
+        assert_eq!(pick_one(&view, &empty, &mut random).unwrap(), None);
+        assert_eq!(pick_distinct(&view, &empty, 3, &mut random).unwrap(), []);
+        assert_eq!(pick_repeated(&view, &empty, 3, &mut random).unwrap(), []);
+        assert_eq!(pick_distinct(&view, &empty, 5000, &mut random).unwrap(), []);
+        assert_eq!(pick_repeated(&view, &empty, 5000, &mut random).unwrap(), []);
     }
 }
 
@@ -243,9 +244,9 @@ fn choices_for_a_seed_never_change() {
         let mut choices = Vec::new();
         for (bench, count) in [(&few, 3), (&many, 4)] {
             let (view, set) = (bench.view().at_level(level), set(bench));
-            let singles = (0..3).map(|_| one(&view, &set, &mut random).unwrap().unwrap());
+            let singles = (0..3).map(|_| pick_one(&view, &set, &mut random).unwrap().unwrap());
             choices.push(names(singles.collect()).join(" "));
-            choices.push(names(distinct(&view, &set, count, &mut random).unwrap()).join(" "));
+            choices.push(names(pick_distinct(&view, &set, count, &mut random).unwrap()).join(" "));
         }
         choices
     };

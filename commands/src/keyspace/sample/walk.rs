@@ -41,7 +41,7 @@ use neokv_raftstore::SplitMix64;
 use super::trie::{Alphabet, Content, Drawn, Node, branch, common_prefix, start_of};
 use super::{Element, to_f64, unit};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, Subkeys, View};
+use crate::keyspace::{OpenKey, Subkeys, View};
 
 /// How often a walk starts again because it met nothing, or an element with too high a chance.
 const MAX_WALKS: u32 = 64;
@@ -111,10 +111,10 @@ enum Place {
 
 impl<'a> Walker<'a> {
     /// Prepares walks over `from`.
-    pub fn new(view: &View<'a>, from: &Collection) -> Result<Walker<'a>, CommandError> {
+    pub fn new(view: &View<'a>, from: &OpenKey) -> Result<Walker<'a>, CommandError> {
         let mut walker = Walker {
-            up: view.subkeys(from, Direction::Forward)?,
-            down: view.subkeys(from, Direction::Reverse)?,
+            up: view.parts(from, Direction::Forward)?,
+            down: view.parts(from, Direction::Reverse)?,
             size: to_f64(from.size()),
             alphabet: Alphabet::new(),
             nodes: Vec::new(),

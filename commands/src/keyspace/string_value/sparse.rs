@@ -8,9 +8,10 @@ use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
 use neokv_encoding::chunk::{self, CHUNK_BYTES, LONGEST_WHOLE};
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 
-use super::{CHUNK_ROWS, StringValue, copy_chunk, length, size};
+use super::{Blob, CHUNK_ROWS, copy_chunk, length, size};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
 
@@ -23,9 +24,9 @@ pub type Chunks = BTreeMap<u64, Vec<u8>>;
 impl View<'_> {
     /// Shows `visit` the stored bytes of a range of a string, in order and with their offset, until
     /// it breaks. No part is empty or crosses the end of a chunk. Between the parts are zeros.
-    pub fn string_parts(
+    pub fn blob_parts(
         &self,
-        value: &StringValue,
+        value: &Blob,
         range: Range<u64>,
         mut visit: impl FnMut(u64, &[u8]) -> ControlFlow<()>,
     ) -> Result<(), CommandError> {
@@ -43,14 +44,14 @@ impl View<'_> {
             }
         };
         match value {
-            StringValue::Whole(value) => {
+            Blob::Whole(value) => {
                 let mut chunks = (0..).zip(value.chunks(size(CHUNK_BYTES)));
                 let _ = chunks.try_for_each(|(number, row)| show(number, row));
             }
-            StringValue::Chunked(c) => {
+            Blob::Chunked(c) => {
                 self.expect_rows((last - first + 1).saturating_mul(CHUNK_ROWS))?;
                 let (start, end) = (chunk::subkey(first), chunk::subkey(last + 1));
-                let mut rows = self.subkeys_between(c, &start, &end, Direction::Forward)?;
+                let mut rows = self.parts_between(c, &start, &end, Direction::Forward)?;
                 while let Some((subkey, row)) = rows.next_ref()? {
                     if show(chunk::decode(subkey, row)?, row).is_break() {
                         break;
@@ -83,7 +84,7 @@ impl Tx<'_> {
         }
         let user = self.view().user_key(key);
         let stored = self.stored(&user)?.0;
-        let mut c = self.fresh_string(user, stored)?;
+        let mut c = self.fresh_blob(user, stored, KeyType::String)?;
         for start in (0..total).step_by(size(WINDOW_BYTES)) {
             let chunks = window(&self.view(), start..total.min(start + WINDOW_BYTES))?;
             for (number, mut row) in chunks {
@@ -97,6 +98,6 @@ impl Tx<'_> {
             // As after SETRANGE, the last byte is stored even if it is zero.
             self.write_chunks(&mut c, total - 1, &[0])?;
         }
-        self.save(c)
+        self.store(c)
     }
 }

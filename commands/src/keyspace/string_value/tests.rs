@@ -63,9 +63,9 @@ fn check_chunks(bench: &Bench) {
     let chunks = bench.rows(Family::Subkey);
     for (row, record) in bench.rows(Family::Metadata) {
         let user = UserKey::decode_metadata(&row).unwrap();
-        match Metadata::decode(&record).unwrap() {
-            Metadata::String { value, .. } => assert!(value.len() <= 16_384),
-            Metadata::Collection(meta) => {
+        match KeyRecord::decode(&record).unwrap() {
+            KeyRecord::Inline { value, .. } => assert!(value.len() <= 16_384),
+            KeyRecord::Parts(meta) => {
                 assert!(meta.size > 16_384);
                 let prefix = user.subkey_prefix(meta.version);
                 for (key, value) in chunks.iter().filter(|(key, _)| key.starts_with(&prefix)) {

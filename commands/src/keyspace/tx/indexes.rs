@@ -6,14 +6,14 @@ use neokv_encoding::side::Subkey;
 
 use super::Tx;
 use crate::error::CommandError;
-use crate::keyspace::Collection;
+use crate::keyspace::OpenKey;
 
 #[allow(clippy::needless_lifetimes, reason = "the released signatures name it")]
 impl<'a> Tx<'a> {
     /// Stores a row of the score index, which must not be there yet: a rank index counts it.
-    pub fn put_score(
+    pub fn index_score(
         &mut self,
-        c: &Collection,
+        c: &OpenKey,
         score: f64,
         member: &[u8],
     ) -> Result<(), CommandError> {
@@ -25,9 +25,9 @@ impl<'a> Tx<'a> {
     }
 
     /// Removes a row of the score index, which must be there: a rank index counts it.
-    pub fn delete_score(
+    pub fn unindex_score(
         &mut self,
-        c: &Collection,
+        c: &OpenKey,
         score: f64,
         member: &[u8],
     ) -> Result<(), CommandError> {
@@ -41,7 +41,7 @@ impl<'a> Tx<'a> {
     /// Stores a side row, or removes it. By itself that is no change for watches and waiters.
     pub(in crate::keyspace) fn put_side_row(
         &mut self,
-        c: &Collection,
+        c: &OpenKey,
         subkey: Subkey,
         value: Option<Vec<u8>>,
     ) -> Result<(), CommandError> {
@@ -57,10 +57,10 @@ impl<'a> Tx<'a> {
     /// Marks the stored record of an unchanged collection as having side rows.
     pub(in crate::keyspace) fn announce_side_rows(
         &mut self,
-        c: &Collection,
+        c: &OpenKey,
     ) -> Result<(), CommandError> {
         self.mark();
-        let record = c.meta.with_side_rows(true).encode();
+        let record = c.meta.with_rank_index(true).encode();
         self.source.batch.put(Family::Metadata, &c.key.metadata(), record);
         self.check()
     }

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_encoding::metadata::{DataType, Metadata};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_engine::Direction;
 
 use super::Tx;
@@ -64,7 +64,7 @@ impl<'a> Tx<'a> {
         let mut removed = Removed::Key;
         if stored.has_expiring_fields() {
             let record = self.view().row(&user)?.map(|row| row.metadata()).transpose()?;
-            if let Some(Metadata::Collection(hash)) = record
+            if let Some(KeyRecord::Parts(hash)) = record
                 && hash.deadlines().ends_with_fields()
             {
                 self.note_expired_fields(hash.size);
@@ -77,7 +77,7 @@ impl<'a> Tx<'a> {
 
     /// Removes expired fields of a hash that also has others.
     fn purge_fields(&mut self, key: &Bytes, budget: &mut usize) -> Result<(), CommandError> {
-        let mut hash = self.existing(key, DataType::Hash)?.ok_or(INCONSISTENT)?;
+        let mut hash = self.open_existing(key, KeyType::Hash)?.ok_or(INCONSISTENT)?;
         let (mut rows, mut expired) = (self.view().by_time(&hash, Direction::Forward)?, Vec::new());
         while (expired.is_empty() || *budget > 0)
             && let Some((ms, field)) = rows.next()?.filter(|(ms, _)| *ms <= self.now_ms())
@@ -97,6 +97,6 @@ impl<'a> Tx<'a> {
             self.drop_field(&mut hash, field, *ms)?;
         }
         self.note_expired_fields(expired.len() as u64);
-        self.save(hash)
+        self.store(hash)
     }
 }

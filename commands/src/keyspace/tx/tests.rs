@@ -1,7 +1,7 @@
 //! What a transaction keeps true, whatever the order of its calls.
 
 use bytes::Bytes;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_engine::Durability;
 
 use super::*;
@@ -42,28 +42,28 @@ fn any_sequence_of_writes_keeps_index_and_count_in_step() {
                     2 => drop(tx.delete(key).unwrap()),
                     3 => drop(tx.set_expiry(key, expire_ms).unwrap()),
                     4 => {
-                        if let Ok(mut set) = tx.open(key, DataType::Set) {
+                        if let Ok(mut set) = tx.open_or_create(key, KeyType::Set) {
                             let member = random.next_u64().to_be_bytes();
-                            tx.put_subkey(&set, &member, b"").unwrap();
+                            tx.put_part(&set, &member, b"").unwrap();
                             set.meta.size += 1;
-                            tx.save(set).unwrap();
+                            tx.store(set).unwrap();
                         }
                     }
                     5 => {
-                        let mut hash = tx.open_fresh(key, DataType::Hash).unwrap();
+                        let mut hash = tx.create(key, KeyType::Hash).unwrap();
                         hash.meta.size = random.below(2);
-                        tx.save(hash).unwrap();
+                        tx.store(hash).unwrap();
                     }
                     6 => {
-                        if let Ok(Some(mut set)) = tx.existing(key, DataType::Set) {
+                        if let Ok(Some(mut set)) = tx.open_existing(key, KeyType::Set) {
                             set.meta.size = 0;
-                            tx.save(set).unwrap();
+                            tx.store(set).unwrap();
                         }
                     }
                     7 => tx.purge(key, now_ms - 1).map(|_| ()).unwrap(),
                     _ => {
-                        if let Ok(entry) = tx.string_entry(key) {
-                            tx.put_string(&entry, b"w", entry.expire_ms()).unwrap();
+                        if let Ok(entry) = tx.edit_string(key) {
+                            tx.put_blob(&entry, b"w", entry.expire_ms()).unwrap();
                         }
                     }
                 }
@@ -90,9 +90,9 @@ fn a_header_that_has_not_changed_is_not_written() {
         slots: SlotRange::ALL,
         max_bytes: u64::MAX,
     });
-    let hash = tx.open(&Bytes::from_static(b"h"), DataType::Hash).unwrap();
-    tx.put_subkey(&hash, b"f", b"w").unwrap();
-    tx.save(hash).unwrap();
+    let hash = tx.open_or_create(&Bytes::from_static(b"h"), KeyType::Hash).unwrap();
+    tx.put_part(&hash, b"f", b"w").unwrap();
+    tx.store(hash).unwrap();
     drop(tx);
     assert_eq!(batch.len(), 1);
 }

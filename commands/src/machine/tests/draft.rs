@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_encoding::region::RegionState;
 use neokv_engine::Unapplied;
 use neokv_raftstore::EvaluationContext;
@@ -50,17 +50,19 @@ fn random_statement(random: &mut fastrand::Rng) -> Statement {
 }
 
 /// The expiry and content of every key that a client can see.
-fn visible(view: View<'_>) -> BTreeMap<UserKey, (DataType, u64, Reply)> {
+fn visible(view: View<'_>) -> BTreeMap<UserKey, (KeyType, u64, Reply)> {
     let mut found = BTreeMap::new();
     for view in NAMESPACES.map(|namespace| view.in_namespace(namespace)) {
         for key in KEYS {
             let user = view.user_key(&Bytes::from(key));
-            let Some((kind, expire_ms)) = view.header(&user.key).unwrap() else { continue };
+            let Some((kind, expire_ms)) = view.type_and_expiry(&user.key).unwrap() else {
+                continue;
+            };
             let args = words(&match kind {
-                DataType::String => format!("GET {key}"),
-                DataType::Hash => format!("HGETALL {key}"),
-                DataType::List => format!("LRANGE {key} 0 -1"),
-                DataType::Set => format!("SMEMBERS {key}"),
+                KeyType::String => format!("GET {key}"),
+                KeyType::Hash => format!("HGETALL {key}"),
+                KeyType::List => format!("LRANGE {key} 0 -1"),
+                KeyType::Set => format!("SMEMBERS {key}"),
                 _ => format!("ZRANGE {key} 0 -1 WITHSCORES"),
             });
             let Handler::Read(read, _) = table::find(&args).unwrap().1.handler else { panic!() };

@@ -1,6 +1,6 @@
 //! Transactions that are applied as they were proposed.
 
-use neokv_encoding::metadata::Metadata;
+use neokv_encoding::metadata::KeyRecord;
 
 use super::*;
 use crate::testing::{show, words};
@@ -28,10 +28,10 @@ fn run(bench: &mut Bench, command_bytes: u64, commands: &[LogCommand]) -> Vec<St
 fn list_at_the_edge(bench: &mut Bench) {
     bench.run("RPUSH edge x");
     let user = bench.view().user_key(&Bytes::from("edge"));
-    let Some(Metadata::Collection(mut meta)) = bench.view().lookup(&user.key).unwrap() else {
+    let Some(KeyRecord::Parts(mut meta)) = bench.view().record(&user.key).unwrap() else {
         panic!("no list")
     };
-    (meta.head, meta.tail) = (1, 2);
+    meta.set_positions(1..2);
     let row = [&user.subkey_prefix(meta.version)[..], &key::list_subkey(1)].concat();
     bench.put(Family::Subkey, &row, b"x".to_vec());
     bench.put(Family::Metadata, &user.metadata(), meta.encode());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::metadata::DataType;
+use neokv_encoding::metadata::KeyType;
 use neokv_encoding::region::Epoch;
 use neokv_engine::Read;
 use neokv_engine::simulation::Place;
@@ -165,7 +165,7 @@ pub(crate) async fn pass_on(
     left: impl Future,
 ) {
     // All readers of a stream were told.
-    if statement.command.blocks.is_none_or(|blocks| blocks.waits_for == DataType::Stream) {
+    if statement.command.blocks.is_none_or(|blocks| blocks.key_type() == KeyType::Stream) {
         return;
     }
     let _timed_out = tokio::time::timeout(PROMISE, left).await;

@@ -19,12 +19,12 @@ use neokv_resp::Reply;
 use crate::command::zset::{build_step, rows};
 use crate::command::{Handler, table};
 use crate::error::CommandError;
-use crate::keyspace::{Collection, ScoreSpan, Scores, View};
+use crate::keyspace::{OpenKey, ScoreSpan, Scores, View};
 use crate::machine::{Bounds, Draft, Statement};
 use crate::testing::{Bench, words};
 
-fn open(bench: &Bench, key: &str) -> Option<Collection> {
-    bench.view().collection(&Bytes::from(key.to_owned()), rows::TYPE).unwrap()
+fn open(bench: &Bench, key: &str) -> Option<OpenKey> {
+    bench.view().open(&Bytes::from(key.to_owned()), rows::TYPE).unwrap()
 }
 
 /// The side rows of a key's current version.
@@ -59,7 +59,7 @@ fn checked_root(bench: &Bench, key: &str) -> Option<Root> {
     let (zset, rows) = (open(bench, key)?, side_rows(bench, key));
     assert_eq!(zset.meta.has_side_rows(), !rows.is_empty());
     let root = Root::decode(rows.get(&Subkey::RankRoot)?).unwrap();
-    let scores = bench.view().scores(&zset, &ScoreSpan::all(), Direction::Forward).unwrap();
+    let scores = bench.view().by_score(&zset, &ScoreSpan::all(), Direction::Forward).unwrap();
     let mut stored = Stored(rows, scores);
     rank::check(&mut stored).unwrap();
     assert_eq!(stored.0, BTreeMap::new(), "rows have leaked");
