@@ -455,8 +455,14 @@ fn family() -> impl TypedValueParser<Value = Family> {
 }
 
 fn data_type() -> impl TypedValueParser<Value = KeyType> {
-    PossibleValuesParser::new(KeyType::ALL.iter().map(|kind| kind.name()))
-        .try_map(|name| KeyType::from_name(name.as_bytes()).ok_or("unknown type"))
+    let types = || KeyType::ALL.iter().copied();
+    let value = |it: KeyType| {
+        let alias = Some(it.name()).filter(|name| *name != it.short_name());
+        clap::builder::PossibleValue::new(it.short_name()).aliases(alias)
+    };
+    PossibleValuesParser::new(types().map(value)).try_map(move |name| {
+        types().find(|it| value(*it).matches(&name, false)).ok_or("unknown type")
+    })
 }
 
 fn raft_state_kind() -> impl TypedValueParser<Value = RaftStateKind> {

@@ -134,6 +134,9 @@ impl Bench {
         self.seed += 1;
         match command.handler {
             Handler::Read(handler, mode) => self.read(handler, mode, &args),
+            Handler::Write(_) if command.is_leader_only(&args) => {
+                self.evaluate(&Statement { namespace: self.namespace, command, args }).0
+            }
             Handler::Write(_) | Handler::WriteAlone(_) => self
                 .apply(vec![LogCommand::Client { namespace: self.namespace, command, args }])
                 .unwrap()
@@ -236,6 +239,22 @@ impl Bench {
             stamp: Stamp { hlc: hlc::from_ms(self.now_ms).max(self.clock), seed: self.seed },
             level: self.level,
         }
+    }
+
+    /// Runs a write as the leader does, and applies its entry, which must write the same rows.
+    /// Returns the reply and the logged commands.
+    pub fn evaluate(&mut self, statement: &Statement) -> (Reply, Vec<LogCommand>) {
+        let evaluation = self.evaluation();
+        let mut draft = Draft::new(&evaluation, Bounds::default(), &self.cursors);
+        let reply = draft.run(statement).unwrap_or_else(|error| error.reply());
+        let (Some(payload), projection) = draft.project() else { return (reply, Vec::new()) };
+        let mut cx = self.context();
+        cx.evaluated = projection.and_then(|it| it.writes);
+        RedisMachine::default().apply(&mut cx, &payload).unwrap();
+        let clock = cx.clock;
+        self.engine.write_behind(vec![{ cx }.batch]).unwrap();
+        self.clock = clock;
+        (reply, RedisMachine::default().decode(&payload).unwrap())
     }
 
     /// Runs a write and returns its keyspace events: `new k, set k`.

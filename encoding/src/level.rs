@@ -15,6 +15,7 @@
 //! | 5 | corrections to what apply does; `docs/upgrading.md` lists them |
 //! | | side rows, the rank index of sorted sets, and the expiry of hash fields |
 //! | 6 | more forms of imported writes, renewed store records, stamps of function libraries |
+//! | | JSON documents |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -80,6 +81,10 @@ pub const STORE_RENEWAL: u32 = 6;
 /// would leave those entries behind.
 #[doc(hidden)]
 pub const LIBRARY_STAMPS: u32 = 6;
+
+/// From this level on, there are JSON documents.
+#[doc(hidden)]
+pub const JSON: u32 = 6;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

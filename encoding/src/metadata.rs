@@ -16,6 +16,8 @@
 //! carry it, so dropping this one record drops a million of them at once. `size` makes HLEN, LLEN,
 //! SCARD and ZCARD one look-up, and `length` STRLEN.
 //!
+//! A JSON document has the records of a string, with its own type.
+//!
 //! A list's elements sit at absolute positions `head..tail`, which start at [`LIST_MIDDLE`] and
 //! grow both ways: a push touches one element, and positions never shift.
 //!

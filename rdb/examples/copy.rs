@@ -6,7 +6,7 @@
 
 use std::fs::File;
 
-use neokv_rdb::{Error, Reader, Record, Writer};
+use neokv_rdb::{Error, Item, Reader, Writer};
 
 const LIMIT: usize = 64 << 20;
 
@@ -17,19 +17,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut ahead = Reader::new(File::open(source)?, LIMIT)?;
     let mut reader = Reader::new(File::open(source)?, LIMIT)?;
     let mut writer = Writer::new(File::create(target)?);
-    while let (Some(record), _) = (ahead.next_record()?, reader.next_record()?) {
+    while let (Some(record), _) = (ahead.next_item()?, reader.next_item()?) {
         match record {
-            Record::Key(key) => {
+            Item::Key(key) => {
                 let mut size = 0;
                 ahead.elements(|element| {
                     size += element.size();
                     Ok::<(), Error>(())
                 })?;
                 println!("{} {} {:?} {size}", key.database, key.name.escape_ascii(), key.kind);
-                writer.begin(&key, size)?;
+                writer.begin_key(&key, size)?;
                 reader.elements(|element| writer.push(element))?;
             }
-            Record::Unsupported { what, key } => {
+            Item::Unsupported { what, key } => {
                 let name = key.map(|(_, name)| name).unwrap_or_default();
                 eprintln!("left out {what} {}", name.escape_ascii());
             }

@@ -1,6 +1,7 @@
 //! One value, from any of its encodings to elements.
 
 mod expiring;
+mod json;
 mod stream;
 pub(crate) mod unsupported;
 
@@ -11,7 +12,7 @@ use crate::error::Error;
 use crate::format::{REDIS_8_6_VERSION, REDIS_8_8_VERSION, VALKEY_VERSION, is_since, types};
 use crate::input::Input;
 use crate::packed::{Items, Layout};
-use crate::value::{Difference, Element, Kind, Unsupported};
+use crate::value::{Difference, Element, Unsupported, ValueType};
 
 /// The receiver of elements.
 pub(crate) type Visit<'v, E> = &'v mut dyn FnMut(Element<'_>) -> Result<(), E>;
@@ -21,7 +22,7 @@ pub(crate) type VisitExpiring<'v, E> = &'v mut dyn FnMut(Element<'_>, Option<u64
 
 /// How the value that comes next is stored.
 pub(crate) struct Encoding {
-    pub kind: Kind,
+    pub kind: ValueType,
     /// Whether a stream with a wrong length is corrupt, instead of being recounted.
     pub checks_length: bool,
     container: Container,
@@ -29,6 +30,7 @@ pub(crate) struct Encoding {
 
 enum Container {
     String,
+    Json,
     /// A count, then each element.
     Plain,
     /// The same, with scores as text.
@@ -62,50 +64,55 @@ pub(crate) fn begin(
     input: &mut Input<impl BufRead>,
     type_byte: u8,
     version: u16,
+    reads_json: bool,
 ) -> Result<Result<Encoding, Unsupported>, Error> {
     let (kind, container) = match type_byte {
-        types::STRING => (Kind::String, Container::String),
-        types::LIST => (Kind::List, Container::Plain),
-        types::LIST_ZIPLIST => (Kind::List, Container::Packed(Layout::Ziplist)),
-        types::LIST_ZIPLISTS => (Kind::List, Container::Quicklist(Layout::Ziplist)),
-        types::LIST_LISTPACKS => (Kind::List, Container::Quicklist(Layout::Listpack)),
-        types::SET => (Kind::Set, Container::Plain),
-        types::SET_INTSET => (Kind::Set, Container::Packed(Layout::Intset)),
-        types::SET_LISTPACK => (Kind::Set, Container::Packed(Layout::Listpack)),
-        types::ZSET => (Kind::Zset, Container::Plain),
-        types::ZSET_TEXT => (Kind::Zset, Container::TextScores),
-        types::ZSET_ZIPLIST => (Kind::Zset, Container::Packed(Layout::Ziplist)),
-        types::ZSET_LISTPACK => (Kind::Zset, Container::Packed(Layout::Listpack)),
-        types::HASH => (Kind::Hash, Container::Plain),
-        types::HASH_ZIPMAP => (Kind::Hash, Container::Packed(Layout::Zipmap)),
-        types::HASH_ZIPLIST => (Kind::Hash, Container::Packed(Layout::Ziplist)),
-        types::HASH_LISTPACK => (Kind::Hash, Container::Packed(Layout::Listpack)),
+        types::STRING => (ValueType::String, Container::String),
+        types::LIST => (ValueType::List, Container::Plain),
+        types::LIST_ZIPLIST => (ValueType::List, Container::Packed(Layout::Ziplist)),
+        types::LIST_ZIPLISTS => (ValueType::List, Container::Quicklist(Layout::Ziplist)),
+        types::LIST_LISTPACKS => (ValueType::List, Container::Quicklist(Layout::Listpack)),
+        types::SET => (ValueType::Set, Container::Plain),
+        types::SET_INTSET => (ValueType::Set, Container::Packed(Layout::Intset)),
+        types::SET_LISTPACK => (ValueType::Set, Container::Packed(Layout::Listpack)),
+        types::ZSET => (ValueType::Zset, Container::Plain),
+        types::ZSET_TEXT => (ValueType::Zset, Container::TextScores),
+        types::ZSET_ZIPLIST => (ValueType::Zset, Container::Packed(Layout::Ziplist)),
+        types::ZSET_LISTPACK => (ValueType::Zset, Container::Packed(Layout::Listpack)),
+        types::HASH => (ValueType::Hash, Container::Plain),
+        types::HASH_ZIPMAP => (ValueType::Hash, Container::Packed(Layout::Zipmap)),
+        types::HASH_ZIPLIST => (ValueType::Hash, Container::Packed(Layout::Ziplist)),
+        types::HASH_LISTPACK => (ValueType::Hash, Container::Packed(Layout::Listpack)),
         types::STREAM_1 | types::STREAM_2 | types::STREAM_3 => {
-            (Kind::Stream, Container::Stream(type_byte))
+            (ValueType::Stream, Container::Stream(type_byte))
         }
         types::STREAM_4 if is_since(version, REDIS_8_6_VERSION) => {
-            (Kind::Stream, Container::Stream(type_byte))
+            (ValueType::Stream, Container::Stream(type_byte))
         }
         types::STREAM_5 if is_since(version, REDIS_8_8_VERSION) => {
-            (Kind::Stream, Container::Stream(type_byte))
+            (ValueType::Stream, Container::Stream(type_byte))
         }
         types::ARRAY if is_since(version, REDIS_8_8_VERSION) => {
             return unsupported::array(input).map(Err);
         }
+        types::MODULE if reads_json => match json::begin(input)? {
+            None => (ValueType::Json, Container::Json),
+            Some(other) => return Ok(Err(other)),
+        },
         types::MODULE => return Ok(Err(Unsupported::ModuleValue(unsupported::module(input)?))),
         types::HASH_EXPIRING_EARLY if version == VALKEY_VERSION => {
-            (Kind::Hash, Container::Expiring(Form::Valkey))
+            (ValueType::Hash, Container::Expiring(Form::Valkey))
         }
         _ if version == VALKEY_VERSION => return Err(Error::UnknownType(type_byte)),
         types::HASH_LISTPACK_EXPIRING | types::HASH_LISTPACK_EXPIRING_EARLY => {
             if type_byte == types::HASH_LISTPACK_EXPIRING {
                 input.time()?;
             }
-            (Kind::Hash, Container::Expiring(Form::Triples(input.string()?)))
+            (ValueType::Hash, Container::Expiring(Form::Triples(input.string()?)))
         }
-        types::HASH_EXPIRING => (Kind::Hash, Container::Expiring(Form::Redis(input.time()?))),
+        types::HASH_EXPIRING => (ValueType::Hash, Container::Expiring(Form::Redis(input.time()?))),
         // Its times are absolute, which is the same as counting from 1.
-        types::HASH_EXPIRING_EARLY => (Kind::Hash, Container::Expiring(Form::Redis(1))),
+        types::HASH_EXPIRING_EARLY => (ValueType::Hash, Container::Expiring(Form::Redis(1))),
         _ => return Err(Error::UnknownType(type_byte)),
     };
     Ok(Ok(Encoding { kind, checks_length: false, container }))
@@ -145,14 +152,15 @@ pub(crate) fn elements<E: From<Error>>(
     let kind = encoding.kind;
     match encoding.container {
         Container::String => input.string_parts(|part| visit(Element::Bytes(part))),
+        Container::Json => visit(Element::Bytes(&json::text(input)?)),
         Container::Plain | Container::TextScores => (0..input.length()?).try_for_each(|_| {
             let name = input.string_in(&mut first)?;
             visit(match (kind, &encoding.container) {
                 (_, Container::TextScores) => Element::Scored(name, text_score(input)?),
-                (Kind::Zset, _) => {
+                (ValueType::Zset, _) => {
                     Element::Scored(name, score(f64::from_le_bytes(input.array()?))?)
                 }
-                (Kind::Hash, _) => Element::Field(name, input.string_in(&mut second)?),
+                (ValueType::Hash, _) => Element::Field(name, input.string_in(&mut second)?),
                 _ => Element::Member(name),
             })
         }),
@@ -174,7 +182,7 @@ pub(crate) fn elements<E: From<Error>>(
 }
 
 fn packed<E: From<Error>>(
-    kind: Kind,
+    kind: ValueType,
     layout: Layout,
     bytes: &[u8],
     visit: Visit<'_, E>,
@@ -183,8 +191,10 @@ fn packed<E: From<Error>>(
     while let Some(item) = items.next()? {
         let name = item.bytes();
         match kind {
-            Kind::Hash => visit(Element::Field(&name, &items.required()?.bytes())),
-            Kind::Zset => visit(Element::Scored(&name, parse_score(&items.required()?.bytes())?)),
+            ValueType::Hash => visit(Element::Field(&name, &items.required()?.bytes())),
+            ValueType::Zset => {
+                visit(Element::Scored(&name, parse_score(&items.required()?.bytes())?))
+            }
             _ => visit(Element::Member(&name)),
         }?;
     }

@@ -4,9 +4,11 @@ use crate::checksum::CRC;
 use crate::decode::{self, Encoding, unsupported};
 use crate::encode::Encoder;
 use crate::error::Error;
-use crate::format::{REDIS_8_6_VERSION, VALKEY_VERSION, VERSION, check_version, is_since, opcodes};
+use crate::format::{
+    REDIS_8_6_VERSION, VALKEY_VERSION, VERSION, check_version, is_since, opcodes, types,
+};
 use crate::input::Input;
-use crate::value::{Difference, Element, Kind, StreamInfo, Unsupported};
+use crate::value::{Difference, Element, StreamInfo, Unsupported, ValueType};
 
 /// A payload whose version, checksum and type are good.
 pub struct Dump<'a> {
@@ -21,18 +23,31 @@ impl<'a> Dump<'a> {
     ///
     /// # Errors
     /// [`Error::Checksum`] or [`Error::Version`] for a wrong footer, others for a wrong type.
-    pub fn parse(payload: &'a [u8], limit: usize) -> Result<Dump<'a>, Error> {
-        Dump::open(payload, limit, false)
+    pub fn open(payload: &'a [u8], limit: usize) -> Result<Dump<'a>, Error> {
+        Dump::open_at(payload, limit, u32::MAX)
     }
 
-    /// Like [`Dump::parse`], but accepts only what RESTORE does at format level 4: no version of
+    /// Like [`Dump::open`], but accepts only what RESTORE does at format level 4: no version of
     /// Redis above 12, no stream with a wrong length, and no field expiry.
     #[doc(hidden)]
     pub fn parse_at_level_4(payload: &'a [u8], limit: usize) -> Result<Dump<'a>, Error> {
-        Dump::open(payload, limit, true)
+        Dump::open_at(payload, limit, 4)
     }
 
-    fn open(payload: &'a [u8], limit: usize, is_level_4: bool) -> Result<Dump<'a>, Error> {
+    /// Like [`Dump::open`], but JSON is unsupported, as for RESTORE at format level 5.
+    #[doc(hidden)]
+    pub fn parse_at_level_5(payload: &'a [u8], limit: usize) -> Result<Dump<'a>, Error> {
+        Dump::open_at(payload, limit, 5)
+    }
+
+    /// Whether an unchecked payload begins like the value of a module, such as JSON.
+    #[doc(hidden)]
+    pub fn is_module_value(payload: &[u8]) -> bool {
+        payload.first() == Some(&types::MODULE)
+    }
+
+    fn open_at(payload: &'a [u8], limit: usize, level: u32) -> Result<Dump<'a>, Error> {
+        let is_level_4 = level == 4;
         let (covered, checksum) = payload.split_last_chunk().ok_or(Error::Checksum)?;
         let (body, version) = covered.split_last_chunk().ok_or(Error::Checksum)?;
         if CRC.checksum(covered) != u64::from_le_bytes(*checksum) {
@@ -48,7 +63,7 @@ impl<'a> Dump<'a> {
             differences = unsupported::key_metadata(&mut input)?;
             type_byte = input.byte()?;
         }
-        let encoding = decode::begin(&mut input, type_byte, version)?;
+        let encoding = decode::begin(&mut input, type_byte, version, level > 5)?;
         let mut encoding = encoding.map_err(Error::Unsupported)?;
         if is_level_4 && encoding.skip_field_expiry(&mut input)? {
             return Err(Error::Unsupported(Unsupported::FieldExpiry));
@@ -59,7 +74,7 @@ impl<'a> Dump<'a> {
 
     /// The type of the value.
     #[must_use]
-    pub fn kind(&self) -> Kind {
+    pub fn value_type(&self) -> ValueType {
         self.encoding.kind
     }
 
@@ -121,7 +136,7 @@ pub struct DumpBuilder {
 impl DumpBuilder {
     /// Begins a value.
     #[must_use]
-    pub fn new(kind: Kind) -> DumpBuilder {
+    pub fn of(kind: ValueType) -> DumpBuilder {
         DumpBuilder { encoder: Encoder::new(kind), body: Vec::new(), offset: 0, expiring: 0 }
     }
 
@@ -181,12 +196,12 @@ impl DumpBuilder {
     /// The piece is not a valid value.
     pub fn cut(&mut self) -> Result<Vec<u8>, Error> {
         let offset = self.offset.saturating_add(self.size().saturating_sub(self.expiring));
-        if self.encoder.kind == Kind::Stream {
+        if self.encoder.kind == ValueType::Stream {
             let last_id = self.encoder.stream.last_id;
             let info = StreamInfo { last_id, entries_added: offset, ..StreamInfo::default() };
             self.push(Element::Stream(info))?;
         }
-        let mut next = DumpBuilder { offset, ..DumpBuilder::new(self.encoder.kind) };
+        let mut next = DumpBuilder { offset, ..DumpBuilder::of(self.encoder.kind) };
         next.encoder.has_field_expiry = self.encoder.has_field_expiry;
         std::mem::replace(self, next).finish()
     }
@@ -197,7 +212,7 @@ impl DumpBuilder {
     /// A collection is empty, or a stream is incomplete.
     pub fn finish(self) -> Result<Vec<u8>, Error> {
         let DumpBuilder { mut encoder, body: mut payload, .. } = self;
-        encoder.check_end()?;
+        encoder.end(&mut payload)?;
         let mut head = vec![encoder.type_byte()];
         encoder.put_count(encoder.size, None, &mut head);
         payload.splice(..0, head);

@@ -5,14 +5,14 @@ mod stream;
 
 use self::stream::StreamEncoder;
 use crate::error::{Error, Result};
-use crate::format::types;
-use crate::value::{Element, Kind};
+use crate::format::{module, types};
+use crate::value::{Element, ValueType};
 
 const UNEXPECTED_EXPIRY: Error = Error::Invalid("the value has no room for field expiry");
 
 /// Encodes the elements of one value. They follow a count, which [`Encoder::put_count`] writes.
 pub(crate) struct Encoder {
-    pub kind: Kind,
+    pub kind: ValueType,
     /// The sum of [`Element::size`] so far.
     pub size: u64,
     pub stream: StreamEncoder,
@@ -21,12 +21,12 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
-    pub fn new(kind: Kind) -> Encoder {
+    pub fn new(kind: ValueType) -> Encoder {
         Encoder { kind, size: 0, stream: StreamEncoder::default(), has_field_expiry: false }
     }
 
-    pub fn with_field_expiry(kind: Kind) -> Result<Encoder> {
-        if kind != Kind::Hash {
+    pub fn with_field_expiry(kind: ValueType) -> Result<Encoder> {
+        if kind != ValueType::Hash {
             return Err(UNEXPECTED_EXPIRY);
         }
         Ok(Encoder { has_field_expiry: true, ..Encoder::new(kind) })
@@ -34,19 +34,25 @@ impl Encoder {
 
     pub fn type_byte(&self) -> u8 {
         match self.kind {
-            Kind::String => types::STRING,
-            Kind::List => types::LIST,
-            Kind::Set => types::SET,
-            Kind::Zset => types::ZSET,
-            Kind::Hash if self.has_field_expiry => types::HASH_EXPIRING_EARLY,
-            Kind::Hash => types::HASH,
-            Kind::Stream => types::STREAM_2,
+            ValueType::String => types::STRING,
+            ValueType::List => types::LIST,
+            ValueType::Set => types::SET,
+            ValueType::Zset => types::ZSET,
+            ValueType::Hash if self.has_field_expiry => types::HASH_EXPIRING_EARLY,
+            ValueType::Hash => types::HASH,
+            ValueType::Stream => types::STREAM_2,
+            ValueType::Json => types::MODULE,
         }
     }
 
     /// Writes the count that begins a value of this size and with this first element.
     pub fn put_count(&mut self, size: u64, first: Option<&Element<'_>>, out: &mut Vec<u8>) {
-        let count = if self.kind == Kind::Stream { self.stream.nodes(size, first) } else { size };
+        if self.kind == ValueType::Json {
+            put_length(module::JSON | 3, out);
+            out.push(module::STRING);
+        }
+        let count =
+            if self.kind == ValueType::Stream { self.stream.nodes(size, first) } else { size };
         put_length(count, out);
     }
 
@@ -61,19 +67,21 @@ impl Encoder {
         out: &mut Vec<u8>,
     ) -> Result<()> {
         match (self.kind, element) {
-            (Kind::String, Element::Bytes(bytes)) => out.extend_from_slice(bytes),
-            (Kind::List | Kind::Set, Element::Member(member)) => put_string(member, out),
-            (Kind::Zset, Element::Scored(member, score)) if !score.is_nan() => {
+            (ValueType::String | ValueType::Json, Element::Bytes(bytes)) => {
+                out.extend_from_slice(bytes)
+            }
+            (ValueType::List | ValueType::Set, Element::Member(member)) => put_string(member, out),
+            (ValueType::Zset, Element::Scored(member, score)) if !score.is_nan() => {
                 put_string(member, out);
                 out.extend_from_slice(&score.to_le_bytes());
             }
-            (Kind::Hash, Element::Field(field, value)) => {
+            (ValueType::Hash, Element::Field(field, value)) => {
                 put_string(field, out);
                 put_string(value, out);
             }
-            (Kind::Stream, Element::Entry(id, words)) => self.stream.entry(id, words, out)?,
-            (Kind::Stream, Element::Stream(info)) => self.stream.info(self.size, info, out)?,
-            (Kind::Stream, Element::Group(group)) => self.stream.group(group, out)?,
+            (ValueType::Stream, Element::Entry(id, words)) => self.stream.entry(id, words, out)?,
+            (ValueType::Stream, Element::Stream(info)) => self.stream.info(self.size, info, out)?,
+            (ValueType::Stream, Element::Group(group)) => self.stream.group(group, out)?,
             _ => return Err(Error::Invalid("an element does not fit the type")),
         }
         match (self.has_field_expiry, expire_ms) {
@@ -86,13 +94,14 @@ impl Encoder {
         Ok(())
     }
 
-    /// Checks that the value may end here.
-    pub fn check_end(&self) -> Result<()> {
+    /// Ends the value, if it may end here.
+    pub fn end(&self, out: &mut Vec<u8>) -> Result<()> {
+        out.extend((self.kind == ValueType::Json).then_some(module::END));
         match self.kind {
-            Kind::Stream if !self.stream.is_complete() => {
+            ValueType::Stream if !self.stream.is_complete() => {
                 Err(Error::Invalid("a stream lacks its counters or a group"))
             }
-            Kind::String | Kind::Stream => Ok(()),
+            ValueType::String | ValueType::Stream => Ok(()),
             _ if self.size == 0 => Err(Error::Invalid("a collection is empty")),
             _ => Ok(()),
         }

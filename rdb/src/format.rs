@@ -101,3 +101,12 @@ pub(crate) fn back_pointer_bytes(length: usize) -> usize {
         _ => 5,
     }
 }
+
+/// The value of a module: the id of its type, tagged fields, and an end.
+pub(crate) mod module {
+    /// The id of `ReJSON-RL`, without the version of the encoding.
+    pub const JSON: u64 = 0x45e2_5238_df91_2c00;
+    pub const VERSION_MASK: u64 = 0x3ff;
+    pub const END: u8 = 0;
+    pub const STRING: u8 = 5;
+}

@@ -10,21 +10,21 @@
 //! consume them.
 //!
 //! ```
-//! use neokv_rdb::{Element, Error, Key, Kind, Reader, Record, Writer};
+//! use neokv_rdb::{Element, Error, KeyHead, ValueType, Reader, Item, Writer};
 //!
-//! let key = Key { database: 0, name: b"queue".to_vec(), expire_ms: None, kind: Kind::List };
+//! let key = KeyHead::new(0, b"queue".to_vec(), None, ValueType::List);
 //! let mut writer = Writer::new(Vec::new());
-//! writer.begin(&key, 1)?;
+//! writer.begin_key(&key, 1)?;
 //! writer.push(Element::Member(b"job"))?;
 //! let file = writer.finish()?;
 //!
 //! let mut reader = Reader::new(&file[..], 1 << 20)?;
-//! assert_eq!(reader.next_record()?, Some(Record::Key(key)));
+//! assert_eq!(reader.next_item()?, Some(Item::Key(key)));
 //! reader.elements(|element| {
 //!     assert_eq!(element, Element::Member(b"job"));
 //!     Ok::<(), Error>(())
 //! })?;
-//! assert_eq!(reader.next_record()?, None);
+//! assert_eq!(reader.next_item()?, None);
 //! # Ok::<(), Error>(())
 //! ```
 //!
@@ -38,7 +38,7 @@
 //! No length in the input is trusted: memory is allocated for bytes that were read or decompressed.
 //! The caller gives a limit, and these must each fit into it, or [`Error::TooLarge`] is returned:
 //!
-//! * a key, a field, a member or a list element;
+//! * a key, a field, a member, a list element or a JSON document;
 //! * a compact encoding, such as a listpack, which Redis keeps at a few kilobytes by default;
 //! * a stream entry, with 32 bytes for each of its fields and values;
 //! * a consumer group, with 64 bytes for each of its consumers and pending entries.
@@ -64,10 +64,12 @@
 //! | `decode`, `encode` | one value to elements, and back |
 //! | `libraries` | function libraries, and their payloads |
 //! | `reader`, `writer`, `dump` | files and payloads |
+//! | `compat` | what earlier releases promised |
 
 #![deny(clippy::arithmetic_side_effects)]
 
 mod checksum;
+mod compat;
 mod decode;
 mod dump;
 mod encode;
@@ -82,11 +84,13 @@ mod string;
 mod value;
 mod writer;
 
+#[expect(deprecated, reason = "their released paths")]
+pub use compat::{Key, Kind, Record};
 pub use dump::{Dump, DumpBuilder};
 pub use error::Error;
 pub use libraries::{dump_libraries, parse_libraries};
-pub use reader::{Reader, Record};
+pub use reader::{Item, Reader};
 pub use value::{
-    Consumer, Difference, Element, Group, Id, Key, Kind, Pending, StreamInfo, Unsupported,
+    Consumer, Difference, Element, Group, Id, KeyHead, Pending, StreamInfo, Unsupported, ValueType,
 };
 pub use writer::Writer;

@@ -9,16 +9,16 @@ use crate::format::{
     CHECKSUM_VERSION, REDIS_8_6_VERSION, VALKEY_VERSION, check_version, is_since, opcodes,
 };
 use crate::input::Input;
-use crate::value::{Difference, Element, Key, Unsupported};
+use crate::value::{Difference, Element, KeyHead, Unsupported};
 
 /// Length of the random mark that ends a transfer to a replica.
 const MARK_BYTES: usize = 40;
 
 /// The next thing in a file that is data. Hints, statistics and cached scripts are skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Record {
+pub enum Item {
     /// A key. [`Reader::elements`] reads its value.
-    Key(Key),
+    Key(KeyHead),
     /// Something that was skipped.
     Unsupported {
         /// What it is.
@@ -74,7 +74,7 @@ impl<R: Read> Reader<R> {
     }
 
     /// Whether the file says that it is the base or preamble of an append-only file, whose later
-    /// writes it lacks. Known once [`Reader::next_record`] has been called.
+    /// writes it lacks. Known once [`Reader::next_item`] has been called.
     pub fn is_aof_base(&self) -> bool {
         self.is_aof_base
     }
@@ -95,7 +95,11 @@ impl<R: Read> Reader<R> {
     ///
     /// # Errors
     /// The input is corrupt, truncated or unreadable.
-    pub fn next_record(&mut self) -> Result<Option<Record>, Error> {
+    pub fn next_item(&mut self) -> Result<Option<Item>, Error> {
+        self.advance(true)
+    }
+
+    pub(crate) fn advance(&mut self, reads_json: bool) -> Result<Option<Item>, Error> {
         self.elements_lossy(|_| Ok::<(), Error>(()))?;
         self.library = None;
         let (mut expire_ms, mut metadata) = (None, Vec::new());
@@ -119,15 +123,15 @@ impl<R: Read> Reader<R> {
                 opcodes::FREQUENCY => input.byte().map(drop)?,
                 opcodes::MODULE_AUX => {
                     let what = Unsupported::ModuleData(unsupported::module(input)?);
-                    return Ok(Some(Record::Unsupported { what, key: None }));
+                    return Ok(Some(Item::Unsupported { what, key: None }));
                 }
                 opcodes::FUNCTIONS => {
                     let what;
                     (what, self.library) = unsupported::functions(input)?;
-                    return Ok(Some(Record::Unsupported { what, key: None }));
+                    return Ok(Some(Item::Unsupported { what, key: None }));
                 }
                 opcode @ 0x80.. => return Err(Error::UnknownType(opcode)),
-                type_byte => return self.key(type_byte, expire_ms, metadata).map(Some),
+                type_byte => return self.key(type_byte, expire_ms, metadata, reads_json).map(Some),
             }
         }
         Ok(None)
@@ -210,15 +214,16 @@ impl<R: Read> Reader<R> {
         type_byte: u8,
         expire_ms: Option<u64>,
         metadata: Vec<Difference>,
-    ) -> Result<Record, Error> {
+        reads_json: bool,
+    ) -> Result<Item, Error> {
         let (database, name) = (self.database, self.input.string()?);
-        Ok(match decode::begin(&mut self.input, type_byte, self.version)? {
+        Ok(match decode::begin(&mut self.input, type_byte, self.version, reads_json)? {
             Ok(encoding) => {
                 let kind = encoding.kind;
                 self.value = Some((encoding, metadata));
-                Record::Key(Key { database, name, expire_ms, kind })
+                Item::Key(KeyHead { database, name, expire_ms, kind })
             }
-            Err(what) => Record::Unsupported { what, key: Some((database, name)) },
+            Err(what) => Item::Unsupported { what, key: Some((database, name)) },
         })
     }
 

@@ -4,7 +4,8 @@ use std::fmt;
 
 /// The type of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+#[non_exhaustive]
+pub enum ValueType {
     /// One or more [`Element::Bytes`].
     String,
     /// [`Element::Member`]s, from head to tail.
@@ -17,11 +18,14 @@ pub enum Kind {
     Hash,
     /// [`Element::Entry`]s by ascending id, one [`Element::Stream`], then its [`Element::Group`]s.
     Stream,
+    /// [`Element::Bytes`] with the text of a document, which is not checked. A reader gives one.
+    Json,
 }
 
 /// A key of a file, without its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Key {
+#[non_exhaustive]
+pub struct KeyHead {
     /// The index of its database.
     pub database: u64,
     /// Its name.
@@ -29,10 +33,17 @@ pub struct Key {
     /// When it expires, in milliseconds since 1970. An earlier time reads as 0.
     pub expire_ms: Option<u64>,
     /// The type of its value.
-    pub kind: Kind,
+    pub kind: ValueType,
 }
 
-/// A part of a value. [`Kind`] says which elements a type has.
+impl KeyHead {
+    /// A key of this database.
+    pub fn new(database: u64, name: Vec<u8>, expire_ms: Option<u64>, kind: ValueType) -> KeyHead {
+        KeyHead { database, name, expire_ms, kind }
+    }
+}
+
+/// A part of a value. [`ValueType`] says which elements a type has.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Element<'a> {
     /// The next bytes of a string.

@@ -7,7 +7,7 @@ use crate::encode::{Encoder, put_length, put_string, put_time};
 use crate::error::{Error, Result};
 use crate::format::{MAGIC, VALKEY_MAGIC, opcodes};
 use crate::libraries::put_library;
-use crate::value::{Element, Key};
+use crate::value::{Element, KeyHead};
 
 /// A writer of an RDB file. It buffers. Keys may come in any order, also across databases.
 pub struct Writer<W> {
@@ -65,20 +65,20 @@ impl<W: Write> Writer<W> {
     ///
     /// # Errors
     /// The previous value is incomplete, or the sink fails.
-    pub fn begin(&mut self, key: &Key, size: u64) -> Result<()> {
+    pub fn begin_key(&mut self, key: &KeyHead, size: u64) -> Result<()> {
         self.begin_with(Encoder::new(key.kind), key, size)
     }
 
-    /// Like [`Writer::begin`], for a hash whose fields may expire.
+    /// Like [`Writer::begin_key`], for a hash whose fields may expire.
     ///
     /// # Errors
     /// Also if the key is no hash, or it is too late for [`Writer::allow_field_expiry`].
-    pub fn begin_with_expiry(&mut self, key: &Key, size: u64) -> Result<()> {
+    pub fn begin_key_with_expiry(&mut self, key: &KeyHead, size: u64) -> Result<()> {
         self.allow_field_expiry()?;
         self.begin_with(Encoder::with_field_expiry(key.kind)?, key, size)
     }
 
-    fn begin_with(&mut self, encoder: Encoder, key: &Key, size: u64) -> Result<()> {
+    fn begin_with(&mut self, encoder: Encoder, key: &KeyHead, size: u64) -> Result<()> {
         self.end_value()?;
         let out = &mut self.buffer;
         if self.database.replace(key.database) != Some(key.database) {
@@ -106,7 +106,7 @@ impl<W: Write> Writer<W> {
     /// Like [`Writer::push`], with the expiry of a hash field in milliseconds since 1970.
     ///
     /// # Errors
-    /// Also if there is an expiry, and the key was not begun by [`Writer::begin_with_expiry`].
+    /// Also if there is an expiry, and the key was not begun by [`Writer::begin_key_with_expiry`].
     pub fn push_with_expiry(&mut self, element: Element<'_>, expire_ms: Option<u64>) -> Result<()> {
         let value = self.value.as_mut().ok_or(Error::Invalid("an element has no key"))?;
         if !std::mem::replace(&mut value.has_count, true) {
@@ -147,7 +147,7 @@ impl<W: Write> Writer<W> {
         if !value.has_count {
             value.encoder.put_count(0, None, &mut self.buffer);
         }
-        value.encoder.check_end()
+        value.encoder.end(&mut self.buffer)
     }
 
     /// Hands the buffer to the sink if it has at least this many bytes.

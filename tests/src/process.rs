@@ -300,7 +300,9 @@ impl Server {
     fn start_kvrocks(&mut self) -> io::Result<()> {
         std::fs::create_dir_all(&self.data)?;
         let port = self.kept_port()?.to_string();
-        let mut command = Command::new("kvrocks");
+        let installed = std::env::home_dir().map(|it| it.join(".cache/neokv/kvrocks/bin/kvrocks"));
+        let mut command =
+            Command::new(installed.filter(|it| it.exists()).unwrap_or("kvrocks".into()));
         command.args(["--port", &port, "--bind", "127.0.0.1", "--log-dir", "stdout", "--dir"]);
         command.arg(&self.data).envs(self.environment.iter().cloned());
         self.start_silent(command, "kvrocks")

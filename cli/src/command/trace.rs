@@ -335,8 +335,7 @@ impl<'a> Tracer<'a> {
             std::thread::sleep(OWN_LOG / 100);
             source = Source::online(self.session, now_ms)?;
         };
-        let Some(own) = entries.iter().rfind(|it| entry::commands(it).contains(self.command))
-        else {
+        let Some(own) = entries.iter().rfind(|it| entry::records(it, self.command)) else {
             return Ok(None);
         };
         let steps = self.steps(store, own.index)?;

@@ -12,7 +12,7 @@ use neokv_encoding::DecodeError;
 use neokv_encoding::level::FIELD_EXPIRY;
 use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_engine::Direction;
-use neokv_rdb::{Dump, DumpBuilder, Element};
+use neokv_rdb::{Dump, DumpBuilder, Element, ValueType};
 use neokv_resp::Reply;
 
 use super::declare::{Events, commands};
@@ -53,16 +53,18 @@ pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
             ("5.0.0", "Accepts `ABSTTL`."),
             ("5.0.0", "Accepts `IDLETIME` and `FREQ`."),
         ],
+        +is_leader_only: |args| args.get(3).is_some_and(|it| Dump::is_module_value(it)),
         +events: restore_events;
 };
 
 fn dump(view: &View<'_>, args: &Args) -> CommandResult {
     let key = args::get(args, 1)?;
     let Some((kind, _)) = view.type_and_expiry(key)? else { return Ok(Reply::Nil) };
-    let (view, mut payload) = (&view.uncounted(), DumpBuilder::new(rdb_kind(kind)));
-    if kind == KeyType::String {
-        let Some((string, _)) = view.string(key)? else { return Ok(Reply::Nil) };
-        payload.push(Element::Bytes(&string)).map_err(unencodable)?;
+    let (view, mut payload) = (&view.uncounted(), DumpBuilder::of(rdb_kind(kind)));
+    if kind.is_blob() {
+        let Some((blob, _)) = view.find_blob(key, kind)? else { return Ok(Reply::Nil) };
+        let bytes = view.blob_bytes(&blob, 0..blob.length())?;
+        payload.push(Element::Bytes(&bytes)).map_err(unencodable)?;
     } else if kind == KeyType::Hash {
         let Some(hash) = view.visible_hash(key)? else { return Ok(Reply::Nil) };
         view.expect_rows(hash.size())?;
@@ -160,6 +162,12 @@ fn restore(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     if i64::try_from(expire_ms).is_err() {
         return Err(CommandError::InvalidExpire("restore"));
     }
+    if dump.value_type() == ValueType::Json {
+        return match offset {
+            None => super::json::restore(tx, key, dump, expire_ms),
+            Some(_) => Err(CommandError::custom("ERR a JSON document cannot be sent in pieces")),
+        };
+    }
     if let Some(offset) = offset
         && has_piece(tx, key, &dump, offset)?
     {
@@ -191,7 +199,8 @@ fn restore_events(it: &mut Events<'_>) {
 
 /// Whether the piece at `offset` was stored before. Fails if an earlier piece was not.
 fn has_piece(tx: &Tx<'_>, key: &Bytes, dump: &Dump<'_>, offset: u64) -> Result<bool, CommandError> {
-    let (kind, expires) = (dump.kind(), dump.has_field_expiry() && tx.level() >= FIELD_EXPIRY);
+    let (kind, expires) =
+        (dump.value_type(), dump.has_field_expiry() && tx.level() >= FIELD_EXPIRY);
     let size = match tx.view().record(key)? {
         Some(record) if rdb_kind(record.kind()) != kind => return Err(CommandError::WrongType),
         Some(KeyRecord::Inline { value, .. }) => Some(value.len() as u64),

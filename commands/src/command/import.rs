@@ -26,13 +26,14 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use neokv_encoding::key::{UserKey, slot_bounds};
-use neokv_encoding::level::CORRECTIONS;
+use neokv_encoding::level::{self, CORRECTIONS};
 use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 use neokv_engine::KeyRange;
 use neokv_resp::Reply;
 
 use super::declare::keys::keys;
 use super::declare::{CommandTable, Role, commands};
+use super::json::splice;
 use super::table::{Index, TABLES};
 use super::{Args, Command, CommandResult, Handler, args};
 use crate::error::{CommandError, shown};
@@ -49,6 +50,9 @@ pub const CONFLICT: &str = "conflict";
 pub const SPLIT: &str = "split";
 /// The first word of the reply if a flush has left keys.
 pub const MORE: &str = "more";
+
+/// How the error ends for a command that the server cannot import.
+pub const NOT_RUN: &str = "is not a write that an import can run";
 
 /// Words before the first command.
 const HEAD_WORDS: usize = 5;
@@ -74,11 +78,16 @@ pub const COMMANDS: &[Command] = commands! { Generic;
         // It names many, which the server finds by its role.
         database: Some(|_| None),
         +roles: &[Imports, NotQueued],
+        +is_leader_only: has_leader_only,
         +events: |_| ();
 };
 
 /// The data commands that a client may send.
 static ALLOWED: LazyLock<Index> = LazyLock::new(|| Index::new(TABLES));
+
+/// Those, and what the leader logs in their place.
+static LOGGED: LazyLock<Index> =
+    LazyLock::new(|| Index::new(&[TABLES, &[splice::COMMANDS]].concat()));
 
 impl Command {
     /// Whether it runs other commands for an import. Cheap for plain reads and writes.
@@ -111,6 +120,20 @@ pub struct Inner {
 /// # Errors
 /// A count is wrong, or a command is not a write that an import may run.
 pub fn inner_commands(args: &Args) -> Result<Vec<Inner>, CommandError> {
+    find_commands(&ALLOWED, args, level::MAX)
+}
+
+/// The same for an IMPORTAPPLY that may be out of the log.
+pub(super) fn logged_commands(args: &Args) -> Result<Vec<Inner>, CommandError> {
+    find_commands(&LOGGED, args, level::MAX)
+}
+
+fn has_leader_only(args: &Args) -> bool {
+    let is_it = |it: Inner| args.get(it.words).is_some_and(|call| it.command.is_leader_only(call));
+    logged_commands(args).unwrap_or_default().into_iter().any(is_it)
+}
+
+fn find_commands(table: &Index, args: &Args, active: u32) -> Result<Vec<Inner>, CommandError> {
     let (mut found, mut database) = (Vec::new(), HEAD_WORDS);
     while database < args.len() {
         let count = number::positive_count(args::get(args, database + 1)?)?;
@@ -119,9 +142,11 @@ pub fn inner_commands(args: &Args) -> Result<Vec<Inner>, CommandError> {
         let words = first..end.ok_or(CommandError::Syntax)?;
         let call = args.get(words.clone()).ok_or(CommandError::Syntax)?;
         let name = call.first().ok_or(CommandError::Syntax)?;
-        let command = ALLOWED.find(call).ok().map(|(_, command)| command);
+        let command = table.find(call).ok().map(|(_, command)| command);
         let command = command.filter(|it| it.is_write() && !it.is_import());
-        let refused = || format!("ERR '{}' is not a write that an import can run", shown(name));
+        // An earlier release lacks a later command, and refuses the import before any of it runs.
+        let command = command.filter(|it| it.level <= active);
+        let refused = || format!("ERR '{}' {NOT_RUN}", shown(name));
         let command = command.ok_or_else(|| CommandError::custom(refused()))?;
         found.push(Inner { database, command, words: words.clone() });
         database = words.end;
@@ -131,7 +156,7 @@ pub fn inner_commands(args: &Args) -> Result<Vec<Inner>, CommandError> {
 
 fn importapply(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let [_, key, expected, new, end, ..] = args else { return Err(CommandError::Syntax) };
-    let (end, commands) = (slot(end)?, inner_commands(args)?);
+    let (end, commands) = (slot(end)?, find_commands(&LOGGED, args, tx.level())?);
     let (own, slots) = (tx.view().namespace(), tx.view().slots());
     let stored = tx.view().string(key)?.map(|(value, _)| value).unwrap_or_default();
     if stored != *expected {
@@ -141,11 +166,12 @@ fn importapply(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     if slots.end < end {
         return Ok(declined(SPLIT, slots.end));
     }
+    tx.log_instead("importapply", args.iter().take(HEAD_WORDS).skip(1).cloned());
     for Inner { database, command, words } in commands {
-        let database = parse_database(args::get(args, database)?)?;
-        tx.begin_imported(in_database(own, database));
+        let database = args::get(args, database)?;
+        tx.begin_imported(in_database(own, parse_database(database)?));
         let words = args.get(words).unwrap_or_default();
-        match run(tx, command, words, slots) {
+        match run_and_log(tx, database, command, words) {
             Ok(None) => {}
             Ok(Some(next)) => return Ok(declined(MORE, next)),
             Err(error) if error.is_fault() || matches!(error, CommandError::LimitExceeded) => {
@@ -166,6 +192,26 @@ fn importapply(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         tx.set_string(key, new, 0)?;
     }
     Ok(Reply::Ok)
+}
+
+/// Like [`run`]. On the leader, it adds the command or its replacement to the import's own.
+fn run_and_log(
+    tx: &mut Tx<'_>,
+    database: &Bytes,
+    command: &Command,
+    words: &Args,
+) -> Result<Option<u16>, CommandError> {
+    let slots = tx.view().slots();
+    let Some(mut import) = tx.replacement.take() else { return run(tx, command, words, slots) };
+    tx.replacement = command.is_leader_only(words).then(Vec::new);
+    let result = run(tx, command, words, slots);
+    // One that has written nothing keeps its place, so that those after it keep their versions.
+    tx.log_instead(splice::NAME, []);
+    let logged = tx.replacement.take().unwrap_or_else(|| words.to_vec());
+    import.extend([database.clone(), logged.len().to_string().into()]);
+    import.extend(logged);
+    tx.replacement = Some(import);
+    result
 }
 
 /// Runs one command. Returns the slot at which a flush has stopped early.

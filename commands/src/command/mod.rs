@@ -25,6 +25,7 @@ mod hash_expiry;
 pub mod hyperloglog;
 #[doc(hidden)]
 pub mod import;
+mod json;
 pub mod keys;
 pub mod lcs;
 pub mod list;

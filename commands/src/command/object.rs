@@ -246,7 +246,7 @@ fn memory_help(_: &View<'_>, _: &Args) -> CommandResult {
     Ok(help("MEMORY", MEMORY))
 }
 
-fn help(container: &str, subcommands: &[Command]) -> Reply {
+pub(super) fn help(container: &str, subcommands: &[Command]) -> Reply {
     let title = Reply::simple(format!("{container} <subcommand> [<arg> ...], with one of:"));
     let lines = subcommands.iter().flat_map(|it| it.help).chain(&["HELP", "    Show this list."]);
     Reply::Array(std::iter::once(title).chain(lines.map(|line| Reply::simple(*line))).collect())

@@ -27,7 +27,7 @@ impl Command {
 /// Adds the records of the commands inside an IMPORTAPPLY.
 #[cold]
 fn imported_records(namespace: u32, args: &Args, rows: &mut RowKeys) {
-    for inner in import::inner_commands(args).unwrap_or_default() {
+    for inner in import::logged_commands(args).unwrap_or_default() {
         let database = args.get(inner.database).and_then(|word| parse_database(word).ok());
         if let Some((database, words)) = database.zip(args.get(inner.words)) {
             inner.command.records(in_database(namespace, database), words, rows);

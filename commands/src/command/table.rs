@@ -47,6 +47,7 @@ pub const TABLES: &[&[Command]] = &[
     super::zset_algebra::COMMANDS,
     super::hash_expiry::COMMANDS,
     super::import::COMMANDS,
+    super::json::COMMANDS,
 ];
 
 /// The commands in the order of their tables, and the index over their names.
@@ -61,8 +62,9 @@ pub struct Index {
 const EMPTY: u16 = u16::MAX;
 
 /// Apply also knows the commands that only the server proposes. Clients' tables lack them.
-static INDEX: LazyLock<Index> =
-    LazyLock::new(|| Index::new(&[TABLES, &[super::zset::index::COMMANDS]].concat()));
+static INDEX: LazyLock<Index> = LazyLock::new(|| {
+    Index::new(&[TABLES, &[super::zset::index::COMMANDS, super::json::splice::COMMANDS]].concat())
+});
 
 /// See [`CommandTable::all`].
 pub fn all() -> impl ExactSizeIterator<Item = &'static Command> {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use neokv_encoding::metadata::{Header, KeyType};
 use neokv_encoding::stream::{self, State, Subkey};
 use neokv_encoding::{DecodeError, chunk, double};
-use neokv_rdb::{Consumer, Element, Group, Id, Kind, Pending, StreamInfo};
+use neokv_rdb::{Consumer, Element, Group, Id, Pending, StreamInfo, ValueType};
 
 const INCONSISTENT: DecodeError =
     DecodeError::Invalid { what: "collection", why: "its record and its rows do not agree" };
@@ -143,14 +143,15 @@ impl RowDecoder {
 }
 
 /// The RDB type of a stored type.
-pub(crate) fn rdb_kind(kind: KeyType) -> Kind {
+pub(crate) fn rdb_kind(kind: KeyType) -> ValueType {
     match kind {
-        KeyType::Hash => Kind::Hash,
-        KeyType::List => Kind::List,
-        KeyType::Set => Kind::Set,
-        KeyType::Zset => Kind::Zset,
-        KeyType::Stream => Kind::Stream,
-        _ => Kind::String,
+        KeyType::Hash => ValueType::Hash,
+        KeyType::List => ValueType::List,
+        KeyType::Set => ValueType::Set,
+        KeyType::Zset => ValueType::Zset,
+        KeyType::Stream => ValueType::Stream,
+        KeyType::Json => ValueType::Json,
+        _ => ValueType::String,
     }
 }
 

@@ -23,7 +23,7 @@ use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::{DecodeError, v1};
 use neokv_engine::{Direction, KeyRange, Read, Snapshot};
-use neokv_rdb::{Element, Key, Writer};
+use neokv_rdb::{Element, KeyHead, Writer};
 
 use super::elements::{RowDecoder, rdb_kind};
 
@@ -110,7 +110,7 @@ struct Part<'a> {
 /// A key whose value is in family `subkey`, under this prefix.
 struct Deferred {
     prefix: Vec<u8>,
-    key: Key,
+    key: KeyHead,
     rows: RowDecoder,
 }
 
@@ -119,11 +119,11 @@ struct Deferred {
 struct Batch {
     plain: Vec<Deferred>,
     /// Hashes with expiring fields.
-    expiring: Vec<(UserKey, Key, Header)>,
+    expiring: Vec<(UserKey, KeyHead, Header)>,
 }
 
 /// Strings of the older format, by the key that a record of theirs would have.
-type Legacy = BTreeMap<Vec<u8>, (Key, Vec<u8>)>;
+type Legacy = BTreeMap<Vec<u8>, (KeyHead, Vec<u8>)>;
 
 /// How a scan goes on after a row.
 enum Step {
@@ -330,24 +330,24 @@ impl<W: Write> Export<W> {
         user: &UserKey,
         kind: KeyType,
         deadlines: Deadlines,
-    ) -> Option<Key> {
+    ) -> Option<KeyHead> {
         let expire_ms = Some(deadlines.expire_ms).filter(|ms| *ms != 0);
         if (1..=part.now_ms).contains(&deadlines.gone_ms()) {
             self.counts.expired += 1;
             return None;
         }
         let database = u64::from(*self.databases.get(&user.namespace)?);
-        Some(Key { database, name: user.key.to_vec(), expire_ms, kind: rdb_kind(kind) })
+        Some(KeyHead::new(database, user.key.to_vec(), expire_ms, rdb_kind(kind)))
     }
 
-    fn write_string(&mut self, key: &Key, string: &[u8]) -> Result<(), ExportError> {
+    fn write_string(&mut self, key: &KeyHead, string: &[u8]) -> Result<(), ExportError> {
         self.begin(key, string.len() as u64)?;
         self.push(Element::Bytes(string))
     }
 
-    fn begin(&mut self, key: &Key, size: u64) -> Result<(), ExportError> {
+    fn begin(&mut self, key: &KeyHead, size: u64) -> Result<(), ExportError> {
         self.counts.keys += 1;
-        Ok(self.writer.begin(key, size)?)
+        Ok(self.writer.begin_key(key, size)?)
     }
 
     fn push(&mut self, element: Element<'_>) -> Result<(), ExportError> {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use neokv_encoding::metadata::KeyType;
 use neokv_encoding::stream::{self, Id, State, Subkey};
 use neokv_encoding::{double, key, level};
-use neokv_rdb::{Difference, Dump, Element, Group, Kind};
+use neokv_rdb::{Difference, Dump, Element, Group, ValueType};
 
 use super::{MAX_STRING, OpenKey, Tx};
 use crate::error::CommandError;
@@ -40,7 +40,11 @@ impl Tx<'_> {
         if self.level() < level::CORRECTIONS {
             return Ok(Dump::parse_at_level_4(payload, limit)?);
         }
-        Ok(Dump::parse(payload, limit)?)
+        // Only the leader parses JSON.
+        if self.level() < level::JSON || self.replacement.is_none() {
+            return Ok(Dump::parse_at_level_5(payload, limit)?);
+        }
+        Ok(Dump::open(payload, limit)?)
     }
 
     /// Stores a payload under `key`, with an expiry that is 0 or in the future. It replaces what is
@@ -52,13 +56,14 @@ impl Tx<'_> {
         expire_ms: u64,
         appends: bool,
     ) -> Result<(), CommandError> {
-        let kind = match dump.kind() {
-            Kind::String => return self.load_string(key, dump, expire_ms, appends),
-            Kind::List => KeyType::List,
-            Kind::Set => KeyType::Set,
-            Kind::Zset => KeyType::Zset,
-            Kind::Hash => KeyType::Hash,
-            Kind::Stream => KeyType::Stream,
+        let kind = match dump.value_type() {
+            ValueType::String => return self.load_string(key, dump, expire_ms, appends),
+            ValueType::List => KeyType::List,
+            ValueType::Set => KeyType::Set,
+            ValueType::Zset => KeyType::Zset,
+            ValueType::Hash => KeyType::Hash,
+            ValueType::Stream => KeyType::Stream,
+            _ => return Err(bad_format()),
         };
         let mut rows =
             if appends { self.open_or_create(key, kind)? } else { self.create(key, kind)? };

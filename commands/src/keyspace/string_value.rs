@@ -212,9 +212,20 @@ impl Tx<'_> {
         value: &[u8],
         expire_ms: u64,
     ) -> Result<(), CommandError> {
+        self.set_blob(key, (KeyType::String, value), expire_ms)
+    }
+
+    /// Like [`Tx::set_string`], for a blob of any type.
+    #[inline]
+    pub(crate) fn set_blob(
+        &mut self,
+        key: &Bytes,
+        blob: (KeyType, &[u8]),
+        expire_ms: u64,
+    ) -> Result<(), CommandError> {
         let user = self.view().user_key(key);
         let stored = self.stored(&user)?.0;
-        self.put_value(&user, stored, (KeyType::String, value), expire_ms)
+        self.put_value(&user, stored, blob, expire_ms)
     }
 
     /// Opens `key` as a string; WRONGTYPE if there is something else.

@@ -85,6 +85,8 @@ pub struct Tx<'a> {
     pub(crate) live: Option<&'a AtomicU64>,
     /// Gets what it changes.
     pub(crate) changes: Option<&'a mut Vec<DataChange>>,
+    /// Of a write that only the leader runs: the command that is logged in its place.
+    pub(crate) replacement: Option<Vec<Bytes>>,
 }
 
 impl<'a> Tx<'a> {
@@ -107,6 +109,7 @@ impl<'a> Tx<'a> {
             ranks: None,
             live: None,
             changes: None,
+            replacement: None,
         }
     }
 
@@ -147,6 +150,19 @@ impl<'a> Tx<'a> {
     /// Random numbers that are the same on every replica.
     pub fn random(&mut self) -> &mut SplitMix64 {
         &mut self.random
+    }
+
+    /// Adds words to the command that is logged in place of this one. In apply, that command must
+    /// write the same rows.
+    pub(crate) fn log_instead(
+        &mut self,
+        name: &'static str,
+        words: impl IntoIterator<Item = Bytes>,
+    ) {
+        if let Some(replacement) = &mut self.replacement {
+            replacement.extend(replacement.is_empty().then(|| name.into()));
+            replacement.extend(words);
+        }
     }
 
     /// Undoes the command's writes. Without it, they stay.

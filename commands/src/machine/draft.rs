@@ -19,7 +19,7 @@ use super::request::{self, Head};
 use super::scratch::Scratch;
 use super::{Bounds, EntryContext, ExpiredKey, LogCommand, Purged, Statement};
 use crate::command::declare::events::{Before, Event};
-use crate::command::{CommandResult, Handler};
+use crate::command::{CommandResult, Handler, table};
 use crate::error::CommandError;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::keyspace::{CursorTable, Lookups, RankDemand, View, ViewSource, WriteBatch};
@@ -249,12 +249,19 @@ impl<'e> Draft<'e> {
         self.scratch.overlay.set_new_versions(entry.base..self.next_version().saturating_add(1));
         let mut tx = entry.tx(&mut self.scratch, self.slots, position, *namespace);
         tx.live = Some(&self.live);
+        tx.replacement = command.is_leader_only(args).then(Vec::new);
         let result = handler(&mut tx, args);
+        let replacement = tx.replacement.take();
         drop(tx);
         if result.is_err() {
             self.rollback(mark);
         } else if self.has_written_since(mark) {
-            self.log(LogCommand::Client { namespace: *namespace, command, args: args.clone() });
+            let (command, args) = match replacement {
+                None => (*command, args.clone()),
+                Some(words) if let Ok((_, command)) = table::find(&words) => (command, words),
+                Some(_) => unreachable!("{} has written without saying what to log", command.name),
+            };
+            self.log(LogCommand::Client { namespace: *namespace, command, args });
         }
         result
     }

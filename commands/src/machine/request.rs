@@ -115,7 +115,9 @@ impl LogCommand {
     /// Whether only the leader's evaluator can run it.
     pub fn needs_evaluation(&self) -> bool {
         match self {
-            LogCommand::Client { command, .. } => !command.is_write(),
+            LogCommand::Client { command, args, .. } => {
+                !command.is_write() || command.is_leader_only(args)
+            }
             LogCommand::Purge { .. } | LogCommand::Restore(_) => false,
             LogCommand::Transaction(transaction) => !transaction.is_write_only(),
             LogCommand::Blocking { .. } => true,

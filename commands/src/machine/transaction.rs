@@ -56,7 +56,10 @@ impl Transaction {
     #[must_use]
     pub fn is_write_only(&self) -> bool {
         self.watches.is_empty()
-            && self.statements.iter().all(|it| matches!(it.command.handler, Handler::Write(_)))
+            && self.statements.iter().all(|it| {
+                matches!(it.command.handler, Handler::Write(_))
+                    && !it.command.is_leader_only(&it.args)
+            })
     }
 }
 

@@ -17,7 +17,7 @@
 //! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
-//! | [`run`], [`bugs`], [`campaign`] | one seed, seeded bugs, and many seeds |
+//! | [`run`], [`bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
 
 #[path = "../../../tests/src/async_client.rs"]
 mod async_client;
@@ -35,6 +35,7 @@ mod network;
 mod operator;
 mod pace;
 mod places;
+mod plant;
 mod process;
 mod recover;
 mod recovery;
@@ -112,7 +113,7 @@ fn main() -> ExitCode {
     let stores = options.stores.map(usize::from);
     let runner = Runner { stores, bug: None, has_steps: options.json, is_plain: options.plain };
     let passed = match (options.seed, &options.root) {
-        _ if let Some(copy) = &options.plant => bugs::plant(copy).map(|()| true),
+        _ if let Some(copy) = &options.plant => plant::plant(copy).map(|()| true),
         _ if let Some(name) = &options.bugs => campaign::find_bugs(name),
         (Some(seed), Some(root)) => be_one_run(seed, runner, options.faults.as_deref(), root),
         (Some(seed), None) => replay(seed, runner, &options),

@@ -67,6 +67,7 @@ impl DataType {
             KeyType::Set => DataType::Set,
             KeyType::Zset => DataType::Zset,
             KeyType::Stream => DataType::Stream,
+            _ => return None,
         })
     }
 

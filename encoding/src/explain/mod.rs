@@ -250,7 +250,7 @@ pub fn part_of(kind: KeyType, value: &[u8]) -> Explained {
         KeyType::Set => empty(value),
         KeyType::Stream => rest(STREAM_ROW),
         KeyType::Zset => record(&PART, value, double::read_value).0,
-        KeyType::String => {
+        KeyType::String | KeyType::Json => {
             let mut explained = rest(CHUNK);
             if let Err(error) = chunk::decode(&chunk::subkey(0), value) {
                 explained.add_problem("chunk", error.to_string());

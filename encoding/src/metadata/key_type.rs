@@ -16,6 +16,8 @@ pub enum KeyType {
     Zset,
     /// Entries in the order of their ids, and consumer groups: see [`crate::stream`].
     Stream,
+    /// A JSON document, as compact text.
+    Json,
 }
 
 /// How the value of a type is stored.
@@ -43,6 +45,7 @@ impl KeyType {
         KeyType::Set,
         KeyType::Zset,
         KeyType::Stream,
+        KeyType::Json,
     ];
 
     #[inline]
@@ -54,6 +57,7 @@ impl KeyType {
             KeyType::Set => (4, "set", "members", Layout::Rows),
             KeyType::Zset => (5, "zset", "members", Layout::Rows),
             KeyType::Stream => (8, "stream", "entries", Layout::Rows),
+            KeyType::Json => (10, "ReJSON-RL", "bytes", Layout::Blob),
         };
         TypeInfo { tag, name, unit, layout }
     }
@@ -61,6 +65,11 @@ impl KeyType {
     /// Its name, as TYPE replies.
     pub const fn name(self) -> &'static str {
         self.info().name
+    }
+
+    /// Its name in lists and options, in at most six letters.
+    pub const fn short_name(self) -> &'static str {
+        if matches!(self, KeyType::Json) { "json" } else { self.name() }
     }
 
     /// The type with this name, in any case.

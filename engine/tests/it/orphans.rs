@@ -50,10 +50,14 @@ fn rows_of_deleted_and_overwritten_collections_go() {
 
 #[test]
 fn chunks_go_with_their_string() {
+    [KeyType::String, KeyType::Json].into_iter().for_each(chunks_go_with_their_blob);
+}
+
+fn chunks_go_with_their_blob(kind: KeyType) {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     let put_long = |key: &'static str, version: u64| {
-        let long = Header::new(KeyType::String, version).with_size(20_000);
+        let long = Header::new(kind, version).with_size(20_000);
         put(&engine, Family::Metadata, &user(key).metadata(), &long.encode());
         for number in 0..3 {
             let row = user(key).subkey(version, &chunk::subkey(number));

@@ -15,9 +15,13 @@ const MAX_CLASSES: u64 = 7;
 
 /// Skips the tagged fields that a module wrote, and returns the name of its type.
 pub(crate) fn module(input: &mut Input<impl BufRead>) -> Result<String> {
-    // Nine characters of six bits each, above ten bits of version.
-    let name = name(input.length()?, 10..64, NAME_ALPHABET);
-    module_fields(input).map(|()| name)
+    let id = input.length()?;
+    module_fields(input).map(|()| module_name(id))
+}
+
+/// Nine characters of six bits each, above ten bits of version.
+pub(super) fn module_name(id: u64) -> String {
+    name(id, 10..64, NAME_ALPHABET)
 }
 
 /// Skips what modules have attached to a key, and names each class.
@@ -40,7 +44,7 @@ fn name(id: u64, bits: Range<u32>, alphabet: &[u8]) -> String {
     bits.step_by(6).rev().filter_map(letter).map(|it| char::from(*it)).collect()
 }
 
-fn module_fields(input: &mut Input<impl BufRead>) -> Result<()> {
+pub(super) fn module_fields(input: &mut Input<impl BufRead>) -> Result<()> {
     loop {
         match input.length()? {
             0 => return Ok(()),

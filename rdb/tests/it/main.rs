@@ -1,9 +1,12 @@
 //! Tests of the RDB codec through its public interface.
+#![expect(deprecated, reason = "the released types convert, so this tests their successors too")]
 
 #[cfg(test)]
 mod damage;
 #[cfg(test)]
 mod encodings;
+#[cfg(test)]
+mod json;
 #[cfg(test)]
 mod redis_8;
 #[cfg(test)]

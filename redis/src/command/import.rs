@@ -5,7 +5,7 @@
 //! have extended a key, so only its deletions count. The mode is in the catalog, so that it holds
 //! through restarts, splits and moves.
 
-pub use neokv_commands::command::import::{CONFLICT, KEY_PREFIX, MORE, SPLIT};
+pub use neokv_commands::command::import::{CONFLICT, KEY_PREFIX, MORE, NOT_RUN, SPLIT};
 use neokv_encoding::catalog::LEVEL;
 use neokv_resp::Reply;
 

@@ -276,7 +276,7 @@ fn document(command: &'static Command) -> Reply {
     let mut fields = vec![
         ("summary", text(command.summary)),
         ("since", text(command.since)),
-        ("group", text(command.group.name())),
+        ("group", text(command.group_name())),
         ("complexity", text(command.complexity)),
     ];
     if let Some((since, replacement)) = command.deprecated {

@@ -11,27 +11,27 @@ mod syntax;
 use std::path::Path;
 
 use self::general::{GENERAL, MISSING};
-use super::declare::CommandGroup;
 use super::{Command, table};
 
 /// The sections of the page.
-const GROUPS: &[(CommandGroup, &str)] = &[
-    (CommandGroup::Generic, "Keys"),
-    (CommandGroup::String, "Strings"),
-    (CommandGroup::Hash, "Hashes"),
-    (CommandGroup::List, "Lists"),
-    (CommandGroup::Set, "Sets"),
-    (CommandGroup::SortedSet, "Sorted sets"),
-    (CommandGroup::Stream, "Streams"),
-    (CommandGroup::Bitmap, "Bitmaps"),
-    (CommandGroup::HyperLogLog, "HyperLogLog"),
-    (CommandGroup::Geo, "Geospatial indexes"),
-    (CommandGroup::Transactions, "Transactions"),
-    (CommandGroup::Scripting, "Scripts"),
-    (CommandGroup::PubSub, "Pub/sub"),
-    (CommandGroup::Connection, "Connection"),
-    (CommandGroup::Server, "Server"),
-    (CommandGroup::Cluster, "Cluster"),
+const GROUPS: &[(&str, &str)] = &[
+    ("generic", "Keys"),
+    ("string", "Strings"),
+    ("hash", "Hashes"),
+    ("list", "Lists"),
+    ("set", "Sets"),
+    ("sorted-set", "Sorted sets"),
+    ("stream", "Streams"),
+    ("json", "JSON"),
+    ("bitmap", "Bitmaps"),
+    ("hyperloglog", "HyperLogLog"),
+    ("geo", "Geospatial indexes"),
+    ("transactions", "Transactions"),
+    ("scripting", "Scripts"),
+    ("pubsub", "Pub/sub"),
+    ("connection", "Connection"),
+    ("server", "Server"),
+    ("cluster", "Cluster"),
 ];
 
 /// Differences from Redis 7.0: the commands, named as in the command table and separated by
@@ -67,8 +67,8 @@ fn row(left: &str, right: &str) -> String {
 }
 
 /// The commands of a group, sorted by name, and their differences from Redis.
-fn section(group: CommandGroup, title: &str) -> String {
-    let mut commands: Vec<&Command> = table::all().filter(|it| it.group == group).collect();
+fn section(group: &str, title: &str) -> String {
+    let mut commands: Vec<&Command> = table::all().filter(|it| it.group_name() == group).collect();
     commands.sort_by_key(|command| command.name);
     let mut text = format!("\n## {title}\n");
     text.push_str(&heading("command", "summary"));
@@ -98,7 +98,7 @@ fn page() -> String {
         page.push_str(&row(topic, difference));
     }
     for (group, title) in GROUPS {
-        page.push_str(&section(*group, title));
+        page.push_str(&section(group, title));
     }
     page.push_str("\n## Not supported\n");
     page.push_str(&heading("family", "commands include"));
@@ -125,7 +125,7 @@ fn commands_listed_as_missing_do_not_exist() {
 #[test]
 fn every_command_has_a_section() {
     for command in table::all() {
-        assert!(GROUPS.iter().any(|(group, _)| *group == command.group), "{}", command.name);
+        assert!(GROUPS.iter().any(|(group, _)| *group == command.group_name()), "{}", command.name);
     }
 }
 

@@ -113,6 +113,9 @@ mod tests {
         for command in all() {
             let name = command.name;
             assert_ne!(command.arity, 0, "{name}");
+            let extras = command.extras();
+            let is_rare = extras.is_leader_only.is_some() || extras.in_resp3.is_some();
+            assert!(!is_rare || !command.categories.is_empty(), "{name} needs a category");
             // One that sends none says `+events: |_| ()`. A flush is never evaluated.
             let is_evaluated = matches!(command.handler, Handler::Write(_));
             assert_eq!(command.extras().events.is_some(), is_evaluated, "the events of {name}");

@@ -1,7 +1,7 @@
 //! What the leader evaluates before it proposes: scripts, transactions that read or are watched,
-//! blocking commands, every write to a key that a client watches or waits for, and all writes while
-//! keyspace notifications are on. In a cluster the next few entries are evaluated too, so that
-//! scripts overlap with them. Scripts and transactions that only read run on a snapshot instead.
+//! blocking commands, JSON writes, every write to a key that a client watches or waits for, and all
+//! writes while keyspace notifications are on. In a cluster the next few entries are evaluated too,
+//! so that scripts overlap with them. Scripts and transactions that only read run on a snapshot.
 //!
 //! ```text
 //! queued    EVAL …          RPUSH q a    EXEC (watched)    BLPOP r 0
@@ -80,7 +80,7 @@ pub struct RedisEvaluator {
     waiters: Mutex<HashMap<u64, Arc<Waiter>>>,
     /// The last id of a waiter or a watch.
     last_id: AtomicU64,
-    /// For evaluations of transactions. Each may use as much memory as an entry in apply.
+    /// For transactions and JSON writes. Each may use as much memory as an entry in apply.
     transactions: Slots,
     index_queue: IndexQueue,
     /// For scripts on snapshots. They leave the memory of one script to those that write.
@@ -205,9 +205,10 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
     ) -> (Evaluation<Reply>, Option<Projection>) {
         let runs_script = commands.iter().any(has_script);
         let runs_transaction = commands.iter().any(|it| matches!(it, LogCommand::Transaction(_)));
+        let mut calls = commands.iter().flat_map(LogCommand::calls);
+        let needs_memory = runs_transaction || calls.any(|(it, args)| it.is_leader_only(args));
         // Scripts may run for long, so they have slots of their own.
-        let _slot =
-            (runs_transaction && !runs_script).then(|| self.transactions.take(Duration::MAX));
+        let _slot = (needs_memory && !runs_script).then(|| self.transactions.take(Duration::MAX));
         self.interests.begin(cx.descriptor.id, tenure(cx));
         let run = Run::new(self, cx, earlier);
         match (runs_script, runs_transaction) {

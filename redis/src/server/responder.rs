@@ -88,6 +88,8 @@ impl Responder<'_> {
         if let Reply::Error(text) = reply {
             self.link.stats.count_failure(&self.link.context.stats, call.position, text);
         }
+        let reshaped = call.command.reshape(reply, self.session.protocol);
+        let reply = reshaped.as_ref().unwrap_or(reply);
         let before = self.link.output.len();
         if self.send(|output, protocol| output.push(reply, protocol)) {
             self.note_reply(self.link.output.len().saturating_sub(before));

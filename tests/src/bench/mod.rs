@@ -28,6 +28,7 @@
 //! | [`loading`] | loading such a data set, beside Kvrocks |
 //! | [`disk`] | such a data set on a disk that takes time, beside Kvrocks |
 //! | [`collections`] | small collections, a script and BullMQ, beside Valkey and Kvrocks |
+//! | [`json`] | a path of JSON documents, beside Kvrocks |
 //! | [`cluster`] | a cluster beside etcd |
 //! | [`cost`] | instructions and other counts that repeat |
 
@@ -41,6 +42,7 @@ mod columns;
 pub mod cost;
 pub mod disk;
 pub mod figures;
+pub mod json;
 pub mod larger;
 pub mod loading;
 mod page_cache;

@@ -48,6 +48,8 @@ mod hostile;
 #[cfg(test)]
 mod introspection;
 #[cfg(test)]
+mod json;
+#[cfg(test)]
 mod layering;
 #[cfg(test)]
 mod length;

@@ -5,6 +5,7 @@ mod aof;
 mod cutover;
 mod fields;
 mod follow;
+mod json;
 mod sources;
 mod tls;
 mod users;

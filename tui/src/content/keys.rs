@@ -111,9 +111,10 @@ fn leaves(model: &Model) -> Vec<Leaf<'_>> {
     let keys = page(model).into_iter().flat_map(|page| &page.list.keys);
     let mut keys: Vec<_> =
         keys.filter(|it| score(&String::from_utf8_lossy(&it.user.key)).is_some()).collect();
-    keys.sort_by_key(|it| (is_by_slot.then_some(it.user.slot), it.kind.map(KeyType::name)));
+    keys.sort_by_key(|it| (is_by_slot.then_some(it.user.slot), it.kind.map(KeyType::short_name)));
     let leaves = keys.into_iter().map(|listed| {
-        let (slot, kind) = (listed.user.slot.to_string(), or_dash(listed.kind.map(KeyType::name)));
+        let (slot, kind) =
+            (listed.user.slot.to_string(), or_dash(listed.kind.map(KeyType::short_name)));
         Leaf { path: if is_by_slot { [slot, kind] } else { [kind, slot] }, listed }
     });
     leaves.collect()

@@ -111,6 +111,16 @@ pub fn keys(command: &WriteCommand) -> Vec<UserKey> {
     named_keys(command.namespace, words(command))
 }
 
+/// Whether an entry has a client's command, or what the leader may have logged in its place.
+pub(crate) fn records(entry: &LogEntry, sent: &WriteCommand) -> bool {
+    if !table::find(words(sent)).is_ok_and(|(_, it)| it.is_leader_only(words(sent))) {
+        return commands(entry).contains(sent);
+    }
+    let named = keys(sent);
+    let mut internal = commands(entry).iter().filter(|it| table::find(words(it)).is_err());
+    internal.any(|it| !words(it).is_empty() && keys(it).iter().all(|key| named.contains(key)))
+}
+
 fn named_keys(namespace: u32, words: &[Bytes]) -> Vec<UserKey> {
     let Some(declared) = table::find_logged(words) else { return Vec::new() };
     let keys = declare::keys::keys(declared.keys, words);

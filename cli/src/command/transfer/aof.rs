@@ -201,7 +201,7 @@ impl Part {
     /// Whether it begins with RDB data that is marked as that of an append-only file.
     fn has_preamble(&self, limit: usize) -> Result<bool, CliError> {
         let reader = Reader::new(self.bytes(0..self.length)?, limit);
-        Ok(reader.is_ok_and(|mut reader| reader.next_record().is_ok() && reader.is_aof_base()))
+        Ok(reader.is_ok_and(|mut reader| reader.next_item().is_ok() && reader.is_aof_base()))
     }
 
     /// Hands its RDB data to `loader`, and returns where that ends.

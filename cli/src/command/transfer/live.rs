@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::slot::SLOTS;
-use neokv_rdb::{Dump, Key};
+use neokv_rdb::{Dump, KeyHead};
 use neokv_resp::client::Value;
 
 use super::loader::{Failure, Loader};
@@ -343,9 +343,9 @@ pub(super) fn load(
     expire_ms: Option<u64>,
     payload: &[u8],
 ) -> Result<(), CliError> {
-    let loaded = match Dump::parse(payload, loader.options.max_element_size) {
+    let loaded = match Dump::open(payload, loader.options.max_element_size) {
         Ok(dump) => {
-            let key = Key { database, name: name.to_vec(), expire_ms, kind: dump.kind() };
+            let key = KeyHead::new(database, name.to_vec(), expire_ms, dump.value_type());
             loader.key(&key, address, |visit| dump.elements_with_expiry(visit))
         }
         Err(neokv_rdb::Error::Unsupported(what)) => {

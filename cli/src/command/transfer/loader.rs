@@ -15,7 +15,7 @@ use std::io::Read;
 use std::sync::mpsc::SyncSender;
 
 use neokv_encoding::slot::slot_of;
-use neokv_rdb::{Difference, DumpBuilder, Element, Key, Kind, Reader, Record, Unsupported};
+use neokv_rdb::{Difference, DumpBuilder, Element, Item, KeyHead, Reader, Unsupported, ValueType};
 use sha2::{Digest as _, Sha256};
 
 use super::sender::{Batch, Sender};
@@ -141,7 +141,7 @@ pub(super) struct Loader<'a, 's> {
 
 /// A value on its way.
 struct Value<'k> {
-    key: &'k Key,
+    key: &'k KeyHead,
     database: u64,
     /// The first part of a string, for as long as it may be the only one.
     short: Option<Vec<u8>>,
@@ -169,18 +169,18 @@ impl Loader<'_, '_> {
             let offset = reader.offset();
             self.progress(|| format!("{}{total}", Size(offset)));
             let at = || format!("after byte {offset}");
-            let record = reader.next_record();
+            let record = reader.next_item();
             let record = record.map_err(|it| Failure::Input(it).locate(place, &at()))?;
             if std::mem::take(&mut is_first) && (reader.is_aof_base() || self.is_named_aof_base()) {
                 self.aof_base(place)?;
             }
             match record {
                 None => return Ok(reader),
-                Some(Record::Unsupported { what: Unsupported::Functions(name), .. }) => {
+                Some(Item::Unsupported { what: Unsupported::Functions(name), .. }) => {
                     self.library(name, reader.library(), place)?;
                 }
-                Some(Record::Unsupported { what, key }) => self.unsupported(&what, key, place)?,
-                Some(Record::Key(key)) => {
+                Some(Item::Unsupported { what, key }) => self.unsupported(&what, key, place)?,
+                Some(Item::Key(key)) => {
                     self.key(&key, place, |visit| reader.elements_with_expiry(visit)).map_err(
                         |failure| {
                             failure.locate(
@@ -262,7 +262,7 @@ impl Loader<'_, '_> {
     /// Stops the import, or lists how a key differs from its source.
     fn report(
         &mut self,
-        key: &Key,
+        key: &KeyHead,
         differences: Vec<Difference>,
         place: &str,
     ) -> Result<(), CliError> {
@@ -296,7 +296,7 @@ impl Loader<'_, '_> {
     /// Imports a key, whose elements `read` produces. It is not called if the key is left out.
     pub(super) fn key(
         &mut self,
-        key: &Key,
+        key: &KeyHead,
         place: &str,
         read: impl FnOnce(Visit<'_>) -> Result<Vec<Difference>, Failure>,
     ) -> Result<(), Failure> {
@@ -381,8 +381,8 @@ impl Output<'_> {
 }
 
 impl<'k> Value<'k> {
-    fn new(key: &'k Key, database: u64) -> Value<'k> {
-        let builder = DumpBuilder::new(key.kind);
+    fn new(key: &'k KeyHead, database: u64) -> Value<'k> {
+        let builder = DumpBuilder::of(key.kind);
         Value { key, database, short: None, builder, bytes: 0, row_bytes: 0, name: None }
     }
 
@@ -397,7 +397,7 @@ impl<'k> Value<'k> {
         is_first: bool,
     ) -> Result<(), Failure> {
         let bytes = match element {
-            Element::Bytes(part) if is_first => {
+            Element::Bytes(part) if is_first && self.key.kind == ValueType::String => {
                 self.short = Some(part.to_vec());
                 return Ok(());
             }
@@ -412,7 +412,7 @@ impl<'k> Value<'k> {
             self.builder.push(Element::Bytes(&first))?;
         }
         let rows = match self.key.kind {
-            Kind::Zset => 2,
+            ValueType::Zset => 2,
             _ if expire_ms.is_some() => 3,
             _ => 1,
         };

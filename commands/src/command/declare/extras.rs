@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 pub use inventory::submit;
+use neokv_resp::{Protocol, Reply};
 
 use super::{Command, Events, KeyFlag};
 use crate::command::table::name_hash;
@@ -106,6 +107,10 @@ pub struct Extras {
     pub key_flags: Option<fn(&Args) -> &'static [KeyFlag]>,
     /// Whether a call that succeeds leaves its keys the same whatever they were before.
     pub overwrites: Option<fn(&Args) -> bool>,
+    /// Whether a write must not run in apply. Its handler says what is logged in its place.
+    pub is_leader_only: Option<fn(&Args) -> bool>,
+    /// Reshapes a reply that is no error for a RESP3 client.
+    pub in_resp3: Option<fn(&Reply) -> Reply>,
     /// Whether the word at an index is a secret, which SLOWLOG and MONITOR hide.
     pub is_secret: Option<fn(&Args, usize) -> bool>,
     /// Of a session command: its code in a script, given the entry's Unix time in milliseconds.
@@ -148,6 +153,8 @@ impl Extras {
         unnamed_keys: None,
         key_flags: None,
         overwrites: None,
+        is_leader_only: None,
+        in_resp3: None,
         is_secret: None,
         in_script: None,
         with_source: None,
@@ -180,6 +187,36 @@ impl Command {
     #[doc(hidden)]
     pub fn extras(&self) -> &'static Extras {
         Extras::of(self.name.as_bytes())
+    }
+
+    /// For the fields that every call asks for. A row with one of them must name an ACL category,
+    /// which spares most commands the hash.
+    #[inline]
+    fn rare_extras(&self) -> Option<&'static Extras> {
+        (!self.categories.is_empty()).then(|| self.extras())
+    }
+
+    /// Whether the leader must evaluate this write, and log its result.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_leader_only(&self, args: &Args) -> bool {
+        self.rare_extras().and_then(|it| it.is_leader_only).is_some_and(|is_it| is_it(args))
+    }
+
+    /// The reply in the shape that this protocol has, if that is another one.
+    #[doc(hidden)]
+    #[inline]
+    pub fn reshape(&self, reply: &Reply, protocol: Protocol) -> Option<Reply> {
+        if protocol == Protocol::Resp2 || matches!(reply, Reply::Error(_)) {
+            return None;
+        }
+        Some(self.rare_extras()?.in_resp3?(reply))
+    }
+
+    /// The name of its group in the documentation. [`super::CommandGroup`] lacks the later ones.
+    #[doc(hidden)]
+    pub fn group_name(&self) -> &'static str {
+        self.name.split_once('.').map_or(self.group.name(), |(family, _)| family)
     }
 
     /// Whether it has this role.

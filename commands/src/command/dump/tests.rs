@@ -1,12 +1,12 @@
 //! DUMP and RESTORE. The whole-system tests compare them with those of Redis.
 
-use neokv_rdb::{Id, Kind};
+use neokv_rdb::{Id, ValueType};
 
 use super::*;
 use crate::testing::{Bench, START_MS, show, words};
 
-fn payload(kind: Kind, elements: &[Element<'_>]) -> Vec<u8> {
-    let mut builder = DumpBuilder::new(kind);
+fn payload(kind: ValueType, elements: &[Element<'_>]) -> Vec<u8> {
+    let mut builder = DumpBuilder::of(kind);
     elements.iter().for_each(|element| builder.push(*element).unwrap());
     builder.finish().unwrap()
 }
@@ -49,12 +49,12 @@ fn every_type_comes_back() {
 fn a_refused_payload_changes_nothing() {
     let mut bench = Bench::new();
     bench.check(&[("SET k old", "OK"), ("DUMP none", "nil")]);
-    let twice = payload(Kind::Set, &[Element::Member(b"a"), Element::Member(b"a")]);
+    let twice = payload(ValueType::Set, &[Element::Member(b"a"), Element::Member(b"a")]);
     assert_eq!(run(&mut bench, "RESTORE k 0 P REPLACE", &twice), "ERR Bad data format");
     let cut = run(&mut bench, "RESTORE k 0 P REPLACE", &twice[1..]);
     assert_eq!(cut, "ERR DUMP payload version or checksum are wrong");
     bench.check(&[("GET k", "\"old\"")]);
-    let good = payload(Kind::Set, &[Element::Member(b"a")]);
+    let good = payload(ValueType::Set, &[Element::Member(b"a")]);
     assert_eq!(run(&mut bench, &format!("RESTORE k {START_MS} P REPLACE ABSTTL"), &good), "OK");
     bench.check(&[("DBSIZE", "0")]);
 }
@@ -62,8 +62,8 @@ fn a_refused_payload_changes_nothing() {
 #[test]
 fn a_piece_is_appended_once_and_only_in_its_place() {
     let mut bench = Bench::new();
-    let list = payload(Kind::List, &[Element::Member(b"a"), Element::Member(b"b")]);
-    let string = payload(Kind::String, &[Element::Bytes(b"ab")]);
+    let list = payload(ValueType::List, &[Element::Member(b"a"), Element::Member(b"b")]);
+    let string = payload(ValueType::String, &[Element::Bytes(b"ab")]);
     for (line, piece, reply) in [
         ("RESTORE l 0 P APPEND 0", &list, MISSING_PIECE),
         ("RESTORE l 9 P", &list, "OK"),
@@ -80,7 +80,7 @@ fn a_piece_is_appended_once_and_only_in_its_place() {
     bench.check(&[("LRANGE l 0 -1", r#"["a", "b", "a", "b"]"#), ("PTTL l", "-1")]);
     bench.check(&[("GET s", "\"abab\""), ("PTTL s", "7")]);
 
-    let (mut stream, fields) = (DumpBuilder::new(Kind::Stream), [b"f".as_slice(); 2]);
+    let (mut stream, fields) = (DumpBuilder::of(ValueType::Stream), [b"f".as_slice(); 2]);
     for (ms, line) in [(1, "RESTORE x 0 P"), (2, "RESTORE x 0 P APPEND 1")] {
         stream.push(Element::Entry(Id { ms, seq: 0 }, &fields)).unwrap();
         assert_eq!(run(&mut bench, line, &stream.cut().unwrap()), "OK");

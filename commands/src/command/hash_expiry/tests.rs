@@ -13,7 +13,7 @@ use neokv_encoding::region::Applied;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::{level, side};
 use neokv_engine::KeyRange;
-use neokv_rdb::{DumpBuilder, Element, Kind, Reader};
+use neokv_rdb::{DumpBuilder, Element, Reader, ValueType};
 
 use super::*;
 use crate::keyspace::export::{Export, ExportError};
@@ -286,14 +286,14 @@ fn payloads_have_field_expiry_from_its_level_on() {
     assert_eq!(restore(&mut bench, "copy 0 P", &payload), "OK");
     assert_eq!(dump(&mut bench, "copy"), dump(&mut bench, "h"));
     assert_eq!(dump(&mut bench, "h")[0], 4, "nothing is left to expire");
-    let mut twice = DumpBuilder::new(Kind::Hash);
+    let mut twice = DumpBuilder::of(ValueType::Hash);
     (0..2).for_each(|_| twice.push_with_expiry(Element::Field(b"a", b""), Some(1 << 60)).unwrap());
     assert_eq!(restore(&mut bench, "twice 0 P", &twice.finish().unwrap()), "ERR Bad data format");
 }
 
 #[test]
 fn pieces_fit_together_although_fields_expire_between_them() {
-    let (mut bench, mut builder) = (Bench::new(), DumpBuilder::new(Kind::Hash));
+    let (mut bench, mut builder) = (Bench::new(), DumpBuilder::of(ValueType::Hash));
     let fields = [("a", Some(START_MS + 1)), ("b", None), ("c", Some(START_MS + 3)), ("d", None)];
     let pieces = fields.map(|(field, expire_ms)| {
         builder.push_with_expiry(Element::Field(field.as_bytes(), b"v"), expire_ms).unwrap();
@@ -310,7 +310,7 @@ fn pieces_fit_together_although_fields_expire_between_them() {
 
 #[test]
 fn a_piece_without_expiry_replaces_a_field_that_has_expired() {
-    let (mut bench, mut builder) = (Bench::new(), DumpBuilder::new(Kind::Hash));
+    let (mut bench, mut builder) = (Bench::new(), DumpBuilder::of(ValueType::Hash));
     builder.push(Element::Field(b"a", b"new")).unwrap();
     let payload = builder.finish().unwrap();
     bench.check(&[("HSETEX h PX 1 FIELDS 1 a old", "1"), ("HSET h b 1", "1")]);
@@ -331,7 +331,7 @@ fn export(bench: &Bench) -> Result<(u16, Times), ExportError> {
     export.add(&bench.engine.snapshot(), SlotRange::ALL, bench.now_ms)?;
     export.finish()?;
     let mut reader = Reader::new(&file[..], 1 << 24)?;
-    while reader.next_record()?.is_some() {
+    while reader.next_item()?.is_some() {
         reader.elements_with_expiry(|element, expire_ms| {
             if let Element::Field(field, _) = element {
                 times.insert(field.to_vec(), expire_ms);

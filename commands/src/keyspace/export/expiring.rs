@@ -11,7 +11,7 @@ use neokv_encoding::key::{self, ExpireKey, UserKey, prefix_end};
 use neokv_encoding::metadata::{Header, decode_deadlines};
 use neokv_encoding::side;
 use neokv_encoding::slot::SlotRange;
-use neokv_rdb::{Element, Key};
+use neokv_rdb::{Element, KeyHead};
 
 use super::{BATCH_BYTES, Export, ExportError, Part, RECORD_BYTES, RowSource, Step, Visit};
 use crate::keyspace::fields::INCONSISTENT;
@@ -59,11 +59,11 @@ impl<W: Write> Export<W> {
     pub(super) fn write_expiring(
         &mut self,
         source: &dyn RowSource,
-        (user, key, meta): &(UserKey, Key, Header),
+        (user, key, meta): &(UserKey, KeyHead, Header),
     ) -> Result<(), ExportError> {
         self.counts.keys += 1;
         self.counts.has_field_expiry = true;
-        self.writer.begin_with_expiry(key, meta.size)?;
+        self.writer.begin_key_with_expiry(key, meta.size)?;
         let prefix = user.subkey_prefix(meta.version);
         let times = user.subkey(side::version_of(meta.version), &Row::ByField(&[]).encode());
         let mut next = Some(prefix.clone());

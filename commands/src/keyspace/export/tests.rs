@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use neokv_rdb::{Reader, Record};
+use neokv_rdb::{Item, Reader};
 
 use super::*;
 use crate::testing::{Bench, START_MS};
@@ -29,7 +29,7 @@ fn export(bench: &Bench) -> Result<(Vec<String>, usize), ExportError> {
     export.add(&source, SlotRange::ALL, bench.now_ms)?;
     let counts = export.finish()?;
     let (mut reader, mut keys) = (Reader::new(file.as_slice(), 1 << 20)?, Vec::new());
-    while let Some(Record::Key(key)) = reader.next_record()? {
+    while let Some(Item::Key(key)) = reader.next_item()? {
         let mut size = 0_u64;
         reader.elements(|element| {
             size += element.size();

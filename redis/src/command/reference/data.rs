@@ -71,6 +71,11 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "`SET key value IFEQ old`, `DELIFEQ` and `MSETEX` work as in Valkey 9.1.",
     ),
     (
+        "json.get json.set",
+        "Redis 7.0 has no JSON commands. These follow Redis 8: see [JSON](json.md) for paths, \
+         limits and differences.",
+    ),
+    (
         "importapply",
         "Only in NeoKV, for [`neoctl import`](migrate.md#without-downtime). Its user must be \
          allowed every key, and each command that it holds. It is in `@admin`.",

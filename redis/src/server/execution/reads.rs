@@ -249,12 +249,14 @@ impl Reader<'_> {
         work: impl FnOnce(&Context, &Args) -> Result<CommandResult, ReadError> + Send + 'static,
     ) -> Result<Outcome, Failed> {
         let protocol = self.request.origin.protocol;
+        let command = self.request.call.command;
         let context = self.request.context.clone();
         // Arguments and output buffer go to the other thread and come back with the outcome.
         let (args, mut buffer) = (std::mem::take(self.request.args), self.link.output.lend());
         let task = move || -> (Vec<Bytes>, BytesMut, Result<Outcome, ReadError>) {
             let outcome = simulation::with_stalls(|| work(&context, &args)).map(|result| {
                 let reply = result.unwrap_or_else(|error| error_reply(&error));
+                let reply = command.reshape(&reply, protocol).unwrap_or(reply);
                 let before = buffer.len();
                 reply.write(protocol, &mut buffer);
                 let error = if let Reply::Error(text) = reply { Some(text.into()) } else { None };

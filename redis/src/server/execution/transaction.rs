@@ -333,7 +333,7 @@ async fn complete(
         if let Reply::Error(text) = &reply {
             stats.count_failure(&link.context.stats, call.position, text);
         }
-        all.push(reply);
+        all.push(call.command.reshape(&reply, session.protocol).unwrap_or(reply));
     }
     Ok(Reply::Array(all))
 }

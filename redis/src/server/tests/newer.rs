@@ -91,3 +91,36 @@ async fn waitaof_promises_nothing_for_a_lone_voter_elsewhere() {
         .await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn json_works_in_transactions_and_scripts_and_has_its_shapes_in_resp3() {
+    both_ways(async |port| {
+        let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
+        // So large that it is read on the blocking pool.
+        let large = format!("JSON.SET large $ '\"{}\"'", "x".repeat(1 << 20));
+        let lines = [
+            (large.as_str(), "OK"),
+            ("JSON.SET k $ [1,2]", "OK"),
+            ("JSON.NUMINCRBY k $.* 1", "[2,3]"),
+            ("JSON.TYPE k", "array"),
+            (r#"EVAL "return redis.call('json.arrappend', 'k', '.', 4)" 1 k"#, "3"),
+            ("JSONSPLICE k 0 0 all x", "ERR unknown command…"),
+            ("IMPORTAPPLY k '' '' 0 0 1 JSONSPLICE", "ERR 'JSONSPLICE' is not a write…"),
+            ("HELLO 3", "…"),
+            ("JSON.NUMINCRBY k $.* 1", "[3 4 5]"),
+            ("JSON.TYPE large", "[string]"),
+            ("MULTI", "OK"),
+            ("JSON.NUMMULTBY k [0] 2", "QUEUED"),
+            ("JSON.TYPE k $", "QUEUED"),
+            ("EXEC", "[[6] [[array]]]"),
+            ("WATCH k", "OK"),
+        ];
+        client.check(&lines).await;
+        other.check(&[("MULTI", "OK"), ("JSON.ARRPOP k", "QUEUED"), ("EXEC", "[5]")]).await;
+        client.check(&[("MULTI", "OK"), ("JSON.DEL k", "QUEUED"), ("EXEC", "…")]).await;
+        client.check(&[("CLIENT TRACKING ON", "OK"), ("JSON.GET k", "[6,4]")]).await;
+        other.check(&[("JSON.CLEAR k", "1")]).await;
+        assert!(client.receive().await.contains("invalidate"));
+    })
+    .await;
+}

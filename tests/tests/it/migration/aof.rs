@@ -141,7 +141,7 @@ fn a_damaged_append_only_file_is_refused_before_anything_is_written() {
     for (bytes, cause) in [
         (with(b"\0\0\0\0"), "expected a command"),
         (with(b"*2\r\n$3\r\nDEL\r\n$99999999999\r\n"), "--max-element-size"),
-        (with(b"*2\r\n$8\r\nJSON.DEL\r\n$1\r\nn\r\n"), "JSON.DEL"),
+        (with(b"*2\r\n$6\r\nCF.DEL\r\n$1\r\nn\r\n"), "CF.DEL"),
     ] {
         fs::write(&log, bytes).unwrap();
         for words in [&stale[..], &["import", &manifest, "--dry-run"]] {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use neokv_rdb::Kind;
+use neokv_rdb::ValueType;
 use neokv_resp::client::Value;
 use serde::Serialize;
 
@@ -58,7 +58,7 @@ pub(super) struct Sides<'a> {
 
 /// What one side has under a name.
 struct Found {
-    kind: Kind,
+    kind: ValueType,
     digest: u128,
     expire_ms: Option<u64>,
 }
@@ -90,7 +90,7 @@ impl Sides<'_> {
         Ok(differences)
     }
 
-    fn compare_small<'k>(
+    pub(super) fn compare_small<'k>(
         &mut self,
         database: u64,
         keys: &[&'k [u8]],

@@ -1,6 +1,6 @@
 //! The digest of a DUMP payload. It is the same for equal values, whatever their encodings.
 
-use neokv_rdb::{Dump, Element, Error, Group, Id, Kind};
+use neokv_rdb::{Dump, Element, Error, Group, Id, ValueType};
 use sha2::{Digest as _, Sha256};
 
 /// The header of a HyperLogLog: "HYLL", the encoding, three unused bytes and a cached count.
@@ -13,9 +13,9 @@ pub(super) fn of_payload(
     payload: &[u8],
     limit: usize,
     horizon_ms: u64,
-) -> Result<Option<(Kind, u128)>, Error> {
-    let dump = Dump::parse(payload, limit)?;
-    let (kind, mut string) = (dump.kind(), Vec::new());
+) -> Result<Option<(ValueType, u128)>, Error> {
+    let dump = Dump::open(payload, limit)?;
+    let (kind, mut string) = (dump.value_type(), Vec::new());
     // A sum does not depend on the order. Where that matters, the terms include their positions.
     let (mut sum, mut elements) = (0_u128, 0_u64);
     dump.elements_with_expiry(|element, expire_ms| {
@@ -25,7 +25,7 @@ pub(super) fn of_payload(
                 string.extend_from_slice(part);
                 0
             }
-            Element::Member(member) if kind == Kind::List => {
+            Element::Member(member) if kind == ValueType::List => {
                 hash(&[&elements.to_be_bytes(), member])
             }
             Element::Member(member) => hash(&[member]),
@@ -41,11 +41,35 @@ pub(super) fn of_payload(
         (sum, elements) = (sum.wrapping_add(term), elements.saturating_add(1));
         Ok::<(), Error>(())
     })?;
-    if kind == Kind::String {
+    if kind == ValueType::String {
         let registers = hll_registers(&string).map(|registers| hash(&[b"HYLL", &registers]));
         return Ok(Some((kind, registers.unwrap_or_else(|| hash(&[&string])))));
     }
+    if kind == ValueType::Json {
+        let parsed = serde_json::from_slice(&string);
+        return Ok(Some((kind, parsed.map_or_else(|_| hash(&[&string]), |it| of_json(&it)))));
+    }
     Ok((elements > 0).then_some((kind, sum)))
+}
+
+/// Leaves out the order of members and the spelling of numbers, in which servers differ.
+fn of_json(value: &serde_json::Value) -> u128 {
+    use serde_json::Value::{Array, Number, Object};
+    let term = |place: &[u8], child| hash(&[place, &of_json(child).to_be_bytes()]);
+    match value {
+        Array(all) => (0_u64..)
+            .zip(all)
+            .map(|(at, it)| term(&at.to_be_bytes(), it))
+            .fold(1, u128::wrapping_add),
+        Object(all) => {
+            all.iter().map(|(name, it)| term(name.as_bytes(), it)).fold(2, u128::wrapping_add)
+        }
+        // Rust prints 1.0 as 1.
+        Number(number) if let Some(double) = number.as_f64().filter(|_| number.is_f64()) => {
+            hash(&[double.to_string().as_bytes()])
+        }
+        scalar => hash(&[scalar.to_string().as_bytes()]),
+    }
 }
 
 /// Leaves out times, counters and idle consumers, which Redis does not replicate exactly.

@@ -52,6 +52,10 @@ impl Sides<'_> {
             ("hash", "none") | ("none", "hash") if kinds[0] != kinds[1] && pages.hash()? => {
                 return Ok(None);
             }
+            // A document has no pages, and its size is limited.
+            ("ReJSON-RL", _) => {
+                return Ok(pages.sides.compare_small(database, &[key])?.pop().map(|(_, it)| it));
+            }
             (_, "none") if skips_unsupported && !is_supported => return Ok(None),
             (_, "none") => return Ok(Some(Difference::OnlyInSource)),
             ("none", _) => return Ok(Some(Difference::OnlyInTarget)),

@@ -50,8 +50,9 @@ pub(super) fn translate(mut words: Vec<Bytes>) -> Form {
 pub(super) fn key_by_key(words: &[Bytes]) -> Option<impl Iterator<Item = Vec<Bytes>>> {
     let rest = words.get(1..)?;
     let (name, step, (groups, options)) =
-        match one_of(words.first(), &["DEL", "UNLINK", "MSET", "MSETNX", "MSETEX"])? {
+        match one_of(words.first(), &["DEL", "UNLINK", "MSET", "MSETNX", "MSETEX", "JSON.MSET"])? {
             "DEL" | "UNLINK" => ("DEL", 1, (rest, &[][..])),
+            "JSON.MSET" => ("JSON.SET", 3, (rest, &[][..])),
             "MSETEX" => ("SET", 2, counted(rest, 2)?),
             _ => ("SET", 2, (rest, &[][..])),
         };

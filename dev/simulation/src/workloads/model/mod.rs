@@ -6,6 +6,7 @@
 //! whole value meanwhile, and must see one that the key has had during that read.
 
 mod collections;
+mod json;
 mod sequences;
 
 use bytes::Bytes;
@@ -40,13 +41,15 @@ struct Step<M> {
     command: String,
     is_read: bool,
     run: Effect<M>,
+    /// A step that must run right before it, atomically.
+    after: Option<Box<Step<M>>>,
 }
 
 fn write<M>(
     command: impl Into<String>,
     run: impl Fn(&mut M) -> Value + Send + Sync + 'static,
 ) -> Step<M> {
-    Step { command: command.into(), is_read: false, run: Box::new(run) }
+    Step { command: command.into(), is_read: false, run: Box::new(run), after: None }
 }
 
 fn read<M>(
@@ -84,7 +87,9 @@ fn draw_count(rng: &mut Rng) -> usize {
 pub async fn run(scenario: &Scenario) -> Checked {
     let mut kinds = [0, 1, 2, 3, 4, 5];
     clock::draw(|rng| rng.shuffle(&mut kinds));
-    let [one, other, ..] = kinds;
+    let [one, other, .., last] = kinds;
+    // A third of the runs have a JSON document.
+    let other = if last < 2 { 6 } else { other };
     tokio::try_join!(run_kind(scenario, one), run_kind(scenario, other)).map(drop)
 }
 
@@ -95,7 +100,8 @@ async fn run_kind(scenario: &Scenario, kind: u8) -> Checked {
         2 => run_one::<Stream>(scenario, "{stream}").await,
         3 => run_one::<Hash>(scenario, "{hash}").await,
         4 => run_one::<Set>(scenario, "{set}").await,
-        _ => run_one::<SortedSet>(scenario, "{zset}").await,
+        5 => run_one::<SortedSet>(scenario, "{zset}").await,
+        _ => run_one::<json::Document>(scenario, "{json}").await,
     }
 }
 
@@ -270,12 +276,16 @@ fn draw<M: Model>(rng: &mut Rng, key: &str, value: &M) -> (Step<M>, Request) {
         let rename = |from, to| format!("redis.pcall('RENAME','{key}{from}','{key}{to}')");
         let there_and_back = format!("EVAL {};{} 1 {key}", rename("", ":new"), rename(":new", ""));
         return (write("", |_| Value::Nil), Request::plain(there_and_back));
-    } else if rng.u8(..4) > 0 {
-        let step = draw_step(rng, value);
+    } else if rng.u8(..4) > 0
+        && let step @ Step { after: None, .. } = draw_step(rng, value)
+    {
         let request = Request::plain(step.command.replace('@', key)).reading(step.is_read);
         return (step, request);
     }
-    let steps = Vec::from_iter((0..rng.u8(2..5)).map(|_| draw_step(rng, value)));
+    let steps = (0..rng.u8(2..5)).map(|_| draw_step(rng, value));
+    let steps =
+        steps.flat_map(|mut step| step.after.take().map(|it| *it).into_iter().chain([step]));
+    let steps = Vec::from_iter(steps);
     let commands = Vec::from_iter(steps.iter().map(|step| step.command.replace('@', key)));
     let is_read = steps.iter().all(|step| step.is_read);
     let run =

@@ -106,6 +106,7 @@ impl Server {
     /// Creates keys of the command's type, with an element, field, entry and group called `1`.
     async fn fill(&mut self, command: &Command) {
         let template: &[&str] = match command.group {
+            _ if command.group_name() == "json" => &[r#"JSON.SET K $ {"1":["V"]}"#],
             CommandGroup::String | CommandGroup::Bitmap => &["SET K V"],
             CommandGroup::Hash => &["HSET K 1 V V 1"],
             CommandGroup::Set => &["SADD K 1 V"],
@@ -118,7 +119,9 @@ impl Server {
         for names in [format!(" {SECRET}|{CONTENT}"), " own|2".to_owned()] {
             let (key, value) = names.split_once('|').unwrap();
             let lines_of = template.iter().map(|it| it.replace(" K", key));
-            lines.extend(lines_of.map(|it| it.replace(" V", &format!(" {value}"))));
+            lines.extend(lines_of.map(|it| {
+                it.replace(" V", &format!(" {value}")).replace("\"V", &format!("\"{value}"))
+            }));
         }
         assert!(self.root.pipeline(&lines).await.iter().all(|reply| !reply.is_error()));
     }
@@ -224,8 +227,8 @@ async fn no_command_reads_writes_or_subscribes_without_permission() {
             [true, false],
         ),
         ("set del pexpire hdel lpush sunionstore xgroup|destroy flushall", [false, true]),
-        ("slowlog|get", [true, false]),
-        ("getdel spop bzmpop xclaim", [true, true]),
+        ("slowlog|get json.get json.resp", [true, false]),
+        ("json.arrpop getdel spop bzmpop xclaim", [true, true]),
     ] {
         for name in names.split(' ') {
             let command = table::lookup(name.as_bytes()).unwrap();

@@ -7,6 +7,7 @@
 //! | a command that is too large, or has an unknown option | its keys are copied again |
 //! | any command, with `--skip-unsupported` | it is left out and listed |
 
+use neokv_redis::command::import::NOT_RUN;
 use neokv_redis::error::CommandError;
 
 use super::super::record::Mark;
@@ -37,7 +38,7 @@ impl Cause {
             Some((_, error)) if error == CommandError::Syntax.to_string() => Cause::Syntax,
             Some(_) => Cause::Command,
             None if why == CommandError::LimitExceeded.to_string() => Cause::Size,
-            None if why.contains(ACROSS_REGIONS) => Cause::Command,
+            None if why.contains(ACROSS_REGIONS) || why.ends_with(NOT_RUN) => Cause::Command,
             None => Cause::Target,
         }
     }

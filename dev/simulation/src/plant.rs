@@ -1,0 +1,43 @@
+//! Putting the bugs into a copy of the sources.
+
+use std::path::Path;
+use std::{fs, io};
+
+use crate::bugs::{BUGS, VARIABLE};
+
+/// Puts every bug into the sources below `root`.
+pub fn plant(root: &Path) -> io::Result<()> {
+    for bug in BUGS {
+        for edit @ [file, ..] in bug.edits {
+            let path = root.join(file);
+            fs::write(&path, edited(&fs::read_to_string(&path)?, bug.name, edit)?)?;
+        }
+    }
+    Ok(())
+}
+
+fn edited(source: &str, name: &str, [file, guard, bug]: &[&str; 3]) -> io::Result<String> {
+    if source.matches(guard).count() != 1 {
+        return Err(io::Error::other(format!("{file} must contain `{guard}` exactly once")));
+    }
+    let is_active = format!(
+        "{{ static ON: std::sync::OnceLock<bool> = std::sync::OnceLock::new(); \
+         *ON.get_or_init(|| std::env::var({VARIABLE:?}).is_ok_and(|it| it == {name:?})) }}"
+    );
+    // A call binds like parentheses, and the compiler never warns that it is needless.
+    let either = format!("std::convert::identity(if {is_active} {{ {bug} }} else {{ {guard} }})");
+    Ok(source.replace(guard, &either))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_guard_is_still_in_its_file() {
+        let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
+        for edit @ [file, ..] in BUGS.iter().flat_map(|bug| bug.edits) {
+            edited(&fs::read_to_string(root.join(file)).unwrap(), "", edit).unwrap();
+        }
+    }
+}

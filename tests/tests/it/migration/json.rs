@@ -1,0 +1,72 @@
+//! JSON documents in exports, imports, backups and the inspectors.
+
+use neokv_resp::client::encode_command;
+
+use super::*;
+
+/// A server with a short document that expires, and one in chunks.
+fn with_documents() -> Server {
+    let server = neokv(&[]);
+    let long = format!("JSON.SET long $ '[\"{}\"]'", "é".repeat(300_000));
+    let lines = [&long, r#"JSON.SET short $ '{"z":1,"a":[]}'"#, "EXPIRE short 9999", "SET text 1"];
+    run_all(&mut server.connect().unwrap(), &lines);
+    server
+}
+
+fn documents(server: &Server) -> [String; 2] {
+    ["JSON.MGET short long $", "PEXPIRETIME short"]
+        .map(|it| ask(&mut server.connect().unwrap(), it))
+}
+
+#[test]
+fn documents_survive_a_kill_an_export_and_a_backup() {
+    let mut source = with_documents();
+    let expected = documents(&source);
+    source.kill().unwrap();
+    source.restart().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let [file, backups, restored] =
+        ["a.rdb", "backups", "restored"].map(|it| dir.path().join(it).display().to_string());
+
+    succeed(&source, &["export", &file]);
+    assert!(Command::new("redis-check-rdb").arg(&file).output().unwrap().status.success());
+    let target = neokv(&[]);
+    succeed(&target, &["import", &file, "-w"]);
+    assert!(documents(&target) == expected);
+
+    succeed(&source, &["backup", "create", &backups]);
+    let mut restore = Command::new(built_binary("neoctl").unwrap());
+    let output = restore.args(["restore", &backups, "--dir", &restored, "-w"]).output().unwrap();
+    assert!(output.status.success(), "{}", stderr(&output));
+    assert!(documents(&Server::neokv_in(Path::new(&restored), &[]).unwrap()) == expected);
+}
+
+#[test]
+fn replicated_json_commands_are_applied() {
+    let mut log = bytes::BytesMut::new();
+    for line in ["SELECT 0", "JSON.SET k . [1]", "SADD s a", "JSON.MSET k $[0] 2 j $ 3"] {
+        encode_command(&Vec::from_iter(line.split(' ')), &mut log);
+    }
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("appendonly.aof");
+    std::fs::write(&file, log).unwrap();
+    let target = neokv(&[]);
+    succeed(&target, &["import", file.to_str().unwrap(), "-w"]);
+    check(
+        &mut target.connect().unwrap(),
+        &[("JSON.MGET k j .", r#"["[2]" "3"]"#), ("SCARD s", "1")],
+    );
+}
+
+#[test]
+fn the_inspectors_know_the_type() {
+    let server = with_documents();
+    for (command, key) in [("get", "short"), ("get", "long"), ("dump-key", "long")] {
+        assert_eq!(succeed(&server, &[command, key]).0["type"], "ReJSON-RL");
+    }
+    let (listed, _) = succeed(&server, &["keys", "list", "--type", "json"]);
+    assert_eq!(listed["keys"].as_array().unwrap().len(), 2);
+    let (traced, _) = succeed(&server, &["trace", "-w", "JSON.SET", "short", "z", "2"]);
+    assert!(traced["write"].is_object(), "{traced}");
+    succeed(&server, &["verify"]);
+}
