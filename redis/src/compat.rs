@@ -23,6 +23,7 @@ pub(crate) mod command;
 pub(crate) mod config;
 pub(crate) mod metrics;
 pub(crate) mod node;
+pub(crate) mod notice;
 pub(crate) mod server;
 
 impl Client {

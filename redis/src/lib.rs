@@ -34,6 +34,7 @@
 //! | [`config`], [`process`] | options; exit, signals, logs, memory and processor time |
 //! | `budget`, `tenants` | the memory that clients can make the node keep; each namespace's share |
 //! | [`clients`], [`pubsub`], [`notice`] | all connections, their channels, news for other stores |
+//! | `rpc` | the messages of the call between stores |
 //! | `tracking` | the keys that clients cache, and their invalidation |
 //! | [`admin`] | the slow log, pauses, and the request to stop |
 //! | [`session`] | the state of one connection |
@@ -110,6 +111,7 @@ pub mod pubsub;
 pub mod quota;
 #[doc(hidden)]
 pub mod replay;
+mod rpc;
 #[doc(hidden)]
 pub mod schema;
 #[doc(hidden)]

@@ -21,10 +21,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use neokv_encoding::level;
-use neokv_raftstore::transport::{Message, Transport};
+use neokv_raftstore::transport::Transport;
 use neokv_raftstore::{ActiveLevel, Config};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -33,8 +32,9 @@ use tokio::time::Instant;
 use self::outbox::{ACK_TIMEOUT, ONE_SERVER, Outbox};
 use crate::budget::Shares;
 use crate::namespace::OPEN_NAMESPACE;
-use crate::notice::{Batch, Head, Item, Notice};
+use crate::notice::Notice;
 use crate::pubsub::PubSub;
+use crate::rpc::{Body, Call, Item, Notices, Position, Response};
 use crate::topology::Topology;
 
 /// How long a broadcast waits for a store.
@@ -124,12 +124,7 @@ impl Peers {
         pubsub.announce_with(move |count| {
             if let Some(cluster) = weak.upgrade().filter(|cluster| cluster.is_one_server()) {
                 let namespace = count.namespace;
-                cluster.push(
-                    &Item::Subscribers(count).encode(),
-                    namespace,
-                    Some(namespace),
-                    |_| true,
-                );
+                cluster.push(&count.into(), namespace, Some(namespace), |_| true);
             }
         });
     }
@@ -148,7 +143,7 @@ impl Peers {
     /// Adds a notice to the stream of one store.
     pub fn send(&self, store: u64, notice: &Notice) {
         if let Some(cluster) = &self.cluster {
-            cluster.push(&notice.encode(), OPEN_NAMESPACE, None, |to| to == store);
+            cluster.push(&notice.into(), OPEN_NAMESPACE, None, |to| to == store);
         }
     }
 
@@ -164,7 +159,7 @@ impl Peers {
                 Notice::Publish(message) => message.namespace,
                 _ => OPEN_NAMESPACE,
             };
-            cluster.push(&notice.encode(), owner, namespace, |_| true);
+            cluster.push(&notice.into(), owner, namespace, |_| true);
         }
     }
 
@@ -183,16 +178,17 @@ impl Peers {
     /// Sends a notice to all stores that are up, and waits for them. Returns whether it had an
     /// effect on any.
     pub async fn broadcast(&self, notice: &Notice) -> bool {
-        self.ask(&Item::Notice(notice.clone()), |_| true).await.contains(&Batch::answer(true))
+        let request = Body::Notices(Notices { first: None, items: vec![notice.into()] });
+        self.ask(request, |_| true).await.iter().any(Response::has_effect)
     }
 
     /// Sends a request, outside the streams, to those of the chosen stores that are up. Returns the
     /// answers that arrive within [`BROADCAST_TIMEOUT`].
     pub(crate) fn ask<F: Fn(u64) -> bool>(
         &self,
-        request: &Item,
+        request: Body,
         is_chosen: F,
-    ) -> impl Future<Output = Vec<Bytes>> + Send + use<F> {
+    ) -> impl Future<Output = Vec<Response>> + Send + use<F> {
         let others = self.cluster.iter().flat_map(|cluster| cluster.others());
         let chosen = others.filter(|(store, is_up)| *is_up && is_chosen(*store));
         self.ask_each(request, chosen.map(|(store, _)| store).collect())
@@ -200,7 +196,7 @@ impl Peers {
 
     /// As [`Peers::ask`], but to every other store: without the meta servers, a store that has come
     /// back still counts as down.
-    pub(crate) async fn ask_all(&self, request: &Item) -> Vec<Bytes> {
+    pub(crate) async fn ask_all(&self, request: Body) -> Vec<Response> {
         let others = self.cluster.iter().flat_map(|cluster| cluster.others());
         let stores = others.map(|(store, _)| store).collect();
         self.ask_each(request, stores).await
@@ -215,30 +211,23 @@ impl Peers {
     /// As [`Peers::ask`], but to exactly these stores.
     pub(crate) fn ask_each(
         &self,
-        request: &Item,
+        request: Body,
         stores: BTreeSet<u64>,
-    ) -> impl Future<Output = Vec<Bytes>> + Send + use<> {
-        let (cluster, request) = (self.cluster.clone(), request.encode());
+    ) -> impl Future<Output = Vec<Response>> + Send + use<> {
+        let cluster = self.cluster.clone();
         async move {
             let Some(cluster) = cluster else { return Vec::new() };
-            let body = Batch::encode([cluster.here, 0, 0], [&request]);
+            let call = Call::new(cluster.level.get(), None, request);
             let calls = stores.into_iter().map(|store| {
-                let call = cluster.transport.call(store, Message::command(0, body.clone()));
-                tokio::time::timeout(BROADCAST_TIMEOUT, call)
+                tokio::time::timeout(BROADCAST_TIMEOUT, call.send(&*cluster.transport, store))
             });
             join_all(calls).await.into_iter().flatten().flatten().collect()
         }
     }
 
-    /// The notices of a batch that are new, and whether others were lost before them.
-    pub fn receive(&self, batch: Batch) -> (Vec<Notice>, bool) {
-        let Batch { sender, run, first, mut notices } = batch;
-        let arrival = self.arrive(Head { sender, run, first }, notices.len());
-        (notices.split_off(arrival.seen), arrival.has_gap)
-    }
-
     /// Advances a sender's stream past a batch of `count` items.
-    pub(crate) fn arrive(&self, Head { sender, run, first }: Head, count: usize) -> Arrival {
+    pub(crate) fn arrive(&self, first: Position, count: usize) -> Arrival {
+        let Position { sender, run, number: first } = first;
         if first == 0 {
             return Arrival::default();
         }
@@ -254,9 +243,9 @@ impl Peers {
         Arrival { seen, has_gap: first > next, is_new_run }
     }
 
-    /// Whether the stream of a batch's sender continues with this number.
-    pub(crate) fn expects(&self, head: Head, next: u64) -> bool {
-        self.expected.lock().get(&head.sender) == Some(&(head.run, next))
+    /// Whether a stream continues at this position.
+    pub(crate) fn expects(&self, next: Position) -> bool {
+        self.expected.lock().get(&next.sender) == Some(&(next.run, next.number))
     }
 }
 
@@ -278,7 +267,7 @@ impl Cluster {
     /// Adds an item of the namespace `owner` to the streams of the chosen stores.
     fn push(
         &self,
-        item: &Bytes,
+        item: &Item,
         owner: u32,
         awaited_by: Option<u32>,
         is_chosen: impl Fn(u64) -> bool,
@@ -332,6 +321,7 @@ async fn keep_alive(cluster: Weak<Cluster>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::notice::Batch;
 
     #[test]
     fn a_repeated_notice_is_skipped_and_a_lost_one_is_noticed() {

@@ -14,7 +14,6 @@ use neokv_script::{Abort, Interpreter, KillSwitch, Limits, sha1_hex};
 use parking_lot::{Mutex, RwLock};
 
 use self::libraries::Loads;
-pub(crate) use self::libraries::RunningFunction;
 use crate::budget::{self, Shares, Slot, Slots};
 use crate::error::CommandError;
 use crate::namespace::OPEN_NAMESPACE;

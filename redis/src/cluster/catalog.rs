@@ -21,7 +21,7 @@ use tokio::time::{Instant, timeout};
 
 use super::kept::{KeptFile, WAIT};
 use crate::catalog::{self, CatalogCopy, ChangeError, Keeper, Kept, LEASE};
-use crate::notice::{Batch, Item};
+use crate::rpc::{Question, Response};
 use crate::server::Context;
 
 /// How long after the last renewal the other stores are asked.
@@ -99,10 +99,11 @@ impl Keeper for MetaCatalog {
         Box::pin(async move {
             let context = self.context()?;
             let (peers, current) = (&context.services.peers, context.schema.catalog().current());
-            let (stores, item) = (peers.stores(), Item::Catalog(current.to_bytes()));
+            let stores = peers.stores();
+            let request = Question::AdoptCatalog(current.to_bytes()).into();
             let here = timeout(CACHE_TIMEOUT, self.cache());
-            let (here, others) = tokio::join!(here, peers.ask(&item, |_| true));
-            let others = others.iter().filter(|answer| **answer == Batch::answer(true)).count();
+            let (here, others) = tokio::join!(here, peers.ask(request, |_| true));
+            let others = others.iter().filter(|answer| answer.has_effect()).count();
             let confirmed = others + usize::from(matches!(here, Ok(Ok(()))));
             if confirmed < stores.div_ceil(2) {
                 return Err(ChangeError::Unconfirmed { confirmed, stores });
@@ -200,10 +201,10 @@ impl CatalogFollower {
             return;
         }
         let (known, stores) = (self.copy.known(), peers.stores());
-        let request = Item::CatalogAfter(known.as_ref().map_or(0, |known| known.version));
+        let request = Question::CatalogAfter(known.as_ref().map_or(0, |known| known.version));
         let mut confirmed = usize::from(known.is_some());
-        for answer in peers.ask_all(&request).await {
-            if let Ok(theirs) = Catalog::from_bytes(&answer) {
+        for answer in peers.ask_all(request.into()).await.iter().filter_map(Response::data) {
+            if let Ok(theirs) = Catalog::from_bytes(answer) {
                 self.copy.adopt(theirs, None);
                 confirmed += 1;
             }

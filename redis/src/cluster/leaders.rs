@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::routes::{Claim, Route, RouteTable};
 use crate::host::Host;
-use crate::notice::{Item, Led};
+use crate::rpc::{Empty, Leaders, Question, Response};
 use crate::server::Context;
 
 /// Pause between two rounds of questions.
@@ -32,11 +32,14 @@ pub(super) async fn follow(context: &Context, table: &RouteTable) {
             stores.extend(descriptor.peers.iter().map(|peer| peer.store));
         }
         stores.retain(|store| *store != context.store.id() && !context.is_unreachable(*store));
-        let answers = context.services.peers.ask_each(&Item::Leaders, stores).await;
-        let claims = answers.iter().filter_map(|answer| Led::decode(answer)).flat_map(|led| {
-            let store = led.store;
-            led.terms.into_iter().map(move |(region, term)| (region, Claim { term, store }))
-        });
+        let question = Question::Leaders(Empty {}).into();
+        let mut claims = Vec::new();
+        for answer in context.services.peers.ask_each(question, stores).await {
+            if let Response::Leaders(Leaders { store, regions, terms }) = answer {
+                let terms = terms.into_iter().map(|term| Claim { term, store });
+                claims.extend(regions.into_iter().zip(terms));
+            }
+        }
         table.update_claims(&regions, claims);
     }
 }

@@ -15,9 +15,8 @@ use crate::error::{CommandError, shown};
 use crate::functions::{self, Change, Entry, Function, Policy};
 use crate::keyspace::glob::Pattern;
 use crate::machine::Statement;
-use crate::notice::{Batch, Item};
 use crate::number;
-use crate::scripts::RunningFunction;
+use crate::rpc::{Question, Response, RunningFunction};
 
 /// The commands of this file.
 pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
@@ -250,9 +249,9 @@ fn describe(entry: &Entry<'_>) -> Reply {
 fn kill(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     let (services, namespace) = (cx.host.services(), cx.session.namespace());
     let here = services.scripts.kill_kind(namespace, true);
-    let others = services.peers.ask(&Item::KillFunctions { namespace }, |_| true);
+    let others = services.peers.ask(Question::KillFunctions(namespace).into(), |_| true);
     cx.session.defer(async move {
-        let is_killed_elsewhere = others.await.contains(&Batch::answer(true));
+        let is_killed_elsewhere = others.await.iter().any(Response::has_effect);
         (if is_killed_elsewhere { Ok(()) } else { here }).map(|()| Reply::Ok)
     })
 }
@@ -267,9 +266,12 @@ fn stats(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     let here = services.scripts.running_function(namespace);
     // The functions of a proxy's clients run on other stores.
     let is_proxy = cx.host.is_proxy();
-    let others = services.peers.ask(&Item::RunningFunction { namespace }, move |_| is_proxy);
+    let others = services.peers.ask(Question::RunningFunction(namespace).into(), move |_| is_proxy);
     cx.session.defer(async move {
-        let others = others.await.into_iter().filter_map(|it| RunningFunction::decode(&it));
+        let others = others.await.into_iter().filter_map(|response| match response {
+            Response::RunningFunction(it) if !it.words.is_empty() => Some(it),
+            _ => None,
+        });
         let longest = others.chain(here).max_by_key(|it| it.duration_ms);
         let running = longest.map_or(Reply::Nil, |RunningFunction { duration_ms, words }| {
             Reply::Map(map([

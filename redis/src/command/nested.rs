@@ -1,9 +1,9 @@
 //! Commands that arrive inside something else: a transaction, a script or a proxy's request.
 
-use crate::command::acl::check::ScriptUser;
 use crate::command::declare::{Flag, Role};
 use crate::command::{Args, Command, table};
 use crate::error::CommandError;
+use crate::rpc::compat::envelope;
 
 /// The reply to a command that scripts may not call.
 pub(crate) const NOT_IN_SCRIPT: &str = "ERR This Redis command is not allowed from script";
@@ -44,6 +44,6 @@ pub(crate) fn in_script(
 
 /// Finds a command that another store has forwarded. `None` if this release cannot run it.
 pub(crate) fn from_proxy(args: &Args) -> Option<&'static Command> {
-    let with_user = || table::lookup(ScriptUser::command_name(args)?);
+    let with_user = || table::lookup(&envelope::user_of(args)?.0);
     table::find_logged(args).or_else(with_user).filter(|it| it.check_arity(args).is_ok())
 }

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use neokv_resp::Reply;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
 use crate::identity;
+use crate::rpc::WaitEnd;
 
 /// The latest session with each store.
 #[derive(Default)]
@@ -24,7 +24,7 @@ pub(crate) struct Session {
 #[derive(Default)]
 struct State {
     /// By token, each with the first slot of its Region.
-    waiters: BTreeMap<u64, (u16, oneshot::Sender<Reply>)>,
+    waiters: BTreeMap<u64, (u16, oneshot::Sender<WaitEnd>)>,
     /// The tokens of waiters that have left, until the store is told.
     left: Vec<u64>,
     last_token: u64,
@@ -36,7 +36,7 @@ pub(crate) struct Ticket {
     pub(crate) session: Arc<Session>,
     pub(crate) token: u64,
     /// `None` once it has been taken.
-    end: Option<oneshot::Receiver<Reply>>,
+    end: Option<oneshot::Receiver<WaitEnd>>,
 }
 
 impl Relays {
@@ -66,7 +66,8 @@ impl Relays {
 
 impl Session {
     /// Tells a waiter how its wait has ended.
-    pub(crate) fn end(&self, token: u64, end: Reply) {
+    pub(crate) fn end(&self, end: WaitEnd) {
+        let token = end.token;
         let sender = self.state.lock().waiters.remove(&token);
         match sender {
             // A ticket that does not listen any more is being dropped, and leaves by itself.
@@ -111,7 +112,7 @@ impl Session {
 
 impl Ticket {
     /// Waits for what the store says. `None` if the waiter must be routed again.
-    pub(crate) async fn ended(mut self) -> Option<Reply> {
+    pub(crate) async fn ended(mut self) -> Option<WaitEnd> {
         let end = self.end.as_mut()?.await.ok()?;
         self.end = None;
         Some(end)

@@ -1,14 +1,7 @@
 //! Telling a client that caches which keys its request has read, and which writes are its own.
 //!
-//! ```text
-//! request   a transaction: statement … · CLIENT CACHING queued
-//!                      or: statement · CLIENT CACHING alone
-//! reply     [the reply to the transaction or the lone statement, Report]
-//! ```
-//!
-//! The last statement only asks for the report, and never enters the log. A client's own CLIENT
-//! CACHING runs on its connection, so it cannot be mistaken for it. A request that fails as a whole
-//! or must be routed again gets its plain reply.
+//! The reply to such a request is an array of the client's reply and the [`Report`]. A request that
+//! fails as a whole or must be routed again gets its plain reply.
 
 use std::collections::BTreeSet;
 
@@ -16,15 +9,12 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 use prost::Message;
 
-use super::Reroute;
 use super::run::Run;
-use crate::command::declare::Role;
 use crate::command::declare::keys::keys;
 use crate::command::{CommandResult, Handler, table};
 use crate::machine::{LogCommand, Statement, Transaction};
-
-const ALONE: &str = "alone";
-const QUEUED: &str = "queued";
+use crate::rpc::Reroute;
+use crate::rpc::compat::envelope;
 
 /// Bytes that a reported key takes besides its name.
 const OVERHEAD: u64 = 96;
@@ -50,18 +40,18 @@ pub(crate) struct Report {
 impl Report {
     /// The same request, with the wish for a report.
     pub(crate) fn request(request: LogCommand) -> LogCommand {
-        let words = |form| ["client", "caching", form].map(Bytes::from).to_vec();
-        let Ok((_, marker)) = table::find(&words(ALONE)) else { return request };
-        let (mut transaction, form) = match request {
-            LogCommand::Transaction(transaction) => (transaction, QUEUED),
+        let args = envelope::report_marker(matches!(request, LogCommand::Transaction(_)));
+        let Ok((_, command)) = table::find(&args) else { return request };
+        let mut transaction = match request {
+            LogCommand::Transaction(transaction) => transaction,
             LogCommand::Client { namespace, command, args } => {
                 let statements = vec![Statement { namespace, command, args }];
-                (Box::new(Transaction { statements, watches: Vec::new() }), ALONE)
+                Box::new(Transaction { statements, watches: Vec::new() })
             }
             other => return other,
         };
         let namespace = transaction.statements.first().map_or(0, |it| it.namespace);
-        transaction.statements.push(Statement { namespace, command: marker, args: words(form) });
+        transaction.statements.push(Statement { namespace, command, args });
         LogCommand::Transaction(transaction)
     }
 
@@ -78,14 +68,15 @@ impl Report {
 
 /// Whether a statement asks for a report.
 pub(super) fn is_marker(statement: &Statement) -> bool {
-    matches!(statement.command.handler, Handler::Session(_)) && statement.command.is(Role::Caching)
+    envelope::marked_transaction(&statement.args).is_some()
 }
 
 /// The client's request, if this transaction asks for a report of one.
 pub(super) fn requested(transaction: &Transaction) -> Option<LogCommand> {
-    let (marker, statements) = transaction.statements.split_last().filter(|it| is_marker(it.0))?;
+    let (marker, statements) = transaction.statements.split_last()?;
+    let is_transaction = envelope::marked_transaction(&marker.args)?;
     Some(match statements {
-        [Statement { namespace, command, args }] if marker.args.last()? == ALONE => {
+        [Statement { namespace, command, args }] if !is_transaction => {
             LogCommand::Client { namespace: *namespace, command, args: args.clone() }
         }
         _ => {

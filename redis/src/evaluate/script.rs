@@ -9,7 +9,6 @@ use neokv_resp::Reply;
 use neokv_script::{Abort, Flags, Host, Invocation};
 
 use super::observe::observe;
-use super::reroute::Reroute;
 use super::run::{Run, failure};
 use crate::acl::is_foreign;
 use crate::command::acl::check::ScriptUser;
@@ -21,7 +20,7 @@ use crate::command::{Args, Command, CommandResult, Handler, args, pubsub, table}
 use crate::error::{CommandError, shown};
 use crate::functions::BoundCall;
 use crate::machine::{Mark, Statement};
-use crate::scripts::RunningFunction;
+use crate::rpc::{Reroute, RunningFunction};
 
 const MAY_WRITE: &str = "ERR Can not execute a script with write flag using *_ro command.";
 const NO_CLUSTER: &str = "ERR Can not run script on cluster, 'no-cluster' flag is set.";
@@ -78,7 +77,7 @@ struct Calls<'r, 'e> {
     owner: u32,
     namespace: u32,
     /// Whose rules its calls must obey, if there are any.
-    user: Option<ScriptUser<'r>>,
+    user: Option<ScriptUser>,
     is_read_only: bool,
     /// Whether a nearly full disk refuses its next write. It never stops a script half way.
     needs_space: bool,

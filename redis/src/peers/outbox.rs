@@ -4,24 +4,26 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use bytes::Bytes;
 use neokv_encoding::level;
-use neokv_raftstore::transport::{Message, Transport, TransportError};
+use neokv_raftstore::transport::{Transport, TransportError};
 use neokv_raftstore::{ActiveLevel, Backoff};
 use parking_lot::Mutex;
+use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::identity;
 use crate::namespace::OPEN_NAMESPACE;
-use crate::notice::{Batch, Item, RESYNC};
 use crate::pubsub::PubSub;
+use crate::rpc::{
+    Action, Body, Call, Empty, Item, MAX_ELEMENTS, Notices, Position, Response, Resync,
+};
 
 /// The format level from which proxies share their subscribers and clients.
 pub(super) const ONE_SERVER: u32 = level::CORRECTIONS;
 
 /// Bytes that a waiting notice takes besides its text.
-const OVERHEAD: usize = 128;
+const OVERHEAD: usize = 192;
 
 /// Bytes of one batch, unless a single notice is larger.
 const BATCH_BYTES: usize = 1 << 20;
@@ -61,7 +63,7 @@ struct Progress {
 #[derive(Default)]
 struct Queue {
     /// Each with the namespace that it counts for.
-    notices: VecDeque<(u32, Bytes)>,
+    notices: VecDeque<(u32, Item)>,
     bytes: usize,
     /// How many notices have left the queue, sent or dropped.
     gone: u64,
@@ -83,7 +85,7 @@ impl Outbox {
 
     /// Adds a notice of the namespace `owner`, for which its clients may have to wait. True if the
     /// caller must start [`Outbox::send`].
-    pub(super) fn push(&self, notice: Bytes, owner: u32, awaited_by: Option<u32>) -> bool {
+    pub(super) fn push(&self, notice: Item, owner: u32, awaited_by: Option<u32>) -> bool {
         let mut queue = self.queue.lock();
         if queue.bytes > self.limit {
             // The notices that clients wait for may be dropped, or get other numbers.
@@ -129,13 +131,14 @@ impl Outbox {
         loop {
             let (first, notices) = self.queue.lock().next_batch();
             let (began, next) = (Instant::now(), first + notices.len() as u64);
-            let body = Batch::encode([self.from, self.run, first], &notices);
+            let has_notices = !notices.is_empty();
+            let call = self.call(Body::Notices(Notices { first: self.at(first), items: notices }));
             let is_repeated = |_: &TransportError| {
                 self.stall();
-                !notices.is_empty()
+                has_notices
             };
             let delivery =
-                Backoff::constant(RETRY).retry(|| self.deliver(&body, next), is_repeated);
+                Backoff::constant(RETRY).retry(|| self.deliver(&call, next), is_repeated);
             let is_delivered = matches!(timeout(PATIENCE, delivery).await, Ok(Ok(())));
             let mut queue = self.queue.lock();
             if is_delivered {
@@ -144,7 +147,7 @@ impl Outbox {
                 self.progress.send_replace(Progress { acked: next - 1, is_stalled });
             } else {
                 self.stall();
-                if !notices.is_empty() {
+                if has_notices {
                     tracing::debug!(store = self.to, "dropping messages for an unreachable store");
                     queue.drop_all();
                 }
@@ -158,39 +161,44 @@ impl Outbox {
 
     /// Sends one batch, and then all subscriber counts if the store lacks them. They may be newer
     /// than the stream at `next`, which does no harm: every later change is in the stream too.
-    async fn deliver(&self, body: &Bytes, next: u64) -> Result<(), TransportError> {
-        let call = |body| self.transport.call(self.to, Message::command(0, body));
+    async fn deliver(&self, call: &Call, next: u64) -> Result<(), TransportError> {
+        let response = call.send(&*self.transport, self.to).await?;
+        let needs_resync = matches!(response, Response::Ack(ack) if ack.needs_resync);
         // Below the level no changes would follow, and the copy would go stale.
-        if call(body.clone()).await? != RESYNC || self.level.get() < ONE_SERVER {
+        if !needs_resync || self.level.get() < ONE_SERVER {
             return Ok(());
         }
         let counts = self.pubsub.upgrade().map(|pubsub| pubsub.counts()).unwrap_or_default();
         if counts.is_empty() {
             return Ok(());
         }
-        let items = counts.into_iter().map(Item::Subscribers);
-        let encoded = [Item::Resync { next }].into_iter().chain(items).map(|item| item.encode());
-        let mut bytes = 0;
-        let encoded = encoded.filter(|item| {
-            let fits = bytes + item.len() <= self.limit;
-            bytes += if fits { item.len() } else { 0 };
-            fits
+        let mut room = self.limit;
+        let counts = counts.into_iter().map(Item::from).filter(|item| {
+            room.checked_sub(item.encoded_len()).inspect(|left| room = *left).is_some()
         });
-        let body = Batch::encode([self.from, self.run, 0], &encoded.collect::<Vec<_>>());
-        call(body).await.map(drop)
+        let resync = Resync { next: self.at(next), counts: counts.take(MAX_ELEMENTS).collect() };
+        self.call(Body::Resync(resync)).send(&*self.transport, self.to).await.map(drop)
+    }
+
+    fn call(&self, request: Body) -> Call {
+        Call::new(self.level.get(), None, request)
+    }
+
+    fn at(&self, number: u64) -> Option<Position> {
+        Some(Position { sender: self.from, run: self.run, number })
     }
 }
 
 impl Queue {
-    fn push(&mut self, notice: Bytes, owner: u32, limit: usize) {
+    fn push(&mut self, notice: Item, owner: u32, limit: usize) {
         while self.bytes > limit {
             self.drop_largest();
         }
         self.append(notice, owner);
     }
 
-    fn append(&mut self, notice: Bytes, owner: u32) {
-        self.bytes += notice.len() + OVERHEAD;
+    fn append(&mut self, notice: Item, owner: u32) {
+        self.bytes += notice.encoded_len() + OVERHEAD;
         self.notices.push_back((owner, notice));
     }
 
@@ -199,7 +207,7 @@ impl Queue {
     fn drop_largest(&mut self) {
         let mut held = BTreeMap::<u32, usize>::new();
         for (owner, notice) in &self.notices {
-            *held.entry(*owner).or_default() += notice.len() + OVERHEAD;
+            *held.entry(*owner).or_default() += notice.encoded_len() + OVERHEAD;
         }
         let largest = held.into_iter().max_by_key(|(_, bytes)| *bytes);
         let Some((namespace, bytes)) = largest.filter(|(it, _)| *it != OPEN_NAMESPACE) else {
@@ -207,7 +215,7 @@ impl Queue {
         };
         self.notices.retain(|(owner, _)| *owner != namespace);
         self.bytes -= bytes;
-        self.append(Item::Lost { namespace }.encode(), OPEN_NAMESPACE);
+        self.append(Item::new(namespace, Action::Lost(Empty {})), OPEN_NAMESPACE);
     }
 
     fn drop_all(&mut self) {
@@ -216,12 +224,12 @@ impl Queue {
     }
 
     /// The next notices, with the number of the first.
-    fn next_batch(&mut self) -> (u64, Vec<Bytes>) {
+    fn next_batch(&mut self) -> (u64, Vec<Item>) {
         let (first, before, mut batch) = (self.gone + 1, self.bytes, Vec::new());
         while before - self.bytes < BATCH_BYTES
             && let Some((_, notice)) = self.notices.pop_front()
         {
-            self.bytes -= notice.len() + OVERHEAD;
+            self.bytes -= notice.encoded_len() + OVERHEAD;
             batch.push(notice);
         }
         self.gone += batch.len() as u64;
@@ -233,23 +241,27 @@ impl Queue {
 mod tests {
     use super::*;
 
+    fn item(text: &str) -> Item {
+        Item::new(0, Action::LoadScript(text.to_owned().into()))
+    }
+
     #[test]
     fn a_tenant_that_fills_the_outbox_loses_only_its_own_notices() {
         let mut queue = Queue::default();
-        queue.push("first".into(), 2, 1000);
-        queue.push(Bytes::from(vec![0; 1000]), 1, 1000);
-        queue.push("next".into(), 2, 1000);
-        let lost = Bytes::from("*2\r\n$4\r\nlost\r\n$1\r\n1\r\n");
-        assert_eq!(queue.next_batch(), (1, vec!["first".into(), lost, "next".into()]));
+        queue.push(item("first"), 2, 1000);
+        queue.push(item(&"x".repeat(1000)), 1, 1000);
+        queue.push(item("next"), 2, 1000);
+        let lost = Item::new(1, Action::Lost(Empty {}));
+        assert_eq!(queue.next_batch(), (1, vec![item("first"), lost, item("next")]));
         assert_eq!(queue.bytes, 0);
     }
 
     #[test]
     fn a_full_outbox_leaves_a_gap_in_the_numbers() {
         let mut queue = Queue::default();
-        queue.push(Bytes::from(vec![0; 1000]), 0, 1000);
-        queue.push("next".into(), 0, 1000);
-        assert_eq!(queue.next_batch(), (2, vec!["next".into()]));
+        queue.push(item(&"x".repeat(1000)), 0, 1000);
+        queue.push(item("next"), 0, 1000);
+        assert_eq!(queue.next_batch(), (2, vec![item("next")]));
         assert_eq!(queue.next_batch(), (3, Vec::new()));
     }
 }

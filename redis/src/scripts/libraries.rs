@@ -3,15 +3,15 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use neokv_encoding::catalog::{Catalog, LIBRARIES};
-use neokv_resp::client::encode_command;
-use neokv_resp::{Parser, ParserLimits, Reply};
+use neokv_resp::Reply;
 use neokv_script::{Abort, Interpreter, KillSwitch};
 
 use super::Scripts;
 use crate::error::CommandError;
 use crate::functions::{BoundCall, Change, Loaded, STAMPS};
+use crate::rpc::RunningFunction;
 
 /// How long one library may take to load, as in Redis.
 const LOAD_TIME: Duration = Duration::from_millis(500);
@@ -23,33 +23,12 @@ const RESTORE_TIME: Duration = Duration::from_secs(5);
 const SHOWN_WORDS: usize = 32;
 const SHOWN_BYTES: usize = 128;
 
-/// A call that is running, as FUNCTION STATS shows it.
-pub(crate) struct RunningFunction {
-    pub(crate) duration_ms: u64,
-    /// The second is the function's name.
-    pub(crate) words: Vec<Bytes>,
-}
-
 impl RunningFunction {
     /// The words to show of a call of this command.
     pub(crate) fn words(command: &'static str, call: &BoundCall<'_>) -> Vec<Bytes> {
         let rest = call.words.iter().take(SHOWN_WORDS).skip(2);
         let rest = rest.map(|word| word.slice(..word.len().min(SHOWN_BYTES)));
         [command.into(), call.name.to_owned().into()].into_iter().chain(rest).collect()
-    }
-
-    /// Its bytes for another store: a RESP array of the duration and the words.
-    pub(crate) fn encode(self) -> Bytes {
-        let mut out = BytesMut::new();
-        encode_command(&[vec![self.duration_ms.to_string().into()], self.words].concat(), &mut out);
-        out.freeze()
-    }
-
-    pub(crate) fn decode(bytes: &[u8]) -> Option<RunningFunction> {
-        let words = Parser::new(ParserLimits::default()).next(&mut bytes.into()).ok()??;
-        let (duration, words) = words.split_first()?;
-        let duration_ms = str::from_utf8(duration).ok()?.parse().ok()?;
-        Some(RunningFunction { duration_ms, words: words.to_vec() })
     }
 }
 

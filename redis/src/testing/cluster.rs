@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use neokv_encoding::level;
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::region::{Descriptor, Epoch, RegionState};
 use neokv_encoding::slot::SlotRange;
@@ -177,6 +178,13 @@ impl Cluster {
 
     pub fn port(&self, node: u64) -> u16 {
         self.members[&node].port
+    }
+
+    /// Activates the last level at which stores call each other in RESP. The long run takes the
+    /// newest level, so that the same tests cover protobuf.
+    pub fn activate_recent(&self) {
+        let is_long = std::env::var_os("NEOKV_TEST_LONG").is_some();
+        self.activate(if is_long { level::MAX } else { level::CORRECTIONS });
     }
 
     /// Activates a format level on all nodes, as the meta servers would.

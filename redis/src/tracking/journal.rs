@@ -13,23 +13,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::databases::Databases;
+use crate::rpc::Cursor;
 
 /// Maximum size of the journal.
 const MAX_BYTES: usize = 8 << 20;
 
 /// A journal that no store has read for this long is dropped.
 const LIFETIME: Duration = Duration::from_secs(10);
-
-/// A position in a journal.
-#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
-pub(crate) struct Cursor {
-    /// Tells journals apart: a later one lacks what happened in between.
-    #[prost(fixed64, tag = "1")]
-    run: u64,
-    /// The number of changes before it.
-    #[prost(uint64, tag = "2")]
-    position: u64,
-}
 
 pub(super) struct Journal {
     end: Cursor,

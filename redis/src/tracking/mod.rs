@@ -40,7 +40,6 @@ use neokv_raftstore::{ChangeFeed, DataChange};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-pub(crate) use self::journal::Cursor;
 use self::journal::Journal;
 use self::listener::{Changed, Key};
 pub(crate) use self::listener::{OwnWrites, Relay, Target};
@@ -49,6 +48,7 @@ pub(crate) use self::tracker::{Mode, Options, Tracker};
 use crate::clients::Client;
 use crate::clients::invalidations::{Identity, Invalidation};
 use crate::databases::Databases;
+use crate::rpc::Cursor;
 
 /// The default of `tracking-table-max-keys`.
 const MAX_KEYS: usize = 1_000_000;

@@ -73,7 +73,10 @@ fn a_cluster_of_proxies_under_faults_keeps_its_promises() {
 fn a_rolling_upgrade_under_load_loses_nothing() {
     let is_required = short_or_long(false, true);
     assert!(Release::previous_folder().is_some() || !is_required, "run `make previous-release`");
-    survive(2_028, vec![MIXED_RELEASES], Duration::ZERO, &[]);
+    survive(2_028, vec![MIXED_RELEASES], Duration::ZERO, &["--proxy"]);
+    if is_required {
+        survive(2_029, vec![MIXED_RELEASES], Duration::ZERO, &[]);
+    }
 }
 
 /// What clients of one server write down while something happens.

@@ -31,10 +31,9 @@ const ENDINGS: &[&str] = &["rs", "md", "toml", "proto", "py", "mjs"];
 /// Where a command's declaration decides, and neither its name nor the text of an error.
 const DECLARED: &[&str] = &["commands/src/", "redis/src/", "cli/src/command/"];
 
-/// Code that must read such text: the lookup of a command, the line by which stores reroute a
-/// script, the client of another server, and ACL rules, in which users name commands.
-const READS_TEXT: &[&str] =
-    &["/table.rs", "/reference.rs", "/reroute.rs", "/transfer/", "/acl/selector.rs"];
+/// Code that must read such text: the lookup of a command, the calls of earlier releases
+/// between stores, and ACL rules, in which users name commands.
+const READS_TEXT: &[&str] = &["/table.rs", "/reference.rs", "/rpc/compat/", "/acl/selector.rs"];
 
 /// A file of the project: its path below the root, and its text.
 struct Source {

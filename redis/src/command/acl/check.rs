@@ -14,6 +14,7 @@ use crate::error::CommandError;
 use crate::host::Host;
 use crate::machine::Statement;
 use crate::pubsub::ChannelKind;
+use crate::rpc::{self, compat::envelope};
 use crate::schema::OPEN_NAMESPACE;
 use crate::session::Session;
 
@@ -116,51 +117,44 @@ pub(crate) fn apply_users(host: &dyn Host, catalog: &Catalog) {
 }
 
 /// The user of a script, as the leader that runs it knows them.
-///
-/// A statement has no field for it, so it follows the command's name in the first word, which a
-/// client cannot choose. The rules come along: the leader's copy of the catalog may differ from the
-/// one that has admitted the script.
-///
-/// ```text
-/// command · client · user · rule · rule …      separated by line feeds
-/// ```
-pub(crate) struct ScriptUser<'s> {
-    client: &'s [u8],
-    name: &'s str,
+pub(crate) struct ScriptUser {
+    client: Bytes,
+    name: String,
     permissions: Permissions,
 }
 
-impl<'s> ScriptUser<'s> {
+impl ScriptUser {
     /// The first word of a call on this connection, if it runs a script that must be checked.
-    pub(crate) fn word(session: &Session, command: &Command) -> Option<Bytes> {
+    /// `running` is the command that the connection runs: the same one, or EXEC.
+    pub(crate) fn word(session: &Session, command: &Command, running: &str) -> Option<Bytes> {
         let is_script = matches!(command.handler, Handler::Evaluated);
         let user = session.user().filter(|it| is_script && !it.permissions.allow_everything())?;
         let (client, name, command) = (&session.client, &user.name, command.name);
         let (id, peer) = (client.id, client.peer);
-        let head = format!("{command}\nid={id} addr={peer} cmd={command} user={name}\n{name}");
-        Some([vec![head.into_bytes()], user.permissions.rules()].concat().join(&b'\n').into())
+        let user = rpc::User {
+            client: format!("id={id} addr={peer} cmd={running} user={name}").into(),
+            name: name.to_string().into(),
+            rules: user.permissions.rules().join(&b'\n').into(),
+            commands: Vec::new(),
+        };
+        Some(envelope::with_user(command.as_bytes(), &user))
     }
 
     /// Adds the connection's user to a statement that runs a script.
-    pub(crate) fn attach(session: &Session, statement: &mut Statement) {
-        let word = ScriptUser::word(session, statement.command);
+    pub(crate) fn attach(session: &Session, statement: &mut Statement, running: &str) {
+        let word = ScriptUser::word(session, statement.command, running);
         if let (Some(word), Some(first)) = (word, statement.args.first_mut()) {
             *first = word;
         }
     }
 
-    /// The command's name in a first word that has a user.
-    pub(crate) fn command_name(args: &Args) -> Option<&[u8]> {
-        let word = args.first()?;
-        word.get(..word.iter().position(|byte| *byte == b'\n')?)
-    }
-
     /// The user of a statement; `None` if it may do everything.
-    pub(crate) fn of(args: &'s Args) -> Result<Option<ScriptUser<'s>>, CommandError> {
-        let mut lines = args.iter().take(1).flat_map(|it| it.splitn(4, |byte| *byte == b'\n'));
-        let Some(client) = lines.nth(1) else { return Ok(None) };
-        let name = lines.next().and_then(|name| std::str::from_utf8(name).ok());
-        let (name, permissions) = name.zip(lines.next().and_then(Permissions::decode)).ok_or(
+    pub(crate) fn of(args: &Args) -> Result<Option<ScriptUser>, CommandError> {
+        let Some((_, rpc::User { client, name, rules, .. })) = envelope::user_of(args) else {
+            return Ok(None);
+        };
+        let name = String::from_utf8(name.into()).ok();
+        let (name, permissions) = name.zip(Permissions::decode(&rules)).ok_or(
             CommandError::custom("ERR failed to decode the ACL rules of the script's user"),
         )?;
         Ok(Some(ScriptUser { client, name, permissions }))
@@ -183,10 +177,10 @@ impl<'s> ScriptUser<'s> {
             place: Place::Script,
             object: denial.object(command, args),
             user: self.name.as_bytes(),
-            client: self.client,
+            client: &self.client,
         };
         log.record(namespace, &attempt);
-        let error = denial.error(self.name, command, args);
+        let error = denial.error(&self.name, command, args);
         let why = error.split_once(' ').map_or("", |(_code, why)| why);
         Err(CommandError::custom(format!("ERR ACL failure in script: {why}")))
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use bytes::Bytes;
-use neokv_resp::{Reply, parse_integer};
+use neokv_resp::Reply;
 
 use super::filter::{Filter, id_of};
 use crate::clients::{self, Client, Clients, Unblock};
@@ -14,7 +14,7 @@ use crate::command::declare::SessionCx;
 use crate::command::{Args, CommandResult, args};
 use crate::error::{CommandError, shown};
 use crate::keyspace::ReplyLimit;
-use crate::notice::{ClientAction, Item};
+use crate::rpc::{Data, Question, RespReader, Response, command_bytes};
 
 /// The lines of the matching clients on this node, each with its end.
 fn lines(filter: &Filter<'_>, clients: &Clients, me: Option<u64>) -> String {
@@ -42,24 +42,25 @@ fn check_users(cx: &SessionCx<'_>, filter: &Filter<'_>) -> Result<(), CommandErr
 /// cannot have any of the filter's ids is not asked.
 fn with_answers(
     cx: &mut SessionCx<'_>,
-    (action, options): (ClientAction, &Args),
+    (question, args): (fn(Bytes) -> Question, &Args),
     filter: &Filter<'_>,
-    reply: impl FnOnce(Vec<Bytes>) -> CommandResult + Send + 'static,
+    reply: impl FnOnce(Vec<Response>) -> CommandResult + Send + 'static,
 ) -> CommandResult {
     let peers = &cx.host.services().peers;
     if !peers.is_one_server() {
         return reply(Vec::new());
     }
     let ids = filter.ids.clone();
-    let answers = peers.ask(&Item::Clients(action, options.to_vec()), move |store| {
+    let question = question(command_bytes(args::rest(args, 1)));
+    let answers = peers.ask(question.into(), move |store| {
         ids.as_ref().is_none_or(|ids| ids.iter().any(|id| clients::is_id_of(store, *id)))
     });
     cx.session.defer(async move { reply(answers.await) })
 }
 
 /// The sum of answers that are counts.
-fn total(answers: &[Bytes]) -> u64 {
-    let counts = answers.iter().filter_map(|answer| u64::try_from(parse_integer(answer)?).ok());
+fn total(answers: &[Response]) -> u64 {
+    let counts = answers.iter().map(|it| if let Response::Count(count) = it { *count } else { 0 });
     counts.fold(0, u64::saturating_add)
 }
 
@@ -70,8 +71,8 @@ pub(super) fn list(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     cx.session.publish();
     let here = Bytes::from(lines(&filter, cx.host.clients(), Some(cx.session.client.id)));
     let mut limit = ReplyLimit::new(cx.host.max_reply_bytes());
-    with_answers(cx, (ClientAction::List, options), &filter, move |answers| {
-        let lines = answers.iter().chain([&here]);
+    with_answers(cx, (Question::ListClients, args), &filter, move |answers| {
+        let lines = answers.iter().filter_map(Response::data).chain([&here]);
         let lines = lines.flat_map(|text| text.split_inclusive(|byte| *byte == b'\n'));
         let id =
             |line: &[u8]| id_of(line.strip_prefix(b"id=")?.split(|it| *it == b' ').next()?).ok();
@@ -96,7 +97,7 @@ pub(super) fn kill(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         // This connection ends after its reply.
         here += u64::from(!std::mem::replace(&mut cx.session.closing, true));
     }
-    with_answers(cx, (ClientAction::Kill, options), &filter, move |answers| {
+    with_answers(cx, (Question::KillClients, args), &filter, move |answers| {
         match total(&answers).saturating_add(here) {
             0 if is_old_form => Err(CommandError::custom("ERR No such client")),
             _ if is_old_form => Ok(Reply::Ok),
@@ -108,7 +109,7 @@ pub(super) fn kill(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 pub(super) fn unblock(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let options = args::rest(args, 2);
     let (id, here) = unblock_here(cx.host.clients(), options)?;
-    with_answers(cx, (ClientAction::Unblock, options), &Filter::of_ids([id]), move |answers| {
+    with_answers(cx, (Question::UnblockClient, args), &Filter::of_ids([id]), move |answers| {
         Ok(Reply::Integer((here || total(&answers) > 0).into()))
     })
 }
@@ -129,18 +130,20 @@ fn unblock_here(clients: &Clients, options: &Args) -> Result<(u64, bool), Comman
     Ok((id, clients.get(id).is_some_and(|client| client.unblock(how))))
 }
 
-/// Does what another store asks of this one's clients. Returns lines or a count, as text.
-///
-/// # Errors
-/// The arguments are invalid.
-pub(crate) fn answer(
-    clients: &Clients,
-    action: ClientAction,
-    options: &Args,
-) -> Result<String, CommandError> {
-    Ok(match action {
-        ClientAction::List => lines(&Filter::of_list(options)?.0, clients, None),
-        ClientAction::Kill => kill_here(&Filter::of_kill(options)?, clients, None).to_string(),
-        ClientAction::Unblock => u8::from(unblock_here(clients, options)?.1).to_string(),
+/// Does what another store asks of this one's clients. `None` if the arguments are invalid.
+pub(crate) fn answer(clients: &Clients, question: Question) -> Option<Response> {
+    let options = |command| Some(RespReader::new(command).command().ok()?.get(1..)?.to_vec());
+    Some(match question {
+        Question::ListClients(command) => {
+            let lines = lines(&Filter::of_list(&options(command)?).ok()?.0, clients, None);
+            Response::Data(Data { bytes: lines.into() })
+        }
+        Question::KillClients(command) => {
+            Response::Count(kill_here(&Filter::of_kill(&options(command)?).ok()?, clients, None))
+        }
+        Question::UnblockClient(command) => {
+            Response::Count(unblock_here(clients, &options(command)?).ok()?.1.into())
+        }
+        _ => return None,
     })
 }

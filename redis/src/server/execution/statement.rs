@@ -9,9 +9,10 @@ use crate::command::acl::check::ScriptUser;
 use crate::command::declare::Role;
 use crate::command::{Handler, function, script};
 use crate::error::CommandError;
-use crate::evaluate::{Report, Reroute};
+use crate::evaluate::Report;
 use crate::functions::Function;
 use crate::machine::{LogCommand, Statement};
+use crate::rpc::Reroute;
 use crate::server::Context;
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::CloseReason;
@@ -43,7 +44,7 @@ pub(crate) fn statement(
             }
             false => script::resolve(&services.scripts, session.namespace(), &mut statement),
         }?;
-        ScriptUser::attach(session, &mut statement);
+        ScriptUser::attach(session, &mut statement, call.command.name);
     } else if call.command.database.is_some() {
         services.translate_database(&mut statement)?;
     }

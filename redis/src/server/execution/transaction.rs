@@ -83,7 +83,7 @@ pub(crate) fn enqueue(
 ) -> Outcome {
     let queued = Queued { command: call.command, position: call.position, args };
     let limit = usize::try_from(context.command_bytes()).unwrap_or(usize::MAX);
-    let user_bytes = ScriptUser::word(session, call.command).map_or(0, |word| word.len());
+    let user_bytes = ScriptUser::word(session, call.command, "exec").map_or(0, |word| word.len());
     let extra = forwarded_script_bytes(context, session, &queued) + user_bytes;
     let checked = check_queued(context, session, router, &queued);
     let Some(queue) = &mut session.queue else { return Outcome::Rejected(Reply::error(ABORTED)) };
@@ -259,7 +259,7 @@ fn plan(
                 };
                 match resolved {
                     Ok(body) => {
-                        ScriptUser::attach(session, &mut statement);
+                        ScriptUser::attach(session, &mut statement, "exec");
                         statements.push(statement);
                         body.map_or(Source::Region(call), |body| Source::Script(call, body))
                     }

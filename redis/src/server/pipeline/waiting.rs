@@ -26,6 +26,7 @@ use tokio::time::Instant;
 
 use crate::command::Args;
 use crate::command::declare::{ReadHandler, ReadMode};
+use crate::rpc::{Head, Kind};
 use crate::server::ServerLimits;
 use crate::server::admission;
 use crate::server::admission::dispatch::Call;
@@ -35,7 +36,6 @@ use crate::server::execution::loads::LOOK_AHEAD;
 use crate::server::execution::reads::{Part, RoutedRead};
 use crate::server::execution::region_read::RegionRead;
 use crate::server::remote::Origin;
-use crate::server::remote::format::{Head, Kind};
 use crate::server::request::Failed;
 use crate::server::routing::RouteWait;
 use crate::server::routing::destination::{Destination, Replica};

@@ -17,23 +17,26 @@ use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::delay_at;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
 use neokv_raftstore::{Consistency, Done, Progress, ProposeError, SplitMix64};
-use neokv_resp::Reply;
+use neokv_resp::{Protocol, Reply};
 use tokio::runtime::Handle;
 use tokio::task::JoinError;
 
 use super::attempt::{Attempt, WaitTerms};
-use super::format::{Answer, Head, Kind, MOST_BYTES, Refusal, Request};
 use super::mailboxes::Mailboxes;
 use super::refusal::{led_region, region};
-use super::{Origin, notices, words};
+use super::requests::{self, Rejection};
+use super::{Origin, notices};
 use crate::command::declare::ReadMode;
 use crate::command::declare::keys::keys;
-use crate::command::{Args, Command, CommandResult, Handler, table};
+use crate::command::{Args, Command, CommandResult, Handler};
 use crate::error::CommandError;
 use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
-use crate::notice::Batch;
+use crate::rpc::{
+    self, Body, Format, FormatError, Head, Kind, MOST_BYTES, Outcomes, Park, Query, Refusal,
+    Response, Results, Target, WaitEnd,
+};
 use crate::server::Context;
 use crate::server::execution::loads::{self, Loaded};
 use crate::server::execution::park;
@@ -41,6 +44,7 @@ use crate::server::execution::read_only;
 use crate::server::execution::region_read::{Ran, RegionRead};
 use crate::server::responder::error_reply;
 use crate::server::routing::refusals::write_refused;
+use crate::server::tracking::{polls, relay};
 use crate::stats::Use;
 
 /// The reply to a read that has found a defect of the program.
@@ -58,10 +62,11 @@ pub struct NodeEndpoint {
     mailboxes: Mailboxes,
 }
 
-/// A command that has arrived.
-struct Arrived {
-    command: &'static Command,
-    args: Vec<Bytes>,
+/// A response whose replies are not encoded yet. Large ones must not hold up the runtime.
+enum Unencoded {
+    Outcomes(Outcomes),
+    Attempt(Attempt<()>, Statement),
+    Ready(Response),
 }
 
 impl NodeEndpoint {
@@ -82,15 +87,6 @@ impl Endpoint for NodeEndpoint {
             return self.store.receive(message);
         }
         let store = self.context.store.id();
-        if Batch::is_one(&message.body) {
-            let context = Arc::clone(&self.context);
-            // Its sender waits for the answer before it sends the next one, so order is kept.
-            let taking = self.runtime.spawn(notices::take(context, message.body));
-            return Box::pin(async move {
-                let taken = taking.await.map_err(|error| crashed(store, &error))?;
-                taken.map_err(|why| TransportError::Refused { store, why: why.to_string() })
-            });
-        }
         // A task of its own: what it reads delays no other message of its connection, and it gives
         // back in order what it has taken although nobody may wait for it any more.
         let (context, mailboxes) = (Arc::clone(&self.context), self.mailboxes.clone());
@@ -117,47 +113,91 @@ async fn answer(
     body: Bytes,
 ) -> Result<Bytes, TransportError> {
     let store = context.store.id();
-    let refused = |why| TransportError::Refused { store, why };
-    let Request { head, commands } =
-        Request::decode(body).map_err(|error| refused(error.to_string()))?;
-    let blocking = commands.first().and_then(|words| words::to_blocking(head.namespace, words));
-    let relayed = commands.first().and_then(|words| words::to_relay(head.namespace, words));
-    let answer = match (head.kind, blocking) {
-        _ if let Some(call) = relayed => mailboxes.answer(&context, head, call).await,
-        (Kind::Read, _) if commands.first().is_some_and(|words| words::is_evaluated(words)) => {
-            let read = |args| words::to_write(head.namespace, args).filter(is_read_only);
-            let arrived = arrive(commands, read).map_err(refused)?;
-            accept(&context, arrived.iter().flat_map(LogCommand::calls)).map_err(refused)?;
-            read_snapshot(&context, head, arrived).await
-        }
-        (Kind::Read, _) => {
-            let arrived = arrive(commands, arrive_read).map_err(refused)?;
-            accept(&context, arrived.iter().map(|it| (it.command, &it.args[..])))
-                .map_err(refused)?;
-            read(&context, head, arrived).await
-        }
-        (Kind::Write, Some((statement, terms))) => {
-            accept(&context, [(statement.command, &statement.args[..])]).map_err(refused)?;
-            block(&context, head, statement, terms).await
-        }
-        (Kind::Write, None) => {
-            let arrived = arrive(commands, |args| words::to_write(head.namespace, args));
-            let arrived = arrived.map_err(refused)?;
-            accept(&context, arrived.iter().flat_map(LogCommand::calls)).map_err(refused)?;
-            write(&context, head, arrived).await
-        }
-    };
-    let answer = answer.unwrap_or_else(Answer::Refused);
-    let bytes = match &answer {
-        Answer::Done(replies) => replies.iter().flatten().map(reply_bytes).sum(),
-        Answer::Refused(_) => 0,
-    };
-    if bytes <= SHORT {
-        return Ok(answer.encode(head.protocol));
+    let rejected = |why: Rejection| TransportError::Refused { store, why: why.to_string() };
+    let (target, request, format) = rpc::receive(body).map_err(|error| rejected(error.into()))?;
+    let response = dispatch(&context, &mailboxes, target, request).await.map_err(rejected)?;
+    let response = response.unwrap_or_else(|it| Unencoded::Ready(Response::refused(it)));
+    let is_short = response.reply_bytes() <= SHORT;
+    let encode = move || response.encode(format, target.protocol());
+    if is_short {
+        return Ok(encode());
     }
-    // Other messages do not wait until a long one is written.
-    let encoded = neokv_raftstore::spawn_blocking(move || answer.encode(head.protocol)).await;
-    encoded.map_err(|error| crashed(store, &error))
+    neokv_raftstore::spawn_blocking(encode).await.map_err(|error| crashed(store, &error))
+}
+
+/// Executes a request of another store.
+async fn dispatch(
+    context: &Arc<Context>,
+    mailboxes: &Mailboxes,
+    target: Target,
+    request: Body,
+) -> Result<Result<Unencoded, Refusal>, Rejection> {
+    let head = target.head(if matches!(request, Body::Read(_)) { Kind::Read } else { Kind::Write });
+    let response = match request {
+        Body::Read(requests) => {
+            let requests = requests::decode(requests, head.namespace)?;
+            let outcomes = if requests.first().is_none_or(requests::is_plain_read) {
+                accept_all(context, &requests, requests::is_plain_read)?;
+                read(context, head, &requests).await
+            } else {
+                accept_all(context, &requests, is_read_only)?;
+                read_snapshot(context, head, requests).await
+            };
+            return Ok(outcomes.map(Unencoded::Outcomes));
+        }
+        Body::Write(requests) => {
+            let requests = requests::decode(requests, head.namespace)?;
+            accept_all(context, &requests, requests::is_proposal)?;
+            return Ok(write(context, head, requests).await.map(Unencoded::Outcomes));
+        }
+        Body::Block(request) => {
+            let (statement, terms) = requests::decode_block(request, head.namespace)?;
+            accept(context, [(statement.command, &statement.args[..])])?;
+            return Ok(block(context, head, statement, terms).await);
+        }
+        Body::Park(Park { session, token, block }) => {
+            // An element that was taken would be lost with the response to a poll.
+            let block = block.filter(|it| !it.takes).ok_or(FormatError::Malformed("block"))?;
+            let wait = requests::decode_block(block, head.namespace)?;
+            let parked = mailboxes.park(context, head, (session, token), wait);
+            Some(parked.map_or_else(Response::refused, |()| Response::ack(false)))
+        }
+        Body::Leave(leave) => {
+            mailboxes.leave(&leave);
+            Some(Response::ack(false))
+        }
+        Body::PollWaiters(poll) => {
+            Some(mailboxes.poll(poll).await.map_or_else(Response::refused, Response::WaitEnds))
+        }
+        Body::PollChanges(poll) => polls::answer(context, poll).await.map(Response::Changes),
+        Body::Invalidate(delivery) => Some(Response::ack(relay::deliver(context, delivery))),
+        Body::Notices(batch) => notices::take(context, &batch),
+        Body::Resync(counts) => Some(notices::resync(context, &counts)),
+        Body::Query(Query { question: Some(question) }) => notices::answer(context, question).await,
+        Body::Query(_) => None,
+    };
+    Ok(Ok(Unencoded::Ready(response.ok_or(FormatError::Malformed("body"))?)))
+}
+
+impl Unencoded {
+    fn reply_bytes(&self) -> u64 {
+        match self {
+            Unencoded::Outcomes(outcomes) => outcomes.iter().flatten().map(reply_bytes).sum(),
+            Unencoded::Attempt(Attempt::Served { reply, .. }, _) => reply_bytes(reply),
+            _ => 0,
+        }
+    }
+
+    fn encode(self, format: Format, protocol: Protocol) -> Bytes {
+        format.encode(match self {
+            Unencoded::Outcomes(outcomes) => Response::Results(Results::new(outcomes, protocol)),
+            Unencoded::Attempt(attempt, statement) => {
+                let end = requests::encode_end(&attempt, &statement.args, protocol);
+                Response::WaitEnd(WaitEnd { token: 0, end })
+            }
+            Unencoded::Ready(response) => response,
+        })
+    }
 }
 
 /// Nobody knows what came of a command that ended so.
@@ -166,25 +206,16 @@ fn crashed(store: u64, error: &JoinError) -> TransportError {
     TransportError::Unreachable { store, why, sent: true }
 }
 
-/// What `read` makes of each command, if this release knows all of them as such.
-fn arrive<T>(
-    commands: Vec<Vec<Bytes>>,
-    read: impl Fn(Vec<Bytes>) -> Option<T>,
-) -> Result<Vec<T>, String> {
-    let one = |args: Vec<Bytes>| {
-        let name = args.first().cloned().unwrap_or_default();
-        read(args).ok_or_else(|| {
-            let name = name.escape_ascii().to_string();
-            format!("cannot run the forwarded command {name:?}; run the same release on all nodes")
-        })
-    };
-    commands.into_iter().map(one).collect()
-}
-
-fn arrive_read(args: Vec<Bytes>) -> Option<Arrived> {
-    let (_, command) = table::find(&args).ok()?;
-    let fits = matches!(command.handler, Handler::Read(..)) && command.check_arity(&args).is_ok();
-    fits.then_some(Arrived { command, args })
+/// Like [`accept`], if all requests are of the kind that their call announces.
+fn accept_all(
+    context: &Context,
+    requests: &[LogCommand],
+    is_of_kind: fn(&LogCommand) -> bool,
+) -> Result<(), Rejection> {
+    if let Some(other) = requests.iter().find(|request| !is_of_kind(request)) {
+        return Err(Rejection::unknown(other.calls().next().map_or(&[], |(_, words)| words)));
+    }
+    accept(context, requests.iter().flat_map(LogCommand::calls))
 }
 
 /// Checks the level of commands, and counts them. The sender may have heard of a new level before
@@ -192,10 +223,10 @@ fn arrive_read(args: Vec<Bytes>) -> Option<Arrived> {
 fn accept<'a>(
     context: &Context,
     calls: impl IntoIterator<Item = (&'static Command, &'a Args)>,
-) -> Result<(), String> {
+) -> Result<(), Rejection> {
     let level = context.store.config().level.get();
     for (command, args) in calls {
-        command.check_level(level).map_err(|error| error.to_string())?;
+        command.check_level(level)?;
         let kind =
             if matches!(command.handler, Handler::Read(..)) { Use::Read } else { Use::Write };
         let first = keys(command.keys, args).next();
@@ -209,8 +240,8 @@ fn accept<'a>(
 async fn read(
     context: &Arc<Context>,
     head: Head,
-    arrived: Vec<Arrived>,
-) -> Result<Answer, Refusal> {
+    arrived: &[LogCommand],
+) -> Result<Outcomes, Refusal> {
     let Head { region: id, epoch, namespace, protocol, .. } = head;
     // The leader answers, or nobody does.
     let origin = Origin { namespace, protocol, is_proxied: false, is_readonly: false };
@@ -220,7 +251,7 @@ async fn read(
     let mut loaded = Loaded::default();
     for at in 0..arrived.len() {
         let read = permitted.clone().of(0, seeds.next_u64());
-        let outcome = read_one(context, read, (&arrived, at), &mut loaded).await?;
+        let outcome = read_one(context, read, (arrived, at), &mut loaded).await?;
         let mut reply = outcome.unwrap_or_else(|error| error_reply(&error));
         if reply_bytes(&reply) > MOST_BYTES {
             reply = CommandError::LimitExceeded.reply();
@@ -233,17 +264,19 @@ async fn read(
         // Others get their turn, however many there are.
         tokio::task::coop::consume_budget().await;
     }
-    Ok(Answer::Done(replies))
+    Ok(replies)
 }
 
 /// Runs one of the reads, on the threads that its mode names.
 async fn read_one(
     context: &Arc<Context>,
     mut read: RegionRead,
-    (all, at): (&[Arrived], usize),
+    (all, at): (&[LogCommand], usize),
     loaded: &mut Loaded,
 ) -> Result<CommandResult, Refusal> {
-    let Arrived { command, args } = all.get(at).ok_or(Refusal::NotReady)?;
+    let Some(LogCommand::Client { command, args, .. }) = all.get(at) else {
+        return Err(Refusal::NotReady);
+    };
     let Handler::Read(handler, mode) = command.handler else { return Err(Refusal::NotReady) };
     let try_memory =
         || (mode != ReadMode::Blocking).then(|| read.run(mode, context, handler, args));
@@ -254,7 +287,7 @@ async fn read_one(
     };
     if let Some(purpose) = purpose {
         let calls = all.iter().skip(at).take(loaded.window(at));
-        let calls: Vec<_> = calls.map(|it| (it.command, &it.args[..])).collect();
+        let calls: Vec<_> = calls.flat_map(LogCommand::calls).collect();
         let loading = loads::of_forwarded(context, (read.namespace, purpose), &calls, loaded);
         if let Err(error) = loading.await {
             return Ok(Err(error));
@@ -279,14 +312,14 @@ async fn read_snapshot(
     context: &Arc<Context>,
     Head { region: id, epoch, namespace, protocol, .. }: Head,
     requests: Vec<LogCommand>,
-) -> Result<Answer, Refusal> {
+) -> Result<Outcomes, Refusal> {
     let origin = Origin { namespace, protocol, is_proxied: false, is_readonly: false };
     let region = region(context, id)?;
     if let Err(error) = loads::of_requests(context, namespace, &requests).await {
-        return Ok(Answer::Done(vec![Some(error.reply()); requests.len()]));
+        return Ok(vec![Some(error.reply()); requests.len()]);
     }
     let replies = read_only::run_here(context, (&region, epoch), origin, requests);
-    Ok(Answer::Done(replies.await?.into_iter().map(Some).collect()))
+    Ok(replies.await?.into_iter().map(Some).collect())
 }
 
 /// Makes one attempt of a blocking command.
@@ -295,7 +328,7 @@ async fn block(
     head: Head,
     mut statement: Statement,
     mut terms: WaitTerms,
-) -> Result<Answer, Refusal> {
+) -> Result<Unencoded, Refusal> {
     let (region, never) = (led_region(context, head)?, std::future::pending::<()>);
     let attempt =
         park::attempt(context, (&region, head.epoch), &mut statement, &mut terms, never()).await;
@@ -303,12 +336,16 @@ async fn block(
         let context = Arc::downgrade(context);
         tokio::spawn(park::pass_on(context, head.region, statement.clone(), never()));
     }
-    Ok(Answer::Done(vec![words::of_attempt(attempt, statement)]))
+    Ok(Unencoded::Attempt(attempt, statement))
 }
 
 /// Has writes carried out. On a disk that is nearly full those are refused that may need more of
 /// it, and the others go on, as at home.
-async fn write(context: &Context, head: Head, arrived: Vec<LogCommand>) -> Result<Answer, Refusal> {
+async fn write(
+    context: &Context,
+    head: Head,
+    arrived: Vec<LogCommand>,
+) -> Result<Outcomes, Refusal> {
     let Head { region: id, epoch, .. } = head;
     let region = region(context, id)?;
     let is_new = |command: &LogCommand| matches!(command, LogCommand::Transaction(_));
@@ -317,7 +354,7 @@ async fn write(context: &Context, head: Head, arrived: Vec<LogCommand>) -> Resul
     }
     let _share = match context.services.tenants().reserve_writes(head.namespace, &arrived) {
         Ok(share) => share,
-        Err(error) => return Ok(Answer::Done(vec![Some(error.reply()); arrived.len()])),
+        Err(error) => return Ok(vec![Some(error.reply()); arrived.len()]),
     };
     if region.is_serving() && loads::of_requests(context, head.namespace, &arrived).await.is_err() {
         // Not an error reply, which would end the attempts to put back a popped element.
@@ -359,5 +396,5 @@ async fn write(context: &Context, head: Head, arrived: Vec<LogCommand>) -> Resul
         Some(reply) => Some(Some(reply)),
         None => done.next(),
     });
-    Ok(Answer::Done(outcomes.collect()))
+    Ok(outcomes.collect())
 }

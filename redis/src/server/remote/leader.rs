@@ -10,24 +10,28 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use neokv_encoding::region::Descriptor;
-use neokv_raftstore::transport::{Message, Transport, TransportError};
-use neokv_raftstore::{Done, Progress, ProposeError, ReadError};
+use neokv_raftstore::transport::{Transport, TransportError};
+use neokv_raftstore::{ActiveLevel, Done, Progress, ProposeError, ReadError};
 use neokv_resp::Reply;
 
 use super::attempt::{Attempt, WaitTerms};
-use super::format::{Answer, Head, Kind, Refusal};
-use super::{Origin, words};
+use super::{Origin, requests};
 use crate::command::Args;
 use crate::machine::{LogCommand, Statement};
+use crate::rpc::{
+    Body, Call, FormatError, Forwarded, Head, Kind, Outcomes, Refusal, Requests, Response,
+};
 use crate::server::Context;
 use crate::server::routing::refusals::write_refused;
 use crate::topology::Topology;
 
 /// How often a read that waits for its answer looks whether another store leads by now.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// What a store that was reached has said.
+pub(super) type Answer = Result<Response, Refusal>;
 
 /// The way to a store that leads a Region.
 #[derive(Clone)]
@@ -35,6 +39,7 @@ pub struct RemoteLeader {
     pub(super) store: u64,
     /// The store that asks.
     pub(super) here: u64,
+    level: ActiveLevel,
     transport: Arc<dyn Transport>,
     pub(super) topology: Arc<dyn Topology>,
 }
@@ -45,6 +50,7 @@ impl RemoteLeader {
         RemoteLeader {
             store,
             here: context.store.id(),
+            level: context.store.config().level.clone(),
             transport: Arc::clone(&context.transport),
             topology: Arc::clone(&context.topology),
         }
@@ -58,9 +64,7 @@ impl RemoteLeader {
         head: Head,
         commands: &[&Args],
     ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
-        let request = head.request(commands);
-        let (leader, region) = (self.clone(), Arc::clone(region));
-        Box::pin(async move { leader.ask(&region, request).await })
+        self.ask(region, head, Requests::new(commands.iter().map(Forwarded::Command)))
     }
 
     /// Has read-only transactions or scripts run there. Returns the replies to the first ones.
@@ -70,10 +74,8 @@ impl RemoteLeader {
         origin: Origin,
         requests: &[LogCommand],
     ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
-        let words = requests.iter().map_while(|it| words::of_write(it, origin.namespace));
-        let words: Vec<_> = words.collect();
-        let words: Vec<&Args> = words.iter().map(AsRef::as_ref).collect();
-        self.read(region, Head::new(Kind::Read, region, origin), &words)
+        let requests = requests::encode(requests, origin.namespace);
+        self.ask(region, Head::new(Kind::Read, region, origin), requests)
     }
 
     /// Asks whether the Region may be read there now, which is to say that it is served.
@@ -82,33 +84,39 @@ impl RemoteLeader {
         region: &Arc<Descriptor>,
         origin: Origin,
     ) -> BoxFuture<'static, Result<(), ReadError>> {
-        let request = Head::new(Kind::Read, region, origin).request(&[]);
-        let (leader, region) = (self.clone(), Arc::clone(region));
-        Box::pin(async move { leader.ask(&region, request).await.map(drop) })
+        let asking = self.ask(region, Head::new(Kind::Read, region, origin), Requests::default());
+        Box::pin(async move { asking.await.map(drop) })
     }
 
-    async fn ask(&self, region: &Arc<Descriptor>, request: Bytes) -> Result<Vec<Reply>, ReadError> {
-        let answer = tokio::select! {
-            biased;
-            answer = self.send(region.id, request.clone()) => answer,
-            // As if the silent store had said so itself.
-            leader = self.successor(region) => {
-                Ok(Answer::Refused(Refusal::NotLeader(Some(leader))))
-            }
-        };
-        let answer = self.follow(answer, region.id, request).await;
-        // Whatever has happened: a read does no harm when it is repeated.
-        match answer.map_err(|error| self.not_ready(region, &error))? {
+    fn ask(
+        &self,
+        region: &Arc<Descriptor>,
+        head: Head,
+        requests: Requests,
+    ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
+        let call = self.call(head, Body::Read(requests));
+        let (leader, region) = (self.clone(), Arc::clone(region));
+        Box::pin(async move {
+            let answer = tokio::select! {
+                biased;
+                answer = leader.send(&call) => answer,
+                // As if the silent store had said so itself.
+                store = leader.successor(&region) => Ok(Err(Refusal::NotLeader(Some(store)))),
+            };
+            let answer = leader.follow(answer, &call).await;
+            // Whatever has happened: a read does no harm when it is repeated.
+            let answer = answer.map_err(|error| leader.not_ready(&region, &error))?;
+            let response = answer.map_err(|refusal| refusal.of_read(&region))?;
+            let outcomes = outcomes(response).map_err(|error| leader.not_ready(&region, &error))?;
             // A read is answered, or it is not among them.
-            Answer::Done(replies) => Ok(replies.into_iter().flatten().collect()),
-            Answer::Refused(refusal) => Err(refusal.of_read(region)),
-        }
+            Ok(outcomes.into_iter().flatten().collect())
+        })
     }
 
     /// Returns when another store is known to lead the Region.
     async fn successor(&self, region: &Descriptor) -> u64 {
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let known = self.topology.region_of_slot(region.slots.start);
             let known = known.filter(|known| known.id == region.id).and_then(|known| known.leader);
             if let Some(leader) = known.filter(|leader| *leader != self.store) {
@@ -135,19 +143,14 @@ impl RemoteLeader {
         mut commands: Vec<LogCommand>,
     ) -> BoxFuture<'static, Result<Progress<LogCommand, Reply>, ProposeError>> {
         // A request has one namespace. What has another one goes with the next.
-        let (request, count) = {
-            let words = commands.iter().map_while(|it| words::of_write(it, origin.namespace));
-            let words: Vec<_> = words.collect();
-            let words: Vec<&Args> = words.iter().map(AsRef::as_ref).collect();
-            (Head::new(Kind::Write, region, origin).request(&words), words.len())
-        };
-        let mut rest = commands.split_off(count);
-        let answer = self.send(region.id, request.clone());
+        let requests = requests::encode(&commands, origin.namespace);
+        let mut rest = commands.split_off(requests.requests.len());
+        let call = self.call(Head::new(Kind::Write, region, origin), Body::Write(requests));
+        let answer = self.send(&call);
         let (leader, region) = (self.clone(), Arc::clone(region));
         Box::pin(async move {
-            let answer = leader.follow(answer.await, region.id, request).await;
-            let outcomes = match outcomes(region.id, answer)? {
-                Some(outcomes) => outcomes,
+            let outcomes = match written(region.id, leader.follow(answer.await, &call).await)? {
+                Some(response) => outcomes(response).map_err(unknown)?,
                 None => vec![None; commands.len()],
             };
             if outcomes.is_empty() || outcomes.len() > commands.len() {
@@ -175,21 +178,20 @@ impl RemoteLeader {
         limit: Duration,
     ) -> Attempt<I> {
         let head = Head::new(Kind::Write, region, origin);
-        let request = head.request(&[&words::of_blocking(statement, terms)]);
-        let unknown = |why: &str| ProposeError::Unknown { why: why.into() };
+        let call = self.call(head, Body::Block(requests::encode_block(statement, terms)));
         let asking = async {
-            let answer = self.send(region.id, request.clone()).await;
-            outcomes(region.id, self.follow(answer, region.id, request).await)
+            let answer = self.send(&call).await;
+            match written(region.id, self.follow(answer, &call).await)? {
+                None => Ok(None),
+                Some(Response::WaitEnd(it)) => Ok(it.end),
+                Some(_) => Err(unknown(FormatError::Malformed("body"))),
+            }
         };
         let answered = tokio::time::timeout(limit, asking).await;
-        let error = match answered.unwrap_or_else(|_| Err(unknown("the leader did not answer"))) {
-            Ok(replies) => match replies.and_then(|mut replies| replies.pop()).flatten() {
-                None => return Attempt::Retry,
-                Some(reply) => match words::to_attempt(reply, statement) {
-                    Some(attempt) => return attempt,
-                    None => unknown("the leader sent a malformed reply"),
-                },
-            },
+        let end = answered.unwrap_or_else(|_| Err(unknown("the leader did not answer")));
+        let error = match end.and_then(|end| requests::decode_end(end, statement).map_err(unknown))
+        {
+            Ok(attempt) => return attempt,
             Err(error) => error,
         };
         let is_harmless = !terms.takes || !statement.command.is_write();
@@ -204,49 +206,61 @@ impl RemoteLeader {
     async fn follow(
         &self,
         answer: Result<Answer, TransportError>,
-        region: u64,
-        request: Bytes,
+        call: &Call,
     ) -> Result<Answer, TransportError> {
         match answer {
-            Ok(Answer::Refused(Refusal::NotLeader(Some(store))))
+            Ok(Err(Refusal::NotLeader(Some(store))))
                 if store != self.store && store != self.here =>
             {
-                RemoteLeader { store, ..self.clone() }.send(region, request).await
+                RemoteLeader { store, ..self.clone() }.send(call).await
             }
             answer => answer,
         }
     }
 
+    pub(super) fn call(&self, head: Head, request: Body) -> Call {
+        Call::new(self.level.get(), Some(head.target()), request)
+    }
+
     /// Sends a request, which is on its way when this returns.
     pub(super) fn send(
         &self,
-        region: u64,
-        body: Bytes,
+        call: &Call,
     ) -> impl Future<Output = Result<Answer, TransportError>> + use<> {
-        let answer = self.transport.call(self.store, Message::command(region, body));
+        let response = call.send(&*self.transport, self.store);
         let topology = Arc::clone(&self.topology);
         async move {
-            let answer = Answer::decode(answer.await?);
+            let refusal = match response.await? {
+                Response::Refused(refused) => refused.refusal(),
+                response => return Ok(Ok(response)),
+            };
             // After a split the Region has changed; after a merge it is led nowhere.
-            if matches!(answer, Ok(Answer::Refused(Refusal::Changed | Refusal::NotLeader(None)))) {
+            if matches!(refusal, Refusal::Changed | Refusal::NotLeader(None)) {
                 topology.refresh();
             }
-            answer.map_err(|error| TransportError::Garbled(error.to_string()))
+            Ok(Err(refusal))
         }
     }
 }
 
-/// What has become of writes; `None` if nothing has happened and they may go again.
-fn outcomes(
+fn outcomes(response: Response) -> Result<Outcomes, FormatError> {
+    let Response::Results(results) = response else { return Err(FormatError::Malformed("body")) };
+    results.parse()
+}
+
+fn unknown(why: impl ToString) -> ProposeError {
+    ProposeError::Unknown { why: why.to_string().into() }
+}
+
+/// The response to writes; `None` if nothing has happened and they may go again.
+fn written(
     region: u64,
     answer: Result<Answer, TransportError>,
-) -> Result<Option<Vec<Option<Reply>>>, ProposeError> {
+) -> Result<Option<Response>, ProposeError> {
     match answer {
-        Ok(Answer::Done(outcomes)) => Ok(Some(outcomes)),
-        Ok(Answer::Refused(Refusal::NotLeader(_) | Refusal::Changed | Refusal::NotReady)) => {
-            Ok(None)
-        }
-        Ok(Answer::Refused(refusal)) => Err(refusal.of_write(region)),
+        Ok(Ok(response)) => Ok(Some(response)),
+        Ok(Err(Refusal::NotLeader(_) | Refusal::Changed | Refusal::NotReady)) => Ok(None),
+        Ok(Err(refusal)) => Err(refusal.of_write(region)),
         Err(
             error @ (TransportError::Unreachable { sent: false, .. }
             | TransportError::Refused { .. }),
@@ -259,18 +273,21 @@ fn outcomes(
             tracing::debug!(region, store, why, "lost the connection to the leader during a write");
             Err(ProposeError::Unknown { why: format!("store {store} is unreachable").into() })
         }
-        Err(error) => Err(ProposeError::Unknown { why: error.to_string().into() }),
+        Err(error) => Err(unknown(error)),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use neokv_encoding::region::{Epoch, RegionState};
     use neokv_encoding::slot::SlotRange;
+    use neokv_raftstore::transport::Message;
     use neokv_resp::Protocol;
 
     use super::*;
     use crate::command::table;
+    use crate::rpc::{self, Results};
     use crate::testing::{FixedTopology, words};
 
     const ORIGIN: Origin =
@@ -283,21 +300,21 @@ mod tests {
         fn call(
             &self,
             store: u64,
-            _: Message,
+            message: Message,
         ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
             let answer = match store {
                 1 => return Box::pin(std::future::pending()),
-                2 => Answer::Refused(Refusal::NotLeader(Some(3))),
-                _ => Answer::Done(vec![Some(Reply::Ok)]),
+                2 => Response::refused(Refusal::NotLeader(Some(3))),
+                _ => Response::Results(Results::new(vec![Some(Reply::Ok)], Protocol::Resp3)),
             };
-            Box::pin(async move { Ok(answer.encode(Protocol::Resp3)) })
+            Box::pin(async move { Ok(rpc::receive(message.body).unwrap().2.encode(answer)) })
         }
     }
 
     /// The way from one store to another. The topology names store 7 as the leader.
     fn way(here: u64, store: u64) -> RemoteLeader {
         let (transport, topology) = (Arc::new(Stores), Arc::new(FixedTopology));
-        RemoteLeader { store, here, transport, topology }
+        RemoteLeader { store, here, level: ActiveLevel::default(), transport, topology }
     }
 
     fn region() -> Arc<Descriptor> {

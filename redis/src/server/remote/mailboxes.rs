@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use neokv_resp::Reply;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use super::attempt::Attempt;
-use super::format::{Answer, Head, Refusal};
+use super::attempt::{Attempt, WaitTerms};
 use super::refusal::led_region;
 use super::relay::{POLL, SESSION_TIMEOUT};
-use super::words::{self, RelayCall};
+use super::requests;
+use crate::machine::Statement;
+use crate::rpc::{Head, Leave, PollWaiters, Refusal, WaitEnd, WaitEnds};
 use crate::server::Context;
 use crate::server::execution::park;
 
@@ -34,50 +34,49 @@ struct State {
     /// By token. Dropping a sender tells its waiter that the client has left.
     waiters: BTreeMap<u64, watch::Sender<()>>,
     /// What the next poll takes.
-    ended: Vec<Reply>,
+    ended: Vec<WaitEnd>,
 }
 
 impl Mailboxes {
-    /// Answers a call of a proxy's session.
-    pub(super) async fn answer(
+    /// Parks a blocking command. A poll of its session will tell how its wait has ended.
+    pub(super) fn park(
         &self,
         context: &Arc<Context>,
         head: Head,
-        (session, call): (u64, RelayCall),
-    ) -> Result<Answer, Refusal> {
+        (session, token): (u64, u64),
+        (mut statement, mut terms): (Statement, WaitTerms),
+    ) -> Result<(), Refusal> {
         let mailbox = self.open(session);
-        let reply = match call {
-            RelayCall::Park { token, mut statement, mut terms } => {
-                let (region, context) = (led_region(context, head)?, Arc::clone(context));
-                let (sender, mut client) = watch::channel(());
-                mailbox.state.lock().waiters.insert(token, sender);
-                tokio::spawn(async move {
-                    let (place, left) = ((&region, head.epoch), client.changed());
-                    let attempt =
-                        park::attempt(&context, place, &mut statement, &mut terms, left).await;
-                    let is_woken = matches!(attempt, Attempt::Ready);
-                    if !matches!(attempt, Attempt::Interrupted(_)) {
-                        let end = words::of_attempt(attempt, statement.clone());
-                        mailbox.state.lock().ended.push(words::of_end(token, end));
-                        mailbox.has_ended.notify_one();
-                    }
-                    let weak = Arc::downgrade(&context);
-                    drop((context, region));
-                    if is_woken {
-                        park::pass_on(weak, head.region, statement, client.changed()).await;
-                    }
-                    mailbox.state.lock().waiters.remove(&token);
-                });
-                Reply::Ok
+        let (region, context) = (led_region(context, head)?, Arc::clone(context));
+        let (sender, mut client) = watch::channel(());
+        mailbox.state.lock().waiters.insert(token, sender);
+        tokio::spawn(async move {
+            let (place, left) = ((&region, head.epoch), client.changed());
+            let attempt = park::attempt(&context, place, &mut statement, &mut terms, left).await;
+            let is_woken = matches!(attempt, Attempt::Ready);
+            if !matches!(attempt, Attempt::Interrupted(_)) {
+                let end = requests::encode_end(&attempt, &statement.args, head.protocol);
+                mailbox.state.lock().ended.push(WaitEnd { token, end });
+                mailbox.has_ended.notify_one();
             }
-            RelayCall::Poll { number } => Reply::Array(mailbox.poll(number).await?),
-            RelayCall::Leave { tokens } => {
-                let waiters = &mut mailbox.state.lock().waiters;
-                tokens.iter().for_each(|token| drop(waiters.remove(token)));
-                Reply::Ok
+            let weak = Arc::downgrade(&context);
+            drop((context, region));
+            if is_woken {
+                park::pass_on(weak, head.region, statement, client.changed()).await;
             }
-        };
-        Ok(Answer::Done(vec![Some(reply)]))
+            mailbox.state.lock().waiters.remove(&token);
+        });
+        Ok(())
+    }
+
+    pub(super) async fn poll(&self, poll: PollWaiters) -> Result<WaitEnds, Refusal> {
+        Ok(WaitEnds { ends: self.open(poll.session).poll(poll.number).await? })
+    }
+
+    pub(super) fn leave(&self, Leave { session, tokens }: &Leave) {
+        let mailbox = self.open(*session);
+        let waiters = &mut mailbox.state.lock().waiters;
+        tokens.iter().for_each(|token| drop(waiters.remove(token)));
     }
 
     /// The mailbox of a session. A new one lasts for as long as it is polled.
@@ -101,7 +100,7 @@ impl Mailboxes {
 impl Mailbox {
     /// Takes the ends of waits, as soon as there are any. It refuses a poll that is out of turn:
     /// the session had expired, or this store has restarted, and its waiters are gone.
-    async fn poll(&self, number: u64) -> Result<Vec<Reply>, Refusal> {
+    async fn poll(&self, number: u64) -> Result<Vec<WaitEnd>, Refusal> {
         {
             let mut state = self.state.lock();
             if state.polls != number {

@@ -12,7 +12,7 @@
 //! so for the slots that they cover, and commands about keys do for clients that know of no cluster
 //! ([`Context::proxy`](super::Context::proxy)). Others are told where to go: MOVED.
 //!
-//! The two ends agree on bytes ([`format`](mod@format)), and share all else with commands that stay
+//! The two ends agree on the messages of `rpc`, and share all else with commands that stay
 //! at home: the leader gives permission to read, chooses the thread, proposes writes. The store
 //! port is for members of the cluster alone, so the password and the namespace were checked before.
 //!
@@ -31,20 +31,27 @@
 
 pub(crate) mod attempt;
 mod endpoint;
-pub mod format;
 mod leader;
 mod mailboxes;
 mod notices;
 mod refusal;
 mod relay;
+mod requests;
 #[cfg(test)]
 mod tests;
-mod words;
 
+/// The bytes of a forwarded command below format level 6.
+pub mod format {
+    pub use crate::rpc::compat::format::{Answer, Request};
+    pub use crate::rpc::{FormatError, Head, Kind, MOST_BYTES, Refusal};
+}
+
+use neokv_encoding::region::Descriptor;
 use neokv_resp::Protocol;
 
 pub use self::endpoint::NodeEndpoint;
 pub use self::leader::RemoteLeader;
+use crate::rpc::{Head, Kind, MOST_BYTES};
 
 /// What the leader of a Region must know of the client, wherever that leader is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,4 +64,13 @@ pub struct Origin {
     pub is_proxied: bool,
     /// Whether a replica that does not lead may answer its reads: READONLY.
     pub is_readonly: bool,
+}
+
+impl Head {
+    /// For commands that were routed by this descriptor.
+    pub fn new(kind: Kind, region: &Descriptor, origin: Origin) -> Head {
+        let Descriptor { id: region, epoch, .. } = *region;
+        let Origin { namespace, protocol, .. } = origin;
+        Head { kind, region, epoch, namespace, seed: 0, protocol, reply_bytes: MOST_BYTES }
+    }
 }

@@ -1,112 +1,93 @@
 //! The receiving end of [`crate::peers`]: doing what another store asks for.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use neokv_encoding::catalog::Catalog;
 use neokv_raftstore::Role;
 
 use crate::command::connection::others;
-use crate::notice::{Batch, Head, Item, Led, MalformedNotice, Notice, RESYNC};
+use crate::notice::Notice;
+use crate::rpc::{Ack, Action, Data, Item, Leaders, Notices, Question, Response, Resync};
 use crate::server::Context;
-use crate::server::tracking::{polls, relay};
 use crate::services::Services;
 
-/// Carries out a batch, and returns the answer.
-pub(super) async fn take(context: Arc<Context>, body: Bytes) -> Result<Bytes, MalformedNotice> {
-    let (head, items) = Batch::decode_items(&body)?;
-    match items.as_slice() {
-        [Item::Clients(action, options)] => {
-            let answer = others::answer(&context.clients, *action, options);
-            answer.map(Bytes::from).map_err(|_| MalformedNotice)
+/// Answers a question. `None` if it is malformed, or this store cannot tell.
+pub(super) async fn answer(context: &Context, question: Question) -> Option<Response> {
+    let scripts = &context.services.scripts;
+    let catalog = context.schema.catalog();
+    Some(match question {
+        Question::ListClients(_) | Question::KillClients(_) | Question::UnblockClient(_) => {
+            others::answer(&context.clients, question)?
         }
-        [Item::Catalog(bytes)] => {
-            let copy = context.schema.catalog();
+        Question::AdoptCatalog(bytes) => {
             // A store that is still starting would replace it with its cached one.
-            if copy.is_open() {
-                copy.adopt(Catalog::from_bytes(bytes).map_err(|_| MalformedNotice)?, None);
+            if catalog.is_open() {
+                catalog.adopt(Catalog::from_bytes(&bytes).ok()?, None);
             }
-            Ok(Batch::answer(copy.cache().await.is_ok()))
+            Response::ack(catalog.cache().await.is_ok())
         }
-        [Item::CatalogAfter(version)] => {
+        Question::CatalogAfter(version) => {
             // A store without a catalog must not count towards the sender's majority.
-            let known = context.schema.catalog().known().ok_or(MalformedNotice)?;
-            Ok(if known.version > *version { known.to_bytes() } else { Bytes::new() })
+            let known = catalog.known()?;
+            let bytes = if known.version > version { known.to_bytes() } else { Bytes::new() };
+            Response::Data(Data { bytes })
         }
-        [Item::KillFunctions { namespace }] => {
-            Ok(Batch::answer(context.services.scripts.kill_kind(*namespace, true).is_ok()))
+        Question::KillFunctions(namespace) => {
+            Response::ack(scripts.kill_kind(namespace, true).is_ok())
         }
-        [Item::RunningFunction { namespace }] => {
-            let running = context.services.scripts.running_function(*namespace);
-            Ok(running.map(|it| it.encode()).unwrap_or_default())
+        Question::RunningFunction(namespace) => {
+            Response::RunningFunction(scripts.running_function(namespace).unwrap_or_default())
         }
-        [Item::Leaders] => {
+        Question::Leaders(_) => {
             let led = context.store.regions().into_iter().filter(|region| region.is_serving());
             // Role and term of one instant, so that a deposed leader never claims the next term.
             let led = led.map(|region| region.status()).filter(|it| it.role == Role::Leader);
-            let terms = led.map(|status| (status.descriptor.id, status.term)).collect();
-            Ok(Led { store: context.store.id(), terms }.encode())
+            let (regions, terms) = led.map(|status| (status.descriptor.id, status.term)).unzip();
+            Response::Leaders(Leaders { store: context.store.id(), regions, terms })
         }
-        [Item::Changes(poll)] => polls::answer(&context, poll).await.ok_or(MalformedNotice),
-        [Item::Invalidate(delivery)] => relay::answer(&context, delivery).ok_or(MalformedNotice),
-        [Item::Resync { next }, counts @ ..] => {
-            resync(&context, head, *next, counts);
-            Ok(Batch::answer(false))
-        }
-        _ => take_in_order(&context, head, items),
-    }
+    })
 }
 
 /// Replaces the copy of a store's subscriber counts.
-fn resync(context: &Context, head: Head, next: u64, counts: &[Item]) {
+pub(super) fn resync(context: &Context, Resync { next, counts }: &Resync) -> Response {
     let mut remote = context.services.pubsub.remote.write();
     // A request that has timed out may arrive after later changes.
-    if context.services.peers.expects(head, next) {
-        remote.reset(head.sender);
-        for item in counts {
-            if let Item::Subscribers(count) = item {
-                remote.update(head.sender, count);
-            }
+    if let Some(next) = next.filter(|next| context.services.peers.expects(*next)) {
+        remote.reset(next.sender);
+        for count in counts.iter().filter_map(Item::count) {
+            remote.update(next.sender, &count);
         }
     }
+    Response::ack(false)
 }
 
-fn take_in_order(
-    context: &Context,
-    head: Head,
-    items: Vec<Item>,
-) -> Result<Bytes, MalformedNotice> {
+/// Carries out the items that have not arrived before. Their sender waits for the response before
+/// it sends more, so they stay in order. `None` if one is unknown.
+pub(super) fn take(context: &Context, Notices { first, items }: &Notices) -> Option<Response> {
     let Services { peers, pubsub, .. } = &*context.services;
-    let arrival = peers.arrive(head, items.len());
+    let first = first.unwrap_or_default();
+    let arrival = peers.arrive(first, items.len());
     if arrival.has_gap {
         pubsub.disconnect_all();
     }
     if arrival.has_gap || arrival.is_new_run {
-        pubsub.remote.write().forget(head.sender);
+        pubsub.remote.write().forget(first.sender);
     }
     let mut has_effect = false;
-    for item in items.into_iter().skip(arrival.seen) {
-        match item {
-            Item::Notice(notice) => has_effect |= carry_out(context, notice),
-            Item::Subscribers(count) => pubsub.remote.write().update(head.sender, &count),
-            Item::Lost { namespace } => {
-                pubsub.disconnect(|it| it == namespace);
-                pubsub.remote.write().forget(head.sender);
+    for item in items.iter().skip(arrival.seen) {
+        match item.action.as_ref()? {
+            Action::Subscribers(_) => pubsub.remote.write().update(first.sender, &item.count()?),
+            Action::Lost(_) => {
+                pubsub.disconnect(|namespace| namespace == item.namespace);
+                pubsub.remote.write().forget(first.sender);
             }
-            Item::KillFunctions { .. } | Item::RunningFunction { .. } => {
-                return Err(MalformedNotice);
-            }
-            Item::Changes(_) | Item::Invalidate(_) | Item::Leaders => return Err(MalformedNotice),
-            Item::Resync { .. } | Item::Clients(..) | Item::Catalog(_) | Item::CatalogAfter(_) => {
-                return Err(MalformedNotice);
-            }
+            _ => has_effect |= carry_out(context, item.notice()?),
         }
     }
     // The level is not checked: the sender may have heard of it first, and an earlier release
     // ignores the answers in a stream.
-    let is_counted = context.proxy && head.first != 0;
-    let lacks_counts = is_counted && !pubsub.remote.write().renew(head.sender);
-    Ok(if lacks_counts { RESYNC } else { Batch::answer(has_effect) })
+    let is_counted = context.proxy && first.number != 0;
+    let needs_resync = is_counted && !pubsub.remote.write().renew(first.sender);
+    Some(Response::Ack(Ack { has_effect, needs_resync }))
 }
 
 /// Returns whether a script was killed.

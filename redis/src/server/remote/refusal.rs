@@ -6,8 +6,8 @@ use std::sync::Arc;
 use neokv_encoding::region::Descriptor;
 use neokv_raftstore::{ProposeError, ReadError, Region};
 
-use super::format::{Head, Refusal};
 use crate::machine::RedisMachine;
+use crate::rpc::{Head, Refusal};
 use crate::server::Context;
 
 /// What the leader of a Region waits for is its own matter.

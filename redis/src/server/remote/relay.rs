@@ -19,14 +19,13 @@ use std::time::Duration;
 
 use neokv_encoding::region::Descriptor;
 use neokv_raftstore::ProposeError;
-use neokv_resp::Reply;
 
 use super::attempt::{Attempt, WaitTerms};
-use super::format::{Answer, Head, Kind, Refusal};
-use super::words::{self, RelayCall};
-use super::{Origin, RemoteLeader};
+use super::leader::Answer;
+use super::{Origin, RemoteLeader, requests};
 use crate::evaluate::relays::{Relays, Session};
 use crate::machine::Statement;
+use crate::rpc::{Body, Head, Kind, Leave, Park, PollWaiters, Refusal, Response, WaitEnds};
 use crate::server::routing::refusals::write_refused;
 
 /// How long the leader keeps a poll for which it has nothing.
@@ -51,17 +50,17 @@ impl RemoteLeader {
             if is_new {
                 tokio::spawn(leader.clone().keep_session(head, Arc::clone(&ticket.session)));
             }
-            let park = RelayCall::Park { token: ticket.token, statement: statement.clone(), terms };
-            match leader.call(head, &ticket.session, &park).await {
-                Some(Answer::Done(_)) => {
-                    let end = ticket.ended().await;
-                    let attempt = end.and_then(|end| words::to_attempt(end, statement));
-                    return attempt.unwrap_or(Attempt::Retry);
+            let block = Some(requests::encode_block(statement, terms));
+            let park = Park { session: ticket.session.id, token: ticket.token, block };
+            match leader.call_in_session(head, Body::Park(park)).await {
+                Some(Ok(_)) => {
+                    let end = ticket.ended().await.and_then(|it| it.end);
+                    return requests::decode_end(end, statement).unwrap_or(Attempt::Retry);
                 }
-                Some(Answer::Refused(Refusal::NotLeader(Some(store)))) if store != self.here => {
+                Some(Err(Refusal::NotLeader(Some(store)))) if store != self.here => {
                     leader.store = store;
                 }
-                Some(Answer::Refused(Refusal::Stopped(why))) => {
+                Some(Err(Refusal::Stopped(why))) => {
                     let error = ProposeError::Stopped { region: region.id, why: why.into() };
                     let reply = write_refused(&*self.topology, 0, &error);
                     return Attempt::Served { reply, waited: false };
@@ -78,7 +77,8 @@ impl RemoteLeader {
             loop {
                 let tokens = session.next_left().await;
                 // If this is lost, they leave again when they are woken.
-                self.call(head, &session, &RelayCall::Leave { tokens }).await;
+                self.call_in_session(head, Body::Leave(Leave { session: session.id, tokens }))
+                    .await;
             }
         };
         tokio::select! {
@@ -93,16 +93,13 @@ impl RemoteLeader {
     /// Hands the ends of waits to their waiters. `None` if a poll has failed.
     async fn poll(&self, head: Head, session: &Session) -> Option<()> {
         for number in 0.. {
-            let answer = self.call(head, session, &RelayCall::Poll { number }).await?;
-            let Answer::Done(mut replies) = answer else { return None };
-            let Reply::Array(ends) = replies.pop()?? else { return None };
+            let poll = Body::PollWaiters(PollWaiters { session: session.id, number });
+            let answer = self.call_in_session(head, poll).await?;
+            let Ok(Response::WaitEnds(WaitEnds { ends })) = answer else { return None };
             if ends.is_empty() && session.close_if_idle() {
                 break;
             }
-            for end in ends {
-                let (token, end) = words::to_end(end)?;
-                session.end(token, end);
-            }
+            ends.into_iter().for_each(|end| session.end(end));
         }
         Some(())
     }
@@ -121,8 +118,8 @@ impl RemoteLeader {
         }
     }
 
-    async fn call(&self, head: Head, session: &Session, call: &RelayCall) -> Option<Answer> {
-        let request = head.request(&[&words::of_relay(session.id, call)]);
-        tokio::time::timeout(SESSION_TIMEOUT, self.send(head.region, request)).await.ok()?.ok()
+    async fn call_in_session(&self, head: Head, request: Body) -> Option<Answer> {
+        let answer = self.send(&self.call(head, request));
+        tokio::time::timeout(SESSION_TIMEOUT, answer).await.ok()?.ok()
     }
 }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::level;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_raftstore::transport::{Endpoint, Message, TransportError};
 use neokv_resp::{Protocol, Reply};
@@ -108,7 +109,8 @@ async fn a_reply_is_the_same_whichever_node_is_asked() {
         "SET t 1 GET",
         "SET t 1 GET",
     ];
-    for version in ["2", "3"] {
+    for (level, version) in [(5, "2"), (5, "3"), (6, "2"), (6, "3")] {
+        cluster.activate(level);
         let mut replies = Vec::new();
         for client in &mut clients {
             client.call(&format!("HELLO {version}")).await;
@@ -441,4 +443,30 @@ async fn on_a_full_disk_only_what_may_need_more_of_it_is_refused() {
     assert_eq!([&replies[1], &replies[3]], ["1", "0"]);
     drop((endpoint, context));
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waits_watches_and_subscriptions_outlast_the_change_to_protobuf() {
+    let cluster = Cluster::open_divided(3, Wires::Grpc, true).await;
+    cluster.activate(level::PEER_SCHEMA - 1);
+    // Store 1 leads the keys, and all clients are on others.
+    let mut waiter = cluster.client(2).await;
+    let mut subscriber = cluster.client(2).await;
+    let mut writer = cluster.client(3).await;
+    subscriber.call("SUBSCRIBE c").await;
+    assert_eq!(writer.text("PUBLISH c before").await, "1");
+    assert_eq!(writer.text("WATCH key:0").await, "OK");
+    let writing = async {
+        while !writer.text("CLIENT LIST").await.contains("flags=b") {}
+        cluster.activate(level::PEER_SCHEMA);
+        writer.pipeline(&["MULTI", "RPUSH {key:0}q a", "PUBLISH c after"]).await;
+        writer.ask("EXEC").await
+    };
+    let (popped, written) = tokio::join!(waiter.call("BLPOP {key:0}q 0"), writing);
+    assert_eq!(texts(popped), ["{key:0}q", "a"].map(String::from).into());
+    assert_eq!(written, "[1 1]");
+    for message in ["before", "after"] {
+        assert!(texts(subscriber.read().await).contains(message));
+    }
+    cluster.stop().await;
 }

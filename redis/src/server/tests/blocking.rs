@@ -2,8 +2,6 @@
 
 use std::sync::atomic::Ordering;
 
-use neokv_encoding::level;
-
 use super::setups::{both_ways, proxies, standalone, until};
 use crate::testing::client::Client;
 
@@ -130,7 +128,7 @@ async fn a_read_from_the_end_of_a_stream_gets_the_next_entry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_of_another_type_does_not_end_a_wait_that_has_begun() {
     let cluster = proxies(&[1, 2]).await;
-    cluster.activate(level::CORRECTIONS);
+    cluster.activate_recent();
     let mut waiters = Vec::new();
     for node in 1..=3 {
         for (line, expected) in [

@@ -7,14 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use neokv_encoding::level;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_raftstore::Consistency;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
-use neokv_resp::Protocol;
 use tokio::sync::Notify;
 
-use crate::server::remote::format::{Answer, Kind, Refusal, Request};
+use crate::rpc::{self, Body, Refusal, Response};
 use crate::testing::client::Client;
 use crate::testing::cluster::{Cluster, Wires};
 
@@ -137,7 +135,7 @@ async fn cursors_become_short_when_every_store_knows_that_form() {
             assert!(cursor.len() > 14, "{cursor}");
             begun.push((node, cursor, page));
         }
-        cluster.activate(level::CORRECTIONS);
+        cluster.activate_recent();
         let mut found = Vec::new();
         for (node, mut cursor, mut page) in begun {
             found.append(&mut page);
@@ -177,14 +175,14 @@ impl HeldWrite {
 impl Endpoint for HeldWrite {
     fn receive(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let is_write = message.kind == MessageKind::Command
-            && Request::decode(message.body.clone()).unwrap().head.kind == Kind::Write;
+            && matches!(rpc::receive(message.body.clone()).unwrap().1, Body::Write(_));
         if !is_write || !self.is_first.swap(false, Ordering::SeqCst) {
             return self.node.receive(message);
         }
         let release = Arc::clone(&self.release);
         Box::pin(async move {
             release.notified().await;
-            Ok(Answer::Refused(Refusal::NotReady).encode(Protocol::Resp2))
+            Ok(rpc::receive(message.body).unwrap().2.encode(Response::refused(Refusal::NotReady)))
         })
     }
 

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use neokv_encoding::level;
 use neokv_raftstore::Consistency;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
 
 use super::setups::{divided, proxies, until};
-use crate::notice::Batch;
+use crate::rpc::{self, Body, Notices, Resync};
 use crate::testing::client::Client;
 use crate::testing::cluster::Cluster;
 
@@ -21,7 +20,7 @@ const SCRIPT: &str = r#"EVAL "return redis.call('publish', 'c', ARGV[1])" 1 k"#;
 /// Three proxies at format level 5. Store 1 leads.
 async fn one_server() -> Cluster {
     let cluster = proxies(&[1]).await;
-    cluster.activate(level::CORRECTIONS);
+    cluster.activate_recent();
     cluster
 }
 
@@ -42,7 +41,12 @@ struct Delayed {
 impl Endpoint for Delayed {
     fn receive(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let is_late = message.kind == MessageKind::Command
-            && Batch::decode_items(&message.body).is_ok_and(|(it, _)| it.sender == self.sender);
+            && match rpc::receive(message.body.clone()).unwrap().1 {
+                Body::Notices(Notices { first: Some(it), .. })
+                | Body::Resync(Resync { next: Some(it), .. }) => it.sender == self.sender,
+                // A question does not name its sender.
+                other => matches!(other, Body::Query(_)),
+            };
         let (store, delay) = (Arc::clone(&self.store), self.delay * u32::from(is_late));
         Box::pin(async move {
             tokio::time::sleep(delay).await;
@@ -131,7 +135,7 @@ async fn pubsub_covers_all_stores() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_proxies_or_level_5_each_node_answers_for_itself() {
     let redirecting = divided(false, &[]).await;
-    redirecting.activate(level::CORRECTIONS);
+    redirecting.activate_recent();
     for (cluster, is_proxy) in [(redirecting, false), (proxies(&[1]).await, true)] {
         let mut listener = after(&cluster, 2, "SUBSCRIBE c").await;
         // Store 2 sends two batches, and could send its counts between them.
@@ -146,7 +150,7 @@ async fn without_proxies_or_level_5_each_node_answers_for_itself() {
         assert_eq!(client.ask("CLIENT LIST").await.lines().count(), 2);
         if is_proxy {
             // Subscriptions from before the level was raised count too.
-            cluster.activate(level::CORRECTIONS);
+            cluster.activate_recent();
             until(&mut client, "PUBSUB NUMSUB c", |reply| reply == "[c 1]").await;
         }
         cluster.stop().await;

@@ -1,7 +1,5 @@
 //! Messages and keyspace notifications over sockets.
 
-use neokv_encoding::level;
-
 use super::setups::{both_ways, divided, proxies, standalone, until};
 use crate::testing::client::Client;
 
@@ -104,7 +102,7 @@ async fn transact(client: &mut Client, lines: &[&str]) -> String {
 async fn the_messages_of_a_transaction_keep_its_order() {
     let (node, port, _dir) = standalone(1, &[]).await;
     let cluster = proxies(&[1]).await;
-    cluster.activate(level::CORRECTIONS);
+    cluster.activate_recent();
     let channel = "__keyevent@0__:set";
     for port in [port, cluster.port(2)] {
         let (mut listener, mut client) = (subscriber(port, "c").await, Client::connect(port).await);
@@ -144,7 +142,7 @@ async fn at_format_level_4_the_connection_publishes_after_the_leader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_shard_channel_does_not_route_its_transaction() {
     let cluster = divided(true, &[]).await;
-    cluster.activate(level::CORRECTIONS);
+    cluster.activate_recent();
     let lines = ["SPUBLISH key:0 m", "EVAL \"return redis.call('incr', KEYS[1])\" 1 key:1"];
     assert_eq!(transact(&mut cluster.client(1).await, &lines).await, "[0 1]");
     cluster.stop().await;

@@ -2,8 +2,6 @@
 
 mod cluster;
 
-use neokv_encoding::level;
-
 use super::namespace;
 use super::setups::{proxies, standalone, until};
 use crate::testing::client::Client;
@@ -17,7 +15,7 @@ async fn both_ways(test: impl AsyncFn(u16)) {
     test(port).await;
     node.stop().await;
     let cluster = proxies(&[1]).await;
-    cluster.activate(level::CORRECTIONS);
+    cluster.activate_recent();
     test(cluster.port(2)).await;
     cluster.stop().await;
 }

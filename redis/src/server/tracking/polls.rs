@@ -2,20 +2,17 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::region::Epoch;
 use neokv_encoding::slot::SlotRange;
 use neokv_raftstore::DataChange;
-use prost::Message;
 use tokio::time::Instant;
 
 use crate::identity;
-use crate::notice::Item;
+use crate::rpc::{Body, ChangedKey, Changes, Cursor, PollChanges, Response, Slots};
 use crate::server::Context;
 use crate::server::routing::scope::SlotSet;
-use crate::tracking::Cursor;
 
 /// The time between two checks.
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
@@ -39,60 +36,6 @@ impl Source {
     }
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Poll {
-    #[prost(message, optional, tag = "1")]
-    since: Option<Cursor>,
-    /// The slots whose changes are wanted.
-    #[prost(message, repeated, tag = "2")]
-    slots: Vec<Slots>,
-    /// The Regions that must be checked first, and the versions of their epochs.
-    #[prost(uint64, repeated, tag = "3")]
-    regions: Vec<u64>,
-    #[prost(uint64, repeated, tag = "4")]
-    versions: Vec<u64>,
-    /// How long the answer may wait for a change.
-    #[prost(uint64, tag = "5")]
-    wait_ms: u64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Answer {
-    #[prost(message, optional, tag = "1")]
-    pub(super) cursor: Option<Cursor>,
-    /// Whether it has all changes since the poll's cursor.
-    #[prost(bool, tag = "2")]
-    pub(super) is_complete: bool,
-    /// The Regions that have failed the check.
-    #[prost(uint64, repeated, tag = "3")]
-    pub(super) lagging: Vec<u64>,
-    #[prost(message, repeated, tag = "4")]
-    keys: Vec<Key>,
-    /// Stored namespaces.
-    #[prost(uint32, repeated, tag = "5")]
-    flushed: Vec<u32>,
-    #[prost(message, repeated, tag = "6")]
-    unknown: Vec<Slots>,
-}
-
-#[derive(Clone, Copy, PartialEq, prost::Message)]
-struct Slots {
-    #[prost(uint32, tag = "1")]
-    start: u32,
-    #[prost(uint32, tag = "2")]
-    end: u32,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Key {
-    #[prost(uint32, tag = "1")]
-    namespace: u32,
-    #[prost(bytes = "bytes", tag = "2")]
-    name: Bytes,
-    #[prost(fixed64, tag = "3")]
-    version: u64,
-}
-
 impl From<SlotRange> for Slots {
     fn from(slots: SlotRange) -> Slots {
         Slots { start: slots.start.into(), end: slots.end.into() }
@@ -105,11 +48,10 @@ pub(crate) fn slots((start, end): (u32, u32)) -> Option<SlotRange> {
     (start <= end && end <= SlotRange::ALL.end).then_some(SlotRange { start, end })
 }
 
-impl Answer {
+impl Changes {
     pub(super) fn changes(&self) -> Vec<DataChange> {
-        let keys = self.keys.iter().map(|Key { namespace, name, version }| DataChange::Key {
-            key: UserKey::new(*namespace, name.clone()),
-            version: *version,
+        let keys = self.keys.iter().map(|ChangedKey { namespace, name, version }| {
+            DataChange::Key { key: UserKey::new(*namespace, name.clone()), version: *version }
         });
         let unknown = self.unknown.iter().map(|it| slots((it.start, it.end)));
         let unknown = unknown.map(|slots| DataChange::Unknown(slots.unwrap_or(SlotRange::ALL)));
@@ -119,7 +61,7 @@ impl Answer {
     fn add(&mut self, change: DataChange) {
         match change {
             DataChange::Key { key, version } => {
-                self.keys.push(Key { namespace: key.namespace, name: key.key, version });
+                self.keys.push(ChangedKey { namespace: key.namespace, name: key.key, version });
             }
             DataChange::Flush(namespace) => self.flushed.push(namespace),
             DataChange::Unknown(slots) => self.unknown.push(slots.into()),
@@ -133,8 +75,8 @@ pub(super) async fn ask(
     store: u64,
     (since, wait): (Option<Cursor>, Duration),
     (slots, checked): (&SlotSet, &[Source]),
-) -> Option<Answer> {
-    let poll = Poll {
+) -> Option<Changes> {
+    let poll = PollChanges {
         since,
         slots: slots.ranges().iter().copied().map(Slots::from).collect(),
         regions: checked.iter().map(|it| it.region).collect(),
@@ -142,14 +84,12 @@ pub(super) async fn ask(
         // Rounded up, or the last millisecond would be spent polling.
         wait_ms: u64::try_from(wait.as_micros().div_ceil(1000)).unwrap_or(0),
     };
-    let request = Item::Changes(poll.encode_to_vec().into());
-    let answer = context.services.peers.ask(&request, move |it| it == store).await.pop()?;
-    Answer::decode(answer).ok()
+    let answers = context.services.peers.ask(Body::PollChanges(poll), move |it| it == store);
+    if let Response::Changes(changes) = answers.await.pop()? { Some(changes) } else { None }
 }
 
 /// Answers a poll. `None` if it is malformed.
-pub(crate) async fn answer(context: &Context, poll: &Bytes) -> Option<Bytes> {
-    let poll = Poll::decode(&poll[..]).ok()?;
+pub(crate) async fn answer(context: &Context, poll: PollChanges) -> Option<Changes> {
     let wanted = poll.slots.iter().map(|it| slots((it.start, it.end)));
     let wanted = wanted.collect::<Option<SlotSet>>()?;
     let is_wanted = |change: &DataChange| match change {
@@ -160,7 +100,7 @@ pub(crate) async fn answer(context: &Context, poll: &Bytes) -> Option<Bytes> {
     let deadline = Instant::now() + Duration::from_millis(poll.wait_ms).min(INTERVAL);
     // Before the journal is read, which then holds every write that the check has waited for.
     let lagging = lagging(context, poll.regions.into_iter().zip(poll.versions)).await;
-    let mut answer = Answer { cursor: poll.since, lagging, ..Answer::default() };
+    let mut answer = Changes { cursor: poll.since, lagging, ..Changes::default() };
     let run = identity::random();
     loop {
         let (changes, cursor, mut grown) =
@@ -170,7 +110,7 @@ pub(crate) async fn answer(context: &Context, poll: &Bytes) -> Option<Bytes> {
         changes.into_iter().flatten().for_each(|change| answer.add(change));
         let is_over = has_news || Instant::now() >= deadline;
         if is_over || tokio::time::timeout_at(deadline, grown.changed()).await.is_err() {
-            return Some(answer.encode_to_vec().into());
+            return Some(answer);
         }
     }
 }
@@ -192,6 +132,8 @@ pub(super) async fn lagging(
 
 #[cfg(test)]
 mod tests {
+    use prost::Message;
+
     use super::*;
 
     /// Stores of two releases must agree on them.
@@ -202,11 +144,11 @@ mod tests {
             DataChange::Flush(3),
             DataChange::Unknown(SlotRange { start: 1, end: 2 }),
         ];
-        let mut answer = Answer { is_complete: true, lagging: vec![5], ..Answer::default() };
+        let mut answer = Changes { is_complete: true, lagging: vec![5], ..Changes::default() };
         changes.iter().for_each(|change| answer.add(change.clone()));
         let bytes = b"\x10\x01\x1a\x01\x05\x22\x0e\x08\x07\x12\x01k\x19\x09\0\0\0\0\0\0\0\
                       \x2a\x01\x03\x32\x04\x08\x01\x10\x02";
         assert_eq!(answer.encode_to_vec(), bytes);
-        assert_eq!(Answer::decode(&bytes[..]).unwrap().changes(), changes);
+        assert_eq!(Changes::decode(&bytes[..]).unwrap().changes(), changes);
     }
 }

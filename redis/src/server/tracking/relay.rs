@@ -7,11 +7,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use prost::Message;
 
 use crate::clients::invalidations::{Identity, Invalidation};
 use crate::clients::{self, Client};
-use crate::notice::{Batch, Item};
+use crate::rpc::{Body, Invalidate, Response};
 use crate::server::Context;
 use crate::services::Services;
 use crate::tracking::Relay;
@@ -19,27 +18,10 @@ use crate::tracking::Relay;
 /// The longest time between two calls.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct Delivery {
-    /// The id of the target.
-    #[prost(uint64, tag = "1")]
-    client: u64,
-    /// The identity that it must have.
-    #[prost(uint32, tag = "2")]
-    namespace: u32,
-    #[prost(fixed64, tag = "3")]
-    user: u64,
-    #[prost(bytes = "bytes", repeated, tag = "4")]
-    keys: Vec<Bytes>,
-    /// Whether all keys are invalid.
-    #[prost(bool, tag = "5")]
-    everything: bool,
-}
-
 /// The way to a connection of another store, if it exists and has the identity of `owner`.
 pub(super) async fn open(context: &Context, owner: &Arc<Client>, id: u64) -> Option<Arc<Relay>> {
     let Identity { namespace, user } = owner.identity();
-    let empty = Delivery { client: id, namespace, user, ..Delivery::default() };
+    let empty = Invalidate { client: id, namespace, user, ..Invalidate::default() };
     if !context.services.peers.is_one_server() || !send(&context.services, &empty).await {
         return None;
     }
@@ -49,7 +31,7 @@ pub(super) async fn open(context: &Context, owner: &Arc<Client>, id: u64) -> Opt
 }
 
 /// Ends when the client no longer uses the relay, and all that waited is delivered.
-async fn run(services: Weak<Services>, relay: Arc<Relay>, owner: Arc<Client>, empty: Delivery) {
+async fn run(services: Weak<Services>, relay: Arc<Relay>, owner: Arc<Client>, empty: Invalidate) {
     loop {
         let _idle = tokio::time::timeout(KEEPALIVE, relay.has_news.notified()).await;
         let is_used = Arc::strong_count(&relay) > 1;
@@ -73,16 +55,17 @@ async fn run(services: Weak<Services>, relay: Arc<Relay>, owner: Arc<Client>, em
     }
 }
 
-async fn send(services: &Services, delivery: &Delivery) -> bool {
-    let (request, id) = (Item::Invalidate(delivery.encode_to_vec().into()), delivery.client);
-    let answers = services.peers.ask(&request, move |store| clients::is_id_of(store, id)).await;
-    answers.contains(&Batch::answer(true))
+async fn send(services: &Services, delivery: &Invalidate) -> bool {
+    let is_its_store = |store| clients::is_id_of(store, delivery.client);
+    let answers = services.peers.ask(Body::Invalidate(delivery.clone()), is_its_store);
+    answers.await.iter().any(Response::has_effect)
 }
 
-/// Hands invalidations of another store to their target. `None` if they are malformed.
-pub(crate) fn answer(context: &Context, delivery: &Bytes) -> Option<Bytes> {
-    let Delivery { client, namespace, user, keys, everything } =
-        Delivery::decode(&delivery[..]).ok()?;
+/// Hands invalidations of another store to their target. Returns whether that exists.
+pub(crate) fn deliver(context: &Context, delivery: Invalidate) -> bool {
+    let Invalidate { client, namespace, user, keys, everything } = delivery;
+    // Slices would keep the whole message in memory.
+    let keys: Vec<_> = keys.iter().map(|key| Bytes::copy_from_slice(key)).collect();
     let identity = Arc::new(Identity { namespace, user });
     let target = context.clients.get(client).filter(|it| it.identity() == *identity);
     match &target {
@@ -90,5 +73,5 @@ pub(crate) fn answer(context: &Context, delivery: &Bytes) -> Option<Bytes> {
         Some(to) if !keys.is_empty() => to.invalidate(&identity, Invalidation::Keys(keys.into())),
         _ => {}
     }
-    Some(Batch::answer(target.is_some()))
+    target.is_some()
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use neokv_encoding::level;
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_encoding::slot::SlotRange;
 use neokv_raftstore::{DataChange, SplitPlan};
@@ -15,7 +14,7 @@ use crate::testing::cluster::{Cluster, Wires};
 /// Stores at format level 5, and one Region with these replicas. Store 1 leads.
 async fn stores(count: u64, proxy: bool, replicas: &[u64]) -> Cluster {
     let cluster = Cluster::open(count, Wires::Local, proxy).await;
-    cluster.activate(level::CORRECTIONS);
+    cluster.activate_recent();
     cluster.create(1, SlotRange::ALL, replicas).await;
     cluster.hand_over(1, 1).await;
     while replicas.iter().any(|store| cluster.region(*store, 1).status().leader_store != Some(1)) {

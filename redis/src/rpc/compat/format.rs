@@ -9,66 +9,24 @@
 //!           1 · refused · reason, and what it names
 //! ```
 //!
-//! Behind the byte with the version everything is RESP: heads and commands are arrays of strings,
-//! and replies are as the client will get them, because what a reply says in one version of the
-//! protocol does not tell how the other version spells it.
+//! After the first byte everything is RESP. Heads and commands are arrays of strings.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use neokv_encoding::region::{Descriptor, Epoch};
-use neokv_resp::client::{Decoder, encode_command};
-use neokv_resp::{Parser, ParserLimits, Protocol, Reply};
+use neokv_commands::command::Args;
+use neokv_encoding::region::Epoch;
+use neokv_resp::client::encode_command;
+use neokv_resp::{Protocol, Reply};
 
-use super::Origin;
-use crate::command::Args;
-use crate::evaluate::Reroute;
+use crate::rpc::{FormatError, Head, Kind, Refusal, Reroute, RespReader};
+
+/// How the error begins that stands for a [`Reroute`].
+const REROUTE: &str = "TRYAGAIN the script was not executed; it needs the Region of slot ";
 
 /// The version of this format.
 const VERSION: u8 = 1;
 
-/// The most bytes of replies in an answer: what the transport between stores takes for sure.
-pub const MOST_BYTES: u64 = 1 << 30;
-
 /// What a command has besides its words, about.
 const AROUND: usize = 64;
-
-/// Bytes that cannot be read. `Display` says why.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum FormatError {
-    /// The other node speaks another version.
-    #[error("unsupported forwarding protocol version {0}; run the same release on all nodes")]
-    Version(u8),
-    /// A part is damaged or missing.
-    #[error("malformed {0} field in a forwarded request or reply")]
-    Malformed(&'static str),
-}
-
-/// Whether a request changes the keyspace.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
-    /// Reads. Without commands it only asks whether the Region may be read there now.
-    Read,
-    /// Writes.
-    Write,
-}
-
-/// What a request says before its commands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
-    /// What its commands are.
-    pub kind: Kind,
-    /// The Region.
-    pub region: u64,
-    /// The epoch by which the commands were routed.
-    pub epoch: Epoch,
-    /// The namespace of their keys.
-    pub namespace: u32,
-    /// Where random choices of reads start from.
-    pub seed: u64,
-    /// The version of the protocol in which the client wants replies.
-    pub protocol: Protocol,
-    /// The bytes that the replies to reads may have together. Reads behind them are not answered.
-    pub reply_bytes: u64,
-}
 
 /// A request that has arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,35 +48,7 @@ pub enum Answer {
     Refused(Refusal),
 }
 
-/// Why a request was refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
-    /// The node does not lead the Region; the store that does, if that is known.
-    NotLeader(Option<u64>),
-    /// The Region has another epoch.
-    Changed,
-    /// The node leads the Region and may not serve it now.
-    NotReady,
-    /// So many bytes wait there already.
-    Busy(usize),
-    /// The disk is full.
-    NoSpace,
-    /// A command of so many bytes exceeds the limit.
-    TooBig(usize, usize),
-    /// The writes may have taken effect.
-    Unknown(String),
-    /// The Region has stopped.
-    Stopped(String),
-}
-
 impl Head {
-    /// For commands that were routed by this descriptor.
-    pub fn new(kind: Kind, region: &Descriptor, origin: Origin) -> Head {
-        let Descriptor { id: region, epoch, .. } = *region;
-        let Origin { namespace, protocol, .. } = origin;
-        Head { kind, region, epoch, namespace, seed: 0, protocol, reply_bytes: MOST_BYTES }
-    }
-
     /// The request with these commands.
     pub fn request(&self, commands: &[&Args]) -> Bytes {
         let bytes = commands.iter().flat_map(|args| args.iter()).map(|arg| arg.len() + AROUND);
@@ -152,8 +82,7 @@ impl Request {
     /// # Errors
     /// [`FormatError`], whatever the bytes are.
     pub fn decode(body: Bytes) -> Result<Request, FormatError> {
-        let mut body = Body::new(body)?;
-        let head = body.strings("head")?;
+        let (head, mut body) = open(body)?;
         let [kind, region, version, conf_ver, namespace, seed, protocol, reply_bytes, count] =
             head.as_slice()
         else {
@@ -177,7 +106,7 @@ impl Request {
             reply_bytes: number(reply_bytes)?,
         };
         // The number may be any: the first command that is not there ends the loop.
-        let commands = (0..number::<usize>(count)?).map(|_| body.strings("command"));
+        let commands = (0..number::<usize>(count)?).map(|_| body.command());
         let commands = commands.collect::<Result<_, _>>()?;
         body.end()?;
         Ok(Request { head, commands })
@@ -196,7 +125,7 @@ impl Answer {
                 head.extend(places.map(|(place, _)| place.to_string()));
                 encode_command(&head, &mut out);
                 for reply in outcomes.iter().flatten() {
-                    Reroute::encode(reply).as_ref().unwrap_or(reply).write(protocol, &mut out);
+                    escape(reply).as_ref().unwrap_or(reply).write(protocol, &mut out);
                 }
             }
             Answer::Refused(refusal) => {
@@ -213,15 +142,14 @@ impl Answer {
     /// # Errors
     /// [`FormatError`], whatever the bytes are.
     pub fn decode(body: Bytes) -> Result<Answer, FormatError> {
-        let mut body = Body::new(body)?;
-        let head = body.strings("head")?;
+        let (head, mut body) = open(body)?;
         let answer = match head.as_slice() {
             [word, count, left @ ..] if word == "done" => {
                 let mut left = left.iter().map(number::<usize>).peekable();
                 let mut outcomes = Vec::new();
                 for place in 0..number::<usize>(count)? {
                     let is_left = left.next_if(|next| *next == Ok(place)).is_some();
-                    outcomes.push(if is_left { None } else { Some(body.reply()?) });
+                    outcomes.push(if is_left { None } else { Some(unescape(body.reply()?)) });
                 }
                 match left.next() {
                     None => Answer::Done(outcomes),
@@ -271,49 +199,41 @@ impl Refusal {
     }
 }
 
-/// What is behind the version.
-struct Body {
-    input: BytesMut,
-    parser: Parser,
+/// Checks the version, and reads the head.
+fn open(mut body: Bytes) -> Result<(Vec<Bytes>, RespReader), FormatError> {
+    match body.try_get_u8() {
+        Ok(VERSION) => {}
+        Ok(other) => return Err(FormatError::Version(other)),
+        Err(_) => return Err(FormatError::Malformed("version")),
+    }
+    let mut reader = RespReader::new(body);
+    Ok((reader.command().map_err(|_| FormatError::Malformed("head"))?, reader))
 }
 
-impl Body {
-    fn new(mut body: Bytes) -> Result<Body, FormatError> {
-        match body.try_get_u8() {
-            Ok(VERSION) => {}
-            Ok(other) => return Err(FormatError::Version(other)),
-            Err(_) => return Err(FormatError::Malformed("version")),
+/// What is sent in place of `reply`, if that differs. A script's own error is escaped, so that a
+/// script with effects cannot pass for one without and run twice.
+fn escape(reply: &Reply) -> Option<Reply> {
+    match reply {
+        Reply::Error(line) => {
+            line.starts_with(REROUTE).then(|| Reply::error(format!("ERR {line}")))
         }
-        // The first node has kept to the limits of its configuration, and the transport to its own.
-        const MOST: usize = 1 << 31;
-        let limits = ParserLimits {
-            max_bulk: MOST,
-            max_args: MOST,
-            max_command: MOST,
-            ..ParserLimits::default()
-        };
-        Ok(Body { input: body.into(), parser: Parser::new(limits) })
+        _ => Reroute::of(reply).map(|Reroute(slot)| Reply::error(format!("{REROUTE}{slot}"))),
     }
+}
 
-    /// The next array of strings; `what` it is.
-    fn strings(&mut self, what: &'static str) -> Result<Vec<Bytes>, FormatError> {
-        let strings = self.parser.next(&mut self.input).ok().flatten();
-        strings.ok_or(FormatError::Malformed(what))
-    }
+fn unescape(reply: Reply) -> Reply {
+    requested_slot(&reply).map_or(reply, |slot| Reroute(slot).reply())
+}
 
-    fn reply(&mut self) -> Result<Reply, FormatError> {
-        let reply = Decoder::default().next(&mut self.input).ok().flatten();
-        reply.map(|it| Reroute::decode(it.into())).ok_or(FormatError::Malformed("reply"))
-    }
-
-    fn end(self) -> Result<(), FormatError> {
-        if self.input.is_empty() { Ok(()) } else { Err(FormatError::Malformed("end")) }
-    }
+/// The slot by which a script without keys must be routed, if its reply asks for that. It is the
+/// reply of an evaluation, or the line that a store sends for it.
+pub fn requested_slot(reply: &Reply) -> Option<u16> {
+    let Reply::Error(line) = reply else { return Reroute::of(reply).map(|it| it.0) };
+    line.strip_prefix(REROUTE)?.parse().ok()
 }
 
 fn number<T: std::str::FromStr>(text: &Bytes) -> Result<T, FormatError> {
-    let number = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
-    number.ok_or(FormatError::Malformed("number"))
+    super::number(text).ok_or(FormatError::Malformed("number"))
 }
 
 #[cfg(test)]

@@ -1,0 +1,184 @@
+//! The one call between stores, for everything that does not go through the Raft log.
+//!
+//! `proto/peer.proto` declares the messages. From [`level::PEER_SCHEMA`] they travel as protobuf
+//! after a first byte of 3, and below it in the formats of [`compat`]. A store accepts both at any
+//! level, and responds in the format of the request.
+//!
+//! A [`Call`] is never repeated here. Only its caller knows what a lost one means.
+
+mod commands;
+pub(crate) mod compat;
+mod items;
+mod reroute;
+mod resp;
+mod target;
+#[cfg(test)]
+mod tests;
+
+#[allow(unreachable_pub, clippy::all, clippy::pedantic, reason = "generated")]
+mod schema {
+    include!(concat!(env!("OUT_DIR"), "/neokv.peer.rs"));
+}
+
+use bytes::{Buf, Bytes};
+use neokv_encoding::level;
+use neokv_raftstore::transport::{Message, Transport, TransportError};
+use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+
+pub(crate) use self::commands::{Forwarded, Outcomes};
+pub(crate) use self::reroute::Reroute;
+pub(crate) use self::resp::{RespReader, command_bytes};
+pub(crate) use self::schema::item::Action;
+pub(crate) use self::schema::peer_request::Body;
+pub(crate) use self::schema::peer_response::Body as Response;
+pub(crate) use self::schema::query::Question;
+pub(crate) use self::schema::*;
+pub use self::target::{FormatError, Head, Kind, MOST_BYTES, Refusal};
+
+/// The first byte of a message in protobuf.
+const TAG: u8 = 3;
+
+/// The maximum number of elements in the lists of one message. An element of two bytes may take 100
+/// in memory.
+pub(crate) const MAX_ELEMENTS: usize = 1 << 20;
+
+/// Room for the fields beside those lists.
+const OTHER_FIELDS: usize = 32;
+
+/// An encoded request, which can be sent to several stores.
+#[derive(Clone)]
+pub(crate) struct Call {
+    region: u64,
+    bytes: Bytes,
+    format: Format,
+}
+
+/// The format of the response to a request.
+#[derive(Clone, Copy)]
+pub(crate) enum Format {
+    Protobuf,
+    Released(compat::Expected),
+}
+
+impl Call {
+    /// Encodes a request for the stores of a cluster at this format level.
+    pub(crate) fn new(active_level: u32, target: Option<Target>, body: Body) -> Call {
+        let region = target.map_or(0, |target| target.region);
+        if active_level >= level::PEER_SCHEMA {
+            let bytes = encode(&PeerRequest { target, body: Some(body) });
+            return Call { region, bytes, format: Format::Protobuf };
+        }
+        let target = target.unwrap_or_default();
+        let format = Format::Released(compat::Expected::of(target, &body));
+        Call { region, bytes: compat::encode_request(target, body), format }
+    }
+
+    /// Sends the request, which is on its way when this returns.
+    pub(crate) fn send(
+        &self,
+        transport: &dyn Transport,
+        store: u64,
+    ) -> impl Future<Output = Result<Response, TransportError>> + Send + use<> {
+        let response = transport.call(store, Message::command(self.region, self.bytes.clone()));
+        let format = self.format;
+        async move { Ok(format.decode(response.await?)?) }
+    }
+}
+
+/// Decodes a request of any format.
+pub(crate) fn receive(bytes: Bytes) -> Result<(Target, Body, Format), FormatError> {
+    if bytes.first() != Some(&TAG) {
+        let (target, body) = compat::decode_request(bytes)?;
+        let format = Format::Released(compat::Expected::of(target, &body));
+        return Ok((target, body, format));
+    }
+    let PeerRequest { target, body } = decode(bytes)?;
+    let body = body.ok_or(FormatError::Malformed("body"))?;
+    Ok((target.unwrap_or_default(), body, Format::Protobuf))
+}
+
+impl Format {
+    pub(crate) fn encode(self, response: Response) -> Bytes {
+        match self {
+            Format::Protobuf => encode(&PeerResponse { body: Some(response) }),
+            Format::Released(expected) => expected.encode(response),
+        }
+    }
+
+    fn decode(self, bytes: Bytes) -> Result<Response, FormatError> {
+        match self {
+            Format::Protobuf => {
+                decode::<PeerResponse>(bytes)?.body.ok_or(FormatError::Malformed("body"))
+            }
+            Format::Released(expected) => expected.decode(bytes),
+        }
+    }
+}
+
+impl Response {
+    pub(crate) fn ack(has_effect: bool) -> Response {
+        Response::Ack(Ack { has_effect, needs_resync: false })
+    }
+
+    pub(crate) fn has_effect(&self) -> bool {
+        matches!(self, Response::Ack(Ack { has_effect: true, .. }))
+    }
+
+    pub(crate) fn data(&self) -> Option<&Bytes> {
+        if let Response::Data(Data { bytes }) = self { Some(bytes) } else { None }
+    }
+}
+
+impl From<Question> for Body {
+    fn from(question: Question) -> Body {
+        Body::Query(Query { question: Some(question) })
+    }
+}
+
+impl From<FormatError> for TransportError {
+    fn from(error: FormatError) -> TransportError {
+        TransportError::Garbled(error.to_string())
+    }
+}
+
+fn encode(message: &impl prost::Message) -> Bytes {
+    let mut bytes = Vec::with_capacity(1 + message.encoded_len());
+    bytes.push(TAG);
+    message.encode_raw(&mut bytes);
+    bytes.into()
+}
+
+fn decode<M: prost::Message + Default>(mut bytes: Bytes) -> Result<M, FormatError> {
+    if bytes.try_get_u8() != Ok(TAG) {
+        return Err(FormatError::Malformed("version"));
+    }
+    decode_bounded(bytes, 1)
+}
+
+/// Decodes a message whose lists are nested `depth` deep, unless they are too long.
+fn decode_bounded<M>(bytes: Bytes, depth: u8) -> Result<M, FormatError>
+where
+    M: prost::Message + Default,
+{
+    let limit = MAX_ELEMENTS + OTHER_FIELDS;
+    // A field takes at least two bytes.
+    if bytes.len() > 2 * limit && count_fields(&bytes, depth).is_none_or(|count| count > limit) {
+        return Err(FormatError::Malformed("repeated"));
+    }
+    M::decode(bytes).map_err(|_| FormatError::Malformed("protobuf"))
+}
+
+fn count_fields(mut message: &[u8], depth: u8) -> Option<usize> {
+    let mut count = 0;
+    while !message.is_empty() {
+        let (tag, wire_type) = decode_key(&mut message).ok()?;
+        if depth > 0 && wire_type == WireType::LengthDelimited {
+            let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
+            count += count_fields(message.split_off(..length)?, depth - 1)?;
+        } else {
+            skip_field(wire_type, tag, &mut message, DecodeContext::default()).ok()?;
+            count += 1;
+        }
+    }
+    Some(count)
+}
