@@ -6,6 +6,7 @@ pub(crate) mod collection;
 pub(crate) mod keyspace;
 pub(crate) mod sample;
 pub(crate) mod string;
+pub(crate) mod tables;
 
 use std::time::Duration;
 

@@ -25,6 +25,7 @@ pub(crate) mod metrics;
 pub(crate) mod node;
 pub(crate) mod notice;
 pub(crate) mod server;
+mod session;
 
 impl Client {
     /// Former name of [`Self::close`].

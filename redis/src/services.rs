@@ -137,7 +137,8 @@ impl Services {
         let at = command.database.and_then(|find| find(args));
         let Some(word) = at.and_then(|at| args.get_mut(at)) else { return Ok(()) };
         let parsed = parse_database(word);
-        if self.cluster_mode && command.is(Role::NotInCluster) {
+        if self.cluster_mode && neokv_commands::command::table::spec(command).is(Role::NotInCluster)
+        {
             let name = command.name.to_uppercase();
             return Err(CommandError::custom(format!("ERR {name} is not allowed in cluster mode")));
         } else if self.cluster_mode && parsed.as_ref().is_ok_and(|it| *it != 0) {

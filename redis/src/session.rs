@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use neokv_commands::command::declare::{Command, Role};
+use neokv_commands::command::declare::{CommandSpec, Role};
 use neokv_raftstore::SplitMix64;
 use neokv_resp::{Protocol, Reply};
 use parking_lot::Mutex;
@@ -228,13 +228,9 @@ impl Session {
         self.client.set_database(database);
     }
 
-    /// Whether a command waits for EXEC instead of running now.
-    #[inline]
-    #[must_use]
-    pub fn queues(&self, command: &Command) -> bool {
-        self.queue.is_some()
-            && TransactionCommand::of(command.name.as_bytes()).is_none()
-            && !command.is(Role::Resets)
+    /// Whether a command waits for EXEC, if a transaction is open.
+    pub(crate) fn is_queueable(command: &CommandSpec) -> bool {
+        TransactionCommand::of_spec(command).is_none() && !command.is(Role::Resets)
     }
 
     /// Gives up all watches.

@@ -15,9 +15,9 @@ use neokv_resp::{Reply, parse_integer};
 
 pub use self::field::only_reads;
 use super::declare::argument::words::{named_token, one_of};
-use super::declare::{Argument, commands};
+use super::declare::{Argument, specs};
 use super::string::MAX_STRING;
-use super::{Args, Command, CommandResult, args};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::{Blob, Tx, View};
 
@@ -26,8 +26,10 @@ const UNIT: Argument =
         .optional()
         .since("7.0.0");
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Bitmap, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Bitmap, level: APPLICATIONS;
     "setbit", 4, Write(setbit), [Write DenyOom], "2.2.0", "O(1)",
         "Write one bit of a string, growing it if necessary; returns the previous bit.",
         keys: &[one(&[Rw, Access, Update])],

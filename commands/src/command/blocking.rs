@@ -15,11 +15,11 @@ use neokv_engine::Direction;
 use neokv_resp::Reply;
 
 use super::declare::argument::words::{KEYS, double};
-use super::declare::{Argument, Blocks, Change, Undo, commands};
+use super::declare::{Argument, Blocks, Change, Undo, specs};
 use super::list::{End, SIDES, ends};
 use super::multi_pop::MultiPop;
 use super::zset::{ENDS, MULTI_POP_COST, remove};
-use super::{Args, Command, CommandResult, args};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
 use crate::keyspace::float::LongDouble;
@@ -29,8 +29,10 @@ const KEYS_AND_TIMEOUT: &[Argument] = &[KEYS, TIMEOUT];
 const FRACTIONS: &[Change] = &[("6.0.0", "The timeout may have a fraction.")];
 const SORTED_POP_COST: &str = "O(log(N)) for a sorted set of N members";
 
+crate::released_table!();
+
 /// The blocking pops.
-pub const COMMANDS: &[Command] = commands! { List, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
     "blpop", -3, Write(blpop), [Write Blocking], "2.0.0", "O(N) for N keys given",
         "Pop the head of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],

@@ -15,8 +15,8 @@ use neokv_engine::Direction;
 use neokv_rdb::{Dump, DumpBuilder, Element, ValueType};
 use neokv_resp::Reply;
 
-use super::declare::{Events, commands};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Events, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::elements::{RowDecoder, rdb_kind};
 use crate::keyspace::{Tx, View};
@@ -25,8 +25,10 @@ use crate::number;
 const BUSY_KEY: &str = "BUSYKEY Target key name already exists.";
 const MISSING_PIECE: &str = "ERR the key is missing or shorter than the offset of APPEND";
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
     "dump", 2, Read(dump, Budgeted), [ReadOnly], "2.6.0",
         "O(N) for a value of N elements or chunks",
         "Serialise a value in the RDB format, for RESTORE here or in Redis.",

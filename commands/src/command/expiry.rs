@@ -8,8 +8,8 @@ use neokv_resp::Reply;
 
 use super::args::ExpiryUnit;
 use super::declare::argument::words::{one_of, token};
-use super::declare::{Argument, Change, Events, commands};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Argument, Change, Events, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::{CommandError, shown};
 use crate::keyspace::{Tx, View};
 use crate::number;
@@ -23,8 +23,10 @@ const CONDITION_ADDED: &[Change] =
     &[("7.0.0", "Accepts the conditions `NX`, `XX`, `GT` and `LT`.")];
 const MINUS_TWO_ADDED: &[Change] = &[("2.8.0", "A missing key returns -2 instead of -1.")];
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
     "expire", -3, Write(expire), [Write Fast], "1.0.0", "O(1)",
         "Expire a key after the given number of seconds.",
         keys: &[one(&[Rw, Update])],

@@ -31,9 +31,9 @@ mod search;
 mod tests;
 mod words;
 
-use super::Command;
+use super::CommandSpec;
 use super::declare::argument::words::{block, double, integer, key, one_of, string, token};
-use super::declare::{Argument, Change, commands};
+use super::declare::{Argument, Change, specs};
 
 const LONGITUDE: Argument = double("longitude");
 const LATITUDE: Argument = double("latitude");
@@ -77,8 +77,10 @@ const UNITS_IN_ANY_CASE: Change = ("7.0.0", "Units may be written in any case.")
 const SEARCH_COST: &str =
     "O(N+log(M)) for N members in the grid cells that cover the area, in a sorted set of M";
 
+crate::released_table!();
+
 /// The commands about places.
-pub const COMMANDS: &[Command] = commands! { Geo, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Geo, level: APPLICATIONS;
     "geoadd", -5, Write(members::geoadd), [Write DenyOom], "3.2.0",
         "O(log(N)) per member written to a sorted set of N members",
         "Write members to a sorted set, with scores that encode their coordinates.",

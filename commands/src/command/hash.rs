@@ -23,9 +23,9 @@ use neokv_engine::Direction;
 use neokv_resp::parse_integer;
 use neokv_resp::{Bulks, Reply, Shape};
 
-use super::declare::{Events, commands};
+use super::declare::{Events, specs};
 use super::scan::page;
-use super::{Args, Command, CommandResult, args};
+use super::{Args, CommandResult, CommandSpec, args};
 #[expect(deprecated, reason = "the released path")]
 pub use crate::compat::collection::remove_subkeys;
 use crate::error::CommandError;
@@ -33,8 +33,10 @@ use crate::keyspace::float::LongDouble;
 use crate::keyspace::{OpenKey, Tx, View, sample};
 use crate::number;
 
+crate::released_table!();
+
 /// The hash commands.
-pub const COMMANDS: &[Command] = commands! { Hash;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Hash;
     "hset", -4, Write(hset), [Write DenyOom Fast], "2.0.0", "O(1) per field",
         "Write field-value pairs to a hash; returns the number of new fields.",
         keys: &[one(&[Rw, Update])],

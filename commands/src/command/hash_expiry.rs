@@ -13,9 +13,9 @@ use neokv_resp::Reply;
 use self::options::{Expiry, Options, fields, split};
 use super::args::ExpiryUnit::{self, AtMilliseconds, AtSeconds, Milliseconds, Seconds};
 use super::declare::argument::words::{block, integer, one_of, string, token, unix_time};
-use super::declare::{Argument, Events, commands};
+use super::declare::{Argument, Events, specs};
 use super::expiry::{Conditions, rounded_seconds};
-use super::{Args, Command, CommandResult, args};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, Tx, View};
 
@@ -34,7 +34,7 @@ const PXAT: Argument = unix_time("unix-time-milliseconds").after("PXAT");
 const COST: &str = "O(N) for N fields given";
 
 /// The commands of this file.
-pub(super) const COMMANDS: &[Command] = commands! { Hash, level: FIELD_EXPIRY;
+pub(super) const SPECS: &[CommandSpec] = specs! { Hash, level: FIELD_EXPIRY;
     "hexpire", -6, Write(|tx, args| expire(tx, args, Seconds, "hexpire")), [Write Fast], "7.4.0",
         COST, "Make hash fields expire after a number of seconds.",
         keys: &[one(&[Rw, Update])],

@@ -18,8 +18,8 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 
 use self::sketch::Sketch;
-use super::declare::commands;
-use super::{Args, Command, CommandResult, args};
+use super::declare::specs;
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::{Blob, BlobEntry, Tx, View};
 
@@ -29,8 +29,10 @@ const REGISTERS: usize = 1 << 14;
 /// The values of all registers, each below 64.
 type Registers = [u8; REGISTERS];
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { HyperLogLog, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { HyperLogLog, level: APPLICATIONS;
     "pfadd", -2, Write(pfadd), [Write DenyOom Fast], "2.8.9", "O(1) per element",
         "Record elements in a HyperLogLog; returns 1 if that created or changed it.",
         keys: &[one(&[Rw, Insert])],

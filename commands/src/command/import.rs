@@ -32,10 +32,10 @@ use neokv_engine::KeyRange;
 use neokv_resp::Reply;
 
 use super::declare::keys::keys;
-use super::declare::{CommandTable, Role, commands};
+use super::declare::{CommandTable, Role, specs};
 use super::json::splice;
-use super::table::{Index, TABLES};
-use super::{Args, Command, CommandResult, Handler, args};
+use super::table::{self, Index};
+use super::{Args, Command, CommandResult, CommandSpec, Handler, args};
 use crate::error::{CommandError, shown};
 use crate::keyspace::Tx;
 use crate::namespace::{in_database, parse_database};
@@ -60,8 +60,10 @@ const HEAD_WORDS: usize = 5;
 /// A flush stops once the names of its keys have this many bytes.
 const FLUSH_BYTES: usize = 1 << 20;
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
     "importapply", -5, Write(importapply), [Write DenyOom NoScript], "7.2.0",
         "Depends on the commands",
         "Run the writes of another server atomically, if a position key has the expected value.",
@@ -83,18 +85,18 @@ pub const COMMANDS: &[Command] = commands! { Generic;
 };
 
 /// The data commands that a client may send.
-static ALLOWED: LazyLock<Index> = LazyLock::new(|| Index::new(TABLES));
+static ALLOWED: LazyLock<Index> = LazyLock::new(|| Index::of_rows(table::for_clients()));
 
 /// Those, and what the leader logs in their place.
 static LOGGED: LazyLock<Index> =
-    LazyLock::new(|| Index::new(&[TABLES, &[splice::COMMANDS]].concat()));
+    LazyLock::new(|| Index::of_rows(table::for_clients().chain(splice::SPECS)));
 
 impl Command {
     /// Whether it runs other commands for an import. Cheap for plain reads and writes.
     #[doc(hidden)]
     #[inline]
     pub fn is_import(&self) -> bool {
-        self.database.is_some() && self.is(Role::Imports)
+        self.database.is_some() && table::spec(self).is(Role::Imports)
     }
 
     /// How many positions of its entry, and so versions, a call of this many words takes.

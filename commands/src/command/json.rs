@@ -31,8 +31,8 @@ use neokv_resp::Reply;
 pub(super) use self::write::restore;
 use super::declare::argument::words::string;
 use super::declare::keys::FindKeys;
-use super::declare::{Argument, KeySpec, commands};
-use super::{Args, Command, CommandResult};
+use super::declare::{Argument, KeySpec, specs};
+use super::{Args, CommandResult, CommandSpec};
 use crate::keyspace::View;
 
 const CATEGORY: &[&str] = &["@json"];
@@ -41,7 +41,7 @@ const PATH: Argument = string("path");
 const VALUE: Argument = string("json");
 
 /// The commands of this module.
-pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
+pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
     "json.set", -4, Write(write::set), [Write DenyOom], "8.0.0", COST,
         "Store a document, or write a value at a path of one.",
         keys: &[one(&[Rw, Update])],
@@ -214,7 +214,7 @@ pub(super) const COMMANDS: &[Command] = commands! { Generic, level: JSON;
         subcommands: DEBUG;
 };
 
-const DEBUG: &[Command] = commands! { Generic, level: JSON;
+const DEBUG: &[CommandSpec] = specs! { Generic, level: JSON;
     "json.debug|memory", -3, Read(read::memory, Budgeted), [ReadOnly], "8.0.0", COST,
         "Count the stored bytes of each match of a path.",
         keys: &[at(2, &[Ro, Access])],

@@ -10,8 +10,8 @@ use neokv_engine::KeyRange;
 use neokv_raftstore::SplitMix64;
 use neokv_resp::Reply;
 
-use super::declare::commands;
-use super::{Args, Command, CommandResult, args};
+use super::declare::specs;
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
 
@@ -20,8 +20,10 @@ const RANDOM_CHOICES: u64 = 64;
 /// Records that RANDOMKEY examines, at most.
 const RANDOM_EXAMINED: u64 = 1024;
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
     "del", -2, Write(del), [Write], "1.0.0", "O(N) for N keys, regardless of their size",
         "Delete the given keys; returns the number deleted. Compaction frees the space.",
         keys: &[all(&[Rm, Delete])],

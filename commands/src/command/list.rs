@@ -34,8 +34,8 @@ mod read;
 mod tests;
 
 use super::declare::argument::words::token;
-use super::declare::{Argument, commands};
-use super::{Command, args};
+use super::declare::{Argument, specs};
+use super::{CommandSpec, args};
 use crate::error::CommandError;
 
 /// One end of a list.
@@ -66,8 +66,10 @@ pub(super) const SIDES: &[Argument] = &[token("LEFT"), token("RIGHT")];
 /// What a push costs.
 const EACH_ELEMENT: &str = "O(1) per element";
 
+crate::released_table!();
+
 /// The list commands.
-pub const COMMANDS: &[Command] = commands! { List;
+pub(crate) const SPECS: &[CommandSpec] = specs! { List;
     "lpush", -3, Write(ends::lpush), [Write DenyOom Fast], "1.0.0", EACH_ELEMENT,
         "Push elements onto the head of a list, in order; returns the new length.",
         keys: &[one(&[Rw, Insert])],

@@ -48,6 +48,8 @@ pub mod zset_algebra;
 use bytes::Bytes;
 use neokv_resp::Reply;
 
+#[doc(hidden)]
+pub use self::declare::CommandSpec;
 pub use self::declare::{Command, Handler};
 pub use crate::error::CommandError;
 

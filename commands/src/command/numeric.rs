@@ -6,15 +6,17 @@
 
 use neokv_resp::Reply;
 
-use super::declare::commands;
-use super::{Args, Command, CommandResult, args};
+use super::declare::specs;
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::float::LongDouble;
 use crate::keyspace::{Blob, Tx};
 use crate::number;
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { String;
+pub(crate) const SPECS: &[CommandSpec] = specs! { String;
     "incr", 2, Write(incr), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Add 1 to a counter; a missing key counts as 0.",
         keys: &[one(&[Rw, Access, Update])],

@@ -14,8 +14,8 @@ use neokv_encoding::side;
 use neokv_engine::{Direction, KeyRange};
 use neokv_resp::{Reply, parse_integer};
 
-use super::declare::commands;
-use super::{Args, Command, CommandResult, args};
+use super::declare::specs;
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::View;
 use crate::number;
@@ -37,7 +37,7 @@ const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access 
                             tracked. Please note that when switching between policies at runtime \
                             LRU and LFU data will take some time to adjust.";
 
-const OBJECT: &[Command] = commands! { Generic, level: APPLICATIONS;
+const OBJECT: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
     "object|encoding", 3, Read(encoding, Budgeted), [ReadOnly], "2.2.3", "O(1)",
         "Name the encoding that Redis would choose for a value like this one.",
         keys: &[at(2, &[Ro])],
@@ -67,7 +67,7 @@ const OBJECT: &[Command] = commands! { Generic, level: APPLICATIONS;
         scope: Some(Slot(|_| None));
 };
 
-const MEMORY: &[Command] = commands! { Server, level: APPLICATIONS;
+const MEMORY: &[CommandSpec] = specs! { Server, level: APPLICATIONS;
     "memory|usage", -3, Read(usage, Budgeted), [ReadOnly], "4.0.0", "O(N) for N sampled rows",
         "Estimate the bytes of a key's rows, before compression.",
         keys: &[at(2, &[Ro])],
@@ -81,8 +81,10 @@ const MEMORY: &[Command] = commands! { Server, level: APPLICATIONS;
         scope: Some(Slot(|_| None));
 };
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
     "object", -2, Container, [], "2.2.3", "Depends on which subcommand is run",
         "Describe a value in the terms of Redis's objects.",
         subcommands: OBJECT;
@@ -246,7 +248,7 @@ fn memory_help(_: &View<'_>, _: &Args) -> CommandResult {
     Ok(help("MEMORY", MEMORY))
 }
 
-pub(super) fn help(container: &str, subcommands: &[Command]) -> Reply {
+pub(super) fn help(container: &str, subcommands: &[CommandSpec]) -> Reply {
     let title = Reply::simple(format!("{container} <subcommand> [<arg> ...], with one of:"));
     let lines = subcommands.iter().flat_map(|it| it.help).chain(&["HELP", "    Show this list."]);
     Reply::Array(std::iter::once(title).chain(lines.map(|line| Reply::simple(*line))).collect())

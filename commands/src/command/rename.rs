@@ -8,8 +8,8 @@ use bytes::Bytes;
 use neokv_encoding::key::UserKey;
 use neokv_resp::Reply;
 
-use super::declare::{Events, commands};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Events, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
 use crate::namespace::{in_database, parse_database};
@@ -17,8 +17,10 @@ use crate::namespace::{in_database, parse_database};
 const COST: &str = "O(N) for a value of N elements or chunks";
 const SAME_KEY: &str = "ERR source and destination objects are the same";
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
     "rename", 3, Write(rename), [Write], "1.0.0", COST,
         "Give a key another name, replacing whatever has that name.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Ow, Update])],

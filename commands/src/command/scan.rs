@@ -16,15 +16,17 @@ use neokv_engine::KeyRange;
 use neokv_resp::Reply;
 
 use self::page::{ScanOptions, page_reply, parse_cursor};
-use super::declare::{Role, Scope, commands};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Role, Scope, specs};
+use super::{Args, Command, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::View;
 use crate::keyspace::cursor_table::{CursorForm, CursorMeaning, Order, Owner};
 use crate::keyspace::glob::Pattern;
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
     "scan", -2, Read(scan, Blocking), [ReadOnly], "2.8.0",
         "O(1) per page for a fixed COUNT, as long as the cursor is cached",
         "Return the next page of key names, in slot order, starting at a cursor.",
@@ -56,7 +58,9 @@ fn cursor_slot(args: &Args, level: u32) -> Option<u16> {
 #[doc(hidden)]
 pub fn routed_slot(command: &Command, args: &Args, level: u32) -> Option<u16> {
     match command.scope() {
-        Scope::Slot(_) if command.is(Role::ScansSlots) => cursor_slot(args, level),
+        Scope::Slot(_) if super::table::spec(command).is(Role::ScansSlots) => {
+            cursor_slot(args, level)
+        }
         Scope::Slot(slot) => slot(args),
         _ => None,
     }

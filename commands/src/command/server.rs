@@ -14,8 +14,8 @@ use neokv_encoding::level::APPLICATIONS;
 use neokv_resp::Reply;
 
 use super::declare::argument::words::{one_of, token};
-use super::declare::{Argument, Change, commands};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Argument, Change, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
 use crate::namespace::{DATABASES, in_database};
@@ -26,8 +26,10 @@ const FLUSH_MODE: Argument =
     one_of("async", &[token("ASYNC").since("4.0.0"), token("SYNC").since("6.2.0")]).optional();
 const FLUSH_MODES_ADDED: &[Change] = &[("4.0.0", "Takes `ASYNC`."), ("6.2.0", "Takes `SYNC`.")];
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Server;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "dbsize", 1, Read(dbsize, Budgeted), [ReadOnly Fast], "1.0.0", "O(1)",
         "Count the selected database's keys, including expired ones not yet cleaned up.",
         scope: Some(EveryRegion(sum)),

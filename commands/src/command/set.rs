@@ -24,16 +24,18 @@ use neokv_encoding::metadata::KeyType;
 use neokv_engine::Direction;
 use neokv_resp::{Bulks, Reply, Shape};
 
-use super::declare::{Events, commands};
+use super::declare::{Events, specs};
 use super::hash::remove_parts;
 use super::scan::page;
-use super::{Args, Command, CommandResult};
+use super::{Args, CommandResult, CommandSpec};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, Tx, View, sample};
 use crate::number;
 
+crate::released_table!();
+
 /// The commands on one set, and SMOVE.
-pub const COMMANDS: &[Command] = commands! { Set;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
     "sadd", -3, Write(sadd), [Write DenyOom Fast], "1.0.0", "O(1) per member",
         "Insert members into a set; returns the number of new members.",
         keys: &[one(&[Rw, Insert])],

@@ -31,14 +31,16 @@ use neokv_engine::Direction;
 use neokv_resp::Reply;
 use neokv_resp::parse_integer;
 
-use super::declare::commands;
-use super::{Args, Command, CommandResult, args};
+use super::declare::specs;
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, ReplyLimit, Subkeys, Tx, View};
 use crate::number;
 
+crate::released_table!();
+
 /// The commands that combine sets.
-pub const COMMANDS: &[Command] = commands! { Set;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
     "sinter", -2, Read(sinter, Budgeted), [ReadOnly], "1.0.0",
         "O(N*M) at most, for M sets of which the smallest has N members",
         "List the members common to all the given sets.",

@@ -22,8 +22,8 @@ use neokv_resp::Reply;
 
 use self::pattern::{Pattern, before_zero};
 use super::declare::argument::words as grammar;
-use super::declare::{Argument, commands};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Argument, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, ReplyLimit, ScoreSpan, Tx, View};
 use crate::number;
@@ -44,8 +44,10 @@ const ORDER: Argument =
     grammar::one_of("order", &[grammar::token("ASC"), grammar::token("DESC")]).optional();
 const ALPHA: Argument = grammar::named_token("sorting", "ALPHA").optional();
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Generic, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
     "sort", -2, Write(sort), [Write DenyOom], "1.0.0", COST,
         "Order a collection by its elements or by other keys, and return or store the result.",
         answers: Stored,

@@ -32,8 +32,8 @@ use neokv_resp::Reply;
 #[doc(hidden)]
 pub use self::read::{Awaited, awaited};
 use super::declare::words::{block, integer, named_token, one_of, string, token};
-use super::declare::{Argument, commands, words};
-use super::{Args, Command, CommandResult, args, table};
+use super::declare::{Argument, specs, words};
+use super::{Args, CommandResult, CommandSpec, args, table};
 use crate::error::CommandError;
 use crate::keyspace::View;
 
@@ -52,8 +52,10 @@ const BLOCK: Argument = integer("milliseconds").after("BLOCK").optional();
 const STREAMS: Argument =
     block("streams", &[words::KEYS, string("id").multiple()]).after("STREAMS");
 
+crate::released_table!();
+
 /// The stream commands.
-pub const COMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
     "xadd", -5, Write(write::xadd), [Write DenyOom Fast], "5.0.0",
         "O(1) to append, plus O(N) for N entries trimmed",
         "Append an entry to a stream, optionally trimming it; returns the entry's id.",

@@ -25,8 +25,8 @@ use neokv_resp::Reply;
 
 use super::args::ExpiryUnit;
 use super::declare::KeyFlag::{self, Access, Ow, Rw, Update};
-use super::declare::{Events, commands};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Events, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
 use crate::number;
@@ -37,8 +37,10 @@ pub const MAX_STRING: u64 = crate::keyspace::MAX_STRING;
 /// How much of a long string is read at a time to compare it.
 const COMPARE_BYTES: usize = 64 << 10;
 
+crate::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { String;
+pub(crate) const SPECS: &[CommandSpec] = specs! { String;
     "get", 2, Read(get, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Return the string value of a key, or nil if the key does not exist.",
         keys: &[one(&[Ro, Access])],

@@ -18,36 +18,44 @@
 use std::sync::LazyLock;
 
 use super::declare::{CommandTable, NotFound};
-use super::{Args, Command};
+use super::{Args, Command, CommandSpec};
 
-/// The tables of all files with data commands.
-pub const TABLES: &[&[Command]] = &[
-    super::keys::COMMANDS,
-    super::expiry::COMMANDS,
-    super::scan::COMMANDS,
-    super::server::COMMANDS,
-    super::string::COMMANDS,
-    super::string::multi_set::COMMANDS,
-    super::numeric::COMMANDS,
-    super::hash::COMMANDS,
-    super::set::COMMANDS,
-    super::set_algebra::COMMANDS,
-    super::list::COMMANDS,
-    super::zset::COMMANDS,
-    super::bitmap::COMMANDS,
-    super::blocking::COMMANDS,
-    super::dump::COMMANDS,
-    super::geo::COMMANDS,
-    super::hyperloglog::COMMANDS,
-    super::lcs::COMMANDS,
-    super::object::COMMANDS,
-    super::rename::COMMANDS,
-    super::sort::COMMANDS,
-    super::stream::COMMANDS,
-    super::zset_algebra::COMMANDS,
-    super::hash_expiry::COMMANDS,
-    super::import::COMMANDS,
-    super::json::COMMANDS,
+macro_rules! tables {
+    ($($rows:expr,)*) => {
+        const FOR_CLIENTS: &[&[CommandSpec]] = &[$($rows),*];
+
+        /// The tables of all files with data commands.
+        pub const TABLES: &[&[Command]] = &[$(crate::specs!(@commands $rows)),*];
+    };
+}
+
+tables![
+    super::keys::SPECS,
+    super::expiry::SPECS,
+    super::scan::SPECS,
+    super::server::SPECS,
+    super::string::SPECS,
+    super::string::multi_set::SPECS,
+    super::numeric::SPECS,
+    super::hash::SPECS,
+    super::set::SPECS,
+    super::set_algebra::SPECS,
+    super::list::SPECS,
+    super::zset::SPECS,
+    super::bitmap::SPECS,
+    super::blocking::SPECS,
+    super::dump::SPECS,
+    super::geo::SPECS,
+    super::hyperloglog::SPECS,
+    super::lcs::SPECS,
+    super::object::SPECS,
+    super::rename::SPECS,
+    super::sort::SPECS,
+    super::stream::SPECS,
+    super::zset_algebra::SPECS,
+    super::hash_expiry::SPECS,
+    super::import::SPECS,
+    super::json::SPECS,
 ];
 
 /// The commands in the order of their tables, and the index over their names.
@@ -62,9 +70,76 @@ pub struct Index {
 const EMPTY: u16 = u16::MAX;
 
 /// Apply also knows the commands that only the server proposes. Clients' tables lack them.
-static INDEX: LazyLock<Index> = LazyLock::new(|| {
-    Index::new(&[TABLES, &[super::zset::index::COMMANDS, super::json::splice::COMMANDS]].concat())
-});
+const INTERNAL: &[&[CommandSpec]] = &[super::zset::index::SPECS, super::json::splice::SPECS];
+
+static ROWS: LazyLock<Rows> = LazyLock::new(|| Rows::new(&[FOR_CLIENTS, INTERNAL].concat()));
+
+static INDEX: LazyLock<Index> = LazyLock::new(|| Index::of_rows(ROWS.all()));
+
+/// Rows side by side in memory, each container followed by its subcommands.
+///
+/// Released types such as `Statement` hold a `&Command`. Its address tells which row it is in.
+#[doc(hidden)]
+pub struct Rows(Vec<CommandSpec>);
+
+impl Rows {
+    /// The rows of these tables.
+    pub fn new(tables: &[&[CommandSpec]]) -> Rows {
+        let rows = tables.iter().copied().flatten();
+        Rows(
+            rows.flat_map(|row| std::iter::once(row).chain(row.children))
+                .map(CommandSpec::copy)
+                .collect(),
+        )
+    }
+
+    /// All of them, in order.
+    pub fn all(&self) -> &[CommandSpec] {
+        &self.0
+    }
+
+    /// The row that holds this very command, and not a copy of it.
+    #[inline]
+    pub fn holding(&self, command: &Command) -> Option<&CommandSpec> {
+        let offset = std::ptr::from_ref(command).addr().wrapping_sub(self.0.as_ptr().addr());
+        self.0.get(offset / size_of::<CommandSpec>())
+    }
+}
+
+/// The data commands that a client may send.
+#[doc(hidden)]
+pub fn for_clients() -> impl Iterator<Item = &'static CommandSpec> {
+    let is_internal = |name| INTERNAL.iter().copied().flatten().any(|row| row.name == name);
+    ROWS.all().iter().filter(move |row| !is_internal(row.name))
+}
+
+/// The row of a data command; an empty one for any other command.
+#[doc(hidden)]
+#[inline]
+pub fn spec(command: &Command) -> &'static CommandSpec {
+    ROWS.holding(command).or_else(|| row_of_copy(command)).unwrap_or(&CommandSpec::EMPTY)
+}
+
+/// A program may take its commands from the released tables, or declare its own.
+#[cold]
+fn row_of_copy(command: &Command) -> Option<&'static CommandSpec> {
+    let name = command.name.as_bytes();
+    lookup(name).map_or_else(|| CommandSpec::registered(name), |ours| ROWS.holding(ours))
+}
+
+/// The row of the data command that these words call.
+pub(crate) fn spec_of_call(args: &Args) -> Option<&'static CommandSpec> {
+    find(args).map_or_else(|_| CommandSpec::registered_call(args), |(_, it)| ROWS.holding(it))
+}
+
+impl Command {
+    /// Whether the leader must evaluate this write, and log its result.
+    #[doc(hidden)]
+    #[inline]
+    pub fn is_leader_only(&self, args: &Args) -> bool {
+        self.is_write() && spec(self).is_leader_only.is_some_and(|is_it| is_it(args))
+    }
+}
 
 /// See [`CommandTable::all`].
 pub fn all() -> impl ExactSizeIterator<Item = &'static Command> {
@@ -92,17 +167,17 @@ impl CommandTable for Index {
         let Some(word) = args.get(1).filter(|_| !command.subcommands.is_empty()) else {
             return Ok((position, command));
         };
-        let mut subcommands = (position + 1..).zip(command.subcommands);
-        subcommands
+        self.subcommands(position, command)
             .find(|(_, subcommand)| word.eq_ignore_ascii_case(subcommand.word().as_bytes()))
             .ok_or(NotFound::Subcommand { position, container: command.name })
     }
 
     fn lookup(&self, name: &[u8]) -> Option<&'static Command> {
         let container = name.split(|byte| *byte == b'|').next()?;
-        let (_, command) = self.find_name(container)?;
+        let (position, command) = self.find_name(container)?;
         let is_named = |command: &&Command| name.eq_ignore_ascii_case(command.name.as_bytes());
-        Some(command).filter(is_named).or_else(|| command.subcommands.iter().find(is_named))
+        let subcommands = self.subcommands(position, command).map(|(_, subcommand)| subcommand);
+        std::iter::once(command).chain(subcommands).find(is_named)
     }
 }
 
@@ -112,8 +187,24 @@ impl Index {
     pub fn new(tables: &[&'static [Command]]) -> Index {
         let with_subcommands =
             |command: &'static Command| std::iter::once(command).chain(command.subcommands);
-        let commands: Vec<&'static Command> =
-            tables.iter().flat_map(|table| table.iter()).flat_map(with_subcommands).collect();
+        Index::of(tables.iter().copied().flatten().flat_map(with_subcommands).collect())
+    }
+
+    /// An index over rows that [`Rows`] has put in order.
+    #[doc(hidden)]
+    pub fn of_rows(rows: impl IntoIterator<Item = &'static CommandSpec>) -> Index {
+        Index::of(rows.into_iter().map(|row| &row.command).collect())
+    }
+
+    fn subcommands(
+        &self,
+        position: usize,
+        of: &Command,
+    ) -> impl Iterator<Item = (usize, &'static Command)> {
+        self.commands.iter().copied().enumerate().skip(position + 1).take(of.subcommands.len())
+    }
+
+    fn of(commands: Vec<&'static Command>) -> Index {
         let mut buckets = vec![EMPTY; (commands.len() * 4).next_power_of_two()];
         for (position, command) in (0u16..).zip(&commands) {
             if command.is_subcommand() {
@@ -149,7 +240,7 @@ fn probe(name: &[u8], buckets: usize) -> impl Iterator<Item = usize> + use<> {
 }
 
 /// The hash of a name, in whatever case it is spelled.
-pub(super) fn name_hash(name: &[u8]) -> usize {
+fn name_hash(name: &[u8]) -> usize {
     // No command's name is longer than this: what comes after cannot make a wrong name right.
     let bytes = name.iter().take(32).map(|byte| usize::from(byte | 0x20));
     bytes.fold(0, |hash: usize, byte| hash.wrapping_mul(37).wrapping_add(byte))

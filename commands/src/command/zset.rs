@@ -45,9 +45,9 @@ mod tests;
 
 #[doc(hidden)]
 pub use self::index::build_step;
-use super::Command;
+use super::CommandSpec;
 use super::declare::argument::words::{block, integer, token};
-use super::declare::{Argument, commands};
+use super::declare::{Argument, specs};
 use super::scan::page;
 
 /// LIMIT of the range commands.
@@ -66,8 +66,10 @@ const POP_COST: &str = "O(log(N)*M) for M members popped from a sorted set of N"
 const REMOVAL_COST: &str = "O(log(N)+M) for M members removed from a sorted set of N";
 const RANK_COST: &str = "O(log(N)) for a sorted set of N members, once it has a rank index";
 
+crate::released_table!();
+
 /// The sorted set commands.
-pub const COMMANDS: &[Command] = commands! { SortedSet;
+pub(crate) const SPECS: &[CommandSpec] = specs! { SortedSet;
     "zadd", -4, Write(add::zadd), [Write DenyOom Fast], "1.2.0",
         "O(log(N)) per member written to a sorted set of N members",
         "Write score-member pairs to a sorted set, subject to optional conditions.",

@@ -18,9 +18,9 @@ use neokv_resp::Reply;
 
 use self::query::{Operation, Output, Query};
 use super::declare::argument::words::{integer, key, one_of, token};
-use super::declare::{Argument, commands};
+use super::declare::{Argument, specs};
 use super::zset::rows;
-use super::{Args, Command, CommandResult, args};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::keyspace::{Tx, View};
 
 const NUMKEYS: Argument = integer("numkeys");
@@ -36,8 +36,10 @@ const INTER_COST: &str =
 const DIFF_COST: &str =
     "O(N*K)+O(M*log(M)) for K inputs, the first with N members, and a result of M";
 
+crate::released_table!();
+
 /// The commands that combine sorted sets.
-pub const COMMANDS: &[Command] = commands! { SortedSet, level: APPLICATIONS;
+pub(crate) const SPECS: &[CommandSpec] = specs! { SortedSet, level: APPLICATIONS;
     "zunion", -3, Read(zunion, Budgeted), [ReadOnly], "6.2.0",
         "O(N)+O(M*log(M)) for N members across all inputs and a result of M",
         "List the members found in any of the inputs, ordered by their combined scores.",

@@ -191,8 +191,8 @@ pub(super) fn weight(args: &[Bytes]) -> usize {
 
 /// The weight of a command with these words. The script cache accounts for an EVALSHA's source.
 fn call_weight(command: &Command, args: &[Bytes]) -> usize {
-    let is_digest =
-        matches!(command.handler, Handler::Evaluated) && command.extras().with_source.is_some();
+    let is_digest = matches!(command.handler, Handler::Evaluated)
+        && command.arguments.first().is_some_and(|it| matches!(it.name, "sha1" | "function"));
     weight(args) - args.get(1).filter(|_| is_digest).map_or(0, Bytes::len)
 }
 

@@ -1,7 +1,9 @@
 //! One set of command, key and channel rules, and the calls that it allows.
 
 use bytes::Bytes;
-use neokv_commands::command::declare::{Command, CommandGroup, CommandTable, Flag, KeyFlag, Role};
+use neokv_commands::command::declare::{
+    Command, CommandGroup, CommandSpec, CommandTable, Flag, KeyFlag, Role,
+};
 use neokv_commands::command::import::inner_commands;
 use neokv_commands::command::{Args, args};
 
@@ -194,7 +196,7 @@ impl Selector {
     }
 
     /// Checks a call whose number of words is right.
-    pub(super) fn check(&self, command: &Command, args: &Args) -> Result<(), Denial> {
+    pub(super) fn check(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
         if !self.allows_command(command, args) {
             return Err(Denial::Command);
         }
@@ -256,14 +258,14 @@ impl Selector {
         Ok(())
     }
 
-    fn check_named_keys(&self, command: &Command, args: &Args) -> Result<(), Denial> {
+    fn check_named_keys(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
         // Keys are declared as in Redis, which overlooks that XREADGROUP changes its keys and that
         // XCLAIM returns their entries.
         let declared = command.keys.iter().fold(0, |all, spec| all | needed_rights(spec.flags));
         let writes = if command.has(Flag::Write) { WRITE } else { 0 };
         let undeclared = (writes | if command.answers_stored(args) { READ } else { 0 }) & !declared;
         for spec in command.keys.iter().filter(|spec| !spec.flags.contains(&KeyFlag::NotKey)) {
-            let in_call = command.extras().key_flags;
+            let in_call = command.key_flags;
             let flags = in_call.map_or(spec.flags, |in_call| in_call(args));
             let needed = needed_rights(flags) | undeclared;
             let is_allowed = |key: &Bytes| self.keys_with(needed).any(|glob| glob.matches(key));
@@ -275,7 +277,7 @@ impl Selector {
     }
 
     /// Checks the calls that reach keys without naming them.
-    fn check_other_keys(&self, command: &Command, args: &Args) -> Result<(), Denial> {
+    fn check_other_keys(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
         // Function libraries are written without any key.
         let writes_all = command.has(Flag::Write)
             && command.keys.is_empty()
@@ -286,7 +288,7 @@ impl Selector {
         if command.is_import() && !(self.has_all_keys(READ) && self.has_all_keys(WRITE)) {
             return Err(Denial::AllKeys);
         }
-        match command.extras() {
+        match command {
             _ if self.has_all_keys(READ) => Ok(()),
             it if it.is(Role::SendsRdb) || it.is(Role::ShowsTraffic) => Err(Denial::AllKeys),
             it if it.is(Role::Tracks) => self.check_broadcast(args),
@@ -315,16 +317,15 @@ impl Selector {
         if is_broadcast && !has_prefix { Err(Denial::AllKeys) } else { Ok(()) }
     }
 
-    fn check_channels(&self, command: &Command, args: &Args) -> Result<(), Denial> {
-        let extras = command.extras();
-        let count = match extras {
+    fn check_channels(&self, command: &CommandSpec, args: &Args) -> Result<(), Denial> {
+        let count = match command {
             it if it.is(Role::ShowsTraffic) => return Err(Denial::AllChannels),
             it if it.is(Role::Publishes) => 1,
             it if it.is(Role::Subscribes) => args.len(),
             _ => return Ok(()),
         };
         let mut channels = args.iter().enumerate().skip(1).take(count);
-        match channels.find(|(_, name)| !self.allows_channel(name, extras.is(Role::Patterns))) {
+        match channels.find(|(_, name)| !self.allows_channel(name, command.is(Role::Patterns))) {
             Some((at, _)) => Err(Denial::Channel(at)),
             None => Ok(()),
         }

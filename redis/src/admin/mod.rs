@@ -11,7 +11,6 @@ mod readiness;
 mod refusals;
 mod slow_log;
 mod spikes;
-pub(crate) mod words;
 
 use std::time::Duration;
 
@@ -25,6 +24,9 @@ pub(crate) use self::readiness::Readiness;
 pub(crate) use self::slow_log::CommandLog;
 pub(crate) use self::spikes::Spikes;
 use crate::budget::Shares;
+
+/// What logs show in place of a secret.
+pub(crate) const REDACTED: bytes::Bytes = bytes::Bytes::from_static(b"(redacted)");
 
 /// See the module.
 #[derive(Default)]

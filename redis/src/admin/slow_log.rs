@@ -7,7 +7,7 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 use parking_lot::Mutex;
 
-use super::words::REDACTED;
+use super::REDACTED;
 use crate::budget::Shares;
 use crate::clients::Client;
 use crate::clock;

@@ -13,19 +13,22 @@ use neokv_resp::Reply;
 use tokio_rustls::rustls::crypto::ring::default_provider;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args, catalog};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, args, catalog};
 use crate::acl::{self, AT, CATEGORIES, DEFAULT, DEFAULT_ID, RuleError, Selector, User};
+use crate::command::table::Declared;
 use crate::error::{CommandError, shown};
 use crate::keyspace::ReplyLimit;
 use crate::schema::OPEN_NAMESPACE;
 use crate::{identity, number};
 
+neokv_commands::released_table!();
+
 /// ACL.
-pub const COMMANDS: &[Command] = commands! { Server;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "acl", -2, Container, [], "6.0.0", "Depends on which subcommand is run",
         "Manage the users of this namespace and their permissions.",
-        subcommands: commands! { Server;
+        subcommands: specs! { Server;
             "acl|cat", -2, session!(categories), [NoScript Loading Stale], "6.0.0",
                 "O(N) for N supported commands",
                 "List the command categories, or the commands of one.",
@@ -232,7 +235,7 @@ fn dry_run(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let (user, call) = (named(cx, args).ok_or_else(|| missing("User", 2))?, args::rest(args, 3));
     let (_, command) = cx.commands.find(call).map_err(|_| missing("Command", 3))?;
     command.check_arity(call)?;
-    Ok(match user.permissions.check(command, call) {
+    Ok(match user.permissions.check(command.spec(), call) {
         _ if !check::is_available(command, cx.session.namespace()) => {
             Reply::bulk(check::NOT_FOR_TENANTS)
         }

@@ -6,20 +6,23 @@ use std::time::Duration;
 use neokv_resp::{Reply, parse_integer};
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, Handler, args, pubsub};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, Command, CommandResult, CommandSpec, Handler, args, pubsub};
 use crate::acl::Visibility;
 use crate::admin::CommandLog;
+use crate::command::table::Declared;
 use crate::error::CommandError;
 use crate::host::Host;
 use crate::namespace::parse_database;
 use crate::session::ReplyMode;
 
+neokv_commands::released_table!();
+
 /// The commands of this file. PAUSE and UNPAUSE are declared with CLIENT.
-pub const COMMANDS: &[Command] = commands! { Server;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "commandlog", -2, Container, [], "8.1.0", "Depends on which subcommand is run",
         "Inspect the commands on this node that were slow, or had a large request or reply.",
-        subcommands: commands! { Server;
+        subcommands: specs! { Server;
             "commandlog|get", 4, session!(logged_entries), [Admin Loading Stale], "8.1.0",
                 "O(N) for N entries in the reply",
                 "Return the latest entries of a log, newest first; all for -1.",
@@ -71,7 +74,7 @@ pub const COMMANDS: &[Command] = commands! { Server;
         level: APPLICATIONS;
     "slowlog", -2, Container, [], "2.2.12", "Depends on which subcommand is run",
         "Inspect the commands that took long on this node.",
-        subcommands: commands! { Server;
+        subcommands: specs! { Server;
             "slowlog|get", -2, session!(slow_entries), [Admin Loading Stale], "2.2.12",
                 "O(N) for N entries in the reply",
                 "Return the latest slow commands, newest first.",
@@ -150,7 +153,7 @@ fn slow_entries(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 /// only names and times, and its accounts usually have neither keys nor channels.
 fn visible_entries(cx: &SessionCx<'_>, args: &Args, mut entries: Vec<Reply>) -> CommandResult {
     let (_, reader) = cx.commands.find(args).map_err(|_| CommandError::Syntax)?;
-    let visibility = cx.session.user().map(|user| user.permissions.visibility(reader, args));
+    let visibility = cx.session.user().map(|user| user.permissions.visibility(reader.spec(), args));
     let Some(visibility) = visibility.filter(|it| *it != Visibility::Everything) else {
         return Ok(Reply::Array(entries));
     };

@@ -59,17 +59,19 @@ use neokv_resp::{Reply, parse_integer};
 
 use self::view::{ClusterView, NodeView, Served, append};
 use super::container::subcommand_help;
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::View;
 use crate::number;
 
+neokv_commands::released_table!();
+
 /// CLUSTER.
-pub const COMMANDS: &[Command] = commands! { Cluster;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Cluster;
     "cluster", -2, Container, [], "3.0.0", "Depends on which subcommand is run",
         "Inspect slots, nodes and Raft connections.",
-        subcommands: commands! { Cluster;
+        subcommands: specs! { Cluster;
             "cluster|countkeysinslot", 3, Read(count_keys_in_slot, Latest), [Stale], "3.0.0",
                 "O(1)",
                 "Return the key count of a slot, as tracked by the Region that owns it.",

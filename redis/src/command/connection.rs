@@ -21,14 +21,16 @@ use bytes::Bytes;
 use neokv_resp::{Protocol, Reply};
 
 use super::acl::check;
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::clock;
 use crate::error::{CommandError, shown};
 use crate::number;
 
+neokv_commands::released_table!();
+
 /// The connection's commands. CLIENT is in [`mod@client`].
-pub const COMMANDS: &[Command] = commands! { Connection;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
     "ping", -1, session!(ping), [Fast], "1.0.0", "O(1)",
         "Reply with PONG, or with the message if there is one.",
         arguments: &[string("message").optional()],

@@ -8,9 +8,9 @@ use neokv_encoding::catalog::{LEVEL, LIBRARIES, MAX_BYTES};
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, commands, session};
+use super::declare::{SessionCx, session, specs};
 use super::script::{ARGS, NUMKEYS, keys_and_args};
-use super::{Args, Command, CommandResult, args};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::{CommandError, shown};
 use crate::functions::{self, Change, Entry, Function, Policy};
 use crate::keyspace::glob::Pattern;
@@ -19,7 +19,7 @@ use crate::number;
 use crate::rpc::{Question, Response, RunningFunction};
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
     "fcall", -3, Evaluated, [NoScript Stale SkipMonitor NoMandatoryKeys], "7.0.0",
         "Depends on the function",
         "Run a function of a library atomically on the leader; only its writes are replicated.",
@@ -38,7 +38,7 @@ pub(crate) const COMMANDS: &[Command] = commands! { Scripting;
         +with_source: "fcall_ro";
     "function", -2, Container, [], "7.0.0", "Depends on which subcommand is run",
         "Manage the function libraries of this namespace.",
-        subcommands: commands! { Scripting;
+        subcommands: specs! { Scripting;
             "function|delete", 3, session!(delete), [Write NoScript], "7.0.0",
                 "O(N) for N bytes of libraries",
                 "Delete a library and its functions on all stores.",

@@ -9,13 +9,13 @@ pub use neokv_commands::command::import::{CONFLICT, KEY_PREFIX, MORE, NOT_RUN, S
 use neokv_encoding::catalog::LEVEL;
 use neokv_resp::Reply;
 
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args, catalog};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, args, catalog};
 use crate::error::CommandError;
 use crate::schema::Schema;
 
 /// The commands of this file.
-pub(crate) const COMMANDS: &[Command] = commands! { Server;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "importmode", -1, session!(importmode), [NoScript], "7.2.0", "O(1)",
         "Stop or resume the removal of this namespace's expired keys, or tell if it is stopped.",
         categories: &["@admin", "@dangerous"],

@@ -20,13 +20,15 @@ mod sections;
 use neokv_resp::Reply;
 
 pub use self::sections::{InfoSource, SECTIONS, Section, render};
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::facts::{Activity, Facts};
 use crate::host::Host;
 
+neokv_commands::released_table!();
+
 /// INFO. CONFIG is in [`mod@config`].
-pub const COMMANDS: &[Command] = commands! { Server;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "info", -1, session!(info), [Loading Stale], "1.0.0", "O(1)",
         "Return this node's status and statistics as text, grouped in sections.",
         arguments: &[string("section").optional().multiple()],

@@ -3,8 +3,8 @@
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 
 /// The only event of the latency monitor. Redis's others are about forks, eviction and its files.
 const EVENT: &str = "command";
@@ -12,11 +12,13 @@ const EVENT: &str = "command";
 const SPECIAL: &[&str] =
     &["nondeterministic_output", "request_policy:all_nodes", "response_policy:special"];
 
+neokv_commands::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Server;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "latency", -2, Container, [], "2.8.13", "Depends on which subcommand is run",
         "Inspect how long commands take on this node.",
-        subcommands: commands! { Server;
+        subcommands: specs! { Server;
             "latency|doctor", 2, session!(doctor), [Admin NoScript Loading Stale], "2.8.13", "O(1)",
                 "Summarize the latency spikes in words.",
                 tips: SPECIAL,
@@ -51,7 +53,7 @@ pub const COMMANDS: &[Command] = commands! { Server;
         };
     "module", -2, Container, [], "4.0.0", "Depends on which subcommand is run",
         "Answer tools that ask for modules, which are not supported.",
-        subcommands: commands! { Server;
+        subcommands: specs! { Server;
             "module|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
                 "List the MODULE subcommands.";
             "module|list", 2, session!(no_modules), [Admin NoScript], "4.0.0", "O(1)",

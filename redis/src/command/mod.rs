@@ -38,10 +38,13 @@ mod reference;
 pub mod replication;
 pub mod script;
 pub(crate) mod sentinel;
+pub(crate) mod shown;
 pub mod table;
 mod timestamp;
 pub mod transaction;
 
+#[doc(hidden)]
+pub use self::declare::CommandSpec;
 pub use neokv_commands::command::{
     Args, Command, CommandError, CommandResult, Handler, args, expiry, hash, keys, list, numeric,
     scan, server, set, set_algebra, string, zset,

@@ -1,6 +1,7 @@
 //! Commands that arrive inside something else: a transaction, a script or a proxy's request.
 
 use crate::command::declare::{Flag, Role};
+use crate::command::table::Declared;
 use crate::command::{Args, Command, table};
 use crate::error::CommandError;
 use crate::rpc::compat::envelope;

@@ -4,14 +4,17 @@ use bytes::Bytes;
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{Extras, Role, SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Role, SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, args};
+use crate::command::table;
 use crate::error::CommandError;
 use crate::keyspace::glob::Pattern;
 use crate::pubsub::{ChannelKind, Message, Subscriber};
 
+neokv_commands::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { PubSub;
+pub(crate) const SPECS: &[CommandSpec] = specs! { PubSub;
     "subscribe", -2, session!(subscribe), [PubSub NoScript Loading Stale], "2.0.0",
         "O(N) for N channels",
         "Receive the messages of these channels, from all stores.",
@@ -65,7 +68,7 @@ pub const COMMANDS: &[Command] = commands! { PubSub;
         +roles: &[Publishes, Sharded];
     "pubsub", -2, Container, [], "2.8.0", "Depends on which subcommand is run",
         "Inspect the subscriptions; with --proxy, those of all stores.",
-        subcommands: commands! { PubSub;
+        subcommands: specs! { PubSub;
             "pubsub|channels", -2, session!(channels), [PubSub Loading Stale], "2.8.0",
                 "O(N) for N channels with subscribers",
                 "List the channels that have subscribers.",
@@ -101,7 +104,7 @@ pub(super) const IN_INBOX: Reply = Reply::Push(Vec::new());
 
 /// The kind of channels that a call is about.
 fn kind_of(args: &Args) -> ChannelKind {
-    match Extras::of_call(args) {
+    match table::spec_of_call(args) {
         call if call.is(Role::Patterns) => ChannelKind::Pattern,
         call if call.is(Role::Sharded) => ChannelKind::Shard,
         _ => ChannelKind::Channel,
@@ -134,7 +137,7 @@ fn unsubscribe(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 /// An argument is missing.
 pub fn message(namespace: u32, args: &Args) -> Result<Message, CommandError> {
     let [name, channel, payload] = args else { return Err(CommandError::Syntax) };
-    let is_sharded = Extras::of(name).is(Role::Sharded);
+    let is_sharded = table::spec_named(name).is(Role::Sharded);
     Ok(Message { namespace, is_sharded, channel: channel.clone(), payload: payload.clone() })
 }
 

@@ -9,13 +9,16 @@ use std::time::Duration;
 
 use neokv_resp::{Reply, parse_integer};
 
-use super::declare::{Role, SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{Role, SessionCx, session, specs};
+use super::{Args, Command, CommandResult, CommandSpec, args};
+use crate::command::table::Declared;
 use crate::error::CommandError;
 use crate::number;
 
+neokv_commands::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Server;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "replconf", -1, session!(replconf), [Admin NoScript Loading Stale AllowBusy], "3.0.0", "O(1)",
         "Announce with 'rdb-only 1' that SYNC is only wanted for its RDB file.";
     "sync", 1, session!(sync), [Admin NoScript NoMulti], "1.0.0", "O(N) for N stored rows",

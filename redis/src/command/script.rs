@@ -9,8 +9,9 @@ use neokv_script::sha1_hex;
 
 use super::container::subcommand_help;
 use super::declare::argument::words::{integer, string};
-use super::declare::{Argument, Role, SessionCx, commands, session};
-use super::{Args, Command, CommandResult, Handler, args};
+use super::declare::{Argument, Role, SessionCx, session, specs};
+use super::{Args, Command, CommandResult, CommandSpec, Handler, args};
+use crate::command::table::Declared;
 use crate::error::CommandError;
 use crate::machine::Statement;
 use crate::notice::Notice;
@@ -20,8 +21,10 @@ use crate::scripts::Scripts;
 pub(super) const NUMKEYS: Argument = integer("numkeys");
 pub(super) const ARGS: Argument = string("arg").optional().multiple();
 
+neokv_commands::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Scripting;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Scripting;
     "eval", -3, Evaluated, [NoScript Stale SkipMonitor NoMandatoryKeys], "2.6.0",
         "Depends on the script",
         "Run a Lua script atomically on the leader; only its writes are replicated.",
@@ -50,7 +53,7 @@ pub const COMMANDS: &[Command] = commands! { Scripting;
         +with_source: "eval_ro";
     "script", -2, Container, [], "2.6.0", "Depends on which subcommand is run",
         "Manage cached and running Lua scripts.",
-        subcommands: commands! { Scripting;
+        subcommands: specs! { Scripting;
             "script|exists", -3, session!(exists), [NoScript], "2.6.0", "O(N) for N digests",
                 "Tell for each digest whether this node has its script.",
                 arguments: &[string("sha1").multiple()],
@@ -121,7 +124,7 @@ pub fn resolve(
 /// Whether a command is EVALSHA or EVALSHA_RO.
 pub(crate) fn takes_digest(command: &Command) -> bool {
     matches!(command.handler, Handler::Evaluated)
-        && command.extras().with_source.is_some()
+        && command.spec().with_source.is_some()
         && !command.is(Role::CallsFunction)
 }
 

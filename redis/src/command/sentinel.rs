@@ -9,17 +9,17 @@ pub(crate) mod port;
 use neokv_resp::Reply;
 
 use super::container::subcommand_help;
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::{CommandError, shown};
 use crate::host::Host;
 use crate::topology::{NodeInfo, Topology, split_address};
 
 /// The commands of this file.
-pub(super) const COMMANDS: &[Command] = commands! { Server;
+pub(super) const SPECS: &[CommandSpec] = specs! { Server;
     "sentinel", -2, Container, [], "2.8.4", "Depends on which subcommand is run",
         "Find the leader as a client of Redis Sentinel does.",
-        subcommands: commands! { Server;
+        subcommands: specs! { Server;
             "sentinel|get-master-addr-by-name", 3, session!(address), [NoScript Loading Stale],
                 "2.8.4", "O(N) for N stores",
                 "Return the leader's host and port, or nil while none is known.",

@@ -4,33 +4,72 @@
 
 use std::sync::LazyLock;
 
-use neokv_commands::command::table::{self as data, Index};
+use neokv_commands::command::table::{self as data, Index, Rows};
 
-use super::declare::{CommandTable, NotFound};
-use super::{Args, Command};
+use super::declare::{CommandTable, NotFound, Role};
+use super::{Args, Command, CommandSpec};
 
 /// The tables of the commands that apply never runs.
-const TABLES: &[&[Command]] = &[
-    super::connection::COMMANDS,
-    super::connection::client::COMMANDS,
-    super::cluster::COMMANDS,
-    super::info::COMMANDS,
-    super::info::config::COMMANDS,
-    super::introspection::COMMANDS,
-    super::replication::COMMANDS,
-    super::transaction::COMMANDS,
-    super::script::COMMANDS,
-    super::function::COMMANDS,
-    super::pubsub::COMMANDS,
-    super::admin::COMMANDS,
-    super::acl::COMMANDS,
-    super::sentinel::COMMANDS,
-    super::latency::COMMANDS,
-    super::timestamp::COMMANDS,
-    super::import::COMMANDS,
+const TABLES: &[&[CommandSpec]] = &[
+    super::connection::SPECS,
+    super::connection::client::SPECS,
+    super::cluster::SPECS,
+    super::info::SPECS,
+    super::info::config::SPECS,
+    super::introspection::SPECS,
+    super::replication::SPECS,
+    super::transaction::SPECS,
+    super::script::SPECS,
+    super::function::SPECS,
+    super::pubsub::SPECS,
+    super::admin::SPECS,
+    super::acl::SPECS,
+    super::sentinel::SPECS,
+    super::latency::SPECS,
+    super::timestamp::SPECS,
+    super::import::SPECS,
 ];
 
-static INDEX: LazyLock<Index> = LazyLock::new(|| Index::new(&[TABLES, data::TABLES].concat()));
+static ROWS: LazyLock<Rows> = LazyLock::new(|| Rows::new(TABLES));
+
+static INDEX: LazyLock<Index> =
+    LazyLock::new(|| Index::of_rows(ROWS.all().iter().chain(data::for_clients())));
+
+/// The way from a command that this module has returned to the rest of its row.
+#[doc(hidden)]
+pub trait Declared {
+    /// The whole row.
+    fn spec(&self) -> &'static CommandSpec;
+
+    /// Whether the command has this role.
+    #[inline]
+    fn is(&self, role: Role) -> bool {
+        self.spec().is(role)
+    }
+}
+
+impl Declared for Command {
+    #[inline]
+    fn spec(&self) -> &'static CommandSpec {
+        match ROWS.holding(self).unwrap_or_else(|| data::spec(self)) {
+            // A program may take its commands from the released tables.
+            row if row.name.is_empty() => spec_named(self.name.as_bytes()),
+            row => row,
+        }
+    }
+}
+
+/// The row of the command of this name; an empty one if there is none.
+pub(crate) fn spec_named(name: &[u8]) -> &'static CommandSpec {
+    let row = |command| ROWS.holding(command).unwrap_or_else(|| data::spec(command));
+    lookup(name).map_or(&CommandSpec::EMPTY, row)
+}
+
+/// The row of the command that these words call; an empty one if there is none.
+#[doc(hidden)]
+pub fn spec_of_call(args: &Args) -> &'static CommandSpec {
+    find_logged(args).map_or(&CommandSpec::EMPTY, Command::spec)
+}
 
 /// All commands, for those that tell about commands.
 pub fn table() -> &'static dyn CommandTable {
@@ -65,7 +104,8 @@ mod tests {
 
     use super::*;
     use crate::command::Handler;
-    use crate::command::declare::{Answers, Flag, KeyFlag, ReadMode, Role, Scope};
+    use crate::command::declare::{Answers, Flag, KeyFlag, ReadMode, Scope};
+    use crate::machine::LogCommand;
     use crate::testing::words;
 
     #[test]
@@ -113,12 +153,14 @@ mod tests {
         for command in all() {
             let name = command.name;
             assert_ne!(command.arity, 0, "{name}");
-            let extras = command.extras();
-            let is_rare = extras.is_leader_only.is_some() || extras.in_resp3.is_some();
-            assert!(!is_rare || !command.categories.is_empty(), "{name} needs a category");
+            assert!(std::ptr::eq(&command.spec().command, command), "{name}");
+            assert_eq!(Command { ..*command }.spec().name, name);
+            let args = words(&format!("name {}", "x".repeat(1000)));
+            let is_weighed = LogCommand::Client { namespace: 0, command, args }.weight() > 1000;
+            assert_eq!(is_weighed, command.spec().with_source.is_none(), "{name}");
             // One that sends none says `+events: |_| ()`. A flush is never evaluated.
             let is_evaluated = matches!(command.handler, Handler::Write(_));
-            assert_eq!(command.extras().events.is_some(), is_evaluated, "the events of {name}");
+            assert_eq!(command.spec().events.is_some(), is_evaluated, "the events of {name}");
             assert!(!(command.has(Flag::Write) && command.has(Flag::ReadOnly)), "{name}");
             // SWAPDB changes what clients see without going through the log.
             let changes_more = name == "swapdb" || command.is(Role::ChangesLibraries);

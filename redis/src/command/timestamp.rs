@@ -3,16 +3,18 @@
 use neokv_encoding::catalog::LEVEL;
 use neokv_resp::Reply;
 
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, args};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, args};
 use crate::catalog::ChangeError;
 use crate::error::CommandError;
 use crate::number;
 use crate::schema::LOADING;
 use crate::timestamps::MAX_COUNT;
 
+neokv_commands::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Server;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "timestamp", -1, session!(timestamp), [NoScript Stale], "7.2.0", "O(N) for N timestamps",
         "Return unique timestamps that increase across the whole cluster.",
         arguments: &[integer("count").optional()],

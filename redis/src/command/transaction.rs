@@ -2,13 +2,15 @@
 
 use neokv_resp::Reply;
 
-use super::declare::{SessionCx, commands, session};
-use super::{Args, Command, CommandResult, nested};
+use super::declare::{SessionCx, session, specs};
+use super::{Args, CommandResult, CommandSpec, nested};
 use crate::error::CommandError;
 use crate::session::queue::Queue;
 
+neokv_commands::released_table!();
+
 /// The commands of this file.
-pub const COMMANDS: &[Command] = commands! { Transactions;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Transactions;
     "multi", 1, session!(multi), [NoScript Loading Stale Fast AllowBusy], "1.2.0", "O(1)",
         "Queue the following commands until EXEC or DISCARD.",
         level: APPLICATIONS,

@@ -52,6 +52,7 @@ use self::touched::Touched;
 pub use self::waiter::{End, Waiter};
 use crate::budget::{Shares, Slots};
 use crate::command::declare::Role;
+use crate::command::table::Declared;
 use crate::disk::DiskGuard;
 use crate::host::Host;
 use crate::identity;

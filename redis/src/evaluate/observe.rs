@@ -6,8 +6,8 @@ use neokv_resp::Reply;
 
 use super::RedisEvaluator;
 use crate::admin::micros;
-use crate::admin::words::{Excerpt, monitor_line};
 use crate::command::declare::Flag;
+use crate::command::shown::{Excerpt, monitor_line};
 use crate::command::{Args, Command, CommandResult};
 use crate::schema::OPEN_NAMESPACE;
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::budget;
 use crate::command::declare::{CommandGroup, Flag, Role};
+use crate::command::table::Declared;
 use crate::command::{Args, Command};
 use crate::error::CommandError;
 use crate::machine::LogCommand;

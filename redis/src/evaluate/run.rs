@@ -18,6 +18,7 @@ use super::waiter::{End, Waiter};
 use super::watches::Watch;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Role, Scope};
+use crate::command::table::Declared;
 use crate::command::{CommandResult, Handler, args, pubsub, scan};
 use crate::error::CommandError;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};

@@ -10,6 +10,7 @@ use neokv_resp::Reply;
 use super::RedisEvaluator;
 use super::run::Run;
 use crate::command::declare::{CommandGroup, Flag, Role};
+use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler};
 use crate::functions::BoundCall;
 use crate::identity;

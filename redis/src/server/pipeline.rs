@@ -46,7 +46,9 @@ use crate::clients::Client;
 use crate::command::Handler;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Merge, ReadHandler, ReadMode, Role, Scope};
+use crate::command::table::Declared;
 use crate::session::ReplyMode;
+use crate::session::Session;
 use crate::stats::Use;
 
 /// The most keys that a pipeline reads before they are registered for tracking.
@@ -231,7 +233,7 @@ impl Pipeline {
             }
         }
         self.exchange.responder().note_request(command);
-        if self.exchange.session.queues(command) {
+        if self.exchange.session.queue.is_some() && Session::is_queueable(command.spec()) {
             // MULTI has settled what came before.
             let Exchange { context, session, routes, args, .. } = &mut self.exchange;
             let queued = (call, mem::take(args));
@@ -256,7 +258,7 @@ impl Pipeline {
                     _ => return self.gather(call).await,
                 }
             }
-            Handler::Session(_) | Handler::Container => match command.extras() {
+            Handler::Session(_) | Handler::Container => match command.spec() {
                 it if it.is(Role::RunsTransaction) && session.queue.is_some() => Alone::Exec,
                 it if it.is(Role::SendsRdb) => Alone::Sync,
                 _ => return self.run_session(call).await,

@@ -10,9 +10,10 @@ use neokv_resp::{Protocol, Reply};
 use super::admission::dispatch::Call;
 use super::connection::link::Link;
 use super::connection::output::Output;
-use crate::admin::words::{Excerpt, monitor_line};
 use crate::admin::{CommandLog, micros};
 use crate::command::declare::{Flag, Scope};
+use crate::command::shown::{Excerpt, monitor_line};
+use crate::command::table::Declared;
 use crate::command::{Args, Command, CommandResult, table};
 use crate::error::CommandError;
 use crate::schema::OPEN_NAMESPACE;
@@ -88,7 +89,7 @@ impl Responder<'_> {
         if let Reply::Error(text) = reply {
             self.link.stats.count_failure(&self.link.context.stats, call.position, text);
         }
-        let reshaped = call.command.reshape(reply, self.session.protocol);
+        let reshaped = call.command.spec().reshape(reply, self.session.protocol);
         let reply = reshaped.as_ref().unwrap_or(reply);
         let before = self.link.output.len();
         if self.send(|output, protocol| output.push(reply, protocol)) {

@@ -26,7 +26,7 @@ use bytes::Bytes;
 use neokv_commands::command::declare::Role::{
     BeginsTransaction, DiscardsTransaction, RunsTransaction, Watches,
 };
-use neokv_commands::command::declare::{Extras, Role};
+use neokv_commands::command::declare::{CommandSpec, Role};
 
 use crate::error::CommandError;
 
@@ -48,25 +48,25 @@ const DISCARDED: &str =
 #[derive(Debug, PartialEq, Eq)]
 pub struct TransactionCommand {
     role: Role,
+    name: &'static str,
 }
 
 impl TransactionCommand {
-    /// The command that `name` is, in any case.
-    #[must_use]
-    pub fn of(name: &[u8]) -> Option<&'static TransactionCommand> {
-        Extras::of(name).roles?.iter().find_map(|role| match role {
-            BeginsTransaction => Some(&TransactionCommand { role: BeginsTransaction }),
-            RunsTransaction => Some(&TransactionCommand { role: RunsTransaction }),
-            DiscardsTransaction => Some(&TransactionCommand { role: DiscardsTransaction }),
-            Watches => Some(&TransactionCommand { role: Watches }),
-            _ => None,
-        })
+    /// The command that a row declares, if it is one of them.
+    pub(crate) fn of_spec(command: &CommandSpec) -> Option<&'static TransactionCommand> {
+        const ALL: &[TransactionCommand] = &[
+            TransactionCommand { role: BeginsTransaction, name: "multi" },
+            TransactionCommand { role: RunsTransaction, name: "exec" },
+            TransactionCommand { role: DiscardsTransaction, name: "discard" },
+            TransactionCommand { role: Watches, name: "watch" },
+        ];
+        ALL.iter().find(|it| command.is(it.role))
     }
 
     /// Checks the number of words. Only WATCH has arguments, its keys.
     fn check_arity(&self, args: &[Bytes]) -> Result<(), CommandError> {
         let fits = (args.len() > 1) == (self.role == Watches);
-        if fits { Ok(()) } else { Err(CommandError::WrongArity(Extras::of_call(args).name)) }
+        if fits { Ok(()) } else { Err(CommandError::WrongArity(self.name)) }
     }
 }
 
@@ -106,9 +106,9 @@ impl RefusedTransaction {
         }
     }
 
-    /// Why the command of this name must not run now. QUIT and RESET always may, as in Redis.
-    #[must_use]
-    pub fn refuses(self, name: &str) -> Option<&'static str> {
-        (self.open && !Extras::of(name.as_bytes()).is(Role::Resets)).then_some(REFUSED)
+    /// Why a command must not run now. QUIT and RESET always may, as in Redis.
+    #[inline]
+    pub(crate) fn refusal(self, resets: impl FnOnce() -> bool) -> Option<&'static str> {
+        (self.open && !resets()).then_some(REFUSED)
     }
 }

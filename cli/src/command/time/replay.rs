@@ -13,7 +13,7 @@ use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_engine::{Engine, Options};
 use neokv_inspect::Source;
 use neokv_inspect::key_dump::{self, KeyRows};
-use neokv_redis::command::declare::Extras;
+use neokv_redis::command::table;
 use tempfile::TempDir;
 
 use super::ELEMENTS;
@@ -25,7 +25,7 @@ use crate::error::CliError;
 
 /// Whether a command that succeeds leaves its keys the same whatever they were before.
 fn overwrites(words: &[Bytes]) -> bool {
-    Extras::of_call(words).overwrites.is_some_and(|overwrites| overwrites(words))
+    table::spec_of_call(words).overwrites.is_some_and(|overwrites| overwrites(words))
 }
 
 /// An empty store that gets the entries of a log, and which of its keys are what they really were.

@@ -14,6 +14,7 @@ use neokv_resp::Reply;
 
 use super::{Command, CommandGroup, keys};
 use crate::command::Args;
+use crate::command::table;
 use crate::keyspace::View;
 
 /// The letter of its class, its name, and its key.
@@ -66,7 +67,7 @@ impl Before {
         let presence = named.iter().map(|it| (it.key.clone(), presence(view, it))).collect();
         let stream = named.first().filter(|_| command.group == CommandGroup::Stream);
         let length = stream.map_or(0, |key| stream_length(view, key));
-        let has_part = command.extras().has_part;
+        let has_part = table::spec(command).has_part;
         let lacks = |it: &&UserKey| has_part.is_some_and(|has| !has(view, &it.key, args));
         let lacking = named.iter().filter(lacks).cloned().collect();
         Before { named, presence, length, lacking }
@@ -82,7 +83,7 @@ impl Before {
         let Some(key) = self.named.first().cloned() else { return Vec::new() };
         let (mut created, mut seen) = (std::mem::take(&mut self.lacking), HashSet::new());
         let has_part =
-            |key: &Bytes| command.extras().has_part.is_some_and(|it| it(&view, key, args));
+            |key: &Bytes| table::spec(command).has_part.is_some_and(|it| it(&view, key, args));
         created.retain(|it| has_part(&it.key) && seen.insert(it.key.clone()));
         let mut seen = HashSet::new();
         let changed = changes.iter().filter(|it| seen.insert((it.namespace, &it.key))).collect();
@@ -111,7 +112,7 @@ impl Before {
                 it.list.extend(events.iter().map(|(class, name)| (*class, *name, key.clone())));
             }
         }
-        command.extras().events.inspect(|declared| declared(&mut it));
+        table::spec(command).events.inspect(|declared| declared(&mut it));
         it.list
     }
 }

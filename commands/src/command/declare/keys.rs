@@ -20,9 +20,9 @@ use bytes::Bytes;
 
 use neokv_resp::parse_integer;
 
-use super::Extras;
 use crate::command::Args;
 use crate::command::args::is;
+use crate::command::table;
 
 /// What a command does with keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,7 +142,7 @@ impl KeySpec {
                 Some((start, start + (args.len() - start) / 2, 1))
             }
             FindKeys::Unknown => {
-                let (keys, step) = Extras::of_call(args).find_keys?(args)?;
+                let (keys, step) = table::spec_of_call(args)?.find_keys?(args)?;
                 (keys.end <= args.len()).then_some((keys.start, keys.end, step.max(1)))
             }
         }

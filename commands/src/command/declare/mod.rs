@@ -5,7 +5,7 @@
 //! does; whatever else applies follows by name:
 //!
 //! ```ignore
-//! pub const COMMANDS: &[Command] = commands! { String;
+//! const SPECS: &[CommandSpec] = specs! { String;
 //!     "strlen", 2, Read(strlen, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
 //!         "Measure a string in bytes; 0 if the key is missing.",
 //!         keys: &[one(&[Ro])],
@@ -13,12 +13,15 @@
 //! };
 //! ```
 //!
+//! Another program passes the same rows to [`commands!`], which makes a `&[Command]`.
+//!
 //! Summary, cost, history and HELP lines describe this server, and are never copied from Redis. A
 //! summary is one imperative sentence; a cost starts with its formula: `O(N) for N keys`.
 //!
 //! Fields that begin with `+` come last: the keyspace events of a write, the roles in which the
-//! server treats a command specially, and the others of `extras`. No code asks for a command's
-//! name. A table that begins `Stream, level: APPLICATIONS;` gives all its rows that level.
+//! server treats a command specially, and the others of `CommandSpec`. No code asks for a
+//! command's name. A table that begins `Stream, level: APPLICATIONS;` gives all its rows that
+//! level.
 //!
 //! Everything else follows from the row: the arity check, the keys (and with them slot, Region,
 //! CROSSSLOT), whether the command goes through the log, on which threads it runs, and what
@@ -33,10 +36,9 @@
 
 pub mod argument;
 pub(crate) mod events;
-#[doc(hidden)]
-pub mod extras;
 mod groups;
 pub mod keys;
+mod spec;
 
 use std::any::Any;
 use std::time::Duration;
@@ -47,13 +49,18 @@ use neokv_resp::Reply;
 pub use self::argument::Argument;
 #[doc(hidden)]
 pub use self::events::{Event, Events};
-#[doc(hidden)]
-pub use self::extras::{Extras, Role};
 pub use self::groups::{CommandGroup, Flag};
 pub use self::keys::{KeyFlag, KeySpec};
+#[doc(hidden)]
+pub use self::spec::{CommandSpec, KeyFinder, Role};
 use super::{Args, CommandResult};
+pub use crate::commands;
+#[doc(hidden)]
+pub use crate::compat::tables::register;
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
+#[doc(hidden)]
+pub use crate::specs;
 
 /// The code of a command, by the state that it works on.
 #[derive(Clone, Copy)]
@@ -361,45 +368,6 @@ impl Command {
         }
     }
 }
-
-/// Makes a `&[Command]` of the rows of a table, and registers their `+` fields.
-#[macro_export]
-macro_rules! commands {
-    ($group:ident $(, level: $level:expr)?; $(
-        $name:literal, $arity:literal, $handler:expr, [$($flag:ident)*],
-        $since:literal, $complexity:expr, $summary:literal $(, $field:ident: $value:expr)*
-        $($(, +$extra:ident: $extra_value:expr)+)?;
-    )*) => {{
-        use $crate::command::declare::words::*;
-        use $crate::command::declare as __declare;
-        const TABLE_DEFAULTS: __declare::Command = __declare::Command {
-            $(level: $level,)?
-            ..__declare::Command::of(__declare::CommandGroup::$group)
-        };
-        $($(__declare::extras::submit! {{
-            #[allow(unused_imports)]
-            use __declare::Role::*;
-            __declare::Extras {
-                name: $name,
-                $($extra: Some($extra_value),)+
-                ..__declare::Extras::NONE
-            }
-        }})?)*
-        &[$(__declare::Command {
-            name: $name,
-            arity: $arity,
-            handler: $handler,
-            flags: &[$(__declare::Flag::$flag),*],
-            since: $since,
-            complexity: $complexity,
-            summary: $summary,
-            $($field: $value,)*
-            ..TABLE_DEFAULTS
-        }),*]
-    }};
-}
-
-pub use commands;
 
 /// The words that a row may use without a path.
 pub mod words {

@@ -8,8 +8,8 @@ use super::open_stream::OpenStream;
 use super::parse::{self, refusal};
 use crate::command::args::{self, is};
 use crate::command::declare::words::{integer, named_token, one_of, string};
-use crate::command::declare::{Argument, commands};
-use crate::command::{Args, Command, CommandResult};
+use crate::command::declare::{Argument, specs};
+use crate::command::{Args, CommandResult, CommandSpec};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
 use crate::number;
@@ -22,7 +22,7 @@ const NO_KEY: CommandError = refusal(
      the MKSTREAM option to create an empty stream automatically.",
 );
 
-pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
+pub(super) const SUBCOMMANDS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
     "xgroup|create", -5, Write(create), [Write DenyOom], "5.0.0", "O(1)",
         "Add a consumer group that reads the entries after an id.",
         keys: &[at(2, &[Rw, Insert])],

@@ -7,8 +7,8 @@ use super::open_group::OpenGroup;
 use super::open_stream::{OpenStream, counted_id, id_reply};
 use super::parse::{self, ALL};
 use crate::command::args::{self, is};
-use crate::command::declare::commands;
-use crate::command::{Args, Command, CommandResult};
+use crate::command::declare::specs;
+use crate::command::{Args, CommandResult, CommandSpec};
 use crate::error::CommandError;
 use crate::keyspace::{ReplyLimit, View};
 use crate::number;
@@ -19,7 +19,7 @@ const DEFAULT_COUNT: u64 = 10;
 /// Stands for the times of a consumer that has never got an entry.
 const NEVER: Reply = Reply::Integer(-1);
 
-pub(super) const SUBCOMMANDS: &[Command] = commands! { Stream, level: APPLICATIONS;
+pub(super) const SUBCOMMANDS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
     "xinfo|stream", -3, Read(stream, Budgeted), [ReadOnly], "5.0.0", "O(1) per item returned",
         "Describe a stream; with FULL, also its entries, groups and consumers.",
         keys: &[at(2, &[Ro, Access])],

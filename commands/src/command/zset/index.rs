@@ -11,8 +11,8 @@ use neokv_encoding::level::RANK_INDEX;
 use neokv_encoding::rank::Shape;
 use neokv_resp::Reply;
 
-use crate::command::declare::commands;
-use crate::command::{Args, Command, CommandResult, args};
+use crate::command::declare::specs;
+use crate::command::{Args, CommandResult, CommandSpec, args};
 use crate::error::CommandError;
 use crate::keyspace::{Tx, View};
 use crate::number;
@@ -26,7 +26,7 @@ const MAX_STEP_ROWS: u64 = 1 << 18;
 const BUILD: &str = "zbuildindex";
 
 /// The commands that only the server proposes.
-pub(crate) const COMMANDS: &[Command] = commands! { SortedSet;
+pub(crate) const SPECS: &[CommandSpec] = specs! { SortedSet;
     "zbuildindex", 5, Write(zbuildindex), [Write DenyOom], "7.0.0", "O(M) for M rows",
         "Extend the rank index of a sorted set; returns 1 if there is more to do.",
         keys: &[one(&[Rw, Update])],

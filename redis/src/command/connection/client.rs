@@ -11,16 +11,18 @@ use neokv_resp::Reply;
 
 use super::{others, tracking};
 use crate::command::container::subcommand_help;
-use crate::command::declare::{SessionCx, commands, session};
-use crate::command::{Args, Command, CommandResult, admin, args};
+use crate::command::declare::{SessionCx, session, specs};
+use crate::command::{Args, CommandResult, CommandSpec, admin, args};
 use crate::error::{CommandError, shown};
 use crate::session::ReplyMode;
 
+neokv_commands::released_table!();
+
 /// CLIENT.
-pub const COMMANDS: &[Command] = commands! { Connection;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Connection;
     "client", -2, Container, [], "2.4.0", "Depends on which subcommand is run",
         "Inspect, configure and close connections.",
-        subcommands: commands! { Connection;
+        subcommands: specs! { Connection;
             "client|caching", 3, session!(tracking::caching), [NoScript Loading Stale], "6.0.0",
                 "O(1)",
                 "Choose whether the keys of the next command or transaction are tracked.",

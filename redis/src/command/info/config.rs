@@ -24,8 +24,8 @@ use tracing::Level;
 use crate::catalog::ChangeError;
 use crate::command::catalog::audited;
 use crate::command::container::subcommand_help;
-use crate::command::declare::{SessionCx, commands, session};
-use crate::command::{Args, Command, CommandResult, args, audit};
+use crate::command::declare::{SessionCx, session, specs};
+use crate::command::{Args, CommandResult, CommandSpec, args, audit};
 use crate::config::ParameterValues::{Fixed, FixedOr};
 use crate::config::{
     EventClasses, OptionValue, Parameter, ParameterStore, Setting, Settings, buffer_limit_text,
@@ -51,11 +51,13 @@ const REDIS_LEVELS: [(&str, Level); 3] =
 /// Addresses that CONFIG SET may add to those of `--bind`.
 const MOST_ADDED: usize = 16;
 
+neokv_commands::released_table!();
+
 /// CONFIG.
-pub const COMMANDS: &[Command] = commands! { Server;
+pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
     "config", -2, Container, [], "2.0.0", "Depends on which subcommand is run",
         "Inspect this node's settings and reset its statistics.",
-        subcommands: commands! { Server;
+        subcommands: specs! { Server;
             "config|get", -3, session!(get), [Admin NoScript Loading Stale], "2.0.0",
                 "O(N) for N patterns",
                 "Show each setting whose name matches one of the glob patterns.",

@@ -3,7 +3,9 @@
 use neokv_resp::Reply;
 
 use super::{host_and_port, trusted_leader};
-use crate::command::declare::{CommandGroup, Extras, Role, SessionCx};
+use crate::command::declare::{CommandGroup, Role, SessionCx};
+use crate::command::table;
+use crate::command::table::Declared;
 use crate::command::{Args, Command, args};
 
 /// The error for a command that the port lacks.
@@ -12,7 +14,7 @@ pub(crate) fn refusal(command: &Command) -> Option<String> {
     let name = command.name.split('|').next()?;
     let is_allowed = command.group == CommandGroup::Connection
         || command.is(Role::ForSubscribers)
-        || Extras::of(name.as_bytes()).is(Role::ForSentinels);
+        || table::spec_named(name.as_bytes()).is(Role::ForSentinels);
     // Clients that probe for a command look for the first words.
     let text = || format!("ERR unknown command '{name}' on the Sentinel port; use the Redis port");
     (!is_allowed).then(text)

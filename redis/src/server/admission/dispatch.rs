@@ -17,7 +17,8 @@ use neokv_encoding::slot::slot_of;
 use neokv_resp::Protocol;
 
 use crate::command::acl::check::{NOT_FOR_TENANTS, authorize, is_available};
-use crate::command::declare::{Extras, Flag, NotFound, Role};
+use crate::command::declare::{Flag, NotFound, Role};
+use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler, args, nested, sentinel, table};
 use crate::error::{CommandError, shown};
 use crate::host::Host;
@@ -109,7 +110,9 @@ pub(crate) fn resolve_in(
 #[cold]
 fn abort_transaction(session: &mut Session, args: &Args, refusal: Refusal) -> Refusal {
     match refusal {
-        Refusal::Error { position, text } if Extras::of_call(args).is(Role::RunsTransaction) => {
+        Refusal::Error { position, text }
+            if table::spec_of_call(args).is(Role::RunsTransaction) =>
+        {
             session.queue = None;
             session.unwatch();
             Refusal::Error { position, text: discarded(&text) }
@@ -134,8 +137,9 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
         Err(NotFound::Subcommand { position, container }) => {
             let word = args.get(1).map(|word| &word[..]).unwrap_or_default();
             let unknown = || CommandError::unknown_subcommand(container, word).to_string();
-            let text =
-                Extras::of(container.as_bytes()).unsupported.map_or_else(unknown, Into::into);
+            let text = table::spec_named(container.as_bytes())
+                .unsupported
+                .map_or_else(unknown, Into::into);
             return Err(Refusal::Error { position: Some(position), text });
         }
     };
@@ -159,7 +163,7 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
             .map_err(|error| refuse(error.to_string()))?;
     }
     // After a refused MULTI, everything up to EXEC or DISCARD is refused too.
-    if let Some(text) = session.transaction.refuses(command.name) {
+    if let Some(text) = session.transaction.refusal(|| command.is(Role::Resets)) {
         return Err(refuse(text.to_owned()));
     }
     if session.is_subscribed()
@@ -210,7 +214,7 @@ pub(crate) fn note_refused_watch(session: &mut Session, args: &Args) {
 
 /// Refuses a command of a transaction below the format level that has transactions.
 fn refuse_transaction(session: &mut Session, args: &Args) -> Option<Refusal> {
-    let command = TransactionCommand::of(args.first()?)?;
+    let command = TransactionCommand::of_spec(table::spec_of_call(args))?;
     let text = if session.is_authenticated() {
         session.transaction.advance(command, args)
     } else {

@@ -6,6 +6,7 @@ use std::time::Instant;
 use neokv_script::Flags;
 
 use crate::command::declare::{Flag, KeyFlag, Role};
+use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler, script};
 use crate::functions::{BoundCall, Function};
 use crate::server::Context;

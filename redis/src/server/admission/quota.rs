@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use crate::command::declare::{CommandGroup, Flag, Role};
+use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler};
 use crate::quota::{OverQuota, Quota};
 use crate::server::connection::link::{CloseReason, Link};

@@ -22,6 +22,7 @@ use super::writes::{is_refusal, propose_all};
 use crate::command::Args;
 use crate::command::declare::{Merge, Role};
 use crate::command::server::check_flush;
+use crate::command::table::Declared;
 use crate::machine::LogCommand;
 use crate::quota::LONGEST_RUN;
 use crate::server::Context;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use neokv_encoding::audit::Actor;
 
 use crate::command::declare::{Role, SessionCx};
+use crate::command::table::Declared;
 use crate::command::{CommandResult, Handler, catalog, table};
 use crate::error::CommandError;
 use crate::functions::{self, Change, Function, Loaded};

@@ -8,6 +8,7 @@ use super::replicated;
 use super::swap;
 use crate::command::declare::{CommandGroup, Role, SessionCx};
 use crate::command::replication::WaitRequest;
+use crate::command::table::Declared;
 use crate::command::{Args, CommandResult, Handler, table};
 use crate::error::CommandError;
 use crate::notice::Notice;

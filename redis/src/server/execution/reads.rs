@@ -46,6 +46,7 @@ use super::region_read::{Ran, RegionRead};
 use super::scan_cursors::confine;
 use super::state::ReadState;
 use crate::command::declare::{Merge, ReadHandler, ReadMode};
+use crate::command::table::Declared;
 use crate::command::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::host::Host;
@@ -256,7 +257,7 @@ impl Reader<'_> {
         let task = move || -> (Vec<Bytes>, BytesMut, Result<Outcome, ReadError>) {
             let outcome = simulation::with_stalls(|| work(&context, &args)).map(|result| {
                 let reply = result.unwrap_or_else(|error| error_reply(&error));
-                let reply = command.reshape(&reply, protocol).unwrap_or(reply);
+                let reply = command.spec().reshape(&reply, protocol).unwrap_or(reply);
                 let before = buffer.len();
                 reply.write(protocol, &mut buffer);
                 let error = if let Reply::Error(text) = reply { Some(text.into()) } else { None };

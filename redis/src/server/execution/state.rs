@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use super::loads::Loaded;
 use super::region_read::RegionRead;
-use crate::admin::words::Excerpt;
+use crate::command::shown::Excerpt;
 use crate::server::Context;
 use crate::server::connection::link::Link;
 use crate::server::remote::Origin;

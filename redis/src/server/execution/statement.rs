@@ -7,6 +7,7 @@ use super::state::Writer;
 use super::writes;
 use crate::command::acl::check::ScriptUser;
 use crate::command::declare::Role;
+use crate::command::table::Declared;
 use crate::command::{Handler, function, script};
 use crate::error::CommandError;
 use crate::evaluate::Report;

@@ -28,11 +28,12 @@ use super::local;
 use super::state::Writer;
 use super::statement;
 use super::writes;
-use crate::admin::words::Excerpt;
 use crate::command::acl::check::{ScriptUser, check_rules};
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Flag, Role};
 use crate::command::script::{PlannedCache, takes_digest};
+use crate::command::shown::Excerpt;
+use crate::command::table::Declared;
 use crate::command::{Command, Handler, args, function, pubsub};
 use crate::functions::Function;
 use crate::host::Host;
@@ -333,7 +334,7 @@ async fn complete(
         if let Reply::Error(text) = &reply {
             stats.count_failure(&link.context.stats, call.position, text);
         }
-        all.push(call.command.reshape(&reply, session.protocol).unwrap_or(reply));
+        all.push(call.command.spec().reshape(&reply, session.protocol).unwrap_or(reply));
     }
     Ok(Reply::Array(all))
 }

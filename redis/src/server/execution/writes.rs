@@ -44,6 +44,7 @@ use super::round::{self, ReplyRoom, RoundPart as _};
 use super::state::Writer;
 use crate::command::declare::Role;
 use crate::command::declare::keys::keys;
+use crate::command::table::Declared;
 use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Bounds, LogCommand};

@@ -7,6 +7,7 @@ use neokv_resp::Protocol;
 
 use super::attempt::{Attempt, WaitTerms};
 use crate::command::declare::Role;
+use crate::command::table::Declared;
 use crate::command::{Args, Handler, table};
 use crate::machine::{LogCommand, Statement, Transaction};
 use crate::rpc::wait_end::End;
@@ -123,7 +124,7 @@ fn statement(namespace: u32, mut args: Vec<Bytes>) -> Result<Statement, Rejectio
         crate::functions::count_source(&mut args);
     }
     // A forwarded EVALSHA brings its own copy of the source, so it weighs what an EVAL does.
-    let with_source = command.extras().with_source.and_then(|it| table::lookup(it.as_bytes()));
+    let with_source = command.spec().with_source.and_then(|it| table::lookup(it.as_bytes()));
     Ok(Statement { namespace, command: with_source.unwrap_or(command), args })
 }
 

@@ -466,7 +466,7 @@ async fn waits_watches_and_subscriptions_outlast_the_change_to_protobuf() {
     assert_eq!(texts(popped), ["{key:0}q", "a"].map(String::from).into());
     assert_eq!(written, "[1 1]");
     for message in ["before", "after"] {
-        assert!(texts(subscriber.read().await).contains(message));
+        assert!(subscriber.receive().await.contains(message));
     }
     cluster.stop().await;
 }

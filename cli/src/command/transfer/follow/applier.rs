@@ -38,6 +38,7 @@ use super::unapplied;
 use crate::args::Import;
 use crate::error::CliError;
 use crate::output::escape;
+use neokv_redis::command::table::Declared;
 
 /// A batch is sent at this size.
 const BATCH_WRITES: usize = 4096;

@@ -14,6 +14,7 @@ use super::target::Target;
 use crate::error::CliError;
 use crate::output::escape;
 use crate::survey::Survey;
+use neokv_redis::command::table::Declared;
 
 /// Maximum number of examples. The widest are kept, as the most likely to cross Regions.
 const MAX_SPANS: usize = 64;

@@ -1,18 +1,11 @@
-//! The fields of a row that begin with `+`.
-//!
-//! [`Command`] is released with public fields only, so it cannot get another. The macro therefore
-//! registers these fields under the command's name, and [`Command::extras`] finds them. That takes
-//! a hash of the name: keep it off the path of plain reads and writes.
+//! A whole row of a table of commands, and the macro that reads such a table.
 
-use std::ops::Range;
-use std::sync::LazyLock;
+use std::ops::{Deref, Range};
 
 use bytes::Bytes;
-pub use inventory::submit;
 use neokv_resp::{Protocol, Reply};
 
-use super::{Command, Events, KeyFlag};
-use crate::command::table::name_hash;
+use super::{Command, CommandGroup, Events, KeyFlag};
 use crate::command::{Args, CommandResult};
 use crate::keyspace::View;
 
@@ -89,10 +82,12 @@ pub enum Role {
     Imports,
 }
 
-/// What a row declares besides its [`Command`].
-pub struct Extras {
-    /// The command's name.
-    pub name: &'static str,
+/// Everything that is declared about a command. Unlike [`Command`], it can get more fields.
+pub struct CommandSpec {
+    /// The fields that do not begin with `+`.
+    pub command: Command,
+    /// The rows of a container's subcommands.
+    pub children: &'static [CommandSpec],
     /// How the server treats it.
     pub roles: Option<&'static [Role]>,
     /// Of a write: adds the keyspace events of a call that has succeeded.
@@ -126,26 +121,11 @@ pub struct Extras {
 /// unchecked words, and returns `None` for those that the handler refuses.
 pub type KeyFinder = fn(&Args) -> Option<(Range<usize>, usize)>;
 
-inventory::collect!(Extras);
-
-const BUCKETS: usize = 1024;
-
-static BY_NAME: LazyLock<Vec<Vec<&Extras>>> = LazyLock::new(|| {
-    let mut buckets = vec![Vec::new(); BUCKETS];
-    for extras in inventory::iter::<Extras> {
-        buckets.get_mut(bucket(extras.name)).into_iter().for_each(|it| it.push(extras));
-    }
-    buckets
-});
-
-fn bucket(name: impl AsRef<[u8]>) -> usize {
-    name_hash(name.as_ref()) % BUCKETS
-}
-
-impl Extras {
-    /// Those of a row without any.
-    pub const NONE: Extras = Extras {
-        name: "",
+impl CommandSpec {
+    /// A row that declares nothing.
+    pub const EMPTY: CommandSpec = CommandSpec {
+        command: Command::of(CommandGroup::Generic),
+        children: &[],
         roles: None,
         events: None,
         has_part: None,
@@ -161,67 +141,93 @@ impl Extras {
         unsupported: None,
     };
 
-    /// Those of the command of this name, in any case.
-    pub fn of(name: &[u8]) -> &'static Extras {
-        let mut candidates = BY_NAME.get(bucket(name)).into_iter().flatten().copied();
-        candidates.find(|it| name.eq_ignore_ascii_case(it.name.as_bytes())).unwrap_or(&Extras::NONE)
-    }
-
-    /// Those of the command or subcommand that these words call.
-    pub fn of_call(words: &Args) -> &'static Extras {
-        let [name, rest @ ..] = words else { return &Extras::NONE };
-        // No subcommand has a long name, and a long word is not worth a copy.
-        let word = rest.first().filter(|word| word.len() < 32);
-        let subcommand = word.map(|word| Extras::of(&[name, &b"|"[..], word].concat()));
-        subcommand.filter(|it| !it.name.is_empty()).unwrap_or_else(|| Extras::of(name))
-    }
-
     /// Whether the command has this role.
+    #[inline]
     pub fn is(&self, role: Role) -> bool {
         self.roles.is_some_and(|roles| roles.contains(&role))
     }
-}
-
-impl Command {
-    /// The fields of its row that begin with `+`.
-    #[doc(hidden)]
-    pub fn extras(&self) -> &'static Extras {
-        Extras::of(self.name.as_bytes())
-    }
-
-    /// For the fields that every call asks for. A row with one of them must name an ACL category,
-    /// which spares most commands the hash.
-    #[inline]
-    fn rare_extras(&self) -> Option<&'static Extras> {
-        (!self.categories.is_empty()).then(|| self.extras())
-    }
-
-    /// Whether the leader must evaluate this write, and log its result.
-    #[doc(hidden)]
-    #[inline]
-    pub fn is_leader_only(&self, args: &Args) -> bool {
-        self.rare_extras().and_then(|it| it.is_leader_only).is_some_and(|is_it| is_it(args))
-    }
 
     /// The reply in the shape that this protocol has, if that is another one.
-    #[doc(hidden)]
     #[inline]
     pub fn reshape(&self, reply: &Reply, protocol: Protocol) -> Option<Reply> {
-        if protocol == Protocol::Resp2 || matches!(reply, Reply::Error(_)) {
-            return None;
-        }
-        Some(self.rare_extras()?.in_resp3?(reply))
+        let in_resp3 = self.in_resp3?;
+        (protocol == Protocol::Resp3 && !matches!(reply, Reply::Error(_))).then(|| in_resp3(reply))
     }
 
-    /// The name of its group in the documentation. [`super::CommandGroup`] lacks the later ones.
-    #[doc(hidden)]
+    /// The name of its group in the documentation. [`CommandGroup`] lacks the later ones.
     pub fn group_name(&self) -> &'static str {
         self.name.split_once('.').map_or(self.group.name(), |(family, _)| family)
     }
 
-    /// Whether it has this role.
-    #[doc(hidden)]
-    pub fn is(&self, role: Role) -> bool {
-        self.extras().is(role)
+    /// If `Command` were `Clone`, cloning a reference to one would change its meaning.
+    pub(crate) const fn copy(&self) -> CommandSpec {
+        CommandSpec { command: Command { ..self.command }, ..*self }
     }
+
+    /// The released part of the first `N` rows.
+    pub const fn commands<const N: usize>(mut rows: &[CommandSpec]) -> [Command; N] {
+        let mut commands = [const { CommandSpec::EMPTY.command }; N];
+        let mut places = commands.as_mut_slice();
+        while let ([row, more_rows @ ..], [place, more_places @ ..]) = (rows, places) {
+            *place = row.copy().command;
+            (rows, places) = (more_rows, more_places);
+        }
+        commands
+    }
+}
+
+impl Deref for CommandSpec {
+    type Target = Command;
+
+    fn deref(&self) -> &Command {
+        &self.command
+    }
+}
+
+/// Makes a `&[CommandSpec]` of the rows of a table.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! specs {
+    (@commands $rows:expr) => {{
+        const ROWS: &[$crate::command::CommandSpec] = $rows;
+        const { &$crate::command::CommandSpec::commands::<{ ROWS.len() }>(ROWS) }
+    }};
+    // Subcommands go into two fields: whole into the row, and their released part into its own.
+    (@field subcommands, $rows:expr) => { $crate::specs!(@commands $rows) };
+    (@field $other:ident, $value:expr) => { $value };
+    (@children) => { &[] };
+    (@children subcommands $rows:expr, $($rest:tt)*) => { $rows };
+    (@children $other:ident $value:expr, $($rest:tt)*) => { $crate::specs!(@children $($rest)*) };
+    ($group:ident $(, level: $level:expr)?; $(
+        $name:literal, $arity:literal, $handler:expr, [$($flag:ident)*],
+        $since:literal, $complexity:expr, $summary:literal $(, $field:ident: $value:expr)*
+        $($(, +$extra:ident: $extra_value:expr)+)?;
+    )*) => {{
+        use $crate::command::declare as __declare;
+        use __declare::words::*;
+        const DEFAULTS: __declare::Command = __declare::Command {
+            $(level: $level,)?
+            ..__declare::Command::of(__declare::CommandGroup::$group)
+        };
+        &[$(__declare::CommandSpec {
+            command: __declare::Command {
+                name: $name,
+                arity: $arity,
+                handler: $handler,
+                flags: &[$(__declare::Flag::$flag),*],
+                since: $since,
+                complexity: $complexity,
+                summary: $summary,
+                $($field: $crate::specs!(@field $field, $value),)*
+                ..DEFAULTS
+            },
+            children: $crate::specs!(@children $($field $value,)*),
+            $($($extra: {
+                #[allow(unused_imports)]
+                use __declare::Role::*;
+                Some($extra_value)
+            },)+)?
+            ..__declare::CommandSpec::EMPTY
+        }),*]
+    }};
 }

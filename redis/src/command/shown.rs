@@ -3,11 +3,10 @@
 use std::fmt::{Display, Write};
 
 use bytes::Bytes;
-use neokv_commands::command::declare::Extras;
 
+use crate::admin::REDACTED;
 use crate::clock;
-
-pub(super) const REDACTED: Bytes = Bytes::from_static(b"(redacted)");
+use crate::command::table;
 
 /// Words of a slow log entry, and bytes of each, as in Redis.
 const MOST_WORDS: usize = 32;
@@ -18,7 +17,7 @@ const LINE_BYTES: usize = 1 << 20;
 
 /// The words, with those replaced that may be a password or a token.
 pub(crate) fn redacted(args: &[Bytes]) -> impl ExactSizeIterator<Item = Bytes> {
-    let declared = Extras::of_call(args).is_secret;
+    let declared = table::spec_of_call(args).is_secret;
     let is_secret = move |at: usize| declared.is_some_and(|is_secret| is_secret(args, at));
     args.iter()
         .enumerate()
