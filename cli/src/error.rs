@@ -7,6 +7,9 @@
 //!   try:   the data directory of the server: neoctl --dir DIR …
 //! ```
 
+mod backup;
+mod migrate;
+
 use std::cmp::Ordering::{Greater, Less};
 use std::io;
 use std::path::PathBuf;
@@ -134,6 +137,11 @@ impl CliError {
     /// Work on this machine that has failed. `what` follows "cannot".
     pub fn local(what: impl ToString, why: impl ToString) -> CliError {
         CliError::Local { what: what.to_string(), why: why.to_string() }
+    }
+
+    /// An error of one of our callbacks, which a library has handed back.
+    fn returned(error: Box<dyn std::error::Error + Send + Sync>) -> CliError {
+        error.downcast().map_or_else(|other| CliError::local("reach the target", other), |own| *own)
     }
 
     /// What failed and why, in one line.
@@ -370,7 +378,18 @@ pub type Exit = crate::code::Exit;
 
 #[cfg(test)]
 mod tests {
-    use super::nearest;
+    use neokv_backup::error::BackupError;
+    use neokv_migrate::error::MigrateError;
+
+    use super::{CliError, nearest};
+
+    #[test]
+    fn an_error_of_a_callback_comes_back_unchanged() {
+        let error = || CliError::NoLeader { region: 7 };
+        let returned: [CliError; 2] =
+            [BackupError::from(error()).into(), MigrateError::from(error()).into()];
+        assert!(returned.iter().all(|it| matches!(it, CliError::NoLeader { region: 7 })));
+    }
 
     #[test]
     fn the_nearest_ids_are_named() {

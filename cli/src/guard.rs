@@ -45,6 +45,9 @@ pub struct Plan {
 #[derive(Debug)]
 pub struct WriteToken(());
 
+impl neokv_backup::target::WritePermit for WriteToken {}
+impl neokv_migrate::target::WritePermit for WriteToken {}
+
 impl Plan {
     /// A change that can be taken back.
     #[must_use]

@@ -41,8 +41,6 @@
 //! | [`target`] | which store is asked |
 //! | [`recorded`] | a cluster as one meta server has recorded it |
 //! | `server_catalog` | one server's users, function libraries and settings |
-//! | `cut` | the whole keyspace at one instant |
-//! | `backup` | backups: where they are kept, and how they are made and restored |
 //! | [`survey`] | how every replica is at one moment |
 //! | [`load`] | how many commands each slot gets |
 //! | [`variables`] | the environment variable of each option |
@@ -78,7 +76,6 @@
 
 #[doc(hidden)]
 pub mod args;
-mod backup;
 #[doc(hidden)]
 pub mod bytes_input;
 #[doc(hidden)]
@@ -92,7 +89,6 @@ pub mod command;
 mod compat;
 #[doc(hidden)]
 pub mod completion;
-mod cut;
 pub mod environment;
 #[doc(hidden)]
 pub mod error;
@@ -198,7 +194,8 @@ fn answer(
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     if args.verbose {
-        let calls = tracing_subscriber::fmt().with_env_filter("neoctl=debug,neokv_inspect=debug");
+        let filter = "neoctl=debug,neokv_backup=debug,neokv_inspect=debug";
+        let calls = tracing_subscriber::fmt().with_env_filter(filter);
         let calls = calls.without_time().with_level(false).with_target(false).with_ansi(false);
         // It would tell stderr that stderr is closed, and panic.
         let _set_before = calls.log_internal_errors(false).with_writer(std::io::stderr).try_init();

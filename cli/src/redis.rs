@@ -1,16 +1,15 @@
-//! A Redis client, for `trace`, `bench`, `import` and the lessons.
+//! A Redis client, for `trace`, `bench` and the lessons: that of `import`, with the command line's
+//! options and errors.
 
 pub mod tls;
 
 use std::ffi::OsString;
-use std::io::{self, Read, Write};
-use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
-use bytes::BytesMut;
 use neokv_inspect::online::Clients;
-use neokv_options::has_outer_whitespace;
-use neokv_resp::client::{Decoder, Value, encode_command};
+use neokv_migrate::redis as client;
+pub(crate) use neokv_migrate::redis::{encode, in_words, is_unserved, moved, with_brackets};
+use neokv_resp::client::Value;
 
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -21,9 +20,7 @@ pub const PASSWORD: &str = "NEOKV_PASSWORD";
 /// What a client needs to be let in. By default nothing.
 #[derive(Default)]
 pub struct Credentials {
-    user: Option<Vec<u8>>,
-    password: Option<OsString>,
-    tls: Option<tls::Connector>,
+    pub(crate) inner: client::Credentials,
 }
 
 impl Credentials {
@@ -36,25 +33,17 @@ impl Credentials {
             (Some(file), _) => Some(OsString::from(file.read("--password-file")?)),
             (None, password) => password,
         };
-        Credentials::of_user(tls.redis_user.clone().map(Vec::from), password, tls)
-    }
-
-    /// Exactly these, for a server that may have ACL users.
-    pub(crate) fn of_user(
-        user: Option<Vec<u8>>,
-        password: Option<OsString>,
-        tls: &tls::Options,
-    ) -> Result<Credentials, CliError> {
-        Ok(Credentials { user, password, tls: tls::Connector::new(tls)? })
+        let user = tls.redis_user.clone().map(Vec::from);
+        Ok(Credentials { inner: client::Credentials::of_user(user, password, &tls.files())? })
     }
 
     pub(crate) fn has_password(&self) -> bool {
-        self.password.is_some()
+        self.inner.password().is_some()
     }
 
     /// Notes a byte order mark or a line ending in the password, which is sent as it is.
     pub(crate) fn warn(&self, environment: &mut Environment<'_>) {
-        let password = self.password.as_deref().unwrap_or_default().to_string_lossy();
+        let password = self.inner.password().unwrap_or_default().to_string_lossy();
         if let Err(why) = neokv_options::check_secret(&password) {
             environment.note(&format!("{PASSWORD}: {why}, unless the server expects it"));
         }
@@ -65,30 +54,13 @@ impl Credentials {
     /// # Errors
     /// The store has no such port.
     pub fn address(&self, store: &Clients) -> Result<String, CliError> {
-        let (own, other, why) = match self.tls {
-            Some(_) => {
-                (&store.tls_address, &store.address, "this store does not accept TLS connections")
-            }
-            None => (&store.address, &store.tls_address, "this store only accepts TLS connections"),
-        };
-        match (own.is_empty(), other.is_empty()) {
-            (false, _) => Ok(own.clone()),
-            (true, false) => Err(failed(other, why)),
-            (true, true) => Err(failed("the server", "the server has no Redis port")),
-        }
+        Ok(self.inner.address(store)?)
     }
 }
 
-/// A socket, with TLS or without.
-trait Stream: Read + Write + Send {}
-
-impl<S: Read + Write + Send> Stream for S {}
-
 /// A connection to one store.
 pub struct Connection {
-    address: String,
-    socket: Box<dyn Stream>,
-    input: BytesMut,
+    inner: client::Connection,
 }
 
 impl Connection {
@@ -110,54 +82,14 @@ impl Connection {
         credentials: &Credentials,
         timeout: Duration,
     ) -> Result<Connection, CliError> {
-        let socket = connect(address, timeout).map_err(|why| failed(address, why))?;
-        Connection::over(socket, address, credentials)
-    }
-
-    /// Like [`Connection::open`], with a handle of the socket by which to change its timeouts.
-    pub(crate) fn open_with_socket(
-        address: &str,
-        credentials: &Credentials,
-        timeout: Duration,
-    ) -> Result<(Connection, TcpStream), CliError> {
-        let socket = connect(address, timeout).map_err(|why| failed(address, why))?;
-        let handle = socket.try_clone().map_err(|why| failed(address, why))?;
-        Ok((Connection::over(socket, address, credentials)?.log_in(credentials)?, handle))
-    }
-
-    fn over(
-        socket: TcpStream,
-        address: &str,
-        credentials: &Credentials,
-    ) -> Result<Connection, CliError> {
-        let socket: Box<dyn Stream> = match &credentials.tls {
-            Some(tls) => {
-                Box::new(tls.encrypt(address, socket).map_err(|why| failed(address, why))?)
-            }
-            None => Box::new(socket),
-        };
-        Ok(Connection { address: address.into(), socket, input: BytesMut::new() })
+        Ok(Connection {
+            inner: client::Connection::anonymous(address, &credentials.inner, timeout)?,
+        })
     }
 
     /// Gives the password, if there is one.
-    pub(crate) fn log_in(mut self, credentials: &Credentials) -> Result<Connection, CliError> {
-        let password = credentials.password.as_ref().map(|password| password.as_encoded_bytes());
-        let first = match (credentials.user.as_deref(), password) {
-            (Some(user), _) => self.call(&[b"AUTH", user, password.unwrap_or_default()])?,
-            (None, Some(password)) => self.call(&[b"AUTH", password])?,
-            (None, None) => self.call(&["PING"])?,
-        };
-        let Value::Error(why) = first else { return Ok(self) };
-        // A server that is loading has let the connection in, and still answers INFO and CLUSTER.
-        if why.split(' ').next() == Some("LOADING") {
-            return Ok(self);
-        }
-        // A server without AUTH repeats the arguments of the unknown command.
-        let mut why = why.split(", with args").next().unwrap_or_default().to_owned();
-        if password.is_some_and(|it| has_outer_whitespace(&String::from_utf8_lossy(it))) {
-            why.push_str(" (the password starts or ends with whitespace, which was sent too)");
-        }
-        Err(failed(&self.address, why))
+    pub(crate) fn log_in(self, credentials: &Credentials) -> Result<Connection, CliError> {
+        Ok(Connection { inner: self.inner.log_in(&credentials.inner)? })
     }
 
     /// Sends a command, and waits for its reply.
@@ -165,127 +97,11 @@ impl Connection {
     /// # Errors
     /// None came. An error that the store answers is a reply.
     pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, CliError> {
-        self.send(words)?;
-        self.reply()
-    }
-
-    /// Waits for the next reply.
-    pub(crate) fn reply(&mut self) -> Result<Value, CliError> {
-        self.receive().map_err(|why| broken(&self.address, &why))
-    }
-
-    /// All further input as bytes. No reply can be read afterwards.
-    pub(crate) fn unparsed(&mut self) -> impl Read {
-        Read::chain(&*self.input, &mut self.socket)
-    }
-
-    /// Reads the next bytes of input, without parsing them.
-    pub(crate) fn read_unparsed(&mut self, out: &mut [u8]) -> io::Result<usize> {
-        if self.input.is_empty() {
-            return self.socket.read(out);
-        }
-        let length = out.len().min(self.input.len());
-        self.input.split_to(length).as_ref().read(out)
+        Ok(self.inner.call(words)?)
     }
 
     /// Sends a command, and does not wait.
     pub(crate) fn send(&mut self, words: &[impl AsRef<[u8]>]) -> Result<(), CliError> {
-        self.send_encoded(&encode(words))
-    }
-
-    /// Sends commands that are encoded already, and does not wait.
-    pub(crate) fn send_encoded(&mut self, commands: &[u8]) -> Result<(), CliError> {
-        let sent = self.socket.write_all(commands).and_then(|()| self.socket.flush());
-        sent.map_err(|why| broken(&self.address, &why))
-    }
-
-    fn receive(&mut self) -> io::Result<Value> {
-        let (mut decoder, mut piece) = (Decoder::default(), [0; 4096]);
-        loop {
-            if let Some(reply) = decoder.next(&mut self.input).map_err(io::Error::other)? {
-                return Ok(reply);
-            }
-            match self.socket.read(&mut piece)? {
-                0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-                read => self.input.extend_from_slice(piece.split_at(read).0),
-            }
-        }
-    }
-}
-
-fn connect(address: &str, timeout: Duration) -> io::Result<TcpStream> {
-    let mut socket = Err(io::Error::other("the host name did not resolve to an address"));
-    for found in address.to_socket_addrs()? {
-        socket = socket.or_else(|_| TcpStream::connect_timeout(&found, timeout));
-    }
-    let socket = socket?;
-    socket.set_nodelay(true)?;
-    socket.set_read_timeout(Some(timeout))?;
-    socket.set_write_timeout(Some(timeout))?;
-    Ok(socket)
-}
-
-/// Why a read or a write has failed.
-fn broken(address: &str, why: &io::Error) -> CliError {
-    match why.kind() {
-        io::ErrorKind::UnexpectedEof => failed(address, "the server closed the connection"),
-        io::ErrorKind::WouldBlock => failed(address, "timed out"),
-        _ => failed(address, why),
-    }
-}
-
-fn failed(address: &str, why: impl ToString) -> CliError {
-    CliError::Redis { address: address.into(), why: why.to_string() }
-}
-
-/// A command as it is sent.
-pub(crate) fn encode(words: &[impl AsRef<[u8]>]) -> Vec<u8> {
-    let mut bytes = BytesMut::new();
-    encode_command(words, &mut bytes);
-    bytes.into()
-}
-
-/// Where a reply sends its client, if it does. No store answers `ASK`: a slot is never half moved.
-pub(crate) fn moved(reply: &Value) -> Option<&str> {
-    let Value::Error(text) = reply else { return None };
-    text.strip_prefix("MOVED ")?.rsplit(' ').next()
-}
-
-/// The address that `MOVED` names, with the brackets that it leaves out around an IPv6 host.
-pub(crate) fn with_brackets(address: &str) -> String {
-    match address.rsplit_once(':') {
-        Some((host, port)) if host.contains(':') && !host.starts_with('[') => {
-            format!("[{host}]:{port}")
-        }
-        _ => address.to_owned(),
-    }
-}
-
-/// Whether a reply says that no leader serves the key now.
-pub(crate) fn is_unserved(reply: &Value) -> bool {
-    let Value::Error(text) = reply else { return false };
-    text.starts_with("TRYAGAIN") || text.starts_with("CLUSTERDOWN")
-}
-
-/// A reply of RESP2 in one line, in the words of `redis-cli`.
-pub(crate) fn in_words(reply: &Value) -> String {
-    match reply {
-        Value::Simple(text) => text.clone(),
-        Value::Error(text) => format!("(error) {text}"),
-        Value::Integer(number) => format!("(integer) {number}"),
-        Value::Bulk(bytes) => format!("\"{}\"", bytes.escape_ascii()),
-        Value::Array(items) => {
-            format!("[{}]", items.iter().map(in_words).collect::<Vec<_>>().join(", "))
-        }
-        _ => "(nil)".into(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn an_ipv6_address_gets_its_brackets_back() {
-        let found = ["::1:7001", "[::1]:7001", "db:7001"].map(super::with_brackets);
-        assert_eq!(found, ["[::1]:7001", "[::1]:7001", "db:7001"]);
+        Ok(self.inner.send(words)?)
     }
 }

@@ -9,16 +9,16 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args};
-use neokv_encoding::region::Descriptor;
+pub(crate) use neokv_backup::target::regions;
 use neokv_encoding::slot::SlotRange;
 use neokv_inspect::key_list::Part;
 use neokv_inspect::online::Session;
+use neokv_inspect::parts::Parts;
 use neokv_inspect::{InspectError, Source};
 use neokv_meta::api::DescribeReply;
 use neokv_meta::client::Backoff;
@@ -31,9 +31,6 @@ use crate::output::GLOBAL;
 use crate::output::header::{Header, StoreHeader};
 use crate::redis::tls;
 use crate::replay;
-
-/// How often a store is asked something while others are read.
-const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// Interval between queries to the meta servers while a Region has no known leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -103,35 +100,13 @@ pub enum About {
 pub struct Keyspace {
     /// Who answers.
     pub header: Header,
-    sources: BTreeMap<u64, Source>,
-    parts: Vec<(u64, SlotRange)>,
+    parts: Parts,
 }
 
 impl Keyspace {
-    /// Parts of the slots, each with the key of the source that has it.
-    pub(crate) fn new(sources: BTreeMap<u64, Source>, parts: Vec<(u64, SlotRange)>) -> Keyspace {
-        let stores = sources.values().map(|source| StoreHeader::new(source, None)).collect();
-        Keyspace { header: Header::Leaders { stores, gaps: Vec::new() }, sources, parts }
-    }
-
-    /// Hands `read` who is asked about which slots, in their order.
-    ///
-    /// A store ends a session that is silent for a minute, and a scan may stay longer on another
-    /// store. So every store gets a question now and then, until `read` returns. After that none
-    /// does: a pager that stays open must not make stores keep old rows.
+    /// Hands `read` who is asked about which slots, in their order, and keeps the sessions alive.
     pub fn read<T>(&self, read: impl FnOnce(&[Part<'_>]) -> T) -> T {
-        let part = |(store, slots): &(u64, SlotRange)| Some((self.sources.get(store)?, *slots));
-        let parts: Vec<Part<'_>> = self.parts.iter().filter_map(part).collect();
-        let sessions: Vec<_> = self.sources.values().filter_map(|it| it.session.as_ref()).collect();
-        std::thread::scope(|scope| {
-            let (_reading, ended) = mpsc::channel::<()>();
-            scope.spawn(move || {
-                while ended.recv_timeout(KEEPALIVE) == Err(RecvTimeoutError::Timeout) {
-                    sessions.iter().for_each(|session| session.keepalive());
-                }
-            });
-            read(&parts)
-        })
+        self.parts.read(read)
     }
 }
 
@@ -385,7 +360,10 @@ impl Target {
     pub fn keyspace(&self, slots: SlotRange, now_ms: u64) -> Result<Keyspace, CliError> {
         if !self.asks_cluster()? {
             let (source, header) = self.open(About::Store, now_ms)?;
-            return Ok(Keyspace { header, sources: [(0, source)].into(), parts: vec![(0, slots)] });
+            return Ok(Keyspace {
+                header,
+                parts: Parts::new([(0, source)].into(), vec![(0, slots)]),
+            });
         }
         self.with_leader(|| self.leaders_of(slots, now_ms))
     }
@@ -428,18 +406,9 @@ impl Target {
         let gaps = gaps.iter().map(|(slots, region)| {
             format!("skipped slots {slots}: Region {region} has no reachable leader")
         });
-        Ok(Keyspace { header: Header::Leaders { stores, gaps: gaps.collect() }, sources, parts })
+        let header = Header::Leaders { stores, gaps: gaps.collect() };
+        Ok(Keyspace { header, parts: Parts::new(sources, parts) })
     }
-}
-
-/// The Regions of a cluster, each with the store that leads it.
-pub(crate) fn regions(known: &DescribeReply) -> impl Iterator<Item = (Descriptor, Option<u64>)> {
-    known.regions.iter().filter_map(|region| {
-        let descriptor = Descriptor::decode(&region.descriptor).ok()?;
-        let leader =
-            descriptor.peers.iter().find(|peer| peer.id == region.leader).map(|peer| peer.store);
-        Some((descriptor, leader))
-    })
 }
 
 /// The store that leads what a question is about.

@@ -44,6 +44,8 @@
 //! | `recover` | how a Region without a quorum restarts |
 //! | `stream` | whether the rows of a stream agree |
 //! | [`key_dump`], [`key_diff`], [`key_list`], [`key_sizes`], [`value`] | answers about user keys |
+//! | `parts` | slots that are spread over several stores |
+//! | `show` | sizes and users' bytes in messages |
 //! | [`storage`] | answers about files |
 //! | [`verify`], [`doctor`] | answers about what is wrong |
 //! | `compat` | what earlier releases promised; other modules only re-export it |
@@ -103,6 +105,8 @@ pub mod key_sizes;
 pub mod log_diff;
 pub mod meta;
 pub mod online;
+#[doc(hidden)]
+pub mod parts;
 pub mod progress;
 mod proto;
 pub mod raft;
@@ -113,6 +117,8 @@ pub mod region;
 pub mod resp;
 pub mod scan;
 pub mod server;
+#[doc(hidden)]
+pub mod show;
 mod slot_stats;
 mod source;
 pub mod storage;

@@ -5,6 +5,8 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use neokv_migrate::options::Options;
+
 use super::TEMPLATE;
 use crate::input::{self, SecretFile};
 
@@ -140,12 +142,37 @@ pub struct Import {
     /// Cut over although the source has run commands to which the target would answer CROSSSLOT
     #[arg(long, requires = "checks_cut_over", help_heading = FOLLOW)]
     pub(crate) allow_cross_slot: bool,
-    /// Whether commands follow the RDB data that is read.
-    #[arg(skip)]
-    pub(crate) is_aof: bool,
-    /// The global `--dry-run`.
-    #[arg(skip)]
-    pub(crate) is_dry_run: bool,
+}
+
+impl Import {
+    /// The options as `neokv_migrate` takes them.
+    pub(crate) fn options(&self, is_dry_run: bool) -> Options {
+        Options {
+            file: self.file.clone(),
+            keep_existing: self.keep_existing,
+            skip_unsupported: self.skip_unsupported,
+            allow_stale: self.allow_stale,
+            database: self.database,
+            into_database: self.into_database,
+            in_place: self.in_place,
+            max_element_size: self.max_element_size,
+            from_ca: self.from_ca.clone(),
+            from_skip_hostname_check: self.from_skip_hostname_check,
+            from_cert: self.from_cert.clone(),
+            from_key: self.from_key.clone(),
+            scan: self.scan,
+            follow: self.follow,
+            full_copy: self.full_copy,
+            spool_dir: self.spool_dir.clone(),
+            max_spool_size: self.max_spool_size,
+            cut_over: self.cut_over,
+            max_pause: self.max_pause,
+            keep_source_writable: self.keep_source_writable,
+            allow_cross_slot: self.allow_cross_slot,
+            is_dry_run,
+            is_aof: false,
+        }
+    }
 }
 
 /// Arguments of `import-users`.

@@ -1,16 +1,21 @@
 //! `backup create`, `list`, `verify` and `prune`.
 
+pub(super) mod bar;
+mod record;
+pub(super) mod target;
+
 use std::num::NonZeroU64;
 use std::sync::{Mutex, PoisonError};
 
+use neokv_backup::catalog::{self, Backup, BackupId};
+use neokv_backup::error::{BackupError, ErrorKind};
+use neokv_backup::location::{Access, Location};
+use neokv_backup::{create, prune, workers};
 use serde::Serialize;
 
+use self::bar::Bar;
 use crate::args::{self, Args, CreateBackup, OneBackup, PruneBackups};
-use crate::backup::bar::Bar;
-use crate::backup::catalog::{self, Backup, BackupId};
-use crate::backup::location::{Access, Location};
-use crate::backup::{create, prune, record, workers};
-use crate::code::{Code, Exit};
+use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::Plan;
@@ -123,10 +128,10 @@ fn list(location: &str) -> Result<Listing<BackupView>, CliError> {
 }
 
 /// Turns a corrupt file into a problem to report, and leaves other failures errors.
-fn unless_corrupt<T>(read: Result<T, CliError>) -> Result<Result<T, String>, CliError> {
+fn unless_corrupt<T>(read: Result<T, BackupError>) -> Result<Result<T, String>, BackupError> {
     match read {
-        Err(CliError::Transfer {
-            code: &(Code::BAD_BACKUP | Code::NEWER_BACKUP),
+        Err(BackupError::Failed {
+            code: ErrorKind::BadBackup | ErrorKind::NewerBackup,
             place,
             why,
             ..

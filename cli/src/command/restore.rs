@@ -1,17 +1,19 @@
 //! `restore`: a backup into an empty directory or a new cluster.
 
+use neokv_backup::catalog::{self, Backup};
+use neokv_backup::location::{Access, Location};
+use neokv_backup::preflight::{self, Contents};
+use neokv_backup::{cluster, standalone, workers};
 use neokv_encoding::backup::proto::Manifest;
 use neokv_encoding::catalog::Catalog;
 use neokv_redis::command::import::KEY_PREFIX;
 use serde::Serialize;
 
 use super::backup::BackupView;
+use super::backup::bar::Bar;
+use super::backup::target::Writable;
 use crate::args::{Args, OneBackup};
-use crate::backup::bar::Bar;
-use crate::backup::catalog::{self, Backup};
-use crate::backup::location::{Access, Location};
-use crate::backup::preflight::{self, Contents};
-use crate::backup::{cluster, standalone, workers};
+use crate::cluster::caller;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -76,10 +78,11 @@ pub(super) fn run(
         backup.read_file(&location, job).map(drop)
     })?;
     let notes = if is_cluster {
-        cluster::restore(target, (&location, &backup), &contents, &mut bar, &token)?;
+        let meta = Writable(target.open_cluster()?, token);
+        cluster::restore(target, (&location, &backup), &contents, &mut bar, &meta)?;
         Vec::new()
     } else {
-        standalone::restore(&target.dir, (&location, &backup), &mut bar, &token)?;
+        standalone::restore(&target.dir, (&location, &backup), caller(), &mut bar, &token)?;
         standalone_notes(&backup.manifest, &contents, &place)
     };
     drop(bar);

@@ -2,26 +2,13 @@
 
 use std::fmt;
 
-/// Names of the units, each 1024 times the one before.
-const UNITS: [&str; 5] = ["bytes", "KiB", "MiB", "GiB", "TiB"];
-
 /// Bytes in the largest unit of which there is at least one: `512 bytes`, `1.5 GiB`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size(pub u64);
 
 impl fmt::Display for Size {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // In tenths, rounded down: what is printed is there.
-        let (mut tenths, mut unit) = (u128::from(self.0) * 10, 0);
-        while tenths >= 10_240 && unit + 1 < UNITS.len() {
-            tenths /= 1024;
-            unit += 1;
-        }
-        let name = UNITS.get(unit).copied().unwrap_or_default();
-        match (unit, tenths / 10) {
-            (1.., whole @ 0..10) => write!(f, "{whole}.{} {name}", tenths % 10),
-            (_, whole) => write!(f, "{whole} {name}"),
-        }
+        neokv_inspect::show::Size(self.0).fmt(f)
     }
 }
 

@@ -12,63 +12,27 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use neokv_inspect::show::{self, push_escaped};
 use neokv_resp::inline::hex_byte;
 
 pub use crate::bytes_input::escape as ascii;
 
 /// Whether a character is a control character, changes the direction of text, or is invisible.
-///
-/// These are Unicode's control characters, line and paragraph separators, annotation marks and
-/// default ignorable code points, and the two noncharacters that YAML forbids.
 #[must_use]
 pub fn is_unprintable(letter: char) -> bool {
-    matches!(
-        letter,
-        '\0'..='\x1f'
-            | '\x7f'..='\u{9f}'
-            | '\u{ad}'
-            | '\u{34f}'
-            | '\u{61c}'
-            | '\u{115f}'..='\u{1160}'
-            | '\u{17b4}'..='\u{17b5}'
-            | '\u{180b}'..='\u{180f}'
-            | '\u{200b}'..='\u{200f}'
-            | '\u{2028}'..='\u{202e}'
-            | '\u{2060}'..='\u{206f}'
-            | '\u{3164}'
-            | '\u{fe00}'..='\u{fe0f}'
-            | '\u{feff}'
-            | '\u{ffa0}'
-            | '\u{fff0}'..='\u{fffb}'
-            | '\u{fffe}'..='\u{ffff}'
-            | '\u{1bca0}'..='\u{1bca3}'
-            | '\u{1d173}'..='\u{1d17a}'
-            | '\u{e0000}'..='\u{e0fff}'
-    )
+    show::is_unprintable(letter)
 }
 
-/// Bytes for a screen: printable UTF-8 as it is, unprintable characters and invalid bytes as
-/// `\xNN`. Tabs, line endings, quotes and backslashes get their short escapes, such as `\n`.
+/// Bytes for a screen, with everything but printable UTF-8 escaped.
 #[must_use]
 pub fn display(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        for letter in chunk.valid().chars() {
-            if is_unprintable(letter) || matches!(letter, '\\' | '"' | '\'') {
-                push_escaped(&mut out, letter);
-            } else {
-                out.push(letter);
-            }
-        }
-        out.extend(chunk.invalid().escape_ascii().map(char::from));
-    }
-    out
+    show::display(bytes)
 }
 
 /// [`display`] in double quotes.
 #[must_use]
 pub fn quoted(bytes: &[u8]) -> String {
-    format!("\"{}\"", display(bytes))
+    show::quoted(bytes)
 }
 
 /// A message that may contain users' text, with unprintable characters escaped. Newlines, tabs and
@@ -154,10 +118,6 @@ pub fn csv_cell(cell: &str) -> Cow<'_, str> {
     let spaces = cell.strip_suffix(trimmed).unwrap_or_default();
     let sign = trimmed.bytes().next().unwrap_or_default();
     format!("{spaces}\\x{sign:02x}{rest}").into()
-}
-
-fn push_escaped(out: &mut String, letter: char) {
-    out.extend(letter.encode_utf8(&mut [0; 4]).as_bytes().escape_ascii().map(char::from));
 }
 
 /// Writes the selected characters with `push`. Allocates only if there are any.

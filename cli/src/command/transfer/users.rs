@@ -7,7 +7,7 @@ use neokv_redis::command::acl::file::{self, FileUser};
 use neokv_resp::client::Value;
 use serde::Serialize;
 
-use super::sender::Stores;
+use super::Destination;
 use crate::args::{Args, ImportUsers};
 use crate::code::{Code, Exit};
 use crate::environment::Environment;
@@ -15,8 +15,6 @@ use crate::error::CliError;
 use crate::guard::Plan;
 use crate::output::table::Page;
 use crate::output::{Answer, escape, print};
-use crate::redis::Credentials;
-use crate::survey::Surveyor;
 
 /// More than the catalog has room for.
 const MAX_BYTES: u64 = 16 << 20;
@@ -41,10 +39,7 @@ pub(super) fn run(
     let Some(token) = plan.allow(args.guard, environment)? else {
         return print(&answer, None, &args.output, environment);
     };
-    let survey = Surveyor::new(&args.target)?.survey(environment.now_ms)?;
-    let credentials = Credentials::new(&args.target.redis, environment)?;
-    credentials.warn(environment);
-    let stores = Stores::new(&survey, credentials, args.target.cluster.timeout, token)?;
+    let Destination { stores, header, .. } = Destination::find(args, Some(token), environment)?;
     let (address, mut connection) = stores.connect_to_any()?;
     for (done, user) in users.iter().enumerate() {
         if let Value::Error(why) = connection.call(&user.command)? {
@@ -57,7 +52,7 @@ pub(super) fn run(
             });
         }
     }
-    print(&answer, Some(&survey.header()), &args.output, environment)
+    print(&answer, Some(&header), &args.output, environment)
 }
 
 /// The input in words, and its users.

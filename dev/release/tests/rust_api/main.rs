@@ -18,14 +18,16 @@ use std::process::Command;
 
 use self::api::{Api, without_private_fields};
 
-const CRATES: [&str; 14] = [
+const CRATES: [&str; 16] = [
     "neoctl",
+    "neokv_backup",
     "neokv_check",
     "neokv_commands",
     "neokv_encoding",
     "neokv_engine",
     "neokv_inspect",
     "neokv_meta",
+    "neokv_migrate",
     "neokv_options",
     "neokv_raftstore",
     "neokv_rdb",

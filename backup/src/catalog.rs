@@ -1,0 +1,264 @@
+//! Which backups a location holds, and reading them.
+
+use std::collections::HashSet;
+use std::fmt;
+
+use neokv_encoding::DecodeError;
+use neokv_encoding::backup::file::DataFile;
+use neokv_encoding::backup::proto::{BackupFile, BackupRegion, Manifest};
+use neokv_encoding::backup::rows;
+use neokv_encoding::catalog::LEVEL;
+use neokv_encoding::explain;
+
+use crate::error::{BackupError, ErrorKind};
+use crate::location::{DATA, Location, MANIFESTS};
+
+/// The largest manifest that is read. It lists about five million files.
+const MAX_MANIFEST_BYTES: u64 = 256 << 20;
+
+/// The name of a backup, such as `7-20261226T020000Z-3fa1c2d9`. Backups are ordered by the number,
+/// so a wrong clock cannot make a new one look old.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BackupId {
+    number: u64,
+    time: String,
+    /// The first digits of the id of the cluster or standalone server.
+    pub(crate) source: String,
+}
+
+impl BackupId {
+    /// The id that follows those of a location.
+    pub(crate) fn after(known: &[BackupId], manifest: &Manifest) -> BackupId {
+        let number = known.last().map_or(1, |last| last.number.saturating_add(1));
+        let time = BackupId::time_of(manifest.time_ms);
+        BackupId { number, time, source: BackupId::source_of(manifest.source) }
+    }
+
+    /// These texts sort as the times do.
+    fn time_of(time_ms: u64) -> String {
+        const SECONDS: usize = "2023-11-14T22:13:20".len();
+        let date = explain::utc(time_ms);
+        let second = date.and_then(|it| Some(format!("{}Z", it.get(..SECONDS)?)));
+        second.unwrap_or_else(|| format!("{time_ms} ms")).replace(['-', ':', ' '], "")
+    }
+
+    /// Whether the backup was taken before the second of this Unix time.
+    pub(crate) fn is_before(&self, time_ms: u64) -> bool {
+        self.time < BackupId::time_of(time_ms)
+    }
+
+    pub(crate) fn source_of(cluster_id: u64) -> String {
+        format!("{:08x}", cluster_id >> 32)
+    }
+
+    pub(crate) fn parse(name: &str) -> Option<BackupId> {
+        let (number, rest) = name.split_once('-')?;
+        let (time, source) = rest.split_once('-')?;
+        let id =
+            BackupId { number: number.parse().ok()?, time: time.into(), source: source.into() };
+        let is_plain = time.bytes().all(|it| it.is_ascii_alphanumeric())
+            && source.len() == 8
+            && source.bytes().all(|it| it.is_ascii_hexdigit());
+        (is_plain && id.to_string() == name).then_some(id)
+    }
+
+    pub(crate) fn path(&self) -> String {
+        format!("{MANIFESTS}/{self}")
+    }
+}
+
+impl fmt::Display for BackupId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}-{}", self.number, self.time, self.source)
+    }
+}
+
+/// A backup whose manifest was read.
+pub struct Backup {
+    /// The name of its manifest.
+    pub id: BackupId,
+    /// What it holds.
+    pub manifest: Manifest,
+}
+
+impl Backup {
+    /// Reads and checks the manifest.
+    pub fn read(location: &Location, id: BackupId) -> Result<Backup, BackupError> {
+        let path = id.path();
+        let bytes = location.get(&path, MAX_MANIFEST_BYTES)?;
+        match Manifest::from_file(&bytes.map_err(|why| corrupt(location, &path, why))?) {
+            Ok(manifest) => Ok(Backup { id, manifest }),
+            Err(error @ DecodeError::Unknown { .. }) => Err(BackupError::Failed {
+                code: ErrorKind::NewerBackup,
+                what: "the backup is in a format that this release does not know",
+                place: location.place(&path),
+                why: error.to_string(),
+                hint: "use the neoctl of the release that wrote it, or a later one",
+            }),
+            Err(error) => Err(corrupt(location, &path, error.to_string())),
+        }
+    }
+
+    /// Every data file, with its Region.
+    pub fn files(&self) -> impl Iterator<Item = (&BackupRegion, &BackupFile)> {
+        let regions = self.manifest.regions.iter();
+        regions.flat_map(|region| region.files.iter().map(move |file| (region, file)))
+    }
+
+    /// Whether it was taken while no meta server answered. Every cluster has a replica count, but
+    /// its stores do not know it.
+    pub fn is_from_stores(&self) -> bool {
+        self.manifest.cluster.as_ref().is_some_and(|cluster| cluster.replicas == 0)
+    }
+
+    /// Says so if the source's catalog may be missing. Release 0.1.2 never wrote one, and 0.1.3
+    /// left an empty one out, so their manifests cannot be told apart.
+    pub fn warning(&self) -> Option<String> {
+        (self.manifest.level >= LEVEL && self.manifest.catalog.is_none()).then(|| {
+            format!(
+                "backup {} was taken by an older neoctl, and has no ACL users, function libraries \
+                 or CONFIG SET values; if its source has any, take a new backup with this neoctl, \
+                 or set them again after a restore",
+                self.id
+            )
+        })
+    }
+
+    /// The number of keys in all Regions.
+    pub fn keys(&self) -> u64 {
+        self.manifest.regions.iter().map(|region| region.keys).fold(0, u64::saturating_add)
+    }
+
+    /// Bytes of its data files, including those that it shares.
+    pub fn size(&self) -> u64 {
+        self.files().map(|(_, file)| file.size).fold(0, u64::saturating_add)
+    }
+
+    /// Reads and checks one of its files. The rows are as they are to be restored: each database
+    /// under the index by which clients knew it.
+    pub fn read_file(
+        &self,
+        location: &Location,
+        (region, entry): (&BackupRegion, &BackupFile),
+    ) -> Result<DataFile, BackupError> {
+        let path = data_path(entry);
+        let corrupt = |why: String| corrupt(location, &path, why);
+        let bytes = location.get(&path, entry.size)?.map_err(corrupt)?;
+        let mut file = DataFile::decode(&bytes, entry).map_err(|why| corrupt(why.to_string()))?;
+        let (slots, at) = (region.slots(), rows::database_offset(file.family));
+        if rows::iter(&file.rows).flatten().any(|it| !slots.contains(it.slot) || it.key.len() <= at)
+        {
+            return Err(corrupt(format!("it holds rows that are not of Region {}", region.id)));
+        }
+        let indexes = self.manifest.database_indexes();
+        if let Some(indexes) = indexes.filter(|_| self.manifest.database_order != 0) {
+            file.rows = renumbered(&file.rows, at, indexes);
+        }
+        Ok(file)
+    }
+}
+
+/// The rows, with the database at offset `at` of each key replaced by its index.
+fn renumbered(run: &[u8], at: usize, indexes: [u8; 16]) -> Vec<u8> {
+    let mut out = Vec::with_capacity(run.len());
+    for row in rows::iter(run).flatten() {
+        let mut key = row.key.to_vec();
+        if let Some(database) = key.get_mut(at) {
+            *database = indexes.get(usize::from(*database)).copied().unwrap_or(*database);
+        }
+        rows::push(&mut out, &key, row.value);
+    }
+    out
+}
+
+/// The name of a data file within its folder.
+pub(crate) fn data_name(file: &BackupFile) -> String {
+    hex::encode(&file.sha256)
+}
+
+pub(crate) fn data_path(file: &BackupFile) -> String {
+    format!("{DATA}/{}", data_name(file))
+}
+
+/// The backups of a location, oldest first.
+pub fn ids(location: &Location) -> Result<Vec<BackupId>, BackupError> {
+    let manifests = location.list(MANIFESTS)?;
+    let mut ids: Vec<_> = manifests.iter().filter_map(|it| BackupId::parse(&it.name)).collect();
+    ids.sort();
+    Ok(ids)
+}
+
+/// The newest backup of each cluster or standalone server, newest first. There is at least one.
+pub fn newest_of_each(location: &Location) -> Result<Vec<BackupId>, BackupError> {
+    let (mut ids, mut sources) = (ids(location)?, HashSet::new());
+    ids.reverse();
+    ids.retain(|id| sources.insert(id.source.clone()));
+    if ids.is_empty() { Err(missing(location, None)) } else { Ok(ids) }
+}
+
+/// The backup with this id or number; without one, the newest, if all are of the same source.
+pub fn choose(location: &Location, asked: Option<&str>) -> Result<BackupId, BackupError> {
+    let Some(asked) = asked else {
+        return match &newest_of_each(location)?[..] {
+            [only] => Ok(only.clone()),
+            several => {
+                let ids: Vec<String> = several.iter().map(BackupId::to_string).collect();
+                let why = format!(
+                    "the location holds backups of {} servers or clusters; their newest are {}",
+                    ids.len(),
+                    ids.join(", ")
+                );
+                let hint = "choose one with --backup ID; see neoctl backup list LOCATION";
+                Err(BackupError::usage("the backup is ambiguous", why, hint))
+            }
+        };
+    };
+    let ids = ids(location)?;
+    let is_asked = |id: &&BackupId| id.to_string() == asked || asked.parse() == Ok(id.number);
+    match ids.iter().filter(is_asked).collect::<Vec<_>>()[..] {
+        [] => Err(missing(location, ids.last())),
+        [only] => Ok(only.clone()),
+        ref several => {
+            let why = format!("{} backups have the number {asked}", several.len());
+            Err(BackupError::usage("the backup is ambiguous", why, "use its full id"))
+        }
+    }
+}
+
+fn missing(location: &Location, newest: Option<&BackupId>) -> BackupError {
+    let why = match newest {
+        Some(newest) => format!("no backup has that id or number; the newest is {newest}"),
+        None => "the location holds no complete backup".into(),
+    };
+    let (code, what) = (ErrorKind::Missing, "there is no such backup");
+    let hint = "neoctl backup list LOCATION";
+    BackupError::Failed { code, what, place: location.name.clone(), why, hint }
+}
+
+pub(crate) fn corrupt(location: &Location, path: &str, why: String) -> BackupError {
+    let hint = "use another backup with --backup ID, and take the next one with --full";
+    let (code, what) = (ErrorKind::BadBackup, "the backup is corrupt or incomplete");
+    BackupError::Failed { code, what, place: location.place(path), why, hint }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ids_are_ordered_by_number_whatever_the_clock_says() {
+        let at = |time_ms| {
+            let mut manifest = Manifest::default();
+            manifest.time_ms = time_ms;
+            manifest.source = 0xab << 32;
+            manifest
+        };
+        let ninth = BackupId::parse("9-20231114T221320Z-000000ab").unwrap();
+        let next = BackupId::after(std::slice::from_ref(&ninth), &at(1_600_000_000_000));
+        assert_eq!(next.to_string(), "10-20200913T122640Z-000000ab");
+        assert!(ninth < next);
+        for other in ["notes.txt", "09-x-000000ab", "9-x-000000ab.bak", "9-x-000000ab copy"] {
+            assert_eq!(BackupId::parse(other), None, "{other}");
+        }
+    }
+}

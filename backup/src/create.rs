@@ -1,0 +1,317 @@
+//! Makes a backup: takes a cut, copies the Regions that have changed, and writes the manifest.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU64;
+use std::time::Duration;
+
+use neokv_encoding::backup::file::DataFile;
+use neokv_encoding::backup::proto::{BackupNamespace, BackupRegion, Manifest};
+use neokv_encoding::backup::rows;
+use neokv_encoding::catalog::{Catalog, LEVEL};
+use neokv_encoding::family::Family;
+use neokv_encoding::key::slot_bounds;
+use neokv_encoding::meta::proto::record::Kind;
+use neokv_encoding::meta::{Name, Stored};
+use neokv_encoding::slot::{SLOTS, SlotRange};
+use neokv_encoding::slot_stats::SlotStats;
+use neokv_engine::KeyRange;
+use neokv_engine::transfer::Pace;
+use neokv_inspect::key_list::Part;
+use neokv_inspect::{InspectError, Source};
+
+use crate::boundary::ends_file;
+use crate::catalog::{self, Backup, BackupId};
+use crate::cut::Cut;
+use crate::error::{BackupError, ErrorKind};
+use crate::location::{Location, MANIFESTS};
+use crate::lock::Lock;
+use crate::progress::Progress;
+use crate::target::Target;
+use crate::upload::Uploader;
+
+/// All families are read for so many slots before the next ones, which keeps the progress even.
+const STEP_SLOTS: u16 = 128;
+
+/// How many cuts are taken before a failing store ends the backup.
+const ATTEMPTS: usize = 3;
+
+/// How a backup is made.
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    /// Whether every file is written, also those that the location has.
+    pub is_full: bool,
+    /// Bytes of rows per second.
+    pub rate: Option<NonZeroU64>,
+    /// Longest pause of writes, for each attempt to take the cut.
+    pub max_pause: Duration,
+    /// Addresses of stores, for when no meta server answers.
+    pub fallback: &'a [String],
+}
+
+/// A new backup.
+pub struct Created {
+    /// Its id and manifest.
+    pub backup: Backup,
+    /// Regions that were not read, because an earlier backup has them.
+    pub unchanged: usize,
+    /// Bytes that were added to the location.
+    pub written: u64,
+    /// An upper bound of how long writes were paused.
+    pub paused: Duration,
+    /// Without meta servers: the namespaces on which the stores disagreed.
+    pub disputed: BTreeSet<u32>,
+}
+
+/// Backs up the cluster or standalone server that `target` names.
+pub fn create(
+    target: &dyn Target,
+    location: &Location,
+    options: Options<'_>,
+    progress: &mut dyn Progress,
+) -> Result<Created, BackupError> {
+    let _lock = Lock::shared(location, progress)?;
+    let uploader =
+        if options.is_full { Uploader::rewriting(location) } else { Uploader::new(location)? };
+    let pace = Pace::new(options.rate);
+    let mut copier = Copier { uploader, pace, earlier: Vec::new(), unchanged: 0, read: 0 };
+    let mut attempt = 1;
+    let (manifest, paused, catalog, cached) = loop {
+        progress.say("taking a consistent snapshot");
+        let cut = Cut::take_or_fall_back(target, options.max_pause, options.fallback)?;
+        let catalog = read_catalog(target, &cut)?;
+        match copier.copy(target, location, &cut, progress) {
+            // The snapshot was lost with its store. The next cut finds another leader.
+            Err(BackupError::Inspect(InspectError::Server { .. }))
+                if attempt < ATTEMPTS && cut.cluster.is_some() =>
+            {
+                attempt += 1;
+            }
+            copied => break (copied?, cut.paused, catalog, cut.cached),
+        }
+    };
+    copier.uploader.finish()?;
+    let backup = commit(location, (manifest, catalog), progress)?;
+    let (unchanged, written) = (copier.unchanged, copier.uploader.written);
+    let disputed = cached.map(|cached| cached.disputed).unwrap_or_default();
+    Ok(Created { backup, unchanged, written, paused, disputed })
+}
+
+/// The catalog of the cluster, or of the standalone server.
+pub fn read_catalog(target: &dyn Target, cut: &Cut) -> Result<Catalog, BackupError> {
+    if let Some(cached) = &cut.cached {
+        return Ok(cached.catalog.clone());
+    }
+    match cut.cluster.as_ref().and_then(|known| known.cluster.as_ref()) {
+        Some(cluster) if cluster.level >= LEVEL => target.catalog(cluster.id),
+        Some(_) => Ok(Catalog::default()),
+        None => cut.keyspace.read(|parts| match parts.first() {
+            Some((source, _)) => target.server_catalog(source),
+            None => Ok(Catalog::default()),
+        }),
+    }
+}
+
+/// Writes the manifest, if all its files are there.
+fn commit(
+    location: &Location,
+    (mut manifest, mut catalog): (Manifest, Catalog),
+    progress: &mut dyn Progress,
+) -> Result<Backup, BackupError> {
+    // The first lock may have expired while this process was suspended, and let a prune in.
+    let lock = Lock::shared(location, progress)?;
+    let id = BackupId::after(&catalog::ids(location)?, &manifest);
+    // A restored copy has no backup of its own yet.
+    catalog.last_backup_ms = 0;
+    let has_catalog = manifest.level >= LEVEL || !catalog.is_empty();
+    manifest.catalog = has_catalog.then_some(catalog);
+    let backup = Backup { id, manifest };
+    missing_file(location, &backup)?.map_or(Ok(()), Err)?;
+    location.put(&backup.id.path(), backup.manifest.to_file())?;
+    // Retries can outlast this lock too. A prune that starts from now on sees the manifest.
+    if lock.check().is_err() {
+        let _lock = Lock::shared(location, progress)?;
+        if let Some(error) = missing_file(location, &backup)? {
+            location.delete(MANIFESTS, &[backup.id.to_string()])?;
+            return Err(error);
+        }
+    }
+    Ok(backup)
+}
+
+/// An error that names the first file that the location lacks.
+fn missing_file(location: &Location, backup: &Backup) -> Result<Option<BackupError>, BackupError> {
+    let present = Uploader::new(location)?;
+    let why = "the file was deleted or changed while the backup was being written";
+    let missing = backup.files().find(|(_, file)| !present.has(file));
+    // Not the code of a corrupt backup, after which a scheduler does not try again.
+    Ok(missing.map(|(_, file)| BackupError::Failed {
+        code: ErrorKind::Location,
+        what: "failed to complete the backup",
+        place: location.place(&catalog::data_path(file)),
+        why: why.into(),
+        hint: "run the command again; a prune may have run while its lock could not be renewed",
+    }))
+}
+
+struct Copier<'l> {
+    uploader: Uploader<'l>,
+    pace: Pace,
+    /// Regions of the same source that were copied before: by its last backup, or an attempt.
+    earlier: Vec<BackupRegion>,
+    unchanged: usize,
+    /// Bytes of rows that were read.
+    read: u64,
+}
+
+impl Copier<'_> {
+    fn copy(
+        &mut self,
+        target: &dyn Target,
+        location: &Location,
+        cut: &Cut,
+        progress: &mut dyn Progress,
+    ) -> Result<Manifest, BackupError> {
+        cut.keyspace.read(|parts| {
+            let mut manifest = outline(cut, parts);
+            if let Some(cached) = &cut.cached {
+                manifest.namespaces.clone_from(&cached.namespaces);
+            } else if let Some(known) = &cut.cluster {
+                // After the cut, so that every namespace that has rows in it is found.
+                manifest.namespaces = namespaces(target, known.leader)?;
+            }
+            if self.earlier.is_empty() {
+                self.earlier = last_regions(location, manifest.source)?;
+            }
+            self.unchanged = 0;
+            for (region, (source, _)) in manifest.regions.iter_mut().zip(parts) {
+                if let Some(same) = self.find_unchanged(region) {
+                    *region = same.clone();
+                    self.unchanged += 1;
+                } else {
+                    self.copy_region(source, region, progress)?;
+                    self.earlier.push(region.clone());
+                }
+            }
+            Ok(manifest)
+        })
+    }
+
+    /// Every write advances a Region's clock, so the same clock means the same rows.
+    fn find_unchanged(&self, region: &BackupRegion) -> Option<&BackupRegion> {
+        let state = |it: &BackupRegion| (it.id, it.start, it.end, it.clock);
+        let mut same = self.earlier.iter().filter(|earlier| state(earlier) == state(region));
+        same.find(|earlier| earlier.files.iter().all(|file| self.uploader.has(file)))
+    }
+
+    fn copy_region(
+        &mut self,
+        source: &Source,
+        region: &mut BackupRegion,
+        progress: &mut dyn Progress,
+    ) -> Result<(), BackupError> {
+        let slots = region.slots();
+        let mut open = Family::DATA.map(|family| DataFile { family, rows: Vec::new() });
+        for start in (slots.start..slots.end).step_by(STEP_SLOTS.into()) {
+            let step = SlotRange { start, end: slots.end.min(start + STEP_SLOTS) };
+            for file in &mut open {
+                let (first, end) = slot_bounds(step);
+                let mut next = Some(first);
+                while let Some(from) = next {
+                    let page = source.live_rows(file.family, KeyRange::new(from, end.clone()))?;
+                    self.append(region, file, &page.rows)?;
+                    next = page.next;
+                    progress.show("copying", (start.into(), SLOTS.into()), self.read);
+                }
+            }
+        }
+        for file in open.iter().filter(|file| !file.rows.is_empty()) {
+            region.files.push(self.uploader.add(file)?);
+        }
+        Ok(())
+    }
+
+    /// Adds rows to the open file of their family. Where files end depends only on the rows, so a
+    /// backup that is run again finds the files that it has written already.
+    fn append(
+        &mut self,
+        region: &mut BackupRegion,
+        file: &mut DataFile,
+        run: &[u8],
+    ) -> Result<(), BackupError> {
+        let (id, family) = (region.id, file.family);
+        let invalid = |why| BackupError::local(format!("decode the {family} of Region {id}"), why);
+        for row in rows::iter(run) {
+            let row = row.map_err(invalid)?;
+            if family == Family::SlotStats {
+                let keys = SlotStats::decode(row.value).map_err(invalid)?.keys;
+                region.keys = region.keys.saturating_add(keys);
+            }
+            rows::push(&mut file.rows, row.key, row.value);
+            if ends_file(row.key, row.key.len() + row.value.len(), file.rows.len()) {
+                region.files.push(self.uploader.add(file)?);
+                file.rows = Vec::new();
+            }
+        }
+        self.read += run.len() as u64;
+        self.pace.wait_for(run.len() as u64);
+        Ok(())
+    }
+}
+
+/// The manifest of a cut, without files and namespaces.
+fn outline(cut: &Cut, parts: &[Part<'_>]) -> Manifest {
+    let identities = || parts.iter().filter_map(|(source, _)| source.identity);
+    let region = |(source, slots): &Part<'_>| {
+        let records = source.region_of(slots.start);
+        let applied = records.filter(|it| it.descriptor().is_some_and(|it| it.slots == *slots));
+        let applied = applied.and_then(|records| Some((records.id, records.applied()?.clock)));
+        assert!(applied.is_some(), "slots {slots} of the cut are not those of a Region");
+        let (id, clock) = applied.unwrap_or_default();
+        let (start, end) = (slots.start.into(), slots.end.into());
+        BackupRegion { id, start, end, clock, ..BackupRegion::default() }
+    };
+    let mut manifest = Manifest::default();
+    manifest.time_ms = cut.time_ms;
+    manifest.source = identities().next().map_or(0, |identity| identity.cluster_id);
+    manifest.level =
+        identities().map(|it| it.format_version).fold(neokv_encoding::level::BASE, u32::max);
+    manifest.regions = parts.iter().map(region).collect();
+    manifest.cluster = cut.cluster.as_ref().and_then(|known| known.cluster.clone());
+    manifest.database_order = cut.database_order;
+    manifest
+}
+
+/// The Regions in the newest backup of a source.
+fn last_regions(location: &Location, source: u64) -> Result<Vec<BackupRegion>, BackupError> {
+    let name = BackupId::source_of(source);
+    let last = catalog::ids(location)?.into_iter().rfind(|id| id.source == name);
+    // One that cannot be read only means that everything is copied.
+    let last = last.and_then(|id| Backup::read(location, id).ok()).map(|backup| backup.manifest);
+    Ok(last.filter(|last| last.source == source).map(|last| last.regions).unwrap_or_default())
+}
+
+/// The meta leader's own records. Unlike its description of the cluster, they have token hashes.
+pub(crate) fn meta_records(
+    target: &dyn Target,
+    leader: u64,
+) -> Result<Vec<(Name, Stored)>, BackupError> {
+    let failed = |why: &str| InspectError::Server { place: target.place(), why: why.into() };
+    let statuses = target.meta_statuses()?;
+    let found = statuses.into_iter().find(|(_, it)| it.as_ref().is_ok_and(|it| it.id == leader));
+    let (address, _) = found.ok_or_else(|| failed("the meta leader does not respond"))?;
+    let source = Source::online(&target.session_at(&address)?, 0)?;
+    let records = neokv_inspect::meta::records(&source).filter(|it| it.problems.is_empty());
+    Ok(records.ok_or_else(|| failed("failed to read the meta leader's records"))?.records)
+}
+
+fn namespaces(target: &dyn Target, leader: u64) -> Result<Vec<BackupNamespace>, BackupError> {
+    let found = meta_records(target, leader)?.into_iter().filter_map(|(name, stored)| {
+        match (name, stored.record.kind) {
+            (Name::Namespace(id), Some(Kind::Namespace(namespace))) => {
+                Some(BackupNamespace { id, namespace: Some(namespace) })
+            }
+            _ => None,
+        }
+    });
+    Ok(found.collect())
+}

@@ -1,0 +1,119 @@
+//! Why a backup or a restore has failed.
+
+use neokv_inspect::InspectError;
+use neokv_meta::registry::MetaError;
+
+/// The class of a failure, from which the caller derives its error code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// The location cannot be read or written.
+    Location,
+    /// There is no such backup.
+    Missing,
+    /// The backup is corrupt or incomplete.
+    BadBackup,
+    /// A newer release wrote the backup.
+    NewerBackup,
+    /// The target of a restore has data.
+    NotEmpty,
+    /// The backup does not fit the cluster.
+    Unfit,
+    /// The cluster did not let the work finish.
+    Unfinished,
+    /// The data directory cannot be written.
+    CannotOpen,
+    /// No meta server is reachable.
+    Unreachable,
+    /// The meta servers have no leader, or timed out.
+    NoAnswer,
+}
+
+/// A failure of a backup or a restore.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The request is invalid.
+    #[error("{what}")]
+    Usage {
+        /// What is wrong.
+        what: String,
+        /// The rule behind it.
+        why: String,
+        /// A request that works.
+        hint: String,
+    },
+    /// Work on this machine has failed.
+    #[error("failed to {what}")]
+    Local {
+        /// The work.
+        what: String,
+        /// The cause.
+        why: String,
+    },
+    /// A step has failed.
+    #[error("{what}")]
+    Failed {
+        /// The class of the failure.
+        code: ErrorKind,
+        /// What failed.
+        what: &'static str,
+        /// The file or server concerned.
+        place: String,
+        /// The cause.
+        why: String,
+        /// What to try.
+        hint: &'static str,
+    },
+    /// A store cannot be opened or read.
+    #[error(transparent)]
+    Inspect(#[from] InspectError),
+    /// The async runtime cannot start.
+    #[error("failed to initialise networking")]
+    Runtime(#[source] std::io::Error),
+    /// The caller's own error, which it gets back unchanged.
+    #[error("{0}")]
+    Target(Box<dyn TargetError>),
+}
+
+impl BackupError {
+    pub(crate) fn usage(what: impl ToString, why: impl ToString, hint: impl ToString) -> Self {
+        Self::Usage { what: what.to_string(), why: why.to_string(), hint: hint.to_string() }
+    }
+
+    pub(crate) fn local(what: impl ToString, why: impl ToString) -> Self {
+        Self::Local { what: what.to_string(), why: why.to_string() }
+    }
+
+    /// The cause.
+    pub(crate) fn why(&self) -> String {
+        match self {
+            Self::Usage { why, .. } | Self::Local { why, .. } | Self::Failed { why, .. } => {
+                why.clone()
+            }
+            Self::Inspect(error) => error.why(),
+            Self::Runtime(error) => error.to_string(),
+            Self::Target(error) => error.why(),
+        }
+    }
+
+    /// What failed, where and why, as the cause of another error.
+    pub(crate) fn in_one_line(&self) -> String {
+        let place = match self {
+            Self::Usage { .. } => "the command line",
+            Self::Local { .. } | Self::Runtime(_) => "this machine",
+            Self::Failed { place, .. } => place,
+            Self::Inspect(error) => error.place(),
+            Self::Target(error) => return error.in_one_line(),
+        };
+        format!("{self}: {place}: {}", self.why())
+    }
+}
+
+/// An error of a [`Target`](crate::target::Target).
+pub trait TargetError: std::error::Error + Send + Sync {
+    /// The cause.
+    fn why(&self) -> String;
+    /// What failed, where and why.
+    fn in_one_line(&self) -> String;
+    /// The failure of a request to the meta servers, if it is one.
+    fn meta_error(&self) -> Option<&MetaError>;
+}

@@ -1,0 +1,63 @@
+//! Backups: where they are kept, and how they are made, checked, pruned and restored.
+//!
+//! ```text
+//! LOCATION/manifests/7-20261226T020000Z-3fa1c2d9   one for each backup, written last
+//! LOCATION/data/SHA-256                            rows; shared between backups
+//! LOCATION/locks/create-…, prune-…                 only while such a command runs
+//! ```
+//!
+//! This crate is internal to `neoctl`: its API is hidden, and may change in any release. It prints
+//! nothing. Each module uses only those above it:
+//!
+//! | module | what it is |
+//! | --- | --- |
+//! | `error` | why work has failed |
+//! | `progress`, `target` | what the caller provides |
+//! | `cut` | the whole keyspace at one instant |
+//! | `s3` | retries, timeouts and certificates for a bucket |
+//! | `location` | a directory or a bucket |
+//! | `catalog` | which backups a location holds, and reading them |
+//! | `lock` | keeps `prune` from deleting what a running `create` needs |
+//! | `boundary` | where data files end, so that backups share most of them |
+//! | `upload`, `create` | from a cut to files |
+//! | `prune` | deleting backups, and the files that no other needs |
+//! | `workers` | work on all files of a backup, a few at a time |
+//! | `retry` | repeating a step of a restore |
+//! | `preflight` | whether a cluster can take a backup |
+//! | `standalone`, `cluster` | restoring into a directory, and into a cluster |
+
+mod boundary;
+#[doc(hidden)]
+pub mod catalog;
+#[doc(hidden)]
+pub mod cluster;
+#[doc(hidden)]
+pub mod create;
+#[doc(hidden)]
+pub mod cut;
+#[doc(hidden)]
+pub mod error;
+#[doc(hidden)]
+pub mod location;
+mod lock;
+#[doc(hidden)]
+pub mod preflight;
+#[doc(hidden)]
+pub mod progress;
+#[doc(hidden)]
+pub mod prune;
+mod retry;
+mod s3;
+#[doc(hidden)]
+pub mod standalone;
+#[doc(hidden)]
+pub mod target;
+mod upload;
+#[doc(hidden)]
+pub mod workers;
+
+/// Milliseconds since 1970.
+fn now_ms() -> u64 {
+    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,80 @@
+//! Deletes backups, and the data files that no other backup needs.
+
+use std::collections::{HashMap, HashSet};
+
+use crate::catalog::{self, Backup, BackupId};
+use crate::error::{BackupError, ErrorKind};
+use crate::location::{DATA, Location, MANIFESTS};
+use crate::lock::Lock;
+use crate::target::WritePermit;
+
+/// Files that are deleted at once.
+const BATCH: usize = 256;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Which backups stay. Either rule is enough to keep one.
+#[derive(Clone, Copy)]
+pub struct Retention {
+    /// This many of each cluster or standalone server.
+    pub newest: u32,
+    /// All of this many days, so that a burst of backups does not displace them.
+    pub days: u32,
+}
+
+/// The backups that `keep` does not cover.
+pub fn all_but(
+    location: &Location,
+    keep: Retention,
+    now_ms: u64,
+) -> Result<Vec<BackupId>, BackupError> {
+    let since_ms = now_ms.saturating_sub(u64::from(keep.days) * DAY_MS);
+    // Without any manifest, this is a wrong path or a partial copy, and every file looks unused.
+    catalog::newest_of_each(location)?;
+    let (mut ids, mut seen) = (catalog::ids(location)?, HashMap::<String, u32>::new());
+    ids.reverse();
+    ids.retain(|id| {
+        let count = seen.entry(id.source.clone()).or_default();
+        *count = count.saturating_add(1);
+        *count > keep.newest && (keep.days == 0 || id.is_before(since_ms))
+    });
+    ids.reverse();
+    Ok(ids)
+}
+
+/// Deletes these backups. Returns the bytes of data files that were freed.
+pub fn prune(
+    location: &Location,
+    doomed: &[BackupId],
+    _: &dyn WritePermit,
+) -> Result<u64, BackupError> {
+    let lock = Lock::exclusive(location)?;
+    // A manifest that cannot be read stops everything: nobody knows which files it needs.
+    let mut needed = HashSet::new();
+    for id in catalog::ids(location)?.into_iter().filter(|id| !doomed.contains(id)) {
+        let backup = Backup::read(location, id).map_err(with_way_out)?;
+        needed.extend(backup.files().map(|(_, file)| catalog::data_name(file)));
+    }
+    // The manifests first, and durably: a backup must never be listed without its files.
+    location.delete(MANIFESTS, &doomed.iter().map(ToString::to_string).collect::<Vec<_>>())?;
+    location.tidy(MANIFESTS, |name| BackupId::parse(name).is_some())?;
+
+    let mut unused = location.list(DATA)?;
+    let is_ours = |name: &str| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
+    unused.retain(|file| is_ours(&file.name) && !needed.contains(&file.name));
+    for batch in unused.chunks(BATCH) {
+        lock.delete(DATA, &batch.iter().map(|file| file.name.clone()).collect::<Vec<_>>())?;
+    }
+    lock.check()?;
+    location.tidy(DATA, is_ours)?;
+    Ok(unused.iter().map(|file| file.size).fold(0, u64::saturating_add))
+}
+
+fn with_way_out(mut error: BackupError) -> BackupError {
+    if let BackupError::Failed { code, hint, .. } = &mut error
+        && *code == ErrorKind::BadBackup
+    {
+        *hint = "delete that backup first: neoctl backup prune LOCATION --backup ID -w";
+    }
+    error
+}

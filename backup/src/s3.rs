@@ -1,0 +1,136 @@
+//! How S3 is spoken to: retries, timeouts and CA certificates.
+//!
+//! By default object_store gives up after ten quick retries, and allows 30 s for a request of any
+//! size. A backup must outlast throttling and slow links, but a wrong address should still fail at
+//! once.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
+    ReqwestConnector,
+};
+use object_store::{BackoffConfig, Certificate, ClientConfigKey, ClientOptions, RetryConfig};
+
+use crate::error::BackupError;
+
+/// How long a request is retried. Its signature and credentials must stay valid meanwhile.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The longest pause between two attempts.
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+
+/// Failed attempts after which a server that has never responded is given up.
+const FIRST_CONTACT_ATTEMPTS: usize = 5;
+
+/// The slowest upload that does not time out, in bytes per second. Four may share the link.
+const MIN_UPLOAD_RATE: u64 = 25_000;
+
+/// Sets up the transport. `is_plain`: the endpoint is an `http://` URL.
+pub(crate) fn configure(
+    builder: AmazonS3Builder,
+    is_plain: bool,
+) -> Result<AmazonS3Builder, BackupError> {
+    let timeout = builder.get_config_value(&AmazonS3ConfigKey::Client(ClientConfigKey::Timeout));
+    let timeout = humantime::parse_duration(&timeout.unwrap_or_default())
+        .map_err(|why| BackupError::usage("invalid AWS_TIMEOUT", why, "use a time such as 30s"))?;
+    // Whoever writes http:// means it, and may have no CA certificates installed.
+    let roots = if is_plain { Some(Vec::new()) } else { ca_bundle()? };
+    let retry = RetryConfig {
+        backoff: BackoffConfig { max_backoff: MAX_BACKOFF, ..BackoffConfig::default() },
+        // More than fit into the time.
+        max_retries: 10_000,
+        retry_timeout: RETRY_TIMEOUT,
+    };
+    let connector = Connector { timeout, roots };
+    Ok(builder.with_allow_http(is_plain).with_retry(retry).with_http_connector(connector))
+}
+
+/// The certificates in the file that `AWS_CA_BUNDLE` names.
+fn ca_bundle() -> Result<Option<Vec<Certificate>>, BackupError> {
+    let path = std::env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty());
+    let Some(path) = path.map(|path| neokv_options::expand_home(path.as_ref())) else {
+        return Ok(None);
+    };
+    let invalid = |why: String| {
+        let why = format!("{}: {why}", path.display());
+        BackupError::usage("invalid AWS_CA_BUNDLE", why, "name a PEM file with CA certificates")
+    };
+    let pem = std::fs::read(&path).map_err(|why| invalid(why.to_string()))?;
+    let found = Certificate::from_pem_bundle(&pem).ok().filter(|found| !found.is_empty());
+    found.map(Some).ok_or_else(|| invalid("the file holds no valid PEM certificate".into()))
+}
+
+/// Makes one [`Transport`] for the storage, and one for the source of credentials if there is any.
+#[derive(Debug)]
+struct Connector {
+    timeout: Duration,
+    /// The certificates to trust in place of the system's.
+    roots: Option<Vec<Certificate>>,
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let mut options = options.clone().with_timeout_disabled();
+        if let Some(roots) = &self.roots {
+            options = options.with_no_system_certificates(true);
+            options = roots.iter().cloned().fold(options, ClientOptions::with_root_certificate);
+        }
+        let connector = ReqwestConnector::default();
+        Ok(HttpClient::new(Transport {
+            uploads: connector.connect(&options)?,
+            downloads: connector.connect(&options.with_read_timeout(self.timeout))?,
+            timeout: self.timeout,
+            has_responded: AtomicBool::new(false),
+            failures: AtomicUsize::new(0),
+        }))
+    }
+}
+
+/// Sends one attempt of a request.
+#[derive(Debug)]
+struct Transport {
+    /// Has no read timeout, because reqwest counts the time spent sending against it.
+    uploads: HttpClient,
+    /// Times out only when nothing arrives, so a download may be of any size.
+    downloads: HttpClient,
+    timeout: Duration,
+    has_responded: AtomicBool,
+    failures: AtomicUsize,
+}
+
+impl Transport {
+    async fn upload(&self, request: HttpRequest, bytes: u64) -> Result<HttpResponse, HttpError> {
+        let limit = self.timeout.saturating_add(Duration::from_secs(bytes / MIN_UPLOAD_RATE));
+        let exchange = async {
+            let (head, body) = self.uploads.execute(request).await?.into_parts();
+            Ok(HttpResponse::from_parts(head, body.bytes().await?.into()))
+        };
+        tokio::time::timeout(limit, exchange).await.unwrap_or_else(|_| {
+            let why = format!("failed to send {bytes} bytes within {limit:?}");
+            Err(HttpError::new_boxed(HttpErrorKind::Timeout, why.into()))
+        })
+    }
+}
+
+#[async_trait]
+impl HttpService for Transport {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let response = match request.body().content_length() {
+            0 => self.downloads.execute(request).await,
+            bytes => self.upload(request, bytes as u64).await,
+        };
+        let has_responded = self.has_responded.fetch_or(response.is_ok(), Ordering::Relaxed);
+        response.map_err(|error| {
+            let failures = self.failures.fetch_add(1, Ordering::Relaxed).saturating_add(1);
+            if has_responded || failures < FIRST_CONTACT_ATTEMPTS {
+                return error;
+            }
+            // object_store does not retry this kind.
+            HttpError::new(HttpErrorKind::Unknown, error)
+        })
+    }
+}

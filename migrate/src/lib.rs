@@ -1,0 +1,65 @@
+//! Moving data in from Redis or Valkey, and out again.
+//!
+//! ```text
+//! import   `file`, or `live` server ──► loader ──► sender ──► the Redis ports of the leaders
+//!          and then the server's writes, with `follow`, until the `cutover`; or those of an `aof`
+//! export   stored rows ──► neokv_commands::keyspace::export ──► file
+//! ```
+//!
+//! This crate is internal to `neoctl`: its API is hidden, and may change in any release. It prints
+//! nothing. Each module uses only those above it:
+//!
+//! | module | what it is |
+//! | --- | --- |
+//! | `error` | why work has failed |
+//! | `options`, `status`, `target` | what the caller provides |
+//! | `redis`, `url` | a Redis client, and the address of a source |
+//! | `sender` | batches of commands to the target's leaders |
+//! | `loader`, `library` | from RDB data to commands |
+//! | `file`, `live` | an RDB file, and a running server |
+//! | `fence` | a source that refuses writes after a cut-over |
+//! | `follow` | applying a source's replication stream |
+//! | `aof` | replaying an append-only file |
+//! | `listing` | the keys of the target |
+//! | `preflight` | checks of both sides |
+//! | `cutover` | comparing both sides, and ending the import |
+//! | `import`, `export` | a whole import or export |
+
+mod aof;
+#[doc(hidden)]
+pub mod cutover;
+#[doc(hidden)]
+pub mod error;
+#[doc(hidden)]
+pub mod export;
+mod fence;
+mod file;
+mod follow;
+#[doc(hidden)]
+pub mod import;
+mod library;
+#[doc(hidden)]
+pub mod listing;
+#[doc(hidden)]
+pub mod live;
+#[doc(hidden)]
+pub mod loader;
+#[doc(hidden)]
+pub mod options;
+#[doc(hidden)]
+pub mod preflight;
+#[doc(hidden)]
+pub mod redis;
+#[doc(hidden)]
+pub mod sender;
+#[doc(hidden)]
+pub mod status;
+#[doc(hidden)]
+pub mod target;
+mod url;
+
+/// Milliseconds since 1970.
+fn now_ms() -> u64 {
+    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,55 @@
+//! The options of an import.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// What to import, and how. The fields are named after the flags of `neoctl import`.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// An RDB or append-only file, or `-` for standard input.
+    pub file: Option<PathBuf>,
+    /// Keep keys that already exist, instead of replacing them.
+    pub keep_existing: bool,
+    /// Leave out and list what NeoKV cannot store or apply, such as module data.
+    pub skip_unsupported: bool,
+    /// Accept a source that may lack writes.
+    pub allow_stale: bool,
+    /// Import only this database of the source.
+    pub database: Option<u64>,
+    /// Database to write the one selected database to.
+    pub into_database: Option<u64>,
+    /// Build large keys under their own names.
+    pub in_place: bool,
+    /// Maximum size of one field, member, stream entry or consumer group.
+    pub max_element_size: usize,
+    /// CA certificates of the source (PEM).
+    pub from_ca: Option<PathBuf>,
+    /// Accept any certificate that --from-ca has signed, whichever host it names.
+    pub from_skip_hostname_check: bool,
+    /// Client certificate, for a source that requires one (PEM).
+    pub from_cert: Option<PathBuf>,
+    /// Private key of that certificate (PEM).
+    pub from_key: Option<PathBuf>,
+    /// Copy with SCAN and DUMP, even if the source can send a snapshot.
+    pub scan: bool,
+    /// After the snapshot, keep applying the source's writes.
+    pub follow: bool,
+    /// Delete the target's keys and functions, and copy the source from the start.
+    pub full_copy: bool,
+    /// Directory for what the source has sent and the target not yet taken.
+    pub spool_dir: Option<PathBuf>,
+    /// Maximum size of that data, for each master.
+    pub max_spool_size: usize,
+    /// Compare both sides while --follow runs.
+    pub cut_over: bool,
+    /// Maximum time for which --cut-over pauses the source's writes.
+    pub max_pause: Duration,
+    /// Let the source take writes after --cut-over.
+    pub keep_source_writable: bool,
+    /// Cut over although the source has run commands to which the target would answer CROSSSLOT.
+    pub allow_cross_slot: bool,
+    /// Only check, and change neither side.
+    pub is_dry_run: bool,
+    /// Whether commands follow the RDB data. It is set when the input is opened.
+    pub is_aof: bool,
+}
