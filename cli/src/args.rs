@@ -2,12 +2,15 @@
 //!
 //! This module declares arguments and help texts; [`crate::bytes_input`] reads the bytes in them.
 //! Help begins with examples, because most readers look for one line to copy.
+//!
+//! The tree that neoctl parses is private, so that it can grow: `Invocation` and `Action`. It
+//! reuses the released structs, and flattens one into a private struct to give it another flag.
 
+mod action;
 mod backup;
 mod diagnose;
 mod directory;
 mod encode;
-mod health;
 mod interactive;
 mod live;
 mod storage;
@@ -19,33 +22,35 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser};
-use clap::{Args as ClapArgs, CommandFactory as _, Parser, Subcommand};
-use clap_complete::Shell;
+use clap::{Args as ClapArgs, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{RaftStateKind, RegionKind, UserKey};
 use neokv_encoding::metadata::KeyType;
 use neokv_encoding::slot::SLOTS;
 
+pub(crate) use self::action::Action;
 pub use self::backup::{Backup, BackupLocation, CreateBackup, OneBackup, PruneBackups};
 pub use self::diagnose::{Audit, Debugging, Diagnose};
-pub(crate) use self::directory::FilterArgs;
-pub use self::directory::{Annotate, DumpKey, EntryAt, Get, KeyFilter, Keys, Raft, RaftLog, Time};
+pub use self::directory::{Annotate, DumpKey, EntryAt, Get, Raft, RaftLog, Time};
+pub(crate) use self::directory::{FilterArgs, GetArgs, KeysAction, TimeArgs};
 pub use self::encode::{
     CollectionArgs, CollectionValue, DataKey, Encode, EncodedValue, StringValue, SystemKey,
 };
-#[doc(hidden)]
-pub use self::health::{Health, StoreWait};
 pub use self::interactive::Interactive;
 pub use self::live::{
-    Meta, Namespace, OnStore, PutNamespace, Recover, Region, RegionChange, Scheduling, Store,
+    Meta, OnStore, PutNamespace, Recover, Region, RegionChange, Scheduling, Store,
 };
+pub(crate) use self::live::{NamespaceAction, PutArgs, StoreAction};
 pub use self::storage::{Cf, Sst, Storage};
 pub use self::traffic::{Bench, RedisCommand, Top, Trace};
-pub use self::transfer::{Export, Import, ImportUsers, Transfer};
+pub(crate) use self::transfer::Migration;
+pub use self::transfer::{Export, Import, ImportUsers};
 #[doc(hidden)]
 pub use self::web::Web;
 use crate::bytes_input::BytesArg;
 pub use crate::compat::args::*;
+pub use crate::compat::command_line::{Args, Command, Keys, Namespace, Transfer};
+pub use crate::compat::key_filter::KeyFilter;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::target::Target;
@@ -89,20 +94,9 @@ Global options (run neoctl --help for the full list):
   Output:   -o/--output, --watch, -v/--verbose
   Changes:  -w/--write, --dry-run, --yes";
 
-/// Inspect NeoKV data down to the byte, and operate a live cluster
-#[derive(Clone, Debug, Parser)]
-#[command(
-    name = "neoctl",
-    version,
-    long_version = neokv_encoding::level::version(),
-    before_help = EXAMPLES,
-    after_help = AFTER,
-    help_template = TEMPLATE,
-    term_width = 80,
-    arg_required_else_help = true,
-    propagate_version = true
-)]
-pub struct Args {
+/// The options that every command has.
+#[derive(Clone, Debug, ClapArgs)]
+pub(crate) struct Globals {
     /// Who is asked
     #[command(flatten)]
     pub target: Target,
@@ -127,16 +121,35 @@ pub struct Args {
     /// How the answer is printed
     #[command(flatten)]
     pub output: output::Options,
-    /// What to do
-    #[command(subcommand)]
-    pub command: Command,
 }
 
-impl Args {
+/// Inspect NeoKV data down to the byte, and operate a live cluster
+#[derive(Clone, Debug, Parser)]
+#[command(
+    name = "neoctl",
+    version,
+    long_version = neokv_encoding::level::version(),
+    before_help = EXAMPLES,
+    after_help = AFTER,
+    help_template = TEMPLATE,
+    term_width = 80,
+    arg_required_else_help = true,
+    propagate_version = true
+)]
+pub(crate) struct Invocation {
+    /// The global options
+    #[command(flatten)]
+    pub args: Globals,
+    /// What to do
+    #[command(subcommand)]
+    pub action: Action,
+}
+
+impl Invocation {
     /// The command line with its environment variables.
     #[must_use]
     pub fn with_variables() -> clap::Command {
-        variables::declare(Args::command())
+        variables::declare(Invocation::command())
     }
 
     /// Reads a command line, which begins with the program's name. `command` is that of this type,
@@ -144,12 +157,12 @@ impl Args {
     ///
     /// # Errors
     /// It is wrong, or asks for help.
-    pub fn read(command: clap::Command, line: &[OsString]) -> Result<Args, clap::Error> {
+    pub fn read(command: clap::Command, line: &[OsString]) -> Result<Invocation, clap::Error> {
         let matches = with_short_help(command).try_get_matches_from(line);
         let matches = matches.map_err(|error| input::without_secret(error, line))?;
-        let mut args = health::read(&matches)?;
-        args.target.note_given(&matches);
-        Ok(args)
+        let mut read = Invocation::from_arg_matches(&matches)?;
+        read.args.target.note_given(&matches);
+        Ok(read)
     }
 }
 
@@ -173,191 +186,6 @@ fn with_short_help(program: clap::Command) -> clap::Command {
 
 fn with_global_options_note(command: clap::Command) -> clap::Command {
     command.after_help(GLOBAL_OPTIONS).mut_subcommands(with_global_options_note)
-}
-
-/// The commands.
-#[derive(Clone, Debug, Subcommand)]
-pub enum Command {
-    /// Explain encoded bytes field by field, or describe an error code
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl explain hex:2f9600000000666f6f                    guess the format
-  neoctl explain hex:2f9600000000666f6f --family metadata  decode a metadata key
-  neoctl explain hex:810000000000000000 --family metadata --value
-  neoctl explain --resp '*1\\r\\n$4\\r\\nPING\\r\\n'             the Redis protocol
-  neoctl explain - --all < record.bin                      all interpretations
-  neoctl explain NEO-D-0001                                an error code")]
-    Explain(Explain),
-    /// List the possible interpretations of some bytes, most likely first
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl decode hex:2f9600000000666f6f
-  neoctl decode -o json - < record.bin")]
-    Decode(Decode),
-    /// Encode a key or a value: the inverse of explain
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl encode metadata-key user:{42}
-  neoctl encode subkey user:{42} 7 name
-  neoctl encode score-key board 7 -- -1.5 ada
-  neoctl encode raft-log-key 1 42
-  neoctl encode resp GET greeting
-  neoctl encode entry --index 42 SET greeting hello
-  neoctl encode hash --version 7 --size 2")]
-    Encode(Encode),
-    /// Show the value of a key, formatted as in redis-cli
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl get greeting
-  neoctl get user:{42} --limit 0 -o csv
-  neoctl --replay get greeting -o raw    raw bytes, from a stopped server")]
-    #[command(arg = input::CommandFlags::full_arg(
-        "Show the full value; otherwise table output stops after 1 MiB"
-    ))]
-    Get(Get),
-    /// Show all rows stored for a key, across column families
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl dump-key greeting
-  neoctl dump-key user:{42} --limit 5 --annotate all
-  neoctl dump-key hex:00ff -o json")]
-    DumpKey(DumpKey),
-    /// Show a key's history: the log entries that wrote it, and its value after each
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl time greeting
-  neoctl time greeting --at 3    the value and rows written at entry 3")]
-    #[command(arg = input::CommandFlags::full_arg(
-        "Show whole commands and values instead of the first 4 KiB (1 MiB for --at)"
-    ))]
-    Time(Time),
-
-    /// Send a Redis command and trace it from RESP through the Raft log to storage
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl trace --dry-run SET a 1    show the routing; send nothing
-  neoctl --meta 10.0.0.1:8010 trace --write --flush SET greeting hello
-  neoctl --meta 10.0.0.1:8010 trace GET greeting")]
-    Trace(Trace),
-
-    /// List, count and measure keys
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl keys list
-  neoctl keys count --prefix user:
-  neoctl keys sizes
-  neoctl keys big --limit 3")]
-    Keys(Keys),
-    /// Inspect Raft logs, state and elections
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl raft log                 the last entries
-  neoctl raft log --from 1        starting at index 1
-  neoctl raft state               votes and log positions
-  neoctl raft timeline            elections and their causes")]
-    Raft(Raft),
-    /// Inspect Regions, and move their leaders and replicas
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl region list
-  neoctl region show 1
-  neoctl --meta 10.0.0.1:8010 region list")]
-    Region(Region),
-    /// Inspect, drain, label and remove stores
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl store show                           the store in this directory
-  neoctl --meta 10.0.0.1:8010 store list      the stores of a live cluster
-  neoctl --meta 10.0.0.1:8010 store drain 4 --write")]
-    #[command(subcommands = [health::store_wait()])]
-    Store(Store),
-    /// Inspect and configure the meta servers and their scheduler
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl --meta 10.0.0.1:8010,10.0.0.2:8010 meta members
-  neoctl --meta 10.0.0.1:8010 meta operators
-  neoctl --meta 10.0.0.1:8010 meta schedulers
-  neoctl --meta 10.0.0.1:8010 meta tso")]
-    Meta(Meta),
-    /// Compute hash slots, and show which Region owns each slot
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl slot of greeting
-  neoctl --meta 10.0.0.1:8010 slot of greeting
-  neoctl --meta 10.0.0.1:8010 slot map
-  neoctl --meta 10.0.0.1:8010 slot heat --by writes")]
-    Slot(Slot),
-    /// Manage namespaces: isolated keyspaces within a cluster
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl --meta 10.0.0.1:8010 namespace list
-  neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --write")]
-    Namespace(Namespace),
-    /// Diagnose a data directory or a live cluster, and suggest fixes
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl --dir /var/lib/neokv doctor
-  neoctl --meta 10.0.0.1:8010 doctor")]
-    Doctor,
-    /// Check every row of a data directory for consistency
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl --dir /var/lib/neokv verify")]
-    Verify,
-    /// Commands about the files of a store.
-    #[command(flatten)]
-    Storage(Storage),
-
-    /// Measure SET and GET throughput and latency
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl --meta 10.0.0.1:8010 bench --clients 4 --time 1s --write")]
-    Bench(Bench),
-
-    /// Create, list, verify and prune backups
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl --dir /var/lib/neokv backup create /backups/neokv
-  neoctl backup list /backups/neokv")]
-    Backup(Backup),
-    /// Restore a backup into an empty directory (--dir) or a new cluster (--meta)
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl --dir /var/lib/restored restore /backups/neokv --write
-  neoctl --meta 10.0.0.1:8010 restore /backups/neokv --backup 1 --write")]
-    Restore(OneBackup),
-    /// Commands about RDB files.
-    #[command(flatten)]
-    Transfer(Transfer),
-
-    /// Recover Regions that have permanently lost their quorum
-    #[command(subcommand, help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl --meta 10.0.0.1:8010 recover plan --lost 2,3")]
-    Recover(Recover),
-
-    /// Commands that go on until the user ends them.
-    #[command(flatten)]
-    Interactive(Interactive),
-
-    /// Print a shell completion script
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl completions bash    in ~/.bashrc: source <(neoctl completions bash)")]
-    Completions {
-        /// Shell to generate the script for
-        shell: Shell,
-    },
-    /// Print a man page (view it with man -l -)
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl man
-  neoctl man raft log")]
-    Man {
-        /// Command to print the page for
-        #[arg(value_name = "COMMAND")]
-        words: Vec<String>,
-    },
 }
 
 /// Arguments of `explain`.
@@ -498,6 +326,6 @@ fn score(text: &str) -> Result<f64, String> {
 mod tests {
     #[test]
     fn the_command_line_makes_sense_to_clap() {
-        super::Args::with_variables().debug_assert();
+        super::Invocation::with_variables().debug_assert();
     }
 }

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use clap::CommandFactory as _;
 
-use crate::args::Args;
+use crate::args::Invocation;
 use crate::command;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -36,8 +36,9 @@ impl Capture {
         let words =
             shlex::split(&format!("neoctl {line}")).ok_or_else(|| wrong("unclosed quote"))?;
         let words: Vec<OsString> = words.into_iter().map(OsString::from).collect();
-        let mut args = match Args::read(Args::command(), &words) {
-            Ok(args) => args,
+        let Invocation { mut args, action } = match Invocation::read(Invocation::command(), &words)
+        {
+            Ok(read) => read,
             Err(help) if !help.use_stderr() => return Ok(help.to_string()),
             Err(error) => return Err(wrong(error.to_string().trim_start_matches("error: "))),
         };
@@ -62,9 +63,7 @@ impl Capture {
         }
         if !args.target.given.dir && !args.target.given.meta && args.target.cluster.server.is_none()
         {
-            let flags = std::mem::take(&mut args.target.flags);
             args.target = self.target.on_store(args.target.cluster.store);
-            args.target.flags = flags;
         }
         args.output = output::Options {
             form: Form::Table,
@@ -84,7 +83,7 @@ impl Capture {
             now_ms,
             variable: &|name| self.password.clone().filter(|_| name == crate::redis::PASSWORD),
         };
-        command::run(&args, &mut environment)?;
+        command::execute(&args, &action, &mut environment)?;
         Ok(String::from_utf8_lossy(&page).into_owned())
     }
 }

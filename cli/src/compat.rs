@@ -1,6 +1,8 @@
 //! Deprecated names of earlier releases. `docs/rust-api.md` lists their replacements.
 
 pub(crate) mod args;
+pub(crate) mod command_line;
+pub(crate) mod handlers;
 pub(crate) mod key_filter;
 
 use crate::command::explain::Reading;

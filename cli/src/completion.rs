@@ -16,7 +16,7 @@ use clap_complete::env::Shells;
 use clap_complete::{ArgValueCandidates, CompleteEnv, CompletionCandidate, Shell};
 use neokv_encoding::region::Descriptor;
 
-use crate::args::Args;
+use crate::args::Invocation;
 use crate::code::Exit;
 use crate::environment::{self, Environment};
 use crate::error::CliError;
@@ -62,7 +62,8 @@ pub(crate) fn answer_shell() {
     // The shell tells the word under the cursor by its position, so that must stay.
     call.resize(call.len() + typed.len() - line.len(), OsString::new());
     call.extend(line.iter().cloned());
-    let engine = CompleteEnv::with_factory(|| with_ids(Args::command(), "", &line)).var(VARIABLE);
+    let engine =
+        CompleteEnv::with_factory(|| with_ids(Invocation::command(), "", &line)).var(VARIABLE);
     match engine.try_complete(call, std::env::current_dir().ok().as_deref()) {
         Ok(false) => {}
         // An error would be printed into the line that is being typed.
@@ -112,7 +113,8 @@ fn with_ids(command: Command, above: &str, line: &[OsString]) -> Command {
 /// The source that a line names. The line is not whole yet, so only its options are read that every
 /// command has.
 fn target(line: &[OsString]) -> Option<Target> {
-    let command = Args::with_variables().subcommand_required(false).arg_required_else_help(false);
+    let command =
+        Invocation::with_variables().subcommand_required(false).arg_required_else_help(false);
     let (mut options, mut words) = (vec![OsString::from("neoctl")], line.iter());
     while let Some(word) = words.next() {
         let text = word.to_string_lossy();

@@ -9,9 +9,8 @@ use std::sync::{Arc, OnceLock};
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
 use clap::error::ErrorKind;
-use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use clap::{Arg, Command};
 use neokv_encoding::marker::FILE_NAME;
-use neokv_encoding::metadata::KeyType;
 use neokv_meta::client::ClusterSecret;
 use neokv_options::{
     MAX_CONFIG_BYTES, check_secret, expand_home, hide_stray_argument, read_secret,
@@ -83,67 +82,6 @@ impl std::fmt::Debug for SecretFile {
 /// Parses the path of a file that holds a secret.
 pub(crate) fn secret_file() -> impl TypedValueParser<Value = SecretFile> {
     path().map(SecretFile::new)
-}
-
-/// Flags that subcommands gained after their argument structs were released. Callers build those
-/// structs with literals, so a new field would break them.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct CommandFlags {
-    /// `--full` of `get` and `time`.
-    pub(crate) full: bool,
-    /// `--token-file` of `namespace put`.
-    pub(crate) token_file: Option<SecretFile>,
-    /// `--type` of `keys`, whose released field cannot hold every type.
-    pub(crate) key_type: Option<KeyType>,
-}
-
-impl CommandFlags {
-    const FULL: &'static str = "full";
-    const TOKEN_FILE: &'static str = "token_file";
-
-    /// Declares `--full`.
-    pub(crate) fn full_arg(help: &'static str) -> Arg {
-        Arg::new(Self::FULL).long("full").action(ArgAction::SetTrue).help(help)
-    }
-
-    /// Declares `--token-file`.
-    pub(crate) fn token_file_arg() -> Arg {
-        Arg::new(Self::TOKEN_FILE)
-            .long("token-file")
-            .value_name("FILE")
-            .value_parser(secret_file())
-            .help("File that contains the token; implies --new-token")
-    }
-}
-
-impl FromArgMatches for CommandFlags {
-    fn from_arg_matches(matches: &ArgMatches) -> Result<CommandFlags, clap::Error> {
-        if let Some((_, below)) = matches.subcommand() {
-            return CommandFlags::from_arg_matches(below);
-        }
-        // An error means that this subcommand has no such flag.
-        Ok(CommandFlags {
-            full: matches!(matches.try_get_one::<bool>(Self::FULL), Ok(Some(true))),
-            token_file: matches.try_get_one::<SecretFile>(Self::TOKEN_FILE).ok().flatten().cloned(),
-            key_type: matches.try_get_one::<KeyType>("kind").ok().flatten().copied(),
-        })
-    }
-
-    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
-        *self = CommandFlags::from_arg_matches(matches)?;
-        Ok(())
-    }
-}
-
-/// Adds nothing: each subcommand declares its own flags.
-impl Args for CommandFlags {
-    fn augment_args(command: Command) -> Command {
-        command
-    }
-
-    fn augment_args_for_update(command: Command) -> Command {
-        command
-    }
 }
 
 /// Refuses a secret from a variable if it has a byte order mark or a line ending.

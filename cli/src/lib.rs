@@ -127,7 +127,7 @@ use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
-use args::{Args, Command, Interactive, Raft, Transfer};
+use args::{Action, Interactive, Invocation, Raft};
 use clap::CommandFactory as _;
 #[doc(inline)]
 pub use code::Exit;
@@ -152,33 +152,31 @@ pub fn run(
     environment: &mut Environment<'_>,
 ) -> Exit {
     let line: Vec<OsString> = arguments.into_iter().collect();
-    let mut args = match Args::read(Args::with_variables(), &line) {
-        Ok(args) => args,
+    let mut read = match Invocation::read(Invocation::with_variables(), &line) {
+        Ok(read) => read,
         Err(error) => return usage(&error, &line, environment),
     };
-    let answered = match args.profile.clone() {
-        None => answer(&args, &line, environment),
-        // The line is read once more, with other defaults.
-        Some(name) => {
-            profile::apply(Args::with_variables(), &name, environment).and_then(|command| {
-                match Args::read(command, &line) {
+    let answered =
+        match read.args.profile.clone() {
+            None => answer(&read, &line, environment),
+            // The line is read once more, with other defaults.
+            Some(name) => profile::apply(Invocation::with_variables(), &name, environment)
+                .and_then(|command| match Invocation::read(command, &line) {
                     Ok(again) => {
-                        args = again;
-                        answer(&args, &line, environment)
+                        read = again;
+                        answer(&read, &line, environment)
                     }
                     Err(error) => Ok(usage(&error, &line, environment)),
-                }
-            })
-        }
-    };
+                }),
+        };
     match answered {
         Ok(exit) => exit,
         Err(CliError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => Exit::Ok,
         Err(error) => {
-            let paint = Paints::choose(args.output.color, environment).stderr;
-            let asked = match args.command {
-                Command::Interactive(Interactive::Learn { .. }) => "the lessons".into(),
-                _ => args.target.place(),
+            let paint = Paints::choose(read.args.output.color, environment).stderr;
+            let asked = match read.action {
+                Action::Interactive(Interactive::Learn { .. }) => "the lessons".into(),
+                _ => read.args.target.place(),
             };
             let report = output::report(&error, Some(asked), paint);
             // If stderr is closed as well, the exit code is what is left to say it.
@@ -189,7 +187,7 @@ pub fn run(
 }
 
 fn answer(
-    args: &Args,
+    Invocation { args, action }: &Invocation,
     line: &[OsString],
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -200,27 +198,30 @@ fn answer(
         // It would tell stderr that stderr is closed, and panic.
         let _set_before = calls.log_internal_errors(false).with_writer(std::io::stderr).try_init();
     }
-    match (&args.command, args.watch) {
-        (_, Some(pause)) => watch::run(args, pause, environment),
-        (Command::Raft(Raft::Log(log)), _) if log.follow => watch::follow(args, log, environment),
-        (Command::Interactive(command), _) => match command {
+    match (action, args.watch) {
+        (_, Some(pause)) => watch::repeat(args, action, pause, environment),
+        (Action::Raft(Raft::Log(log)), _) if log.follow => {
+            watch::follow_log(args, log, environment)
+        }
+        (Action::Interactive(command), _) => match command {
             Interactive::Tui { .. } => Err(become_tui(line)),
             Interactive::Learn { lesson } => {
-                learn::console::learn(args, lesson.as_deref(), environment)
+                learn::console::run_lessons(args, lesson.as_deref(), environment)
             }
-            Interactive::Quiz { seed } => learn::console::quiz(args, *seed, environment),
-            Interactive::Playground { port } => playground::run(args, *port, environment),
+            Interactive::Quiz { seed } => learn::console::run_quiz(args, *seed, environment),
+            Interactive::Playground { port } => playground::execute(args, *port, environment),
         },
-        (Command::Transfer(Transfer::Web(options)), _) => web::run(args, *options, environment),
-        _ => command::run(args, environment),
+        (Action::Web(options), _) => web::run(args, *options, environment),
+        _ => command::execute(args, action, environment),
     }
 }
 
 /// Starts `neotui` in place of this process, with the same options. Returns only if that fails.
 fn become_tui(line: &[OsString]) -> CliError {
     // An earlier "tui" is the value of an option: with that the line is not whole yet.
-    let is_whole =
-        |at: &usize| line.get(..=*at).is_some_and(|head| Args::read(Args::command(), head).is_ok());
+    let is_whole = |at: &usize| {
+        line.get(..=*at).is_some_and(|head| Invocation::read(Invocation::command(), head).is_ok())
+    };
     let command = (0..line.len()).find(is_whole);
     let options = line.iter().enumerate().skip(1).filter(|(at, _)| Some(*at) != command);
     let mut tui = std::process::Command::new(playground::program("neotui"));
@@ -232,7 +233,7 @@ fn usage(error: &clap::Error, line: &[OsString], environment: &mut Environment<'
     let text = error.render().to_string();
     if error.use_stderr() {
         let _closed = environment.stderr.write_all(text.as_bytes());
-        let notes = variables::behind(error, &Args::with_variables(), line);
+        let notes = variables::behind(error, &Invocation::with_variables(), line);
         notes.iter().for_each(|note| environment.note(note));
         Exit::Usage
     } else {

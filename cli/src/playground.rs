@@ -24,8 +24,9 @@ use tokio::sync::{mpsc, watch};
 use self::faults::Faults;
 use self::process::Scratch;
 pub use self::process::{Process, program};
-use crate::args::Args;
+use crate::args::Globals;
 use crate::code::Exit;
+pub use crate::compat::handlers::playground::run;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::Plan;
@@ -243,7 +244,7 @@ impl Playground {
     fn serve(
         &mut self,
         faults: &mut Faults,
-        args: &Args,
+        args: &Globals,
         environment: &mut Environment<'_>,
     ) -> Result<(), CliError> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -320,7 +321,11 @@ CLUSTER_READY port={port}",
 ///
 /// # Errors
 /// A port is taken, or a server does not start or ends by itself.
-pub fn run(args: &Args, port: u16, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+pub(crate) fn execute(
+    args: &Globals,
+    port: u16,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
     let dir =
         if args.target.given.dir { args.target.dir.clone() } else { "./neokv-cluster".into() };
     if args.guard.dry_run {

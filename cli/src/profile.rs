@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Arg, Command, CommandFactory as _};
 
-use crate::args::Args;
+use crate::args::Invocation;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::variables;
@@ -36,7 +36,7 @@ pub fn apply(
     environment: &Environment<'_>,
 ) -> Result<Command, CliError> {
     // `neotui` reads the same file, and passes over what only `neoctl` has.
-    let own = Args::command();
+    let own = Invocation::command();
     let known: Vec<&str> = own.get_arguments().filter_map(settable).collect();
     let file = file(environment);
     let failed = |why: String| CliError::Usage {

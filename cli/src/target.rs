@@ -25,6 +25,8 @@ use neokv_meta::client::Backoff;
 use neokv_meta::decide::regions::owners;
 
 use crate::cluster::{self, Cluster};
+#[doc(hidden)]
+pub use crate::compat::command_line::Carried;
 use crate::error::{CliError, missing};
 use crate::input;
 use crate::output::GLOBAL;
@@ -61,9 +63,9 @@ pub struct Target {
     /// Its secret
     #[command(flatten)]
     pub secret: cluster::Secret,
-    /// Flags of the subcommand. They are kept here because `Args` cannot gain a field either
-    #[command(flatten)]
-    pub(crate) flags: input::CommandFlags,
+    /// Used only by `compat`: the released `Args` has no private field of its own.
+    #[arg(skip)]
+    pub(crate) carried: Carried,
     /// How its Redis ports are reached
     #[command(flatten)]
     pub redis: tls::Options,
@@ -114,14 +116,14 @@ impl Target {
     /// The directory of a store, whatever the environment says.
     #[must_use]
     pub fn of_dir(dir: PathBuf) -> Target {
-        let (cluster, secret, flags, redis, surveyed) = Default::default();
+        let (cluster, secret, carried, redis, surveyed) = Default::default();
         Target {
             dir,
             offline: false,
             replay: false,
             cluster,
             secret,
-            flags,
+            carried,
             redis,
             given: Given { dir: true, meta: false },
             surveyed,

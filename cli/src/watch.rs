@@ -6,10 +6,11 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::args::{Args, RaftLog};
+use crate::args::{Action, Globals, RaftLog};
 use crate::code::Exit;
 use crate::command;
 use crate::command::raft::{self, Followed};
+pub use crate::compat::handlers::watch::{follow, run};
 use crate::environment::{self, Environment};
 use crate::error::CliError;
 use crate::output::escape;
@@ -21,12 +22,13 @@ use crate::target::About;
 /// Puts the cursor of a terminal at the top, and clears what is below.
 const CLEAR: &[u8] = b"\x1b[H\x1b[J";
 
-/// Runs the command of `args` after each pause.
+/// Runs a command after each pause.
 ///
 /// # Errors
 /// The arguments are wrong, or the answer cannot be printed.
-pub fn run(
-    args: &Args,
+pub(crate) fn repeat(
+    args: &Globals,
+    action: &Action,
     pause: Duration,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -56,7 +58,7 @@ pub fn run(
             now_ms: environment::now_ms(),
             ..*environment
         };
-        if let Err(error) = command::run(&args, &mut once) {
+        if let Err(error) = command::execute(&args, action, &mut once) {
             let stays = matches!(error.code().exit, Exit::Usage | Exit::Refused);
             if stays || matches!(error, CliError::Input(_)) {
                 return Err(error);
@@ -79,8 +81,8 @@ pub fn run(
 ///
 /// # Errors
 /// The first look fails, or the entries cannot be printed.
-pub fn follow(
-    args: &Args,
+pub(crate) fn follow_log(
+    args: &Globals,
     log: &RaftLog,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

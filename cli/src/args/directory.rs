@@ -7,10 +7,19 @@ use neokv_encoding::metadata::KeyType;
 
 use super::{TEMPLATE, User, bytes, data_type, number, slot};
 use crate::bytes_input::BytesArg;
-pub use crate::compat::key_filter::KeyFilter;
 use crate::input;
 
 /// Arguments of `get`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct GetArgs {
+    #[command(flatten)]
+    pub get: Get,
+    /// Show the full value; otherwise table output stops after 1 MiB
+    #[arg(long)]
+    pub full: bool,
+}
+
+/// What `get` reads.
 #[derive(Clone, Debug, Args)]
 pub struct Get {
     /// The key
@@ -36,6 +45,16 @@ pub struct DumpKey {
 }
 
 /// Arguments of `time`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct TimeArgs {
+    #[command(flatten)]
+    pub time: Time,
+    /// Show whole commands and values instead of the first 4 KiB (1 MiB for --at)
+    #[arg(long)]
+    pub full: bool,
+}
+
+/// What `time` reads.
 #[derive(Clone, Debug, Args)]
 pub struct Time {
     /// The key
@@ -165,7 +184,7 @@ pub struct RaftLog {
 
 /// Commands about user keys.
 #[derive(Clone, Debug, Subcommand)]
-pub enum Keys {
+pub(crate) enum KeysAction {
     /// List keys with their type, size and expiry, ordered by slot, namespace and name
     #[command(visible_alias = "scan", help_template = TEMPLATE, before_help = "\
 Examples:
@@ -177,7 +196,7 @@ Examples:
     List {
         /// Which keys
         #[command(flatten)]
-        filter: KeyFilter,
+        filter: FilterArgs,
         /// Maximum number of keys to list; 0 lists all
         #[arg(long, default_value_t = 50, value_name = "N")]
         limit: usize,
@@ -186,12 +205,12 @@ Examples:
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl keys count --prefix user:")]
-    Count(KeyFilter),
+    Count(FilterArgs),
     /// Show a histogram of key sizes for each type
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl keys sizes")]
-    Sizes(KeyFilter),
+    Sizes(FilterArgs),
     /// List the largest keys of each type
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -199,7 +218,7 @@ Examples:
     Big {
         /// Which keys
         #[command(flatten)]
-        filter: KeyFilter,
+        filter: FilterArgs,
         /// Maximum number of keys per type; 0 lists all
         #[arg(long, default_value_t = 5, value_name = "N")]
         limit: usize,

@@ -1,15 +1,33 @@
 //! Arguments of the commands that ask or change a live cluster.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
 use neokv_options::parse_size;
 
 use super::{TEMPLATE, Top, number};
-use crate::input::{CommandFlags, data_dir};
+use crate::cluster::duration;
+use crate::input::{SecretFile, data_dir, secret_file};
 
 /// Commands about stores.
+#[derive(Clone, Debug, Subcommand)]
+pub(crate) enum StoreAction {
+    #[command(flatten)]
+    Manage(Store),
+    /// Wait until every store is ready and caught up, so that one can be restarted
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --meta 10.0.0.1:8010 store wait")]
+    Wait {
+        /// Give up after this long, with exit code 6 (30s, 10min)
+        #[arg(long, value_name = "TIME", value_parser = duration, default_value = "10min")]
+        max_wait: Duration,
+    },
+}
+
+/// Commands that show or change stores.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Store {
     /// List the stores of a cluster, live or from a meta server's data directory
@@ -189,7 +207,7 @@ pub struct Scheduling {
 
 /// Commands about namespaces.
 #[derive(Clone, Debug, Subcommand)]
-pub enum Namespace {
+pub(crate) enum NamespaceAction {
     /// List the namespaces
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -204,8 +222,7 @@ Examples:
 Examples:
   neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --write
   neoctl --meta 10.0.0.1:8010 namespace put 7 --name shop --new-token --write")]
-    #[command(arg = CommandFlags::token_file_arg())]
-    Put(PutNamespace),
+    Put(PutArgs),
     /// Remove a namespace and revoke its token; its keys remain but are inaccessible
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -217,7 +234,7 @@ Examples:
     },
 }
 
-/// Arguments of `namespace put`.
+/// A namespace, as `namespace put` describes it.
 #[derive(Clone, Debug, Args)]
 pub struct PutNamespace {
     /// Namespace id; 0 is the default namespace, for clients without a token
@@ -237,10 +254,20 @@ pub struct PutNamespace {
     pub bytes_per_second: u64,
 }
 
-impl PutNamespace {
+/// Arguments of `namespace put`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct PutArgs {
+    #[command(flatten)]
+    pub put: PutNamespace,
+    /// File that contains the token; implies --new-token
+    #[arg(long, value_name = "FILE", value_parser = secret_file())]
+    pub token_file: Option<SecretFile>,
+}
+
+impl PutArgs {
     /// Whether an existing namespace gets a new token.
-    pub(crate) fn replaces_token(&self, flags: &CommandFlags) -> bool {
-        self.new_token || flags.token_file.is_some()
+    pub(crate) fn replaces_token(&self) -> bool {
+        self.put.new_token || self.token_file.is_some()
     }
 }
 

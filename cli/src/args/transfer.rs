@@ -18,8 +18,7 @@ const FOLLOW: &str = "Following a running server";
 
 /// Commands that move keys in from Redis, or out to it.
 #[derive(Clone, Debug, clap::Subcommand)]
-#[non_exhaustive]
-pub enum Transfer {
+pub(crate) enum Migration {
     /// Import keys from an RDB or append-only file, or from a running Redis or Valkey
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -38,22 +37,6 @@ Examples:
   neoctl import-users users.acl --dry-run    check the file; write nothing
   neoctl import-users users.acl -w")]
     ImportUsers(ImportUsers),
-    /// Commands that find out what has happened. They are here because `Command` cannot grow.
-    #[command(flatten)]
-    Diagnose(super::Diagnose),
-    /// `status` and `store wait`, which have no place in the released enums.
-    #[doc(hidden)]
-    #[command(flatten)]
-    Health(super::Health),
-    /// Serve a web console for a cluster, server or data directory, until Ctrl-C
-    ///
-    /// It listens on 127.0.0.1 and prints an address with a random token. It is read-only unless
-    /// --write is given.
-    #[doc(hidden)]
-    #[command(help_template = TEMPLATE, before_help = "\
-Examples:
-  neoctl web --port 8080 --dry-run")]
-    Web(super::Web),
 }
 
 /// Arguments of `import`.

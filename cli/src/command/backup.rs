@@ -14,7 +14,7 @@ use neokv_backup::{create, prune, workers};
 use serde::Serialize;
 
 use self::bar::Bar;
-use crate::args::{self, Args, CreateBackup, OneBackup, PruneBackups};
+use crate::args::{self, CreateBackup, Globals, OneBackup, PruneBackups};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -26,7 +26,7 @@ use crate::output::table::Page;
 use crate::output::{Answer, print};
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     command: &args::Backup,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -168,7 +168,7 @@ impl Answer for Created {
 }
 
 fn run_create(
-    args: &Args,
+    args: &Globals,
     asked: &CreateBackup,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -297,7 +297,7 @@ impl Answer for Pruned {
 }
 
 fn run_prune(
-    args: &Args,
+    args: &Globals,
     asked: &PruneBackups,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

@@ -11,7 +11,7 @@ use neokv_encoding::slot::slot_of;
 use serde::Serialize;
 
 use super::allow;
-use crate::args::{Args, Bench};
+use crate::args::{Bench, Globals};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -50,7 +50,7 @@ struct Load<'a> {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     bench: Bench,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

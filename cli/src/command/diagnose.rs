@@ -5,13 +5,13 @@ mod bundle;
 mod log_level;
 mod servers;
 
-use crate::args::{Args, Debugging, Diagnose};
+use crate::args::{Debugging, Diagnose, Globals};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     diagnose: &Diagnose,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

@@ -17,7 +17,7 @@ use signal_hook::flag;
 
 use self::list::Keys;
 use super::{key_sizes, limit};
-use crate::args::{self, Args};
+use crate::args::{Globals, KeysAction};
 use crate::code::Exit;
 use crate::environment::{Environment, Progress};
 use crate::error::CliError;
@@ -28,27 +28,25 @@ use crate::target::Keyspace;
 const REPORTED: u64 = 1 << 16;
 
 pub(super) fn run(
-    args: &Args,
-    keys: &args::Keys,
+    args: &Globals,
+    keys: &KeysAction,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let mut query = query(keys, environment)?;
-    query.kind = query.kind.or(args.target.flags.key_type);
-    let query = &query;
+    let query = &query(keys, environment)?;
     match keys {
-        args::Keys::List { .. } if query.limit > BATCH && environment.columns.is_none() => {
+        KeysAction::List { .. } if query.limit > BATCH && environment.columns.is_none() => {
             print_while_reading(args, query, environment)
         }
-        args::Keys::List { .. } => walk(args, query, environment, |parts, observer| {
+        KeysAction::List { .. } => walk(args, query, environment, |parts, observer| {
             Ok(Keys::whole(key_list::search_parts(parts, query, observer)?))
         }),
-        args::Keys::Count(_) => walk(args, query, environment, |parts, observer| {
+        KeysAction::Count(_) => walk(args, query, environment, |parts, observer| {
             Ok(key_sizes::count(totals(parts, query, observer)))
         }),
-        args::Keys::Sizes(_) => walk(args, query, environment, |parts, observer| {
+        KeysAction::Sizes(_) => walk(args, query, environment, |parts, observer| {
             Ok(key_sizes::sizes(totals(parts, query, observer)))
         }),
-        args::Keys::Big { .. } => walk(args, query, environment, |parts, observer| {
+        KeysAction::Big { .. } => walk(args, query, environment, |parts, observer| {
             Ok(key_sizes::big(totals(parts, query, observer)))
         }),
     }
@@ -56,7 +54,7 @@ pub(super) fn run(
 
 /// Prints what `read` finds.
 fn walk<A: Answer>(
-    args: &Args,
+    args: &Globals,
     query: &KeySearch,
     environment: &mut Environment<'_>,
     read: impl FnOnce(&[Part<'_>], Observer<'_>) -> Result<A, CliError>,
@@ -71,7 +69,7 @@ fn walk<A: Answer>(
 ///
 /// That thread never waits for the pipe, so a slow reader does not make a store keep old rows.
 fn print_while_reading(
-    args: &Args,
+    args: &Globals,
     query: &KeySearch,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -116,7 +114,7 @@ struct Walk {
 
 impl Walk {
     fn open(
-        args: &Args,
+        args: &Globals,
         query: &KeySearch,
         environment: &Environment<'_>,
     ) -> Result<Walk, CliError> {
@@ -162,13 +160,13 @@ impl Walk {
 }
 
 /// What the arguments ask for.
-fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeySearch, CliError> {
+fn query(keys: &KeysAction, environment: &mut Environment<'_>) -> Result<KeySearch, CliError> {
     let (args, limit) = match keys {
-        args::Keys::List { filter, limit: most } | args::Keys::Big { filter, limit: most } => {
+        KeysAction::List { filter, limit: most } | KeysAction::Big { filter, limit: most } => {
             (filter, limit(*most))
         }
         // These name no key.
-        args::Keys::Count(filter) | args::Keys::Sizes(filter) => (filter, 0),
+        KeysAction::Count(filter) | KeysAction::Sizes(filter) => (filter, 0),
     };
     let prefix = args.prefix.as_ref().map(|prefix| prefix.read("--prefix", environment));
     let slots = match args.slot {
@@ -184,7 +182,7 @@ fn query(keys: &args::Keys, environment: &mut Environment<'_>) -> Result<KeySear
     query.slots = slots;
     query.namespace = args.namespace;
     query.prefix = prefix.transpose()?.unwrap_or_default();
-    query.kind = args.key_type();
+    query.kind = args.kind;
     query.from = from.transpose()?;
     Ok(query)
 }

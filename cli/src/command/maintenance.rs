@@ -12,19 +12,19 @@ use neokv_inspect::InspectError;
 use neokv_inspect::online::Maintenance;
 
 use super::{allow, answer, storage};
-use crate::args::Args;
+use crate::args::Globals;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::{Plan, WriteToken};
 use crate::target::About;
 
-pub(super) fn flush(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+pub(super) fn flush(args: &Globals, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
     run(args, "flush all in-memory rows of this store to SST files".into(), &[], environment)
 }
 
 pub(super) fn compact(
-    args: &Args,
+    args: &Globals,
     family: Option<Family>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -40,7 +40,7 @@ pub(super) fn compact(
 
 /// Flushes, compacts these families, and prints all families as they are then.
 fn run(
-    args: &Args,
+    args: &Globals,
     effect: String,
     families: &[Family],
     environment: &mut Environment<'_>,

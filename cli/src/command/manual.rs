@@ -2,7 +2,7 @@
 
 use clap_mangen::Man;
 
-use crate::args::Args;
+use crate::args::Invocation;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -12,7 +12,7 @@ use crate::error::CliError;
 /// # Errors
 /// There is no such command, or the page cannot be printed.
 pub fn page(words: &[String], environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    let mut program = Args::with_variables();
+    let mut program = Invocation::with_variables();
     program.build();
     let command = words.iter().try_fold(&program, |above, word| {
         above.find_subcommand(word).ok_or_else(|| CliError::Usage {

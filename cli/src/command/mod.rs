@@ -43,8 +43,11 @@ use neokv_inspect::Source;
 use neokv_inspect::progress::Progress;
 use neokv_inspect::scan::{Report, Scanned};
 
-use crate::args::{Args, Command, EntryAt, Raft, Region, Slot, Store};
+use crate::args::{
+    Action, EntryAt, GetArgs, Globals, Raft, Region, Slot, Store, StoreAction, TimeArgs,
+};
 use crate::code::Exit;
+pub use crate::compat::handlers::run;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::{Plan, WriteToken};
@@ -57,72 +60,75 @@ use crate::target::About;
 const NO_REGION: &str =
     "The store has no Regions yet. One is created the first time a server starts on it.";
 
-/// Runs the command of `args` and prints its answer.
+/// Runs a command and prints its answer.
 ///
 /// # Errors
 /// There is no answer: wrong bytes, no store, no such Region, a closed stream.
-pub fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+pub(crate) fn execute(
+    args: &Globals,
+    action: &Action,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
     let options = &args.output;
-    match &args.command {
-        Command::Explain(explain) if let Some(codes) = codes::named(explain) => {
+    match action {
+        Action::Explain(explain) if let Some(codes) = codes::named(explain) => {
             print(&codes, None, options, environment)
         }
-        Command::Explain(explain) => {
+        Action::Explain(explain) => {
             print(&explain::explain(explain, environment)?, None, options, environment)
         }
-        Command::Decode(decode) => {
+        Action::Decode(decode) => {
             print(&decode::decode(decode, environment)?, None, options, environment)
         }
-        Command::Encode(encode) => {
+        Action::Encode(encode) => {
             print(&encode::encode(encode, environment)?, None, options, environment)
         }
-        Command::Slot(slot) => run_slot(args, slot, environment),
-        Command::DumpKey(dump) => {
+        Action::Slot(slot) => run_slot(args, slot, environment),
+        Action::DumpKey(dump) => {
             // Standard input is read before the store is opened: it may take its time.
             let user = dump.user.read(environment)?;
             answer(args, About::Slot(user.slot), environment, |source| {
                 dump_key::answer(dump, user, args.target.replay, source)
             })
         }
-        Command::Get(get) => {
+        Action::Get(GetArgs { get, full }) => {
             let user = get.user.read(environment)?;
             answer(args, About::Slot(user.slot), environment, |source| {
                 expect_user_keys(source)?;
-                get::answer(get, user, shows_all(args), source)
+                get::answer(get, user, shows_all(args, *full), source)
             })
         }
-        Command::Keys(keys) => keys::run(args, keys, environment),
-        Command::Raft(raft) => run_raft(args, raft, environment),
-        Command::Time(time) => {
+        Action::Keys(keys) => keys::run(args, keys, environment),
+        Action::Raft(raft) => run_raft(args, raft, environment),
+        Action::Time(TimeArgs { time, full }) => {
             let user = time.user.read(environment)?;
             answer(args, About::Slot(user.slot), environment, |source| {
                 expect_user_keys(source)?;
-                time::follow(time, user, shows_all(args), source)
+                time::follow(time, user, shows_all(args, *full), source)
             })
         }
-        Command::Trace(trace) => trace::run(args, trace, environment),
-        Command::Region(region) => run_region(args, *region, environment),
-        Command::Storage(storage) => storage::run(args, storage, environment),
-        Command::Bench(bench) => bench::run(args, *bench, environment),
-        Command::Backup(backup) => backup::run(args, backup, environment),
-        Command::Restore(restore) => restore::run(args, restore, environment),
-        Command::Transfer(transfer) => transfer::run(args, transfer, environment),
-        Command::Recover(recover) => recover::run(args, recover, environment),
-        Command::Interactive(_) => Err(not_nested()),
-        Command::Store(Store::Show { id: None }) if !args.target.asks_cluster()? => {
-            answer(args, About::Store, environment, |source| Ok(store::store(source)))
-        }
-        Command::Store(store) => live::store(args, store, environment),
-        Command::Meta(meta) => live::meta(args, meta, environment),
-        Command::Namespace(namespace) => live::namespace(args, namespace, environment),
-        Command::Doctor => run_doctor(args, environment),
-        Command::Verify => {
+        Action::Trace(trace) => trace::run(args, trace, environment),
+        Action::Region(region) => run_region(args, *region, environment),
+        Action::Storage(storage) => storage::execute(args, storage, environment),
+        Action::Bench(bench) => bench::run(args, *bench, environment),
+        Action::Backup(backup) => backup::run(args, backup, environment),
+        Action::Restore(restore) => restore::run(args, restore, environment),
+        Action::Migration(migration) => transfer::run(args, migration, environment),
+        Action::Diagnose(command) => diagnose::run(args, command, environment),
+        Action::Status => live::health::status::run(args, environment),
+        Action::Recover(recover) => recover::run(args, recover, environment),
+        Action::Interactive(_) | Action::Web(_) => Err(not_nested()),
+        Action::Store(store) => run_store(args, store, environment),
+        Action::Meta(meta) => live::run_meta(args, meta, environment),
+        Action::Namespace(namespace) => live::run_namespace(args, namespace, environment),
+        Action::Doctor => run_doctor(args, environment),
+        Action::Verify => {
             let (source, header) = args.target.open(About::Store, environment.now_ms)?;
             let verified = scan(environment, |report| verify::verify(&source, report));
             print(&verified, Some(&header), options, environment)
         }
-        Command::Completions { shell } => crate::completion::script(*shell, environment),
-        Command::Man { words } => manual::page(words, environment),
+        Action::Completions { shell } => crate::completion::script(*shell, environment),
+        Action::Man { words } => manual::page(words, environment),
     }
 }
 
@@ -136,13 +142,13 @@ fn not_nested() -> CliError {
 }
 
 /// Whether large values are shown whole. Only a table is truncated: scripts get exact data.
-fn shows_all(args: &Args) -> bool {
-    args.target.flags.full || args.output.form != crate::output::Form::Table
+fn shows_all(args: &Globals, full: bool) -> bool {
+    full || args.output.form != crate::output::Form::Table
 }
 
-fn run_doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+fn run_doctor(args: &Globals, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
     if args.target.asks_cluster()? {
-        return live::doctor(args, environment);
+        return live::run_doctor(args, environment);
     }
     match args.target.open(About::Store, environment.now_ms) {
         Ok((source, header)) => {
@@ -155,9 +161,29 @@ fn run_doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, Cl
     }
 }
 
-fn run_slot(args: &Args, slot: &Slot, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+fn run_store(
+    args: &Globals,
+    store: &StoreAction,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    match store {
+        StoreAction::Manage(Store::Show { id: None }) if !args.target.asks_cluster()? => {
+            answer(args, About::Store, environment, |source| Ok(store::store(source)))
+        }
+        StoreAction::Manage(store) => live::run_store(args, store, environment),
+        StoreAction::Wait { max_wait } => live::health::wait::run(args, *max_wait, environment),
+    }
+}
+
+fn run_slot(
+    args: &Globals,
+    slot: &Slot,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
     match (slot, args.target.asks_cluster()?) {
-        (Slot::Of { keys }, true) => live::slots(args, slot::of(keys, environment)?, environment),
+        (Slot::Of { keys }, true) => {
+            live::run_slots(args, slot::of(keys, environment)?, environment)
+        }
         (Slot::Of { keys }, false) if args.target.given.dir || args.target.is_remote()? => {
             let slots = slot::of(keys, environment)?;
             answer(args, About::Store, environment, |source| Ok(slots.in_store(source)))
@@ -168,14 +194,18 @@ fn run_slot(args: &Args, slot: &Slot, environment: &mut Environment<'_>) -> Resu
         (Slot::Heat(heat), _) => {
             surveyed(args, environment, |survey| top::slots(*heat, &args.target, survey))
         }
-        (Slot::Map, true) => live::slot_map(args, environment),
+        (Slot::Map, true) => live::run_slot_map(args, environment),
         (Slot::Map, false) => {
             answer(args, About::Store, environment, |source| Ok(slot_map::of(source)))
         }
     }
 }
 
-fn run_raft(args: &Args, raft: &Raft, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+fn run_raft(
+    args: &Globals,
+    raft: &Raft,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
     match *raft {
         Raft::Log(ref log) => {
             answer(args, About::Region(log.region), environment, |source| raft::log(log, source))
@@ -209,15 +239,15 @@ fn run_raft(args: &Args, raft: &Raft, environment: &mut Environment<'_>) -> Resu
 }
 
 fn run_region(
-    args: &Args,
+    args: &Globals,
     region: Region,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     match region {
-        Region::List if args.target.asks_cluster()? => live::region(args, None, environment),
+        Region::List if args.target.asks_cluster()? => live::run_region(args, None, environment),
         Region::List => answer(args, About::Store, environment, |source| Ok(region::list(source))),
         Region::Show { id } if args.target.asks_cluster()? => {
-            live::region(args, Some(id), environment)
+            live::run_region(args, Some(id), environment)
         }
         Region::Show { id } => {
             answer(args, About::Region(Some(id)), environment, |source| region::show(id, source))
@@ -239,15 +269,15 @@ fn run_region(
                 environment,
             )
         }
-        Region::Consistency { id } => live::consistency(args, id, environment),
-        Region::RewindClock { id } => live::rewind_clock(args, id, environment),
-        Region::Change(change) => live::change_region(args, change, environment),
+        Region::Consistency { id } => live::run_consistency(args, id, environment),
+        Region::RewindClock { id } => live::run_rewind_clock(args, id, environment),
+        Region::Change(change) => live::run_change_region(args, change, environment),
     }
 }
 
 /// Opens the store and prints what `ask` finds in it.
 fn answer<A: Answer>(
-    args: &Args,
+    args: &Globals,
     about: About,
     environment: &mut Environment<'_>,
     ask: impl FnOnce(&Source) -> Result<A, CliError>,
@@ -272,7 +302,7 @@ fn expect_user_keys(source: &Source) -> Result<(), CliError> {
 
 /// Asks every replica, and prints what `ask` finds in their answers.
 fn surveyed<A: Answer>(
-    args: &Args,
+    args: &Globals,
     environment: &mut Environment<'_>,
     ask: impl FnOnce(&Survey) -> Result<A, CliError>,
 ) -> Result<Exit, CliError> {
@@ -295,7 +325,7 @@ fn scan<T>(environment: &mut Environment<'_>, read: impl FnOnce(Report<'_>) -> T
 
 /// Asks whether a plan may be carried out. In a dry run the plan is printed, and that is all.
 fn allow(
-    args: &Args,
+    args: &Globals,
     plan: &Plan,
     header: &Header,
     environment: &mut Environment<'_>,

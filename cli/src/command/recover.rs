@@ -23,7 +23,7 @@ use neokv_meta::api::{DeclareLost, DescribeReply};
 use serde::Serialize;
 
 use super::{allow, live, maintenance, or_dash};
-use crate::args::{Args, Recover};
+use crate::args::{Globals, Recover};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::{CliError, missing};
@@ -60,7 +60,7 @@ struct LostRegion {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     recover: &Recover,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -157,7 +157,7 @@ fn open_stopped(dir: &Path, known: &DescribeReply, now_ms: u64) -> Result<(u64, 
 /// The Regions without a majority, each with its newest replica. Every replica that is left must
 /// answer, or be among `sources`: so no two stores are ever chosen for one Region.
 fn choose(
-    args: &Args,
+    args: &Globals,
     survey: &Survey,
     lost: &[u64],
     mut sources: BTreeMap<u64, Source>,
@@ -187,7 +187,7 @@ fn choose(
     Ok(regions)
 }
 
-fn ask(args: &Args, survey: &Survey, store: u64) -> Result<Source, CliError> {
+fn ask(args: &Globals, survey: &Survey, store: u64) -> Result<Source, CliError> {
     let opened = args.target.on_store(Some(store)).open(About::Store, survey.at_ms);
     opened.map(|(source, _)| source).map_err(|error| {
         let why = format!("store {store} is unreachable and may have a newer log: {}", error.why());

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::backup::BackupView;
 use super::backup::bar::Bar;
 use super::backup::target::Writable;
-use crate::args::{Args, OneBackup};
+use crate::args::{Globals, OneBackup};
 use crate::cluster::caller;
 use crate::code::Exit;
 use crate::environment::Environment;
@@ -45,7 +45,7 @@ impl Answer for Restored {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     asked: &OneBackup,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

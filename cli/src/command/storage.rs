@@ -14,8 +14,9 @@ use neokv_inspect::{InspectError, Source, region};
 use serde::Serialize;
 
 use super::{answer, limit, maintenance, or_dash};
-use crate::args::{Args, Cf, Sst, Storage};
+use crate::args::{Cf, Globals, Sst, Storage};
 use crate::code::Exit;
+pub use crate::compat::handlers::storage::run;
 use crate::environment::Environment;
 use crate::error::{CliError, nearest};
 use crate::output::amount::Size;
@@ -30,8 +31,8 @@ use crate::target::About;
 ///
 /// # Errors
 /// There is no answer, or a change is refused.
-pub fn run(
-    args: &Args,
+pub(crate) fn execute(
+    args: &Globals,
     command: &Storage,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -261,7 +262,7 @@ struct Write {
 }
 
 fn writes(
-    args: &Args,
+    args: &Globals,
     family: Option<Family>,
     limit: usize,
     environment: &mut Environment<'_>,

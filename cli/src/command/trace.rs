@@ -32,7 +32,7 @@ use serde::Serialize;
 use super::changed_rows::{COMPARED, ChangedRow};
 use super::raft::entry;
 use super::{encode, expect_user_keys, time};
-use crate::args::{self, Args};
+use crate::args::{self, Globals};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -122,7 +122,7 @@ struct Place {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     trace: &args::Trace,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -213,7 +213,7 @@ impl Request {
     /// Sends it to one store.
     fn send(
         &self,
-        args: &Args,
+        args: &Globals,
         source: &Source,
         environment: &mut Environment<'_>,
     ) -> Result<Traced, CliError> {

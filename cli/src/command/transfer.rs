@@ -15,8 +15,7 @@ use neokv_migrate::listing::Lister;
 use neokv_migrate::sender::Stores;
 use neokv_migrate::target;
 
-use crate::args::Args;
-use crate::args::Transfer;
+use crate::args::{Globals, Migration};
 use crate::code::Exit;
 use crate::environment::{Environment, Progress};
 use crate::error::CliError;
@@ -27,17 +26,14 @@ use crate::redis::Credentials;
 use crate::survey::{SourceKind, Survey, Surveyor};
 
 pub(super) fn run(
-    args: &Args,
-    transfer: &Transfer,
+    args: &Globals,
+    migration: &Migration,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    match transfer {
-        Transfer::Import(options) => import::run(args, options, environment),
-        Transfer::ImportUsers(options) => users::run(args, options, environment),
-        Transfer::Health(command) => super::live::health::run(args, *command, environment),
-        Transfer::Diagnose(command) => super::diagnose::run(args, command, environment),
-        Transfer::Web(_) => Err(super::not_nested()),
-        Transfer::Export(options) => export::run(args, options, environment),
+    match migration {
+        Migration::Import(options) => import::run(args, options, environment),
+        Migration::ImportUsers(options) => users::run(args, options, environment),
+        Migration::Export(options) => export::run(args, options, environment),
     }
 }
 
@@ -52,7 +48,7 @@ struct Destination {
 impl Destination {
     /// Finds the leaders. Without a token they are only read.
     fn find(
-        args: &Args,
+        args: &Globals,
         token: Option<WriteToken>,
         environment: &mut Environment<'_>,
     ) -> Result<Destination, CliError> {

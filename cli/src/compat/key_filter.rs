@@ -2,8 +2,9 @@
 #![expect(deprecated, reason = "the released type of a field")]
 
 use clap::{ArgMatches, Args, Command, FromArgMatches};
-use neokv_encoding::metadata::{DataType, KeyType};
+use neokv_encoding::metadata::DataType;
 
+use super::command_line::Carried;
 use crate::args::FilterArgs;
 use crate::bytes_input::BytesArg;
 
@@ -23,16 +24,22 @@ pub struct KeyFilter {
 }
 
 impl KeyFilter {
-    pub(crate) fn key_type(&self) -> Option<KeyType> {
-        self.kind.map(DataType::key_type)
+    pub(super) fn of(filter: FilterArgs, carried: &mut Carried) -> KeyFilter {
+        let FilterArgs { slot, namespace, prefix, kind, from } = filter;
+        carried.key_type = kind.filter(|it| DataType::of(*it).is_none());
+        KeyFilter { slot, namespace, prefix, kind: kind.and_then(DataType::of), from }
+    }
+
+    pub(super) fn current(self, carried: &Carried) -> FilterArgs {
+        let KeyFilter { slot, namespace, prefix, kind, from } = self;
+        let kind = kind.map(DataType::key_type).or(carried.key_type);
+        FilterArgs { slot, namespace, prefix, kind, from }
     }
 }
 
 impl FromArgMatches for KeyFilter {
     fn from_arg_matches(matches: &ArgMatches) -> Result<KeyFilter, clap::Error> {
-        let FilterArgs { slot, namespace, prefix, kind, from } =
-            FilterArgs::from_arg_matches(matches)?;
-        Ok(KeyFilter { slot, namespace, prefix, kind: kind.and_then(DataType::of), from })
+        Ok(KeyFilter::of(FilterArgs::from_arg_matches(matches)?, &mut Carried::default()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {

@@ -4,8 +4,9 @@ use neokv_encoding::explain::columns::cut;
 use serde::Serialize;
 
 use super::{COURSE, Lesson, Student};
-use crate::args::Args;
+use crate::args::Globals;
 use crate::code::Exit;
+pub use crate::compat::handlers::console::{learn, quiz};
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::listing::{Listed, Listing, cells};
@@ -29,8 +30,8 @@ struct Console<'a, 'e> {
 ///
 /// # Errors
 /// There is no such lesson, or its servers do not start.
-pub fn learn(
-    args: &Args,
+pub(crate) fn run_lessons(
+    args: &Globals,
     name: Option<&str>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -53,8 +54,8 @@ pub fn learn(
 ///
 /// # Errors
 /// That gives no answer.
-pub fn quiz(
-    args: &Args,
+pub(crate) fn run_quiz(
+    args: &Globals,
     seed: Option<u64>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

@@ -39,7 +39,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use self::controls::Controls;
 use self::requests::Backend;
-use crate::args::{Args, Web};
+use crate::args::{Globals, Web};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -126,7 +126,7 @@ impl Answer for Serving<'_> {
 
 /// `neoctl web`.
 pub(crate) fn run(
-    args: &Args,
+    args: &Globals,
     Web { port }: Web,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

@@ -15,7 +15,7 @@ use super::controls::Controls;
 use super::logs;
 use super::reply::{Bounded, Reply};
 use super::state::Poller;
-use crate::args::Args;
+use crate::args::Invocation;
 use crate::code::Exit;
 use crate::command::{self, messages};
 use crate::environment::{Environment, now_ms};
@@ -180,13 +180,15 @@ impl Backend {
     }
 
     fn run(&self, line: &Line, target: Target, may_write: bool) -> Result<Reply, CliError> {
-        let mut args = Args::read(Args::command(), &line.0).map_err(|error| {
-            let text = error.to_string();
-            let why = text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
-            CliError::usage("invalid request", why, "correct the request")
-        })?;
+        let Invocation { mut args, action } = Invocation::read(Invocation::command(), &line.0)
+            .map_err(|error| {
+                let text = error.to_string();
+                let why =
+                    text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ");
+                CliError::usage("invalid request", why, "correct the request")
+            })?;
         (args.target, args.output, args.guard.write) = (target, JSON, may_write);
-        self.capture(|environment| command::run(&args, environment))
+        self.capture(|environment| command::execute(&args, &action, environment))
     }
 
     fn print(&self, answer: &impl Answer, survey: &Survey) -> Result<Reply, CliError> {

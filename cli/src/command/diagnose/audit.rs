@@ -4,7 +4,7 @@ use neokv_encoding::audit::Record;
 use neokv_encoding::catalog::{Catalog, LEVEL, RECORD};
 use serde::Serialize;
 
-use crate::args::{Args, Audit};
+use crate::args::{Audit, Globals};
 use crate::code::Exit;
 use crate::command::{limit, live};
 use crate::environment::Environment;
@@ -96,7 +96,7 @@ impl Answer for Trail {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     options: &Audit,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -113,7 +113,7 @@ pub(super) fn run(
 
 /// The catalog, its source, and why it may lack records.
 fn read(
-    args: &Args,
+    args: &Globals,
     environment: &Environment<'_>,
 ) -> Result<(Catalog, Header, Option<String>), CliError> {
     if args.target.asks_cluster()? {

@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::servers::{Server, Servers, each};
-use crate::args::Args;
+use crate::args::{Globals, Invocation};
 use crate::code::Exit;
 use crate::command;
 use crate::environment::Environment;
@@ -100,7 +100,7 @@ impl Answer for Written {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     file: &Path,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -176,8 +176,10 @@ fn of_server(server: &Server, now_ms: u64) -> Answers {
 /// What `neoctl -o json LINE` prints.
 fn answer(line: &str, target: &Target, now_ms: u64) -> Result<Value, CliError> {
     let words = ["neoctl", "-o", "json"].into_iter().chain(line.split(' '));
-    let args = Args::read(Args::command(), &words.map(OsString::from).collect::<Vec<_>>());
-    let args = args.map_err(|why| CliError::local(format!("run {line}"), why))?;
+    let read =
+        Invocation::read(Invocation::command(), &words.map(OsString::from).collect::<Vec<_>>());
+    let Invocation { args, action } =
+        read.map_err(|why| CliError::local(format!("run {line}"), why))?;
     let mut printed = Vec::new();
     let mut environment = Environment {
         stdin: &mut io::empty(),
@@ -190,7 +192,7 @@ fn answer(line: &str, target: &Target, now_ms: u64) -> Result<Value, CliError> {
         now_ms,
         variable: &|_| None,
     };
-    command::run(&Args { target: target.clone(), ..args }, &mut environment)?;
+    command::execute(&Globals { target: target.clone(), ..args }, &action, &mut environment)?;
     serde_json::from_slice(&printed).map_err(|why| CliError::local(format!("run {line}"), why))
 }
 

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::servers::{Servers, each};
-use crate::args::Args;
+use crate::args::Globals;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -56,7 +56,7 @@ impl Answer for Levels {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     level: Option<&str>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

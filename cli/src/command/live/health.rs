@@ -3,8 +3,8 @@
 //! The meta servers only say which stores there are. Their picture of a store is as old as its last
 //! heartbeat, which may come from a process that has since exited, so each store is asked itself.
 
-mod status;
-mod wait;
+pub(crate) mod status;
+pub(crate) mod wait;
 
 use std::collections::BTreeMap;
 
@@ -15,23 +15,8 @@ use neokv_meta::api::{DescribeReply, DescribedStore};
 use neokv_meta::observe::troubles::name_regions;
 
 use super::findings;
-use crate::args::{Args, Health};
-use crate::code::Exit;
-use crate::environment::Environment;
 use crate::error::CliError;
 use crate::target::Target;
-
-/// Runs one of the two commands.
-pub(in crate::command) fn run(
-    args: &Args,
-    command: Health,
-    environment: &mut Environment<'_>,
-) -> Result<Exit, CliError> {
-    match command {
-        Health::Status => status::run(args, environment),
-        Health::StoreWait(options) => wait::run(args, options.max_wait, environment),
-    }
-}
 
 /// What a running server says of itself.
 #[derive(Clone, Debug, Default)]

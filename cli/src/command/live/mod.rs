@@ -50,9 +50,10 @@ use super::allow;
 use super::doctor::{self, Findings};
 use super::slot::Slots;
 use super::slot_map::SlotMap;
-use crate::args::{Args, Meta, Namespace, RegionChange, Store};
+use crate::args::{Globals, Meta, NamespaceAction, RegionChange, Store};
 use crate::cluster::Cluster;
 use crate::code::Exit;
+pub use crate::compat::handlers::live::*;
 use crate::environment::Environment;
 use crate::error::{CliError, missing};
 use crate::guard::Plan;
@@ -66,8 +67,8 @@ use crate::target::About;
 ///
 /// # Errors
 /// There is no answer.
-pub fn region(
-    args: &Args,
+pub(crate) fn run_region(
+    args: &Globals,
     id: Option<u64>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -81,8 +82,8 @@ pub fn region(
 ///
 /// # Errors
 /// There is no answer.
-pub fn consistency(
-    args: &Args,
+pub(crate) fn run_consistency(
+    args: &Globals,
     id: Option<u64>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -96,8 +97,8 @@ pub fn consistency(
 ///
 /// # Errors
 /// There is no answer.
-pub fn rewind_clock(
-    args: &Args,
+pub(crate) fn run_rewind_clock(
+    args: &Globals,
     id: Option<u64>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -116,8 +117,8 @@ pub fn rewind_clock(
 ///
 /// # Errors
 /// There is no answer, or the change is refused.
-pub fn change_region(
-    args: &Args,
+pub(crate) fn run_change_region(
+    args: &Globals,
     change: RegionChange,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -137,8 +138,8 @@ pub fn change_region(
 ///
 /// # Errors
 /// There is no answer, or a change is refused.
-pub fn store(
-    args: &Args,
+pub(crate) fn run_store(
+    args: &Globals,
     store: &Store,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -175,7 +176,11 @@ pub fn store(
 ///
 /// # Errors
 /// There is no answer, or a change is refused.
-pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+pub(crate) fn run_meta(
+    args: &Globals,
+    meta: &Meta,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
     match meta {
         Meta::Members if !args.target.asks_cluster()? => {
             let (source, header, _) = meta_server(args, environment)?;
@@ -192,7 +197,7 @@ pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Resu
             let rules = operators::rules(open(args)?.rules()?);
             answer(args, environment, |_| Ok(rules))
         }
-        Meta::Schema => namespace(args, &Namespace::List, environment),
+        Meta::Schema => run_namespace(args, &NamespaceAction::List, environment),
         Meta::Tso => {
             let taken = tso::Taken::from(open(args)?.timestamp()?);
             answer(args, environment, |_| Ok(taken))
@@ -233,7 +238,7 @@ pub fn meta(args: &Args, meta: &Meta, environment: &mut Environment<'_>) -> Resu
 
 /// `meta level`.
 fn format_level(
-    args: &Args,
+    args: &Globals,
     to: Option<u32>,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -252,26 +257,26 @@ fn format_level(
 ///
 /// # Errors
 /// There is no answer, or a change is refused.
-pub fn namespace(
-    args: &Args,
-    namespace: &Namespace,
+pub(crate) fn run_namespace(
+    args: &Globals,
+    namespace: &NamespaceAction,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     match namespace {
-        Namespace::List => {
+        NamespaceAction::List => {
             answer(args, environment, |known| Ok(namespaces::Namespaces::new(known)))
         }
-        Namespace::Put(put) => {
+        NamespaceAction::Put(put) => {
             let (cluster, known, header) = describe(args, environment)?;
-            let plan = plan::namespace(&known, put, &args.target.flags);
+            let plan = plan::namespace(&known, put);
             let Some(token) = allow(args, &plan, &header, environment)? else {
                 return Ok(Exit::Ok);
             };
-            let (change, changed) = namespaces::put(&known, put, &args.target.flags, environment)?;
+            let (change, changed) = namespaces::put(&known, put, environment)?;
             cluster.change(change, token)?;
             print(&changed, Some(&header), &args.output, environment)
         }
-        Namespace::Remove { id } => {
+        NamespaceAction::Remove { id } => {
             let (cluster, known, header) = describe(args, environment)?;
             let removed = namespaces::removed(&known, *id)?;
             let effect = format!("remove namespace {id} with its token, users and functions");
@@ -289,8 +294,8 @@ pub fn namespace(
 ///
 /// # Errors
 /// There is no answer.
-pub fn slots(
-    args: &Args,
+pub(crate) fn run_slots(
+    args: &Globals,
     slots: Slots,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -301,7 +306,10 @@ pub fn slots(
 ///
 /// # Errors
 /// There is no answer.
-pub fn slot_map(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+pub(crate) fn run_slot_map(
+    args: &Globals,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
     answer(args, environment, |known| {
         let (regions, problems) = regions::read(known);
         let led = regions.iter().map(|region| (&region.descriptor, region.leader_store()));
@@ -313,7 +321,10 @@ pub fn slot_map(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, 
 ///
 /// # Errors
 /// The addresses or certificates cannot be used.
-pub fn doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+pub(crate) fn run_doctor(
+    args: &Globals,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
     let cluster = open(args)?;
     let known = cluster.describe();
     let mut found = findings::of_servers(&cluster.all_statuses());
@@ -335,7 +346,7 @@ pub fn doctor(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, Cl
 }
 
 /// The cluster that the command line or the environment names.
-pub(super) fn open(args: &Args) -> Result<Cluster, CliError> {
+pub(super) fn open(args: &Globals) -> Result<Cluster, CliError> {
     if !args.target.asks_cluster()? {
         return Err(CliError::usage(
             "this command requires a live cluster",
@@ -348,7 +359,7 @@ pub(super) fn open(args: &Args) -> Result<Cluster, CliError> {
 
 /// The same, with what its meta servers know now, and who has said that.
 pub(super) fn describe(
-    args: &Args,
+    args: &Globals,
     environment: &Environment<'_>,
 ) -> Result<(Cluster, DescribeReply, Header), CliError> {
     let cluster = open(args)?;
@@ -359,7 +370,7 @@ pub(super) fn describe(
 
 /// The one meta server that is named, and its records.
 fn meta_server(
-    args: &Args,
+    args: &Globals,
     environment: &Environment<'_>,
 ) -> Result<(Source, Header, Records), CliError> {
     let refused = |what| {
@@ -382,7 +393,7 @@ fn meta_server(
 
 /// Prints what `ask` finds in the description of the cluster.
 fn answer<A: Answer>(
-    args: &Args,
+    args: &Globals,
     environment: &mut Environment<'_>,
     ask: impl FnOnce(&DescribeReply) -> Result<A, CliError>,
 ) -> Result<Exit, CliError> {

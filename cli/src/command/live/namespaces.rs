@@ -9,10 +9,10 @@ use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
 use super::missing;
-use crate::args;
+use crate::args::PutArgs;
 use crate::environment::Environment;
 use crate::error::CliError;
-use crate::input::{CommandFlags, check_variable};
+use crate::input::check_variable;
 use crate::output::Answer;
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
@@ -108,15 +108,15 @@ pub(super) struct Changed {
 /// What to ask of the meta servers for `namespace put`, and the answer if they do it.
 pub(super) fn put(
     known: &DescribeReply,
-    put: &args::PutNamespace,
-    flags: &CommandFlags,
+    asked: &PutArgs,
     environment: &mut Environment<'_>,
 ) -> Result<(Change, Changed), CliError> {
+    let put = &asked.put;
     let exists = known.namespaces.iter().any(|namespace| namespace.id == put.id);
     // Clients are in namespace 0 if they give no token.
-    let needs_token = put.id != 0 && (put.replaces_token(flags) || !exists);
+    let needs_token = put.id != 0 && (asked.replaces_token() || !exists);
     let token_sha256 = match needs_token {
-        true => Sha256::digest(token(flags, environment)?).to_vec(),
+        true => Sha256::digest(token(asked, environment)?).to_vec(),
         false => Vec::new(),
     };
     let namespace = proto::Namespace {
@@ -135,9 +135,9 @@ pub(super) fn put(
 }
 
 /// The token: from `--token-file`, else from the environment, else from standard input.
-fn token(flags: &CommandFlags, environment: &mut Environment<'_>) -> Result<String, CliError> {
+fn token(asked: &PutArgs, environment: &mut Environment<'_>) -> Result<String, CliError> {
     let given = (environment.variable)(TOKEN).filter(|token| !token.is_empty());
-    let token = match (&flags.token_file, given) {
+    let token = match (&asked.token_file, given) {
         (Some(file), _) => file.read("--token-file")?,
         (None, Some(given)) => {
             let token = given.into_string().map_err(|_| {

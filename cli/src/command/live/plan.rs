@@ -4,10 +4,9 @@ use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{ChangeRegion, ChangeSettings, DescribeReply, MergeRegions, SplitRegion};
 
 use super::stores;
-use crate::args::{OnStore, PutNamespace, RegionChange, Store};
+use crate::args::{OnStore, PutArgs, PutNamespace, RegionChange, Store};
 use crate::error::CliError;
 use crate::guard::Plan;
-use crate::input::CommandFlags;
 use crate::output::Answer;
 use crate::output::amount::Size;
 use crate::output::table::Page;
@@ -79,11 +78,11 @@ pub(super) fn settings(asked: &ChangeSettings) -> Option<Plan> {
 }
 
 /// Of `namespace put`.
-pub(super) fn namespace(known: &DescribeReply, put: &PutNamespace, flags: &CommandFlags) -> Plan {
-    let PutNamespace { id, name, .. } = put;
+pub(super) fn namespace(known: &DescribeReply, asked: &PutArgs) -> Plan {
+    let PutNamespace { id, name, .. } = &asked.put;
     Plan::new(match known.namespaces.iter().any(|namespace| namespace.id == *id) {
         false => format!("create namespace {id} ({name:?})"),
-        true if put.replaces_token(flags) => {
+        true if asked.replaces_token() => {
             format!("replace the token, name and limits of namespace {id}")
         }
         true => format!("replace the name and limits of namespace {id}"),

@@ -6,7 +6,7 @@ use neokv_meta::api::change_request::Change;
 use serde::Serialize;
 
 use super::listed;
-use crate::args::Args;
+use crate::args::Globals;
 use crate::cluster::Cluster;
 use crate::code::Exit;
 use crate::command::allow;
@@ -40,7 +40,7 @@ pub(super) fn is_gone(region: &Descriptor, lost: &[u64]) -> bool {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     cluster: &Cluster,
     survey: &Survey,
     lost: &[u64],

@@ -8,7 +8,7 @@ use neokv_migrate::live::Live;
 use serde::Serialize;
 
 use super::{Destination, Stderr};
-use crate::args::Args;
+use crate::args::Globals;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -46,7 +46,7 @@ struct DifferingKey {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     job: &Job,
     live: &Live,
     environment: &mut Environment<'_>,

@@ -16,7 +16,7 @@ use neokv_redis::namespace::in_database;
 use serde::Serialize;
 
 use super::Stderr;
-use crate::args::{self, Args};
+use crate::args::{self, Globals};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::{CliError, missing};
@@ -42,7 +42,7 @@ struct Exported {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     options: &args::Export,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
@@ -90,7 +90,7 @@ pub(super) fn run(
 
 /// The namespace to export. `import` takes it from the token, so a token here is likely meant to.
 fn namespace(
-    args: &Args,
+    args: &Globals,
     options: &args::Export,
     cut: &Cut,
     environment: &Environment<'_>,

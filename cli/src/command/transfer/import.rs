@@ -5,7 +5,7 @@ use neokv_migrate::loader::Counts;
 use serde::Serialize;
 
 use super::{Destination, Stderr};
-use crate::args::{Args, Import};
+use crate::args::{Globals, Import};
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -36,7 +36,7 @@ struct Imported {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     options: &Import,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

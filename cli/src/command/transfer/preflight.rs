@@ -6,7 +6,7 @@ use neokv_migrate::preflight::{self, Stops};
 use serde::Serialize;
 
 use super::Destination;
-use crate::args::Args;
+use crate::args::Globals;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -32,7 +32,7 @@ struct Found {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     job: &Job,
     live: &Live,
     environment: &mut Environment<'_>,

@@ -8,7 +8,7 @@ use neokv_resp::client::Value;
 use serde::Serialize;
 
 use super::Destination;
-use crate::args::{Args, ImportUsers};
+use crate::args::{Globals, ImportUsers};
 use crate::code::{Code, Exit};
 use crate::environment::Environment;
 use crate::error::CliError;
@@ -28,7 +28,7 @@ struct ImportedUsers {
 }
 
 pub(super) fn run(
-    args: &Args,
+    args: &Globals,
     options: &ImportUsers,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {

@@ -6,7 +6,7 @@ use neokv_meta::registry::MetaError;
 use serde::Serialize;
 
 use super::{RegionProblems, Report, Reports};
-use crate::args::Args;
+use crate::args::Globals;
 use crate::code::Exit;
 use crate::command::live::{self, findings};
 use crate::command::{import_mode, or_dash};
@@ -71,7 +71,7 @@ struct RegionCounts {
     changing: usize,
 }
 
-pub(super) fn run(args: &Args, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
+pub(crate) fn run(args: &Globals, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
     let mut status = Status {
         state: State::Healthy,
         servers: Vec::new(),
@@ -120,7 +120,7 @@ impl Status {
     }
 
     /// The server of `--dir`, `--server` or `--store`.
-    fn add_single(&mut self, args: &Args) -> Result<(), CliError> {
+    fn add_single(&mut self, args: &Globals) -> Result<(), CliError> {
         let place = args.target.place();
         let report = match args.target.session(About::Store) {
             Err(error) if error.code().exit == Exit::Usage => return Err(error),

@@ -13,7 +13,7 @@ use neokv_meta::decide::regions::owners;
 use serde::Serialize;
 
 use super::{RegionProblems, Report, Reports};
-use crate::args::Args;
+use crate::args::Globals;
 use crate::code::Exit;
 use crate::command::live;
 use crate::environment::Environment;
@@ -39,8 +39,8 @@ struct Waited {
     obstacles: Vec<String>,
 }
 
-pub(super) fn run(
-    args: &Args,
+pub(crate) fn run(
+    args: &Globals,
     max_wait: Duration,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
