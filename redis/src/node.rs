@@ -214,7 +214,7 @@ impl Node {
             server.stop(GRACE).await;
             return Err(NodeError::SentinelPort(error));
         }
-        if let Some(path) = self.context.settings.unixsocket()
+        if let Some(path) = self.context.settings.options().unixsocket
             && let Err(source) = server.listen_unix(&path).await
         {
             server.stop(GRACE).await;

@@ -203,7 +203,7 @@ fn hello(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let role = if super::sentinel::replica_of(cx.host).is_some() { "replica" } else { "master" };
     let fields = [
         ("server", Reply::bulk("redis")),
-        ("version", Reply::bulk(cx.host.settings().redis_version())),
+        ("version", Reply::bulk(cx.host.settings().options().redis_version)),
         ("proto", Reply::Integer(i64::from(session.protocol.version()))),
         ("id", Reply::count(session.client.id)),
         ("mode", Reply::bulk(mode)),

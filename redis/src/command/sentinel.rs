@@ -147,7 +147,7 @@ fn describe_master(cx: &SessionCx<'_>) -> CommandResult {
         None => (stores.into_iter().find(|it| is_here(cx, it)), "master,s_down,o_down"),
     };
     let node = node.ok_or_else(|| CommandError::custom("TRYAGAIN no store is known yet"))?;
-    let name = cx.host.settings().sentinel_name();
+    let name = cx.host.settings().options().sentinel_name;
     let counts = [("num-slaves", others.clone()), ("num-other-sentinels", others)];
     Ok(describe(cx, &node, (name, flags.into()), counts))
 }
@@ -201,7 +201,7 @@ fn stores(cx: &SessionCx<'_>) -> Result<Vec<NodeInfo>, CommandError> {
 }
 
 fn check_name(cx: &SessionCx<'_>, args: &Args) -> Result<(), CommandError> {
-    let (asked, name) = (args::get(args, 2)?, cx.host.settings().sentinel_name());
+    let (asked, name) = (args::get(args, 2)?, cx.host.settings().options().sentinel_name);
     if asked == name.as_bytes() {
         return Ok(());
     }

@@ -3,10 +3,11 @@
 //! [`neokv_options::loader`] finds the text of each option. This module parses it, or the default,
 //! by the table. Each value remembers its [`Source`], for errors and for `--print-config`.
 
+use super::Config;
 use super::command_line;
 use super::error::ConfigError;
 use super::event_classes::EventClasses;
-use super::options::{Config, ConfigOption, OPTIONS};
+use super::options::{ConfigOption, OPTIONS, Options};
 use super::program::Program;
 use super::redis_names;
 use super::source::Source;
@@ -39,6 +40,24 @@ pub struct Settings {
     pub list: Vec<Setting>,
     /// Things worth a line in the log that are not errors.
     pub notes: Vec<String>,
+}
+
+impl Settings {
+    /// Every option, with any changes that were made to `config` after loading.
+    ///
+    /// This released struct cannot hold the result, so each call builds it: keep it off the path
+    /// of data commands.
+    pub(crate) fn options(&self) -> Options {
+        let Some(mut options) = read(&self.list) else {
+            unreachable!("every default in the table of options has the type of its field");
+        };
+        self.config.copy_to(&mut options);
+        options
+    }
+}
+
+fn read(list: &[Setting]) -> Option<Options> {
+    Options::read(|name| list.iter().find(|it| it.option.name == name).map(|it| &it.value))
 }
 
 /// What the command line asks for.
@@ -84,8 +103,7 @@ pub fn load_for(
         .map_err(ConfigError::of)?;
     let list = OPTIONS.iter().map(|option| setting(program, option, &loaded));
     let mut list = list.collect::<Result<Vec<_>, _>>()?;
-    let values: Vec<OptionValue> = list.iter().map(|setting| setting.value.clone()).collect();
-    let config = Config::from_values(&values).ok_or(ConfigError::Table)?;
+    let config = Config::of(read(&list).ok_or(ConfigError::Table)?);
     let port = list.iter().find(|setting| setting.option.name == "port");
     if config.port.or(config.redis_tls_port).is_none()
         && let Some(port) = port

@@ -1,14 +1,13 @@
 //! The one table of options.
 //!
-//! A row gives an option everything: the field of [`Config`] that the program reads, the flag, and
+//! A row gives an option everything: its typed field of [`Options`], the flag, and
 //! by rule the environment variable (`NEOKV_` and the flag's name) and the place in the TOML file
 //! (the group's section and the flag's name). The reader, `--help`, `--print-config`,
 //! `conf/neokv.toml` and CONFIG GET all walk this table, so an option cannot exist in one of them
 //! and be missing from another.
 //!
-//! A new option is a row after `+ methods`, read through a method of [`Settings`](super::Settings):
-//! [`Config`] is released with public fields only, so it cannot get another. Tests check that
-//! defaults are within range, names are unique, and the shipped file is current.
+//! A new option is a new row, read from [`Settings::options`](super::Settings::options). Tests
+//! check that defaults are within range, names are unique, and the shipped file is current.
 
 pub use super::group::OptionGroup;
 use super::value::OptionKind::{
@@ -81,10 +80,15 @@ pub enum LogFormat {
     Json,
 }
 
-/// Turns a read [`OptionValue`] into the type of a [`Config`] field; `None` if the table pairs a
+/// Turns a read [`OptionValue`] into the type of an [`Options`] field; `None` if the table pairs a
 /// kind with a wrong type.
 trait FromValue: Sized {
     fn from_value(value: &OptionValue) -> Option<Self>;
+}
+
+/// A value, or else the default, as the type of its field.
+fn typed<T: FromValue>(value: Option<&OptionValue>, kind: OptionKind, default: &str) -> Option<T> {
+    value.and_then(T::from_value).or_else(|| T::from_value(&kind.parse(default)?))
 }
 
 macro_rules! from_value {
@@ -167,9 +171,6 @@ macro_rules! options {
     ($(
         $field:ident: $ty:ty = $name:literal, $group:ident, $kind:expr, $default:literal,
         $config_get:literal, $help:literal;
-    )* + methods: $(
-        $method:ident: $m_ty:ty = $m_name:literal, $m_group:ident, $m_kind:expr,
-        $m_default:literal, $m_config_get:literal, $m_help:literal;
     )*) => {
         /// Every option, in the order in which help lists them.
         pub const OPTIONS: &[ConfigOption] = &[$(ConfigOption {
@@ -179,36 +180,26 @@ macro_rules! options {
             default: $default,
             config_get: $config_get,
             help: $help,
-        },)* $(ConfigOption {
-            name: $m_name,
-            group: OptionGroup::$m_group,
-            kind: $m_kind,
-            default: $m_default,
-            config_get: $m_config_get,
-            help: $m_help,
         },)*];
 
-        impl super::Settings {
-            $(#[doc = $m_help] pub(crate) fn $method(&self) -> $m_ty {
-                let setting = self.list.iter().find(|it| it.option.name == $m_name);
-                setting.and_then(|it| <$m_ty>::from_value(&it.value)).unwrap_or_default()
-            })*
-        }
-
         /// The effective value of every option, typed.
-        #[derive(Clone, Debug, PartialEq, Eq)]
-        pub struct Config {
+        pub(crate) struct Options {
             $(#[doc = $help] pub $field: $ty,)*
         }
 
-        impl Config {
-            /// `values` in the table's order; `None` if a kind and a field's type do not fit each
-            /// other.
-            pub(super) fn from_values(values: &[OptionValue]) -> Option<Config> {
-                let mut values = values.iter();
-                Some(Config { $($field: <$ty>::from_value(values.next()?)?,)* })
+        impl Options {
+            /// Takes each value from `find`, or else the default. `None` if the table pairs a kind
+            /// with a wrong type or default.
+            pub(super) fn read<'a>(find: impl Fn(&str) -> Option<&'a OptionValue>) -> Option<Self> {
+                Some(Options { $($field: typed(find($name), $kind, $default)?,)* })
             }
         }
+
+        /// The help of the option with this field name, as a literal for documentation.
+        macro_rules! option_help {
+            $(($field) => { $help };)*
+        }
+        pub(crate) use option_help;
     };
 }
 
@@ -437,7 +428,6 @@ options! {
     log_level: &'static str = "log-level", Observe, Word(LOG_LEVEL), "info", "loglevel",
         "Minimum severity of log messages.";
 
-    + methods:
     unlock_default_user: bool = "unlock-default-user", Network, Flag, "no",
         "unlock-default-user",
         "Ignore the ACL rules of the user default on this node, to recover from a lockout.";

@@ -102,7 +102,7 @@ pub(crate) fn stop_listening_unless_allowed(session: &mut Session, user: Option<
 /// Puts the users of a catalog into effect on this node. Their connections are woken if they have
 /// changed, or if the catalog is stale.
 pub(crate) fn apply_users(host: &dyn Host, catalog: &Catalog) {
-    let is_unlocked = host.settings().unlock_default_user();
+    let is_unlocked = host.settings().options().unlock_default_user;
     let is_used =
         |namespace, name: &str| name != DEFAULT || namespace == OPEN_NAMESPACE && !is_unlocked;
     let affected = host.schema().learn_users(catalog, is_used);

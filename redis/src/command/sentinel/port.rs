@@ -22,7 +22,7 @@ pub(crate) fn refusal(command: &Command) -> Option<String> {
 
 /// The reply to ROLE.
 pub(crate) fn role(cx: &SessionCx<'_>) -> Reply {
-    let masters = vec![Reply::bulk(cx.host.settings().sentinel_name())];
+    let masters = vec![Reply::bulk(cx.host.settings().options().sentinel_name)];
     Reply::Array(vec![Reply::bulk("sentinel"), Reply::Array(masters)])
 }
 
@@ -38,7 +38,7 @@ pub(crate) fn info(cx: &SessionCx<'_>, names: &Args) -> Reply {
 
 fn server(cx: &SessionCx<'_>) -> Vec<String> {
     vec![
-        format!("redis_version:{}", cx.host.settings().redis_version()),
+        format!("redis_version:{}", cx.host.settings().options().redis_version),
         format!("neokv_version:{}", env!("CARGO_PKG_VERSION")),
         "redis_mode:sentinel".into(),
         format!("process_id:{}", std::process::id()),
@@ -52,7 +52,8 @@ fn masters(cx: &SessionCx<'_>) -> Vec<String> {
         Some(leader) => ("ok", host_and_port(cx, &leader)),
         None => ("odown", super::unknown_address()),
     };
-    let (name, stores) = (cx.host.settings().sentinel_name(), cx.host.topology().nodes().len());
+    let (name, stores) =
+        (cx.host.settings().options().sentinel_name, cx.host.topology().nodes().len());
     let counts = format!("slaves={},sentinels={stores}", stores.saturating_sub(1));
     let master = format!("master0:name={name},status={status},address={host}:{port},{counts}");
     vec!["sentinel_masters:1".into(), "sentinel_tilt:0".into(), master]

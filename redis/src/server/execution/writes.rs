@@ -336,7 +336,7 @@ async fn propose(
                 writes.reopen(left.iter().copied().zip(rest));
             }
             Err(ProposeError::Unknown { .. })
-                if writer.context.settings.disconnect_on_unknown() =>
+                if writer.context.settings.options().disconnect_on_unknown =>
             {
                 return Err(CloseReason::OutcomeUnknown);
             }
