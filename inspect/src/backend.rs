@@ -8,6 +8,7 @@ use neokv_engine::transfer::LivePage;
 use neokv_engine::{Cursor, Direction, Engine, FamilyStats, KeyRange, Read, Space};
 
 use crate::error::ReadError;
+use crate::proto::RegionRows;
 
 pub(crate) type Result<T> = std::result::Result<T, ReadError>;
 
@@ -28,6 +29,10 @@ pub(crate) trait Backend: Send + Sync {
     fn space(&self) -> Result<Space>;
     /// The size of the write-ahead log's files.
     fn wal_file_bytes(&self) -> Result<u64>;
+    /// What opening the store reads, in one call. `None` if it must be read row by row.
+    fn region_rows(&self) -> Result<Option<RegionRows>> {
+        Ok(None)
+    }
 }
 
 /// A walk over a range.

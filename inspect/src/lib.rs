@@ -29,8 +29,9 @@
 //! | [`server`] | whether a server runs on the directory |
 //! | `error` | why there is no answer |
 //! | `copy` | a copy of the directory, for those who want to change it |
+//! | `proto` | the messages of the inspection service |
 //! | `backend` | the trait behind which a store is read |
-//! | `proto`, [`online`] | a session with a running server |
+//! | [`online`] | a session with a running server |
 //! | [`timeline`] | events of a Region, and why its leader changed |
 //! | [`records`] | the records of the Regions |
 //! | [`progress`] | how far their logs go, and how far the effects are in RocksDB |

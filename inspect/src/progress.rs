@@ -21,6 +21,7 @@ use neokv_engine::{Direction, KeyRange};
 
 use crate::backend::Backend;
 use crate::error::ReadError;
+use crate::proto::LogEnd;
 use crate::records::RegionRecords;
 
 /// How far one Region is.
@@ -52,14 +53,16 @@ impl Progress {
 }
 
 /// Reads how far each living Region is. What cannot be read is a problem, and that Region is left
-/// out.
+/// out. `logs` has what is known already, in the order of the Regions.
 pub(crate) fn read(
     store: &dyn Backend,
     regions: &[RegionRecords],
+    logs: &[LogEnd],
 ) -> (BTreeMap<u64, Progress>, Vec<String>) {
     let (mut all, mut problems) = (BTreeMap::new(), Vec::new());
     for region in regions.iter().filter(|region| !region.is_tombstone()) {
-        match of(store, region) {
+        let known = logs.binary_search_by_key(&region.id, |log| log.region).ok();
+        match of(store, region, known.and_then(|at| logs.get(at))) {
             Ok(progress) => drop(all.insert(region.id, progress)),
             Err(error) => problems
                 .push(format!("failed to read the log position of Region {}: {error}", region.id)),
@@ -68,15 +71,24 @@ pub(crate) fn read(
     (all, problems)
 }
 
-fn of(store: &dyn Backend, region: &RegionRecords) -> Result<Progress, ReadError> {
-    let committed =
-        store.get(Family::RaftState, &raft_state(region.id, RaftStateKind::Committed))?;
+fn of(
+    store: &dyn Backend,
+    region: &RegionRecords,
+    known: Option<&LogEnd>,
+) -> Result<Progress, ReadError> {
+    let (committed, last) = match known {
+        Some(log) => (Some(log.committed.clone()), index_of(&log.last_key)),
+        None => (
+            store.get(Family::RaftState, &raft_state(region.id, RaftStateKind::Committed))?,
+            edge(store, region.id, Direction::Reverse)?,
+        ),
+    };
     // A damaged record is a problem of the answer that shows it.
     let committed = committed.and_then(|record| LogId::decode(&record).ok());
     Ok(Progress {
         applied: region.applied_id().map(|applied| applied.index),
         committed: committed.map(|committed| committed.index),
-        last: edge(store, region.id, Direction::Reverse)?,
+        last,
     })
 }
 
@@ -88,7 +100,11 @@ pub(crate) fn edge(
 ) -> Result<Option<u64>, ReadError> {
     let mut cursor = store.cursor(Family::RaftLog, span(region, 0, u64::MAX), direction)?;
     let found = cursor.next()?;
-    Ok(found.and_then(|(key, _)| decode_raft_log(key).ok()).map(|(_, index)| index))
+    Ok(found.and_then(|(key, _)| index_of(key)))
+}
+
+fn index_of(key: &[u8]) -> Option<u64> {
+    decode_raft_log(key).ok().map(|(_, index)| index)
 }
 
 /// All indexes of a Region's log, from one to another, both included.

@@ -13,6 +13,7 @@ use neokv_engine::{Direction, KeyRange};
 
 use crate::backend::Backend;
 use crate::error::ReadError;
+use crate::proto::Row;
 
 /// A record, or why it cannot be read; `None` if there is none.
 pub type Record<T> = Option<Result<T, DecodeError>>;
@@ -99,12 +100,21 @@ fn refusal<T>(record: &Record<T>) -> Option<&DecodeError> {
     record.as_ref().and_then(|record| record.as_ref().err())
 }
 
-/// Reads the records of all Regions, by id. Keys that belong to no Region are reported as problems.
-pub(crate) fn read(store: &dyn Backend) -> Result<(Vec<RegionRecords>, Vec<String>), ReadError> {
-    let mut regions: BTreeMap<u64, RegionRecords> = BTreeMap::new();
-    let mut problems = Vec::new();
+/// Reads the rows of the family.
+pub(crate) fn read(store: &dyn Backend) -> Result<Vec<Row>, ReadError> {
+    let mut rows = Vec::new();
     let mut cursor = store.cursor(Family::Region, KeyRange::all(), Direction::Forward)?;
     while let Some((key, value)) = cursor.next()? {
+        rows.push(Row { key: key.to_vec().into(), value: value.to_vec().into() });
+    }
+    Ok(rows)
+}
+
+/// The records of all Regions, by id. Keys that belong to no Region are reported as problems.
+pub(crate) fn decode(rows: &[Row]) -> (Vec<RegionRecords>, Vec<String>) {
+    let mut regions: BTreeMap<u64, RegionRecords> = BTreeMap::new();
+    let mut problems = Vec::new();
+    for Row { key, value } in rows {
         let (id, kind) = match decode_region(key) {
             Ok(found) => found,
             Err(error) => {
@@ -121,7 +131,7 @@ pub(crate) fn read(store: &dyn Backend) -> Result<(Vec<RegionRecords>, Vec<Strin
             RegionKind::Applied => region.applied = Some(Applied::decode(value)),
         }
     }
-    Ok((regions.into_values().collect(), problems))
+    (regions.into_values().collect(), problems)
 }
 
 #[cfg(test)]

@@ -154,11 +154,15 @@ impl Source {
         read_at_ms: u64,
     ) -> Result<Source, InspectError> {
         let failed = |error: ReadError| error.of("the Region records", &place);
-        let (regions, mut problems) = records::read(&*backend).map_err(failed)?;
+        let (records, logs) = match backend.region_rows().map_err(failed)? {
+            Some(rows) => (rows.records, rows.logs),
+            None => (records::read(&*backend).map_err(failed)?, Vec::new()),
+        };
+        let (regions, mut problems) = records::decode(&records);
         // An engine does not open with an identity that it cannot read.
         let identity = backend.get(Family::Default, key::IDENTITY).map_err(failed)?;
         let identity = identity.and_then(|record| Identity::decode(&record).ok());
-        let (progress, unknown) = progress::read(&*backend, &regions);
+        let (progress, unknown) = progress::read(&*backend, &regions, &logs);
         problems.extend(unknown);
         Ok(Source {
             backend,

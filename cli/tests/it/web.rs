@@ -357,3 +357,16 @@ fn a_playground_is_split_loaded_killed_paused_and_partitioned() {
     assert!(column(&web.control("pause", 1), "/process").contains(&"paused".into()));
     assert!(web.stop());
 }
+
+#[test]
+fn a_store_is_opened_with_the_same_calls_whatever_its_regions() {
+    let [few, many] = ["--initial-regions=2", "--initial-regions=100"].map(|regions| {
+        let real = Real::alone(&[regions]);
+        real.redis("SET a 1");
+        let output = real.command("-v get a").output().unwrap();
+        assert!(output.status.success());
+        String::from_utf8(output.stderr).unwrap()
+    });
+    assert!(few.contains("get metadata"), "{few}");
+    assert_eq!(few.lines().count(), many.lines().count(), "{many}");
+}

@@ -409,6 +409,7 @@ fn in_words(question: &Kind) -> String {
         Kind::SlotCounts(_) => "commands by slot".into(),
         Kind::Metrics(_) => "metrics".into(),
         Kind::Process(_) => "the process".into(),
+        Kind::RegionRows(_) => "the rows of all Regions".into(),
         Kind::Readiness(_) => "readiness".into(),
         Kind::StateFile(name) => format!("read {name}"),
         Kind::StoreAddress(asked) => format!("look up the store at {asked}"),

@@ -95,6 +95,11 @@ impl Backend for Session {
         Ok(Space { free, total, low, full })
     }
 
+    /// An older server does not know the question, and one with a corrupt row fails it.
+    fn region_rows(&self) -> Result<Option<proto::RegionRows>> {
+        Ok(self.exchange(Kind::RegionRows(Empty {}))?.region_rows)
+    }
+
     fn wal_file_bytes(&self) -> Result<u64> {
         let usage = self.ask(Kind::Metrics(true))?.metrics.and_then(|metrics| metrics.usage);
         Ok(usage.map_or(0, |usage| usage.wal))

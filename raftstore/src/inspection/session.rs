@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
+use neokv_encoding::key::{self, RaftStateKind};
 use neokv_engine::histogram::Histogram;
 use neokv_engine::sst::SstFile;
 use neokv_engine::wal::dump::{self, LoggedWrite};
@@ -56,15 +57,8 @@ impl<'a> Session<'a> {
                 answer.events = self.store.sessions().events.after(after);
             }
             Kind::Get(get) => answer.rows.extend(self.get(&get)?),
-            Kind::Scan(scan) => {
-                let (family, range) = range(&scan.range.unwrap_or_default())?;
-                let mut cursor = match scan.reverse {
-                    true => self.snapshot().cursor(family, range, Direction::Reverse)?,
-                    false => self.snapshot().scan(family, range)?,
-                };
-                let mut add = page(answer, scan.rows);
-                while cursor.next()?.is_some_and(|(key, value)| add(key, value)) {}
-            }
+            Kind::RegionRows(_) => answer.region_rows = Some(self.region_rows()?),
+            Kind::Scan(scan) => self.scan(scan, answer)?,
             Kind::Release(_) => self.snapshot = None,
             Kind::Storage(_) => {
                 answer.families = Family::ALL.map(|family| family_stats(engine, family)).into();
@@ -125,6 +119,31 @@ impl<'a> Session<'a> {
             false => self.snapshot().get(family(&get.family)?, &get.key)?,
         };
         Ok(value.map(|value| row(&get.key, &value)))
+    }
+
+    fn scan(&mut self, scan: proto::Scan, answer: &mut Answer) -> Result<()> {
+        let (family, range) = range(&scan.range.unwrap_or_default())?;
+        let mut cursor = match scan.reverse {
+            true => self.snapshot().cursor(family, range, Direction::Reverse)?,
+            false => self.snapshot().scan(family, range)?,
+        };
+        let mut add = page(answer, scan.rows);
+        while cursor.next()?.is_some_and(|(key, value)| add(key, value)) {}
+        Ok(())
+    }
+
+    fn region_rows(&mut self) -> Result<proto::RegionRows> {
+        let snapshot = self.snapshot();
+        let mut rows = proto::RegionRows::default();
+        let mut records = snapshot.scan(Family::Region, KeyRange::all())?;
+        while let Some((key, value)) = records.next()? {
+            rows.records.push(row(key, value));
+            let Ok((region, _)) = key::decode_region(key) else { continue };
+            if rows.logs.last().is_none_or(|log| log.region != region) {
+                rows.logs.push(log_end(snapshot, region)?);
+            }
+        }
+        Ok(rows)
     }
 
     fn report(&self, asked: &proto::AskProcess, answer: &mut Answer) -> Result<()> {
@@ -209,6 +228,16 @@ impl<'a> Session<'a> {
             max_level: neokv_encoding::level::MAX,
         }
     }
+}
+
+fn log_end(snapshot: &Snapshot<'_>, region: u64) -> Result<proto::LogEnd> {
+    let committed = key::raft_state(region, RaftStateKind::Committed);
+    let committed = snapshot.get(Family::RaftState, &committed)?;
+    let committed = Bytes::copy_from_slice(committed.as_deref().unwrap_or_default());
+    let log = KeyRange::new(key::raft_log(region, 0), key::prefix_end(&key::region_prefix(region)));
+    let mut log = snapshot.cursor(Family::RaftLog, log, Direction::Reverse)?;
+    let last_key = log.next()?.map(|(key, _)| Bytes::copy_from_slice(key)).unwrap_or_default();
+    Ok(proto::LogEnd { region, committed, last_key })
 }
 
 fn disk(engine: &Engine) -> Option<Disk> {
