@@ -42,6 +42,8 @@
 //! | [`recorded`] | a cluster as one meta server has recorded it |
 //! | `server_catalog` | one server's users, function libraries and settings |
 //! | [`survey`] | how every replica is at one moment |
+//! | [`health`] | the verdict on a survey |
+//! | [`timings`] | latency percentiles between two polls |
 //! | [`load`] | how many commands each slot gets |
 //! | [`variables`] | the environment variable of each option |
 //! | [`args`] | the command line |
@@ -95,6 +97,8 @@ pub mod error;
 #[doc(hidden)]
 pub mod guard;
 #[doc(hidden)]
+pub mod health;
+#[doc(hidden)]
 pub mod input;
 #[doc(hidden)]
 pub mod learn;
@@ -117,6 +121,8 @@ mod server_catalog;
 pub mod survey;
 #[doc(hidden)]
 pub mod target;
+#[doc(hidden)]
+pub mod timings;
 #[doc(hidden)]
 pub mod variables;
 #[doc(hidden)]

@@ -29,7 +29,15 @@ impl Credentials {
     /// # Errors
     /// A file cannot be used.
     pub fn new(tls: &tls::Options, environment: &Environment<'_>) -> Result<Credentials, CliError> {
-        let password = match (&tls.password_file, (environment.variable)(PASSWORD)) {
+        Credentials::with_password(tls, (environment.variable)(PASSWORD))
+    }
+
+    /// The same, given the variable's value.
+    pub(crate) fn with_password(
+        tls: &tls::Options,
+        variable: Option<OsString>,
+    ) -> Result<Credentials, CliError> {
+        let password = match (&tls.password_file, variable) {
             (Some(file), _) => Some(OsString::from(file.read("--password-file")?)),
             (None, password) => password,
         };
@@ -98,6 +106,11 @@ impl Connection {
     /// None came. An error that the store answers is a reply.
     pub fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value, CliError> {
         Ok(self.inner.call(words)?)
+    }
+
+    /// Waits for the next reply.
+    pub(crate) fn reply(&mut self) -> Result<Value, CliError> {
+        Ok(self.inner.reply()?)
     }
 
     /// Sends a command, and does not wait.

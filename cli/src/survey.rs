@@ -25,7 +25,7 @@ use crate::output::header::Header;
 use crate::output::json::Timestamp;
 use crate::target::{About, Target};
 
-/// See the module.
+/// The state of every replica at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Survey {
     /// When it was made, in milliseconds since 1970.
@@ -89,6 +89,24 @@ impl Region {
 }
 
 impl Survey {
+    /// The survey of stores that the caller has asked. It has no events.
+    pub(crate) fn of_statuses(
+        kind: SourceKind,
+        known: &DescribeReply,
+        statuses: impl IntoIterator<Item = (u64, Option<StoreStatus>)>,
+    ) -> Survey {
+        let mut survey = Survey { kind, ..Survey::default() };
+        for region in &known.regions {
+            survey.note(&region.descriptor);
+        }
+        for (store, status) in statuses {
+            survey.stores.insert(store, None);
+            status.into_iter().for_each(|status| survey.add(status));
+        }
+        survey.drop_merged();
+        survey
+    }
+
     /// The stores that have answered.
     pub fn answering(&self) -> impl Iterator<Item = u64> {
         self.stores.iter().filter(|(_, clients)| clients.is_some()).map(|(store, _)| *store)
@@ -261,6 +279,14 @@ impl Surveyor {
             }
         }
         self.target.remember(known);
+    }
+
+    /// Asks the stores that have answered the last survey, all at once, in the same sessions.
+    pub(crate) fn ask_again<T: Send>(&self, ask: impl Fn(&Session) -> Option<T> + Sync) -> Vec<T> {
+        std::thread::scope(|scope| {
+            let threads = self.sessions.values().map(|watched| scope.spawn(|| ask(&watched.0)));
+            threads.collect::<Vec<_>>().into_iter().filter_map(|it| it.join().ok()?).collect()
+        })
     }
 
     /// Whether a survey is of files only because their running server did not answer.

@@ -1,7 +1,7 @@
 // Requests to `neoctl web`, and how their results and errors are shown.
 
 /** @import { Answers, Envelope } from "./types" */
-import { button, h, patch } from "./dom.js";
+import { button, empty, h, patch } from "./dom.js";
 
 /** Longer than any action takes, such as a restart of all stores. */
 const TIMEOUT_MS = 120_000;
@@ -59,6 +59,24 @@ export function messageOf(error) {
 export function failure(error) {
   const hint = error instanceof Failure && error.hint && h("span", {}, `Hint: ${error.hint}`);
   return h("p", { class: "failure" }, h("strong", {}, `Error: ${messageOf(error)}`), hint);
+}
+
+/** A place for an answer. A late one does not replace a newer one. */
+export class Latest {
+  #asked = 0;
+
+  /** @param {string} invitation What it shows at first. */
+  constructor(invitation) {
+    this.root = h("div", { class: "stack" }, empty(invitation));
+  }
+
+  /** @param {() => Promise<import("./dom.js").Child[]>} ask */
+  async show(ask) {
+    const mine = ++this.#asked;
+    this.root.replaceChildren(empty("Waiting for the answer…"));
+    const content = await ask().catch((error) => [failure(error)]);
+    if (mine === this.#asked) this.root.replaceChildren(h("div", { class: "stack" }, ...content));
+  }
 }
 
 /** Counts the notices, so that a late timer does not clear a newer one. */

@@ -55,15 +55,20 @@ function summary({ kind, stores, regions, operators, playground }) {
   const leaderless = regions.filter((it) => it.leader === null).length;
   const degraded = regions.filter((it) => missing(it) > 0).length;
   const busy = operators.filter((it) => it.ended_ms === null).length;
+  // A live source has its verdict above the view.
   const health = [
     leaderless > 0 && badge(`✕ ${amount(leaderless)} without a leader`, "bad"),
     degraded > 0 && badge(`! ${amount(degraded)} with an unreachable replica`, "warn"),
     leaderless + degraded === 0 && regions.length > 0 && badge("✓ all have a leader", "good"),
-    busy > 0 && badge(`${count(busy, "operator")} in progress`),
   ];
   return [
     h("strong", {}, `${count(stores.length, "store")}, ${count(regions.length, "Region")}`),
-    h("span", { class: "grow" }, kind === "directory" ? badge("no server is running") : health),
+    h(
+      "span",
+      { class: "grow" },
+      kind === "replay" && health,
+      busy > 0 && badge(`${count(busy, "operator")} in progress`),
+    ),
     playground && h("span", { class: "buttons" }, playgroundButtons(playground)),
   ];
 }
@@ -237,7 +242,7 @@ export class ClusterView {
   render() {
     const { state, changes } = this.source;
     patch(this.#summary, summary(state));
-    patch(this.#problems, warnings(state.problems));
+    patch(this.#problems, warnings(state.problems ?? []));
     patch(
       this.#stores,
       state.stores.map((it) => storeCard(it, state)),

@@ -181,3 +181,25 @@ export function range({ start, end }) {
 export function sum(values) {
   return values.reduce((total, value) => total + value, 0);
 }
+
+/** @param {number} microseconds */
+export function duration(microseconds) {
+  return `${(microseconds / 1000).toFixed(3)} ms`;
+}
+
+/** Formats a length of time in its largest unit. @param {number} ms */
+export function span(ms) {
+  const units = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000 });
+  const [unit, size] = units.find(([, size]) => ms >= 2 * size) ?? ["s", 1000];
+  return `${amount(Math.max(0, ms) / size)} ${unit}`;
+}
+
+/** @param {() => unknown} action @param {Child[]} children */
+export function form(action, ...children) {
+  /** @param {Event} event */
+  const onsubmit = (event) => {
+    event.preventDefault();
+    action();
+  };
+  return h("form", { class: "toolbar", onsubmit }, ...children);
+}

@@ -3,9 +3,12 @@
 /** @import { View } from "./types" */
 import { failure, takeToken } from "./api.js";
 import { ClusterView } from "./cluster.js";
+import { CommandView } from "./command.js";
 import { badge, empty, patch } from "./dom.js";
-import { KeyView } from "./key.js";
+import { verdict } from "./health.js";
+import { KeysView } from "./keys.js";
 import { Live, readState } from "./live.js";
+import { OperationsView } from "./operations.js";
 import { RaftView } from "./raft.js";
 import { ReplayView } from "./replay.js";
 
@@ -23,8 +26,11 @@ function find(selector) {
 }
 
 function show() {
-  const name = ["#raft", "#key", "#replay"].includes(location.hash) ? location.hash : "#cluster";
-  for (const link of document.querySelectorAll("nav a")) {
+  const links = [...document.querySelectorAll("nav a")];
+  const name = links.some((it) => it.getAttribute("href") === location.hash)
+    ? location.hash
+    : "#cluster";
+  for (const link of links) {
     link.ariaCurrent = link.getAttribute("href") === name ? "page" : null;
   }
   const [view, main] = [views.get(name), find("main")];
@@ -35,17 +41,21 @@ function show() {
 
 async function poll() {
   const state = await readState();
+  const kind = live?.state.kind;
   if (live) {
-    // What the Key view offers depends on whether a server runs.
-    const hasChanged = live.state.kind !== state.kind;
     live.advance(state);
-    if (hasChanged) views.set("#key", new KeyView(live));
   } else {
     live = new Live(state);
     views.set("#cluster", new ClusterView(live, () => (location.hash = "#raft")));
     views.set("#raft", new RaftView(live));
-    views.set("#key", new KeyView(live));
+    views.set("#keys", new KeysView());
   }
+  // What these views offer depends on whether a server runs.
+  if (kind !== state.kind) {
+    views.set("#command", new CommandView(live));
+    views.set("#operations", new OperationsView(live));
+  }
+  patch(find("#health"), verdict(state));
   const mode = state.playground ? "playground" : state.writable ? "writable" : "read-only";
   patch(find("#source"), state.source, " ", badge(mode, state.writable ? "warn" : ""));
   if (location.hash !== "#replay") show();
@@ -57,6 +67,8 @@ async function keepPolling() {
   if (!document.hidden) {
     const problem = await poll().then(() => null, failure);
     patch(find("#connection"), problem);
+    // An old verdict must not pass for the current one.
+    if (problem) patch(find("#health"));
     document.body.classList.toggle("stale", problem !== null && location.hash !== "#replay");
   }
   setTimeout(keepPolling, Math.max(POLL_MS / 4, POLL_MS - (performance.now() - began)));

@@ -5,6 +5,7 @@ import { failure, query } from "./api.js";
 import { inspector } from "./bytes.js";
 import { eventList } from "./cluster.js";
 import { badge, button, empty, h, panel, patch, range, warnings } from "./dom.js";
+import { playgroundButtons, storeButtons } from "./playground.js";
 import { sequence } from "./sequence.js";
 import { marked, roleOf, selectedRegion } from "./slots.js";
 
@@ -53,12 +54,21 @@ function heading(region, peer) {
   return h("th", { scope: "col" }, title, h("div", { class: "positions" }, cells));
 }
 
+/** @param {import("./types").Playground} playground */
+function faultControls(playground) {
+  const stores = playground.stores.map(({ id }) =>
+    h("div", { class: "buttons" }, h("b", {}, `Store ${id}`), storeButtons(playground, id)),
+  );
+  return [stores, h("div", { class: "buttons" }, playgroundButtons(playground))];
+}
+
 /** @implements {View} */
 export class RaftView {
   /** @type {HTMLSelectElement} */
   #regions = h("select", { onchange: () => this.#choose(Number(this.#regions.value)) });
   #heartbeats = h("input", { type: "checkbox", onchange: () => this.#draw() });
   #about = h("span", { class: "grow muted" });
+  #faults = h("div", { class: "toolbar faults" });
   #pager = h("span", { class: "buttons" });
   #problems = h("div");
   #logs = h("div", { class: "scroll" });
@@ -104,6 +114,7 @@ export class RaftView {
       "div",
       { class: "stack" },
       h("div", { class: "toolbar" }, h("label", {}, "Region ", this.#regions), this.#about),
+      this.#faults,
       h(
         "div",
         { class: "columns even" },
@@ -131,6 +142,8 @@ export class RaftView {
       h("option", { "data-key": id, value: id }, `${id}: slots ${range(slots)}`),
     );
     patch(this.#regions, options);
+    const { playground } = this.source.state;
+    patch(this.#faults, playground && faultControls(playground));
     if (this.#regions.value !== String(region?.id)) this.#regions.value = String(region?.id);
     void this.#load();
   }

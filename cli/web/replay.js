@@ -3,7 +3,7 @@
 /** @import { Outcome, View } from "./types" */
 import { Failure, failure } from "./api.js";
 import { ClusterView } from "./cluster.js";
-import { badge, button, h, panel, patch } from "./dom.js";
+import { badge, button, h, patch } from "./dom.js";
 import { RaftView } from "./raft.js";
 import { selectedRegion } from "./slots.js";
 import { Trace, parse } from "./trace.js";
@@ -156,33 +156,39 @@ class Player {
 
 /** @implements {View} */
 export class ReplayView {
-  #file = h("input", { type: "file", accept: ".json", onchange: () => this.#load() });
+  /** @type {HTMLInputElement} */
+  #file = h("input", {
+    type: "file",
+    accept: ".json",
+    onchange: () => this.#load(this.#file.files?.[0]),
+  });
   #about = h("span", { class: "grow" });
-  #body = h(
-    "div",
-    {},
-    panel(
-      "Replay a simulation",
-      "The simulator runs a whole cluster under faults, and a seed repeats its history exactly. " +
-        "Write a trace in a checkout of NeoKV, and open it above. The file stays in your browser.",
-      h(
-        "pre",
-        {},
-        "make simulate ARGS='--seed 7'\ntarget/release/simulate --seed 7 --json > trace.json",
-      ),
-    ),
-  );
+  #body = h("div");
   root = h(
     "div",
     { class: "stack" },
+    h(
+      "p",
+      { class: "muted" },
+      "This is a simulation, not your cluster. To replay another seed, open the output of ",
+      h("code", {}, "simulate --seed 7 --json"),
+      ". The file stays in your browser.",
+    ),
     h("div", { class: "toolbar" }, h("label", {}, "Trace ", this.#file), this.#about),
     this.#body,
   );
   /** @type {Player | null} */
   #player = null;
+  #wasOpened = false;
 
-  async #load() {
-    const file = this.#file.files?.[0];
+  async #loadSample() {
+    const { body } = await fetch("sample.json.gz");
+    const sample = await new Response(body?.pipeThrough(new DecompressionStream("gzip"))).blob();
+    if (!this.#file.value) await this.#load(sample);
+  }
+
+  /** @param {Blob | undefined} file */
+  async #load(file) {
     if (!file) return;
     this.#player = null;
     patch(this.#about, "Reading…");
@@ -209,6 +215,8 @@ export class ReplayView {
   }
 
   render() {
+    if (!this.#wasOpened) this.#loadSample().catch((error) => patch(this.#body, failure(error)));
+    this.#wasOpened = true;
     this.#player?.render();
   }
 }

@@ -203,6 +203,6 @@ export class Trace {
   /** @param {number} region @param {number | null} to @returns {Promise<Group>} */
   async group(region, to) {
     const messages = [...(this.#cluster.messages.get(region) ?? [])];
-    return { logs: this.#cluster.logs(region, to), messages, problems: this.state.problems };
+    return { logs: this.#cluster.logs(region, to), messages, problems: this.state.problems ?? [] };
   }
 }

@@ -17,8 +17,28 @@ export interface Store {
   state: string | null;
   address: string;
   labels: Record<string, string>;
+  timings?: { latency: Percentiles | null; fsync: Percentiles | null } | null;
   /** Only in a replay. */
   faults?: string[];
+}
+
+/** In nanoseconds. */
+export interface Percentiles {
+  p50: number;
+  p99: number;
+}
+
+export interface Finding {
+  what: string;
+  next: string;
+}
+
+export interface Health {
+  level: "healthy" | "degraded" | "unknown" | "offline" | "unavailable" | "unreachable";
+  /** The worst first. */
+  findings: Finding[];
+  without_quorum: number[];
+  without_leader: number[];
 }
 
 export interface Status {
@@ -89,7 +109,12 @@ export interface State {
   source: string;
   kind: "cluster" | "server" | "directory" | "replay";
   writable: boolean;
-  problems: string[];
+  /** Only in a replay. */
+  problems?: string[];
+  /** Not in a replay. */
+  health?: Health;
+  /** Whether a server runs on the directory whose files are shown. */
+  is_running?: boolean;
   stores: Store[];
   regions: Region[];
   operators: Operator[];
@@ -175,9 +200,17 @@ export interface Reading {
   fields: Field;
 }
 
-export interface KeyList {
-  keys: { key: Bytes; namespace: number; slot: number; type: string | null; state: string }[];
-  cursor: string | null;
+export interface Key {
+  hex: string;
+  name: string;
+  namespace: number;
+  type: string | null;
+  state: string;
+  size: number | null;
+  unit: string | null;
+  ttl_ms: number | null;
+  /** Its beginning. */
+  value: string | null;
 }
 
 export interface Dump {
@@ -223,7 +256,25 @@ export interface Answers {
   logs: { replicas: Log[] };
   messages: { messages: Message[] };
   entry: { bytes: Bytes; reading: Reading };
-  keys: KeyList;
+  keys: { keys: Key[]; cursor: string | null; slot: number; types: string[] };
+  doctor: { findings: (Finding & { severity: string })[]; unchecked: string[] };
+  "slow-log": {
+    store: number;
+    at_ms: number;
+    microseconds: number;
+    command: string;
+    client: string;
+  }[];
+  "hot-keys": { name: string; slot: number; per_second: number }[];
+  tenants: {
+    namespaces: {
+      id: number;
+      name: string;
+      commands_per_second: number;
+      bytes_per_second: number;
+    }[];
+  };
+  "last-backup": number | null;
   "dump-key": Dump;
   explain: { readings: Reading[] };
 }

@@ -16,15 +16,14 @@
 //! The work is bounded by the limit, not by the size of the key: of each version at most that many
 //! rows are read, and the walk jumps over the rest.
 
+mod expiries;
 mod side_rows;
 
 use bytes::Bytes;
 use neokv_encoding::chunk;
 use neokv_encoding::explain::{self, Explained};
 use neokv_encoding::family::Family;
-use neokv_encoding::key::{
-    ExpireKey, ScoreRef, SubkeyFamilyRef, SubkeyRef, UserKey, prefix_end, slot_prefix,
-};
+use neokv_encoding::key::{ScoreRef, SubkeyFamilyRef, SubkeyRef, UserKey, prefix_end};
 use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_encoding::stream::Subkey;
 use neokv_encoding::{side, v1};
@@ -35,9 +34,6 @@ pub use crate::compat::key_dump::{Group, KeyDump, StoredRow, dump};
 use crate::error::InspectError;
 use crate::meta::is_record;
 use crate::source::Source;
-
-/// Most rows of a slot's expiries that are searched for stale ones.
-const SEARCHED: usize = 100_000;
 
 /// Everything stored for one user key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -210,6 +206,16 @@ impl KeyRow {
 /// # Errors
 /// The metadata record cannot be read. Damage elsewhere is a problem of the answer.
 pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyRows, InspectError> {
+    collect(source, user, limit, true)
+}
+
+/// Like [`read`]. Finding the key's expiries reads those of its whole slot.
+pub(crate) fn collect(
+    source: &Source,
+    user: UserKey,
+    limit: usize,
+    with_expiries: bool,
+) -> Result<KeyRows, InspectError> {
     let dump = KeyRows {
         region: source.region_of(user.slot).map(|region| region.id),
         user,
@@ -229,7 +235,7 @@ pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyRows, Ins
     }
     let walked = collector.side_rows();
     collector.tolerate(walked);
-    let walked = collector.expiries();
+    let walked = if with_expiries { collector.expiries() } else { Ok(()) };
     collector.tolerate(walked);
     Ok(collector.finish())
 }
@@ -439,49 +445,6 @@ impl Collector<'_> {
             };
             self.dump.problems.push(problem);
         }
-    }
-
-    /// The expiry that the metadata record names, and others of the same key in its slot.
-    fn expiries(&mut self) -> Result<(), InspectError> {
-        let named =
-            self.metadata.as_ref().map(|it| it.deadlines().purge_ms()).filter(|ms| *ms != 0);
-        let mut sorted = Sorted { family: Family::Expire, limit: self.limit, groups: Vec::new() };
-        let walked = self.walk_expiries(named, &mut sorted);
-        let is_missing = named.is_some() && sorted.live().is_none();
-        self.dump.groups.append(&mut sorted.groups);
-        let searched_all = walked?;
-        if !searched_all {
-            self.dump.problems.push(format!(
-                "the search for stale expiry index rows stopped after {SEARCHED} rows of \
-                     this slot"
-            ));
-        } else if is_missing {
-            let text = "the key's expiry is missing from column family expire, so background \
-                 expiration will not delete it";
-            self.dump.problems.push(text.into());
-        }
-        Ok(())
-    }
-
-    /// Searches the slot's expiries for those of the key. Returns whether it saw all of them.
-    fn walk_expiries(&self, named: Option<u64>, sorted: &mut Sorted) -> Result<bool, InspectError> {
-        let (source, user) = (self.source, &self.dump.user);
-        let failed = |error| source.failed(Family::Expire, error);
-        let range = KeyRange::prefix(&slot_prefix(user.slot));
-        let mut cursor = source.cursor(Family::Expire, range, Direction::Forward)?;
-        let mut searched = 0;
-        while let Some((key, value)) = cursor.next().map_err(failed)? {
-            if searched == SEARCHED {
-                return Ok(false);
-            }
-            searched += 1;
-            let Ok(expire) = ExpireKey::decode(key) else { continue };
-            if expire.namespace == user.namespace && expire.key == user.key {
-                let role = if Some(expire.expire_ms) == named { Role::Live } else { Role::Stale };
-                sorted.push(role, row(Family::Expire, key, value, None));
-            }
-        }
-        Ok(true)
     }
 
     fn finish(mut self) -> KeyRows {

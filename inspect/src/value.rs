@@ -72,6 +72,20 @@ pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyValue, In
         let chunks = usize::try_from(chunk::number_of(length) + 1).unwrap_or(usize::MAX);
         dump = key_dump::read(source, user, chunks)?;
     }
+    assemble(source, dump)
+}
+
+/// Reads the first elements of a collection, without checking the expiry index.
+#[doc(hidden)]
+pub fn first_elements(
+    source: &Source,
+    user: UserKey,
+    limit: usize,
+) -> Result<KeyValue, InspectError> {
+    assemble(source, key_dump::collect(source, user, limit, false)?)
+}
+
+fn assemble(source: &Source, mut dump: KeyRows) -> Result<KeyValue, InspectError> {
     let seen = dump.kind.filter(|_| dump.state == KeyState::Live);
     let mut value = seen.map(|kind| value(kind, &dump)).transpose().unwrap_or_else(|error| {
         dump.problems.push(format!("failed to reassemble the value: {error}"));

@@ -147,7 +147,7 @@ impl Connection {
     }
 
     /// Waits for the next reply.
-    pub(crate) fn reply(&mut self) -> Result<Value, MigrateError> {
+    pub fn reply(&mut self) -> Result<Value, MigrateError> {
         self.receive().map_err(|why| broken(&self.address, &why))
     }
 

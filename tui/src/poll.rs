@@ -6,12 +6,13 @@ use std::time::Instant;
 
 use neoctl::CliError;
 use neoctl::cluster::Cluster;
+use neoctl::health::Signs;
 use neoctl::survey::{SourceKind, Survey, Surveyor};
 use neoctl::target::{About, Target};
 use neokv_encoding::meta::proto::Step;
 use neokv_encoding::meta::proto::step::Kind;
 use neokv_encoding::region::Descriptor;
-use neokv_inspect::online::{DiskReads, Metrics, Session, Usage};
+use neokv_inspect::online::{DiskReads, Metrics, Readiness, Session, Usage};
 use neokv_inspect::storage;
 
 /// Counting a store's keys is repeated after this many times its own duration.
@@ -19,9 +20,6 @@ const USAGE_BACKOFF: u32 = 100;
 
 /// The longest delay of that, in milliseconds: a slow network is not work for the store.
 const USAGE_MAX_DELAY_MS: u64 = 10_000;
-
-/// A store reports to the meta servers every second. After this many milliseconds it is overdue.
-const HEARTBEAT_OVERDUE_MS: u64 = 5000;
 
 /// What the servers report at one poll, in addition to the survey.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,6 +38,9 @@ pub struct Sample {
     pub operators: BTreeMap<u64, (String, String)>,
     /// Problems of the meta servers, and those that they know of, a sentence each.
     pub warnings: Vec<String>,
+    /// What the verdict on the health needs.
+    #[doc(hidden)]
+    pub signs: Signs,
 }
 
 /// Polls one source repeatedly, and keeps its connections in between.
@@ -57,6 +58,7 @@ struct Connected {
     /// When to request the store's usage again, in milliseconds since 1970.
     usage_due_ms: u64,
     reads: Option<DiskReads>,
+    readiness: Readiness,
 }
 
 impl Poller {
@@ -81,19 +83,24 @@ impl Poller {
     /// Those of [`Surveyor::survey`]. Measurements that are unavailable are left out.
     pub fn poll(&mut self, at_ms: u64) -> Result<(Survey, Sample), CliError> {
         // Concurrently, because a server that hangs takes the whole timeout.
-        let (survey, warnings) = std::thread::scope(|scope| {
-            let meta = self.cluster.as_mut().map(|it| scope.spawn(move || unreachable(it)));
+        let (survey, meta_servers) = std::thread::scope(|scope| {
+            let meta = self.cluster.as_mut().map(|it| scope.spawn(move || it.all_statuses()));
             (self.surveyor.survey(at_ms), meta.and_then(|thread| thread.join().ok()))
         });
         let survey = survey?;
-        let mut sample = Sample { warnings: warnings.unwrap_or_default(), ..Sample::default() };
+        let signs = Signs::of_cluster(&self.target, &survey, &meta_servers.unwrap_or_default());
+        let warnings = signs.of_meta.iter().map(|finding| finding.what.clone()).collect();
+        let mut sample = Sample { warnings, signs, ..Sample::default() };
         sample.metrics = match survey.kind {
             SourceKind::Files => self.of_files(&survey),
             SourceKind::Server | SourceKind::Cluster => self.of_servers(&survey),
         };
         sample.reads = self.sessions.iter().filter_map(|(id, it)| Some((*id, it.reads?))).collect();
+        for (id, connected) in &self.sessions {
+            sample.signs.stores.entry(*id).or_default().readiness = connected.readiness.clone();
+        }
         if survey.kind == SourceKind::Cluster && survey.problem.is_none() {
-            self.add_schedule(&survey, &mut sample);
+            self.add_schedule(&mut sample);
         }
         Ok((survey, sample))
     }
@@ -130,21 +137,13 @@ impl Poller {
     }
 
     /// Adds what the meta servers told the survey. It sends no request.
-    fn add_schedule(&self, survey: &Survey, sample: &mut Sample) {
+    fn add_schedule(&self, sample: &mut Sample) {
         let Ok(known) = self.target.known() else { return };
         for store in &known.stores {
             let Some(desired) = store.store.as_ref().filter(|it| !it.left) else { continue };
             let (id, drain) = (store.id, if store.replicas == 0 { "drained" } else { "draining" });
             let states = [(desired.drain, drain), (desired.evict_leaders, "evicting")];
             sample.states.extend(states.into_iter().find(|it| it.0).map(|it| (id, it.1)));
-            if !survey.answering().any(|answering| answering == id) {
-                continue;
-            }
-            if store.silent_ms >= HEARTBEAT_OVERDUE_MS {
-                sample.warnings.push(format!("store {id} misses heartbeats to the meta servers"));
-            } else if store.health.as_ref().is_some_and(|health| !health.ineligible.is_empty()) {
-                sample.warnings.push(format!("store {id} is not eligible to lead"));
-            }
         }
         let keys = known.regions.iter().filter_map(|region| {
             Some((Descriptor::decode(&region.descriptor).ok()?.id, region.usage.as_ref()?.keys))
@@ -160,12 +159,6 @@ impl Poller {
     }
 }
 
-/// A sentence for each meta server that does not answer.
-fn unreachable(cluster: &Cluster) -> Vec<String> {
-    let failed = cluster.all_statuses().into_iter().filter(|(_, status)| status.is_err());
-    failed.map(|(address, _)| format!("meta server {address} is unreachable")).collect()
-}
-
 /// Queries one store, in a new session if there is none. `None` if that fails.
 fn measure(
     connected: Option<Connected>,
@@ -176,6 +169,7 @@ fn measure(
         let (began, with_usage) = (Instant::now(), connected.usage_due_ms <= now_ms);
         let (metrics, reads) = connected.session.metrics_and_reads(with_usage).ok()?;
         connected.reads = reads;
+        connected.readiness = connected.session.readiness().ok()?.unwrap_or_default();
         if with_usage {
             let delay_ms = u64::try_from((began.elapsed() * USAGE_BACKOFF).as_millis());
             connected.usage_due_ms = now_ms + delay_ms.unwrap_or(u64::MAX).min(USAGE_MAX_DELAY_MS);
@@ -187,6 +181,7 @@ fn measure(
             session: target.session(About::Store).ok()??,
             usage_due_ms: 0,
             reads: None,
+            readiness: Readiness::default(),
         })
     })
 }

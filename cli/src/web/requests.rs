@@ -9,12 +9,13 @@ use std::time::{Duration, Instant};
 
 use clap::CommandFactory as _;
 use neokv_resp::inline::split_args;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::controls::Controls;
-use super::logs;
+use super::operations::{Ports, last_backup};
 use super::reply::{Bounded, Reply};
 use super::state::Poller;
+use super::{keys, logs};
 use crate::args::Invocation;
 use crate::code::Exit;
 use crate::command::{self, messages};
@@ -22,7 +23,7 @@ use crate::environment::{Environment, now_ms};
 use crate::error::CliError;
 use crate::output::paint::Color;
 use crate::output::{self, Answer, Form};
-use crate::redis::PASSWORD;
+use crate::redis::{Credentials, PASSWORD};
 use crate::survey::{SourceKind, Survey};
 use crate::target::Target;
 
@@ -42,9 +43,14 @@ pub(super) enum Query {
     Logs { region: u64, to: Option<u64> },
     Messages { region: u64 },
     Entry { region: u64, store: Option<u64>, index: u64 },
-    Keys { prefix: Option<String>, from: Option<String> },
+    Keys(keys::Search),
     DumpKey { key: String, namespace: Option<u32> },
     Explain(Explain),
+    Doctor,
+    Tenants,
+    SlowLog,
+    HotKeys,
+    LastBackup,
 }
 
 /// The options of `explain`.
@@ -130,9 +136,12 @@ impl Backend {
                 store = on.filter(|_| survey.kind == SourceKind::Cluster);
                 Line::new(&format!("raft entry {index} --region={region}"))
             }
-            Query::Keys { prefix, from } => Line::new("keys list --limit=100")
-                .with("--prefix=hex:", prefix.map(hex::encode))
-                .with("--from=", from),
+            Query::Keys(search) => return enveloped(keys::browse(&self.target, &search)?),
+            Query::SlowLog => return enveloped(self.ports(&survey)?.slow_log()),
+            Query::HotKeys => return enveloped(self.ports(&survey)?.hot_keys()),
+            Query::LastBackup => return enveloped((last_backup(&self.target)?, Vec::new())),
+            Query::Doctor => Line::new("doctor"),
+            Query::Tenants => Line::new("namespace list"),
             Query::DumpKey { key, namespace } => Line::new("dump-key --limit=50 --annotate=all")
                 .with("--namespace=", namespace)
                 .with("hex:", Some(key)),
@@ -144,6 +153,11 @@ impl Backend {
                 .flag("--resp", resp),
         };
         self.run(&line, self.target.on_store(store), false)
+    }
+
+    fn ports<'s>(&self, survey: &'s Survey) -> Result<Ports<'s>, CliError> {
+        let credentials = Credentials::with_password(&self.target.redis, self.password.clone())?;
+        Ok(Ports { survey, credentials, timeout: self.polled.cluster.timeout })
     }
 
     pub(super) fn act(&self, action: Action) -> Result<Reply, CliError> {
@@ -216,6 +230,16 @@ impl Backend {
         })?;
         Ok(json.into())
     }
+}
+
+/// An answer and its problems, in the form that commands print.
+fn enveloped((answer, problems): (impl Serialize, Vec<String>)) -> Result<Reply, CliError> {
+    #[derive(Serialize)]
+    struct Envelope<A> {
+        answer: A,
+        problems: Vec<String>,
+    }
+    Reply::of(&Envelope { answer, problems })
 }
 
 /// The arguments of a command.

@@ -5,18 +5,22 @@ use std::sync::Arc;
 
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::{SLOTS, SlotRange};
-use neokv_inspect::online::ReplicaStatus;
+use neokv_inspect::online::{Metrics, ReplicaStatus, Session};
+use neokv_inspect::server::Server;
 use neokv_meta::api::{DescribeReply, DescribedRegion};
 use neokv_meta::decide::operators::read_step;
 use serde::Serialize;
 
 use super::controls;
+use crate::cluster::Cluster;
 use crate::environment::now_ms;
 use crate::error::CliError;
-use crate::load::{Commands, Load};
+use crate::health::{Signs, StoreSigns, Verdict};
+use crate::load::{Commands, Counted, Load};
 use crate::output::json::{EpochView, Number};
 use crate::survey::{self, SourceKind, Survey, Surveyor};
 use crate::target::Target;
+use crate::timings::{self, Timings};
 
 /// Slots per bucket of the heat map.
 const BUCKET_SLOTS: u16 = 64;
@@ -34,7 +38,9 @@ pub(super) struct State {
     source: String,
     kind: &'static str,
     pub(super) writable: bool,
-    problems: Vec<String>,
+    health: Verdict,
+    /// Whether a server runs on the directory, although `--offline` reads its files.
+    is_running: bool,
     stores: Vec<Store>,
     /// In slot order.
     regions: Vec<Region>,
@@ -51,6 +57,7 @@ struct Store {
     state: Option<String>,
     address: String,
     labels: BTreeMap<String, String>,
+    timings: Option<Timings>,
 }
 
 #[derive(Serialize)]
@@ -118,6 +125,9 @@ struct Buckets {
 pub(super) struct Poller {
     target: Target,
     surveyor: Surveyor,
+    cluster: Option<Cluster>,
+    /// By store, as of the last poll.
+    metrics: BTreeMap<u64, Metrics>,
     /// The last counters, and when they were read.
     counted: Option<(u64, Load)>,
     /// The meta servers forget an operator when it ends.
@@ -127,19 +137,35 @@ pub(super) struct Poller {
 impl Poller {
     pub(super) fn new(target: &Target) -> Result<Poller, CliError> {
         let surveyor = Surveyor::new(target)?;
-        Ok(Poller { target: target.clone(), surveyor, counted: None, operators: Vec::new() })
+        let cluster = target.asks_cluster()?.then(|| target.open_cluster()).transpose()?;
+        Ok(Poller {
+            target: target.clone(),
+            surveyor,
+            cluster,
+            metrics: BTreeMap::new(),
+            counted: None,
+            operators: Vec::new(),
+        })
     }
 
     /// Asks every server. The state is that of a read-only console without a playground.
     pub(super) fn poll(&mut self) -> Result<(Survey, State), CliError> {
-        let survey = self.surveyor.survey(now_ms())?;
+        // Concurrently, because a server that hangs takes the whole timeout.
+        let (survey, meta_servers) = std::thread::scope(|scope| {
+            let meta = self.cluster.as_mut().map(|it| scope.spawn(move || it.all_statuses()));
+            (self.surveyor.survey(now_ms()), meta.and_then(|thread| thread.join().ok()))
+        });
+        let survey = survey?;
         if self.surveyor.is_silent(&survey) {
             let why = "the server runs, but does not answer".to_owned();
             return Err(CliError::Redis { address: self.target.place(), why });
         }
         let known: Arc<DescribeReply> = self.target.surveyed().unwrap_or_default();
         self.note_operators(&known, survey.at_ms);
-        let load = self.load(&survey);
+        let mut signs = Signs::of_cluster(&self.target, &survey, &meta_servers.unwrap_or_default());
+        let before = std::mem::take(&mut self.metrics);
+        let load = self.measure(&survey, &mut signs);
+        let (timings, _) = timings::between(&before, &self.metrics);
         let described: BTreeMap<u64, &DescribedRegion> = (known.regions.iter())
             .filter_map(|it| Some((Descriptor::decode(&it.descriptor).ok()?.id, it)))
             .collect();
@@ -156,8 +182,9 @@ impl Poller {
                 SourceKind::Cluster => "cluster",
             },
             writable: false,
-            problems: survey.problem.iter().cloned().chain(survey.silent()).collect(),
-            stores: stores(&survey, &known),
+            health: Verdict::of(&survey, &signs),
+            is_running: self.target.offline && Server::on(&self.target.dir).running,
+            stores: stores(&survey, &known, &timings),
             regions,
             operators: self.operators.clone(),
             load: load.as_ref().map(buckets),
@@ -166,12 +193,21 @@ impl Poller {
         Ok((survey, state))
     }
 
-    /// The load since the last poll, if that was recent.
-    fn load(&mut self, survey: &Survey) -> Option<Load> {
+    /// Asks the stores for their counters. Returns the load since the last poll, if that is recent.
+    fn measure(&mut self, survey: &Survey, signs: &mut Signs) -> Option<Load> {
         if survey.kind == SourceKind::Files {
             return None;
         }
-        let mut load = Load::ask(&self.target, survey.answering()).ok()?;
+        for store in survey.answering() {
+            signs.stores.entry(store).or_default().failure = Some("it stopped answering".into());
+        }
+        let mut counts = BTreeMap::new();
+        for (store, counted, metrics, own) in self.surveyor.ask_again(counters) {
+            counts.insert(store, counted);
+            self.metrics.insert(store, metrics);
+            signs.stores.insert(store, own);
+        }
+        let mut load = Load::new(counts);
         let (at_ms, earlier) = self.counted.replace((survey.at_ms, load.clone()))?;
         load.since(&earlier);
         (survey.at_ms.saturating_sub(at_ms) <= MAX_LOAD_INTERVAL_MS).then_some(load)
@@ -201,7 +237,22 @@ impl Poller {
     }
 }
 
-fn stores(survey: &Survey, known: &DescribeReply) -> Vec<Store> {
+fn counters(session: &Session) -> Option<(u64, Counted, Metrics, StoreSigns)> {
+    let (status, counts) = session.slot_counts().ok()?;
+    let (metrics, reads) = session.metrics_and_reads(false).ok()?;
+    let metrics = metrics.unwrap_or_default();
+    let signs = StoreSigns {
+        failure: None,
+        readiness: session.readiness().ok()?.unwrap_or_default(),
+        silent_peers: metrics.silent_peers.clone(),
+        is_out_of_space: status.disk.is_some_and(|disk| disk.low || disk.full),
+        reads,
+    };
+    let counted = Counted { since_us: status.started_us, until_us: status.now_us, counts };
+    Some((status.store, counted, metrics, signs))
+}
+
+fn stores(survey: &Survey, known: &DescribeReply, timings: &BTreeMap<u64, Timings>) -> Vec<Store> {
     let stores = survey.stores.iter().map(|(&id, clients)| {
         let described = known.stores.iter().find(|store| store.id == id);
         let record = described.and_then(|it| it.store.as_ref());
@@ -209,6 +260,7 @@ fn stores(survey: &Survey, known: &DescribeReply) -> Vec<Store> {
         let labels = record.iter().flat_map(|it| &it.labels);
         Store {
             id: Number(id),
+            timings: timings.get(&id).copied(),
             reachable: clients.is_some(),
             state: described.map(|it| it.state.clone()),
             address: address

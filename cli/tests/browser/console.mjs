@@ -2,7 +2,10 @@
 //
 //   node console.mjs playground ADDRESS
 //   node console.mjs regions ADDRESS         a read-only console of a server with 1,000 Regions
+//   node console.mjs keys ADDRESS PID        a server with odd keys, which it stops at the end
 //   node console.mjs replay ADDRESS TRACE
+//
+// With SCREENSHOTS=DIR it also saves each view, in a wide and a narrow window.
 
 /// <reference types="node" />
 import assert from "node:assert/strict";
@@ -18,7 +21,7 @@ const [DEADLINE_MS, ATTEMPT_MS] = [150_000, 30_000];
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
-const [scenario = "", address = "", traceFile = ""] = process.argv.slice(2);
+const [scenario = "", address = "", argument = ""] = process.argv.slice(2);
 const browser = await chromium.launch({
   executablePath: execSync("command -v chromium", { encoding: "utf8" }).trim(),
   args: ["--disable-gpu", "--disable-quic"],
@@ -49,6 +52,7 @@ const panel = (name) => page.getByRole("region", { name, exact: true });
 const button = (name) => page.getByRole("button", { name, exact: true });
 /** @param {string} name */
 const open = (name) => page.getByRole("link", { name }).click();
+const health = panel("Health");
 const detail = panel(/^Region \d+$/);
 
 /**
@@ -84,6 +88,20 @@ async function insist(action, element, wanted) {
   }
 }
 
+/** Checks that the view fits a narrow window. @param {string} name */
+async function look(name) {
+  const folder = process.env["SCREENSHOTS"];
+  for (const width of [400, 1360]) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.evaluate(
+      () => new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn))),
+    );
+    if (folder) await page.screenshot({ path: `${folder}/${name}-${width}.png` });
+    const needed = await page.evaluate(() => document.documentElement.scrollWidth);
+    assert(needed <= width, `${name} needs ${needed} of ${width} pixels`);
+  }
+}
+
 /** @param {string} line */
 async function trace(line) {
   await page.getByRole("textbox", { name: "Command" }).fill(line);
@@ -92,7 +110,7 @@ async function trace(line) {
 }
 
 async function killTheLeader() {
-  await shows(page.locator("main"), "all have a leader");
+  await shows(health, "Healthy");
   const [, old, term] = await shows(detail, /Leader\s+store (\d), term (\d+)/);
   await button(`Kill store ${old}`).click();
   await shows(panel(`Store ${old}`), "unreachable");
@@ -104,18 +122,21 @@ async function killTheLeader() {
   await shows(panel("Events"), `Store ${leader} leads Region 4 in term ${next}`);
   await shows(panel("Events"), /requested votes in term \d+ →/);
   await page.getByTitle(`Region 4 on store ${old}: unreachable`).waitFor();
+  await shows(health, new RegExp(`Degraded[^]*store ${old} is unreachable`));
   await button(`Start store ${old}`).click();
   await shows(panel("Events"), `Store ${old} is back`);
 }
 
 async function explainAKey() {
-  await open("Key");
+  await open("Command");
   const rows = panel("5. Applying the entry changes rows");
   await insist(() => trace(`SET "${MARKUP}" "<script>alert(2)</script>"`), rows, "metadata");
   await shows(panel("2. The key selects a Region"), /Slot\s+7388/);
   await shows(panel(/^3\. The leader appends entry/), "hlc");
 
-  await insist(() => button("List").click(), panel("Keys"), MARKUP);
+  await look("command");
+  await open("Keys");
+  await insist(() => button("Search").click(), panel("Keys"), MARKUP);
   await insist(() => button(MARKUP).click(), panel("Stored key"), MARKUP);
   // The slot is 7388, and the key follows the namespace.
   const key = page.getByRole("group", { name: /^metadata key/ });
@@ -152,7 +173,85 @@ async function splitUnderLoad() {
   await shows(detail, /Slots\s+8192–16383/);
   await button("Add load").click();
   await shows(panel("Slots"), /Hottest now: slots \d+–\d+, [\d.,]+ commands\/s/);
+  await look("cluster");
+  await open("Operations");
+  await shows(panel("Latency"), /\d ms/);
+  await insist(
+    () => button("Sample for a second").click(),
+    panel("Hot keys"),
+    /Commands\/s\s+load:\{hot/,
+  );
+  await shows(panel("Tenants"), /<b>shop\s+1\s+500\s+no limit/);
+  await shows(panel("Last backup"), "No backup is recorded");
+  await look("operations");
+  await open("Raft");
   await button("Stop load").click();
+}
+
+async function loseTheQuorum() {
+  await shows(health, "Healthy");
+  for (const store of [1, 2]) await button(`Kill store ${store}`).click();
+  for (const view of ["Cluster", "Keys", "Command", "Replay", "Operations", "Raft"]) {
+    await open(view);
+    await shows(health, /Unavailable Keys in 16,384 slots cannot be read or written: 0–16383/);
+    await shows(health, /Regions 4, [\d, ]+ have no quorum → start or reconnect their stores/);
+    if (view === "Operations")
+      await insist(() => button("Refresh").click(), panel("Doctor"), /store [12]/);
+  }
+  await look("raft");
+  await button("Start store 1").click();
+  await shows(health, /Degraded[^]*store 2 is unreachable/);
+}
+
+async function pageThroughKeys() {
+  await open("Keys");
+  const names = () => page.getByTitle("Show its bytes").allInnerTexts();
+  /** @param {string} pattern @param {RegExp | string} wanted */
+  const search = async (pattern, wanted) => {
+    await page.getByLabel("Pattern").fill(pattern);
+    await button("Search").click();
+    await shows(panel("Keys"), wanted);
+  };
+  const pages = [];
+  for (const number of [1, 2, 3]) {
+    if (number > 1) await button("Next page").click();
+    await shows(panel("Keys"), new RegExp(`page ${number}$`));
+    pages.push(await names());
+  }
+  assert(await button("Next page").isDisabled());
+  const odd = Array.from({ length: 60 }, (_, n) => [`${MARKUP}${n}`, `\\xff\\x00\\n${n}`]);
+  assert.deepEqual(pages.flat().sort(), [...odd.flat(), "größe", "large", "doc", '""'].sort());
+  await button("Previous page").click();
+  await shows(panel("Keys"), /page 2$/);
+  assert.deepEqual(await names(), pages[1]);
+  await page.getByTitle("Show its bytes").first().click();
+  await shows(panel("Rows"), "user key");
+  await look("keys");
+
+  await search(
+    "\\xff\\x00\\n[7]",
+    /Value\s+\\xff\\x00\\n7\s+string\s+25\s+5 d\s+<script>alert\(2\)<\/script>\s+Prev/,
+  );
+  await button("\\xff\\x00\\n7").click();
+  await shows(panel("Rows"), "ff 00 0a 37");
+  await search("l*", /Value\s+large\s+string\s+100,001\s+–\s+(\\x00)+…/);
+  await search("d?c", /Value\s+doc\s+ReJSON-RL\s+7\s+–\s+\{"a":1\}/);
+  await search("[", "No keys match.");
+  await page.getByLabel("Type").selectOption("hash");
+  await search("", /Value\s+größe\s+hash\s+4\s+–\s+a: 1, b: 2, c: 3, …\s+Prev/);
+  assert.equal(await page.locator("main img, main script").count(), 0);
+}
+
+async function stopTheServer() {
+  await open("Operations");
+  await shows(panel("Slow log"), `GET ${MARKUP}`);
+  await shows(panel("Last backup"), /\d+ (s|min) ago/);
+  await shows(health, "Healthy");
+  process.kill(Number(argument), "SIGTERM");
+  await shows(health, "No server is running. You see its files");
+  await shows(panel("Slow log"), "Only a running server");
+  await shows(panel("Last backup"), /\d+ (s|min) ago/);
+  await look("stopped");
 }
 
 async function manyRegions() {
@@ -172,7 +271,7 @@ async function manyRegions() {
   await page.getByLabel("Find id or slot").fill("16383");
   await shows(panel("Regions"), /Region \d+\s+\d+–16383/);
 
-  await open("Key");
+  await open("Command");
   await trace("SET a 1");
   await shows(page.locator("main"), /Error: .*read-only.*\s+Hint: .*--write/);
   await page.evaluate(() => sessionStorage.clear());
@@ -181,12 +280,14 @@ async function manyRegions() {
 
 async function replay() {
   /** @type {import("../web/types").Outcome} */
-  const { seed, events } = JSON.parse(readFileSync(traceFile, "utf8"));
+  const { seed, events } = JSON.parse(readFileSync(argument, "utf8"));
   await open("Replay");
   const [file, now] = [page.getByLabel("Trace"), panel("Player").getByRole("status")];
+  await shows(now, /Store \d leads Region \d+ in term/);
+  await look("replay");
   await file.setInputFiles({ name: "a.json", mimeType: "", buffer: Buffer.from('{"events":[7]}') });
   await shows(page.locator("main"), "not a simulator trace: event 1 is malformed");
-  await file.setInputFiles(traceFile);
+  await file.setInputFiles(argument);
   await shows(page.locator("main"), `Seed ${seed}`);
   await shows(now, /Store \d leads Region \d+ in term/);
 
@@ -236,7 +337,8 @@ async function replay() {
 }
 
 const steps = {
-  playground: [killTheLeader, explainAKey, splitUnderLoad],
+  playground: [killTheLeader, explainAKey, splitUnderLoad, loseTheQuorum],
+  keys: [pageThroughKeys, stopTheServer],
   regions: [manyRegions],
   replay: [replay],
 }[scenario];

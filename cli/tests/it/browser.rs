@@ -8,6 +8,7 @@ use std::process::Command;
 
 use neoctl::playground::Playground;
 
+use crate::real::Real;
 use crate::stores;
 use crate::web::{Web, neoctl};
 
@@ -26,11 +27,16 @@ fn drive(scenario: &str, web: &Web, arguments: &[&OsStr]) {
 }
 
 #[test]
-fn a_leader_is_killed_a_key_explained_and_a_region_split_with_chromium() {
+fn a_playground_is_explained_split_and_loses_its_quorum_with_chromium() {
     let reserved = Playground::temporary().unwrap();
     let (data, address) = (reserved.target().dir, reserved.address(1));
     let (dir, port) = (data.ancestors().nth(2).unwrap(), address.rsplit(':').next().unwrap());
     let mut web = Web::start(neoctl(dir, &format!("playground --port {port}")));
+    let meta = format!("--meta=127.0.0.1:{}", port.parse::<u16>().unwrap() + 200);
+    let mut put = Command::new(env!("CARGO_BIN_EXE_neoctl"));
+    put.args([&meta, "-w", "namespace", "put", "1", "--name=<b>shop", "--commands-per-second=500"]);
+    let put = put.env("NEOKV_TOKEN", "the-token-of-the-shop").output().unwrap();
+    assert!(put.status.success(), "{}", String::from_utf8_lossy(&put.stderr));
     drive("playground", &web, &[]);
     assert!(web.stop());
 }
@@ -54,4 +60,33 @@ fn a_simulation_is_replayed_with_chromium() {
     fs::create_dir(&data).unwrap();
     drop(stores::small(&data));
     drive("replay", &Web::start(neoctl(&data, "web")), &[trace.as_os_str()]);
+}
+
+#[test]
+fn odd_keys_are_paged_through_until_their_server_stops_with_chromium() {
+    const MARKUP: &str = "<img src=x onerror=alert(1)>";
+    let real = Real::alone(&["--initial-regions=8"]);
+    let mut client = real.connect();
+    for number in (0..60).map(|number| number.to_string()) {
+        for start in [MARKUP.as_bytes(), b"\xff\0\n"] {
+            let key = [start, number.as_bytes()].concat();
+            client.call(&[&b"SETEX"[..], &key, b"432000", b"<script>alert(2)</script>"]).unwrap();
+        }
+    }
+    for line in [
+        "HSET größe a 1 b 2 c 3 d 4",
+        "SETRANGE large 100000 x",
+        r#"JSON.SET doc $ {"a":1}"#,
+        "SET  unnamed",
+        "SLOWLOG RESET",
+        "CONFIG SET slowlog-log-slower-than 0",
+    ] {
+        client.call(&line.split(' ').collect::<Vec<_>>()).unwrap();
+    }
+    client.call(&["GET", MARKUP]).unwrap();
+    let backups = tempfile::tempdir().unwrap();
+    real.json(&format!("backup create {}", backups.path().display()));
+    let info = real.redis("INFO server");
+    let pid = info.lines().find_map(|line| line.trim().strip_prefix("process_id:")).unwrap();
+    drive("keys", &Web::start(real.command("web --timeout 300s")), &[pid.as_ref()]);
 }

@@ -183,7 +183,6 @@ fn a_dead_directory_gives_the_answers_of_neoctl() {
     assert_eq!(state["regions"][0]["slots"], json!({"start": 0, "end": 16384}));
     assert_eq!(column(&state["regions"][0]["peers"], "/status/role"), ["on disk"]);
     for (query, line) in [
-        (json!({"query": "keys", "prefix": "user:"}), "keys list --prefix user:"),
         (json!({"query": "entry", "region": 1, "store": 1, "index": 3}), "raft entry 3"),
         (
             json!({"query": "dump-key", "key": hex::encode("user:{42}")}),
@@ -199,6 +198,13 @@ fn a_dead_directory_gives_the_answers_of_neoctl() {
         let printed: Value = serde_json::from_slice(&printed).unwrap();
         assert_eq!(web.answer("query", query), printed["answer"], "{line}");
     }
+    assert_eq!(state["health"]["level"], "offline");
+    let listed = neoctl(dir.path(), "-o json keys list --prefix user:").output().unwrap().stdout;
+    let listed: Value = serde_json::from_slice(&listed).unwrap();
+    let found = web.answer("query", json!({"query": "keys", "pattern": hex::encode("user:*")}));
+    assert_eq!(column(&found["keys"], "/hex"), column(&listed["answer"]["keys"], "/key/hex"));
+    web.refuses("query", json!({"query": "keys", "from": "00"}), 400, "bad cursor");
+    web.refuses("query", json!({"query": "keys", "type": "tree"}), 400, "bad type");
     let logs = web.answer("query", json!({"query": "logs", "region": 1, "to": 3}));
     assert_eq!(column(&logs["replicas"][0]["entries"], "/index").last().unwrap(), "3");
     web.refuses("query", json!({"query": "logs", "region": 9}), 404, "Region");

@@ -70,7 +70,7 @@ fn every_failure_shows_on_every_screen() {
         (|it, sample| cut_off(it, sample, 1), "DEGRADED", "a voter that the leader cannot reach"),
         (|it, sample| cut_off(it, sample, 2), "UNAVAILABLE", "Region 3 has no quorum"),
         (|it, _| drop(it.regions.remove(&1)), "UNAVAILABLE", "4096 slots have no Region"),
-        (|it, _| it.problem = Some("no meta server".into()), "DEGRADED", "WAITING"),
+        (|it, _| it.problem = Some("no meta server".into()), "UNKNOWN", "WAITING"),
         (|_, it| it.warnings.push("meta server m:1 is gone".into()), "DEGRADED", "m:1 is gone"),
         (
             |_, it| {
@@ -78,7 +78,7 @@ fn every_failure_shows_on_every_screen() {
                 usage.disk.as_mut().unwrap().low = true;
             },
             "DEGRADED",
-            "store 2 is low on disk space",
+            "store 2 is out of disk space",
         ),
         (
             |it, _| {

@@ -10,12 +10,15 @@ use std::collections::BTreeMap;
 
 use neokv_encoding::raft::PeerRole;
 use neokv_encoding::region::Descriptor;
-use neokv_inspect::online::{Readiness, Session, StoreStatus};
-use neokv_meta::api::{DescribeReply, DescribedStore};
+use neokv_inspect::online::{DiskReads, Readiness, Session, StoreStatus};
+use neokv_meta::api::{DescribeReply, DescribedStore, StatusReply};
 use neokv_meta::observe::troubles::name_regions;
+use neokv_meta::registry::MetaError;
 
 use super::findings;
 use crate::error::CliError;
+use crate::health::{Finding, Level, Signs, StoreSigns};
+use crate::survey::Survey;
 use crate::target::Target;
 
 /// What a running server says of itself.
@@ -26,23 +29,29 @@ struct Report {
     readiness: Option<Readiness>,
     /// The peers that do not answer the leaders on it.
     silent_peers: Vec<u64>,
+    reads: Option<DiskReads>,
 }
 
 impl Report {
     fn ask(session: &Session) -> Result<Report, CliError> {
         let (status, _) = session.status(u64::MAX)?;
-        let silent_peers = session.metrics(false)?.map(|it| it.silent_peers).unwrap_or_default();
-        Ok(Report { status, readiness: session.readiness()?, silent_peers })
+        let (metrics, reads) = session.metrics_and_reads(false)?;
+        let silent_peers = metrics.map(|it| it.silent_peers).unwrap_or_default();
+        Ok(Report { status, readiness: session.readiness()?, silent_peers, reads })
     }
 
     fn is_out_of_space(&self) -> bool {
         self.status.disk.is_some_and(|disk| disk.low || disk.full)
     }
 
-    /// Whether the store serves, and is not ready only because the next one must not stop yet.
-    fn is_rejoining(&self) -> bool {
-        let first = self.reasons().first().and_then(|line| line.split_once(':'));
-        matches!(first, Some(("catching-up" | "replacing", _)))
+    fn signs(&self) -> StoreSigns {
+        StoreSigns {
+            failure: None,
+            readiness: self.readiness.clone().unwrap_or_default(),
+            silent_peers: self.silent_peers.clone(),
+            is_out_of_space: self.is_out_of_space(),
+            reads: self.reads,
+        }
     }
 
     /// Why the server is not ready, as the lines of its `/readyz`.
@@ -90,13 +99,49 @@ fn impairments(known: &DescribeReply, reports: &Reports) -> Vec<String> {
     let mut found = Vec::new();
     for store in members(known) {
         let (id, Some(Ok(report))) = (store.id, reports.get(&store.id)) else { continue };
-        if store.silent_ms >= findings::SILENT_MS {
-            found.push(format!("store {id} runs, but the meta servers do not hear from it"));
-        }
+        found.extend(seen_by_meta(store).map(|finding| finding.what));
         found.extend(report.is_out_of_space().then(|| format!("store {id} is out of disk space")));
-        found.extend(findings::of_health(store).map(|finding| finding.what));
     }
     found
+}
+
+/// What the meta servers hold against a store that runs.
+fn seen_by_meta(store: &DescribedStore) -> impl Iterator<Item = Finding> {
+    let unheard = (store.silent_ms >= findings::SILENT_MS).then(|| {
+        let what = format!("store {} runs, but the meta servers do not hear from it", store.id);
+        Level::Degraded.finding(what, "check its network and its cluster secret")
+    });
+    unheard.into_iter().chain(findings::of_health(store).map(Finding::from))
+}
+
+/// The address and the answer of each meta server.
+type MetaServers = [(String, Result<StatusReply, MetaError>)];
+
+impl Signs {
+    /// What the meta servers have told this survey of the target, and say of themselves.
+    pub fn of_cluster(target: &Target, survey: &Survey, meta_servers: &MetaServers) -> Signs {
+        Signs::of_records(&target.surveyed().unwrap_or_default(), survey, meta_servers)
+    }
+
+    fn of_records(known: &DescribeReply, survey: &Survey, meta_servers: &MetaServers) -> Signs {
+        let mut signs = Signs { replicas: wanted_replicas(known), ..Signs::default() };
+        signs.retired = known.stores.iter().map(|store| store.id).collect();
+        for store in members(known) {
+            signs.retired.remove(&store.id);
+        }
+        signs.of_meta.extend(findings::of_servers(meta_servers).into_iter().map(Finding::from));
+        // Without a quorum, the records may be stale.
+        if survey.problem.is_some() {
+            return signs;
+        }
+        let running = members(known).filter(|it| survey.answering().any(|id| id == it.id));
+        signs.of_meta.extend(running.flat_map(seen_by_meta));
+        if let Some(restore) = known.cluster.as_ref().and_then(|it| it.restore.as_ref()) {
+            let what = format!("backup {} is being restored", restore.backup);
+            signs.of_meta.push(Level::Unavailable.finding(what, "wait until it ends"));
+        }
+        signs
+    }
 }
 
 /// How many voters each Region should have.

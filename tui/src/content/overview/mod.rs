@@ -160,14 +160,14 @@ fn sparkline(model: &Model, store: u64, columns: usize, most: u64) -> Span<'stat
 /// meta servers notice a dead store only after it has missed several heartbeats.
 pub(super) fn with_health(model: &Model, page: &str) -> String {
     let mut found = model.snapshot().map(health::findings).unwrap_or_default();
-    found.retain(|(level, _)| *level >= Level::Degraded);
+    found.retain(|(level, _)| *level != Level::Offline);
     if model.is_stale() {
         found.insert(0, (Level::Degraded, health::STALE.into()));
     }
     let width = usize::from(columns(model)).saturating_sub(INDENT).max(20);
     let mut table = Paint::new(true).dim(findings::TITLES) + "\n";
     for (level, text) in found.iter().filter(|(_, text)| !page.contains(text.as_str())) {
-        let mut head = if *level == Level::Degraded { "warning" } else { "error" };
+        let mut head = if *level <= Level::Unknown { "warning" } else { "error" };
         for line in break_lines(text, width) {
             table += &format!("{:>8}  {line}\n", std::mem::take(&mut head));
         }

@@ -1,44 +1,38 @@
 //! `status`: one verdict, a line for each server, and what is wrong.
 
+use std::time::{Duration, Instant};
+
 use neokv_inspect::doctor::Finding;
-use neokv_meta::api::{DescribeReply, DescribedStore, StatusReply};
-use neokv_meta::registry::MetaError;
+use neokv_meta::api::{DescribeReply, DescribedStore};
 use serde::Serialize;
 
-use super::{RegionProblems, Report, Reports};
+use super::{MetaServers, Report, Reports};
 use crate::args::Globals;
 use crate::code::Exit;
-use crate::command::live::{self, findings};
+use crate::command::live;
 use crate::command::{import_mode, or_dash};
 use crate::environment::Environment;
 use crate::error::CliError;
+use crate::health::{Level, Signs, StoreSigns, Verdict};
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
 use crate::output::{Answer, print};
-use crate::target::{self, About};
+use crate::survey::{SourceKind, Survey};
+use crate::target::{About, Target};
 use crate::{recorded, server_catalog};
 
 /// How many problems a page shows.
 const SHOWN_PROBLEMS: usize = 8;
 
-/// The verdict, from best to worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "lowercase")]
-enum State {
-    /// Every server is ready, and every Region has its replicas.
-    Healthy,
-    /// Every slot is served, with less redundancy than wanted.
-    Degraded,
-    /// The meta servers have no quorum, so the Regions cannot be judged.
-    Unknown,
-    /// Some slots are not served.
-    Unavailable,
-}
+/// How often and how long `status` asks again while a Region is between two states.
+const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The answer of `status`.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Default, Serialize)]
 struct Status {
-    state: State,
+    /// healthy, degraded, unknown or unavailable.
+    state: Level,
     servers: Vec<ServerView>,
     /// Null without an answer from the meta servers.
     regions: Option<RegionCounts>,
@@ -72,13 +66,7 @@ struct RegionCounts {
 }
 
 pub(crate) fn run(args: &Globals, environment: &mut Environment<'_>) -> Result<Exit, CliError> {
-    let mut status = Status {
-        state: State::Healthy,
-        servers: Vec::new(),
-        regions: None,
-        problems: Vec::new(),
-        warnings: Vec::new(),
-    };
+    let mut status = Status::default();
     if !args.target.asks_cluster()? {
         status.add_single(args)?;
         return print(&status, None, &args.output, environment);
@@ -88,17 +76,12 @@ pub(crate) fn run(args: &Globals, environment: &mut Environment<'_>) -> Result<E
     let meta_servers = cluster.all_statuses();
     status.add_meta_servers(&meta_servers);
     match &known {
-        Ok(known) => status.add_cluster(known, &super::ask_members(&args.target, known)),
+        Ok(known) => status.add_cluster(&args.target, known, &meta_servers, None),
         Err(error) => {
             let why = format!("the meta servers have no quorum, or do not answer: {}", error.why());
-            status.add(State::Unknown, [why]);
-            // These records may be stale, so they only say which stores to ask.
             let newest = recorded::newest(&args.target, &meta_servers, environment.now_ms);
-            if let Some((known, _)) = newest {
-                let reports = super::ask_members(&args.target, &known);
-                status.add_stores(&known, &reports);
-                status.add(State::Unknown, super::store_problems(&reports));
-            }
+            let known = newest.map(|(known, _)| known).unwrap_or_default();
+            status.add_cluster(&args.target, &known, &meta_servers, Some(why));
         }
     }
     status.warn(import_mode::of_cluster(&cluster, known.as_ref().ok()));
@@ -108,7 +91,7 @@ pub(crate) fn run(args: &Globals, environment: &mut Environment<'_>) -> Result<E
 
 impl Status {
     /// Adds problems, any of which makes the state at least this bad.
-    fn add(&mut self, state: State, problems: impl IntoIterator<Item = String>) {
+    fn add(&mut self, state: Level, problems: impl IntoIterator<Item = String>) {
         for problem in problems {
             self.state = self.state.max(state);
             self.problems.push(problem);
@@ -133,30 +116,33 @@ impl Status {
             }
         };
         let mut view = ServerView::of_store(None, place, &report);
-        let is_full = report.as_ref().is_ok_and(Report::is_out_of_space);
-        self.add(State::Degraded, is_full.then(|| "the server is out of disk space".into()));
         let problems = match report {
             Err(why) => vec![why],
             // A meta server has no clients, and its one replica tells whether it works.
-            Ok(Report { status, readiness, .. }) if status.clients.is_none() => {
+            Ok(report) if report.status.clients.is_none() => {
+                let full =
+                    report.is_out_of_space().then(|| "the server is out of disk space".into());
+                self.add(Level::Degraded, full);
+                let Report { status, readiness, .. } = report;
                 let is_troubled = readiness.is_some_and(|it| !it.troubled.is_empty());
                 let role = status.replicas.into_iter().next().unwrap_or_default().role;
                 view =
                     ServerView { kind: "meta", state: role, replicas: None, leaders: None, ..view };
                 Vec::from_iter(is_troubled.then(|| "the meta server has no working quorum".into()))
             }
-            Ok(report) if report.is_rejoining() => {
-                self.add(State::Degraded, report.reasons().to_vec());
+            Ok(report) => {
+                let reports = Reports::from([(report.status.store, Ok(report))]);
+                let survey = survey(SourceKind::Server, &DescribeReply::default(), &reports);
+                self.add_verdict(Verdict::of_servers(&survey, &signs(Signs::default(), &reports)));
                 Vec::new()
             }
-            Ok(report) => report.reasons().to_vec(),
         };
         self.servers.push(view);
-        self.add(State::Unavailable, problems);
+        self.add(Level::Unavailable, problems);
         Ok(())
     }
 
-    fn add_meta_servers(&mut self, asked: &[(String, Result<StatusReply, MetaError>)]) {
+    fn add_meta_servers(&mut self, asked: &MetaServers) {
         self.servers.extend(asked.iter().map(|(address, status)| ServerView {
             kind: "meta",
             id: status.as_ref().ok().map(|it| Number(it.id)),
@@ -165,7 +151,6 @@ impl Status {
             replicas: None,
             leaders: None,
         }));
-        self.add(State::Degraded, findings::of_servers(asked).into_iter().map(|it| it.what));
     }
 
     fn add_stores(&mut self, known: &DescribeReply, reports: &Reports) {
@@ -177,46 +162,58 @@ impl Status {
         }
     }
 
-    fn add_cluster(&mut self, known: &DescribeReply, reports: &Reports) {
-        self.add_stores(known, reports);
-        let restore = known.cluster.as_ref().and_then(|cluster| cluster.restore.as_ref());
-        let restoring = restore.map(|it| format!("backup {} is being restored", it.backup));
-        self.add(State::Unavailable, restoring);
-        let waiting = known.regions.is_empty().then(|| "the cluster is not serving yet".into());
-        self.add(State::Unavailable, waiting);
-        self.add_regions(known, reports);
-        self.add(State::Degraded, super::store_problems(reports));
-        self.add(State::Degraded, super::impairments(known, reports));
+    /// `problem` says why the records are those of one meta server, and may be stale.
+    fn add_cluster(
+        &mut self,
+        target: &Target,
+        known: &DescribeReply,
+        meta_servers: &MetaServers,
+        problem: Option<String>,
+    ) {
+        let began = Instant::now();
+        let (reports, survey, signs) = loop {
+            let reports = super::ask_members(target, known);
+            let mut survey = survey(SourceKind::Cluster, known, &reports);
+            survey.problem.clone_from(&problem);
+            let signs = signs(Signs::of_records(known, &survey, meta_servers), &reports);
+            // A leader transfer or a split must not fail a script that checks the exit code.
+            if !signs.may_be_changing(&survey) || began.elapsed() > SETTLE_TIMEOUT {
+                break (reports, survey, signs);
+            }
+            std::thread::sleep(SETTLE_INTERVAL);
+        };
+        let verdict = Verdict::of_servers(&survey, &signs);
+        self.add_stores(known, &reports);
+        self.regions = problem.is_none().then_some(RegionCounts {
+            total: survey.regions.len(),
+            without_quorum: verdict.without_quorum.len(),
+            under_replicated: verdict.under_replicated.len(),
+            changing: known.operators.len(),
+        });
+        match verdict.level {
+            // The released states have no word for it.
+            Level::Unreachable => self.add(Level::Unknown, problem),
+            _ => self.add_verdict(verdict),
+        }
     }
 
-    fn add_regions(&mut self, known: &DescribeReply, reports: &Reports) {
-        let mut counts = RegionCounts { changing: known.operators.len(), ..Default::default() };
-        let (mut lost, mut short) = (RegionProblems::default(), RegionProblems::default());
-        for (region, _) in target::regions(known) {
-            let works = |(store, _): &(u64, u64)| {
-                let Some(Ok(report)) = reports.get(store) else { return false };
-                // Trouble that the store does not count yet may be only an election.
-                let troubled = report.readiness.as_ref().filter(|it| !it.reasons.is_empty());
-                let mut replicas = report.status.replicas.iter();
-                troubled.is_none_or(|it| !it.troubled.contains(&region.id))
-                    && !replicas.any(|it| it.region == region.id && !it.stopped.is_empty())
-            };
-            let (all, wanted) = (super::voters(&region).count(), super::wanted_replicas(known));
-            let working = super::voters(&region).filter(works).count();
-            counts.total += 1;
-            if working * 2 <= all {
-                counts.without_quorum += 1;
-                lost.add(region.id, format!("no quorum: {working} of {all} voters work"));
-            } else if working < wanted {
-                counts.under_replicated += 1;
-                short
-                    .add(region.id, format!("under-replicated: {working} of {wanted} voters work"));
-            }
-        }
-        self.add(State::Unavailable, lost.sentences());
-        self.add(State::Degraded, short.sentences());
-        self.regions = Some(counts);
+    fn add_verdict(&mut self, verdict: Verdict) {
+        self.add(verdict.level, verdict.findings.into_iter().map(|finding| finding.what));
     }
+}
+
+fn survey(kind: SourceKind, known: &DescribeReply, reports: &Reports) -> Survey {
+    let status = |report: &Report| report.status.clone();
+    let statuses = reports.iter().map(|(id, report)| (*id, report.as_ref().ok().map(status)));
+    Survey::of_statuses(kind, known, statuses)
+}
+
+fn signs(mut signs: Signs, reports: &Reports) -> Signs {
+    let failed = |why: &String| StoreSigns { failure: Some(why.clone()), ..StoreSigns::default() };
+    for (id, report) in reports {
+        signs.stores.insert(*id, report.as_ref().map_or_else(failed, Report::signs));
+    }
+    signs
 }
 
 impl ServerView {
@@ -280,6 +277,6 @@ impl Answer for Status {
     }
 
     fn is_negative(&self) -> bool {
-        self.state != State::Healthy
+        self.state != Level::Healthy
     }
 }
