@@ -1,4 +1,4 @@
-//! Deprecated methods of earlier releases. `docs/rust-api.md` lists their replacements.
+//! Deprecated methods of earlier releases. Each deprecation note names the replacement.
 #![expect(deprecated, reason = "they are declared here")]
 
 pub(crate) mod args;

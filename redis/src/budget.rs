@@ -60,7 +60,7 @@ pub(crate) fn memory(config: &Config, limit: u64) -> usize {
     usize::try_from(memory).unwrap_or(usize::MAX).max(MIN_MEMORY)
 }
 
-/// The limits of a node; sizes are in bytes, and follow from `--memory`. `docs/applications.md`
+/// The limits of a node; sizes are in bytes, and follow from `--memory`. `docs/limits.md`
 /// lists them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Shares {

@@ -1,4 +1,4 @@
-//! Deprecated methods of earlier releases. `docs/rust-api.md` lists their replacements.
+//! Deprecated methods of earlier releases. Each deprecation note names the replacement.
 //!
 //! Aliases of types and functions are re-exported by the modules where they were.
 

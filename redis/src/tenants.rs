@@ -8,7 +8,7 @@
 //!   [`budget::is_within_share`].
 //!
 //! [`Tenants`] finds both by the stored namespace of a command, for code that has no connection.
-//! `docs/clients.md` lists the shares.
+//! `docs/tenants.md` lists the shares.
 
 use std::collections::HashMap;
 use std::sync::Arc;

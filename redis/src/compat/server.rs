@@ -1,4 +1,4 @@
-//! Deprecated names of earlier releases. `docs/rust-api.md` lists their replacements.
+//! Deprecated names of earlier releases. Each deprecation note names the replacement.
 
 former_names! {
     Client = crate::clients::Client;

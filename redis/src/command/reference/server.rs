@@ -5,7 +5,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "auth hello",
         "A namespace token works with any user name. A tenant's ACL user logs in as \
-         `name@namespace`: see [Users](clients.md#users).",
+         `name@namespace`: see [Users](security.md#users).",
     ),
     (
         "hello info",
@@ -93,7 +93,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
          [kept for all stores](applications.md#settings). Most tuning parameters have no effect. \
          An option can only be set to its current value, except that `bind` can \
          [gain loopback addresses](applications.md#settings) and `loglevel` \
-         [changes on this node](audit.md#the-log-level). `maxmemory` must be 0 and \
+         [changes on this node](monitoring.md#the-log-level). `maxmemory` must be 0 and \
          `maxmemory-policy` must be `noeviction`, so no command is refused for memory. Valkey's \
          own parameters, such as `extended-redis-compatibility`, and those for tests are unknown.",
     ),
@@ -133,7 +133,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "acl",
         "Users belong to a namespace, are durable, and are the same on all stores. Some commands \
-         need more rights than in Redis: see [Users](clients.md#differences-from-redis).",
+         need more rights than in Redis: see [Users](security.md#differences-from-redis).",
     ),
     ("shutdown", "Stops this node as SIGTERM does. The options have no effect; `ABORT` fails."),
     (
@@ -186,15 +186,16 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("watch", "`EXEC` also returns nil after a change of leader, a split or a merge."),
     (
         "eval evalsha eval_ro evalsha_ro",
-        "A script delays only the writes of its Region. At a [limit](applications.md#limits) on \
-         time or memory it is ended and its writes are discarded. \
-         [Scripts](applications.md#scripts) lists the differences in Lua.",
+        "A script delays only the writes of its Region. At a \
+         [limit](limits.md#transactions-scripts-and-messages) on time or memory it is ended and \
+         its writes are discarded. [Scripts](applications.md#scripts) lists the differences in \
+         Lua.",
     ),
     ("eval_ro evalsha_ro", "Runs on a snapshot; after `READONLY`, also on a follower."),
     (
         "script|load script|flush",
         "Goes to all reachable stores. Each evicts the oldest scripts when its \
-         [cache is full](applications.md#limits).",
+         [cache is full](limits.md#transactions-scripts-and-messages).",
     ),
     (
         "eval fcall",
@@ -211,7 +212,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     (
         "function|load function|restore function|delete function|flush",
         "Changes the libraries of all stores, within the size of the \
-         [catalog](applications.md#the-catalog). In a transaction, runs after the commit. \
+         [catalog](security.md#the-catalog). In a transaction, runs after the commit. \
          In cluster mode, [repeating a change](applications.md#functions) is no error.",
     ),
     ("function|stats", "Shows no `EVAL`, and shortens the arguments of a call."),
