@@ -115,8 +115,9 @@ fn with_backups() -> BTreeSet<String> {
         of(&[
             include_str!("../../../docs/operate.md"),
             include_str!("../../../docs/recovery.md"),
-            include_str!("../../../docs/tuning.md"),
-            include_str!("../../../docs/clients.md"),
+            include_str!("../../../docs/sizing.md"),
+            include_str!("../../../docs/security.md"),
+            include_str!("../../../docs/tenants.md"),
             cluster,
         ])
         .iter()

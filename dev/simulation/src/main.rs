@@ -18,6 +18,93 @@
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
 //! | [`run`], [`bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
+//!
+//! # A run
+//!
+//! A run has three meta servers and three to nine stores in zones, on one thread. The seed draws
+//! the cluster, a minute of faults and operator commands, and every delay. The same program gives
+//! the same trace for the same seed. A change of the code changes the history, so pin a fault with
+//! its own test. Some faults wait for an event or a marked place, because chance rarely hits that
+//! moment. Clients send in bursts at faults, elections and splits. Half of the seeds follow a plot
+//! (`dev/simulation/src/scenario/plots.rs`), such as a lost quorum. JSON output adds every entry
+//! and message to the trace, for a replay in the browser (`docs/console.md`).
+//!
+//! | Part | In a run |
+//! | --- | --- |
+//! | servers, gRPC, Redis connections, scripts, RocksDB | the real code, with directories on tmpfs, which must record birth times |
+//! | time, entropy | simulated, in steps of 2 ms; wall clocks jump |
+//! | network | delays, partitions in one or both directions, resets |
+//! | processes | kills, pauses, shutdowns, the loss of a zone, the loss of a store for good, also in a staggered power failure |
+//! | threads | apply, evaluation, write-behind, loads and the blocking pool are coroutines |
+//! | limits | often a row cache of 8 KiB, tiny entries and short logs |
+//! | disks | slow log writes, full disks, restored copies, power losses that cut the write-ahead log |
+//! | operator | drains, evictions, splits, merges, moves, leader transfers and `recover` |
+//! | administrators | concurrent changes of ACL users and function libraries, through any store |
+//! | sizes | each key counts as 64 KiB, because the sizes of files depend on RocksDB's threads |
+//! | not simulated | races outside marked places, a full disk under a compaction, a `recover` that loses writes, clock drift, clones, restored meta servers, TLS, backups, earlier releases |
+//!
+//! A run fails if:
+//!
+//! * the history is not linearizable, or a server fails an assertion or exits unexpectedly;
+//! * a workload gets a wrong reply;
+//! * a key takes no write for 20 s although only a minority of the servers is under a fault;
+//! * a Region's peer IDs do not grow, or replicas apply different configurations;
+//! * a Region survives the loss of any zone before and after a move, but not during it;
+//! * a lost store keeps its voters while meta leaders change every few seconds, or after `recover`;
+//! * four minutes after the last fault, a Region lacks a leader or a replica, is too large, or
+//!   still has operators or elections;
+//! * without any fault, leaders still move after 30 s;
+//! * a store serves a user although it lacks a change of users or libraries that was acknowledged
+//!   10 s before, or refuses users although only meta servers are under a fault;
+//! * at the end, the stores' users or libraries differ, or lack an acknowledged change;
+//! * at the end, a key is not served, replicas differ or cannot be compared, or a slot does not
+//!   have exactly one owner.
+//!
+//! The operator makes only two repairs. It empties a restored directory that was rejected as stale,
+//! and it recovers Regions whose quorum is lost for good.
+//!
+//! The summary counts rare events, such as aborted merges, and marked places. From 500 seeds on,
+//! each must occur.
+//!
+//! # Workloads
+//!
+//! Every run reads and swaps eight strings, and draws up to three of the first six workloads below.
+//! Each client draws whether it pipelines and whether it reads from followers. In a quarter of the
+//! runs the stores are proxies. A violation prints the calls that prove it.
+//!
+//! | Workload | Must hold |
+//! | --- | --- |
+//! | append | transactions and scripts over several lists are strictly serializable |
+//! | transfers | with `WATCH`, every read sees the same total |
+//! | leases | a key or hash field lives while it is renewed, and never comes back; clock faults allow their offset (`docs/guarantees.md`) |
+//! | queues | no job is given twice, only an unanswered pop loses one, and no waiter sleeps beside one |
+//! | model | commands on large strings, lists, hashes, sets, sorted sets and streams reply as a model does |
+//! | cache | a changed key is invalidated within 5 s, or the connection ends |
+//! | flush | outside cluster mode, `FLUSHDB` removes what was written before it, and nothing else |
+//! | deposed | a store that is cut off serves no old value, to a command, a transaction or a script |
+//!
+//! # Marked places
+//!
+//! `engine/src/simulation.rs` lists the places at which a seed may make a server slow, or send it
+//! down a rare path. To add one, add a row there and one of these calls:
+//!
+//! | Call | In a simulation |
+//! | --- | --- |
+//! | `chooses(place)` | sometimes returns true |
+//! | `delay_at(place).await` | sometimes delays the task |
+//! | `stall(place)` | sometimes suspends the thread, if it is inside `with_stalls` |
+//!
+//! A lock that a stalled thread may hold must be taken with `simulation::lock`. Otherwise the run
+//! hangs, and fails after 500 s.
+//!
+//! A server also asks `neokv_engine::simulation` where it would start a thread or measure the
+//! machine. It starts blocking work with `neokv_raftstore::spawn_blocking`, which runs as a
+//! coroutine here.
+//!
+//! # Seeded bugs
+//!
+//! A **seeded bug** takes one guard out of a copy of the sources. `dev/simulation/src/bugs.rs`
+//! lists them, each with the number of seeds within which it must be found.
 
 #[path = "../../../tests/src/async_client.rs"]
 mod async_client;

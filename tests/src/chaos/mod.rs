@@ -20,6 +20,59 @@
 //! A run says its seed, which decides the faults and what clients ask. It does not decide what the
 //! threads of a cluster do when, so a run that fails may pass the next time: its history and the
 //! logs of the processes are kept.
+//!
+//! # A run
+//!
+//! A run starts three zones, each with a meta server and a store as processes. Replicas are placed
+//! by zone. Clients in two namespaces send single commands, pipelines and multi-key commands, some
+//! of them to followers. Regions split and merge continuously (`--no-reshape` disables that) and
+//! hibernate after one second. A run fails if:
+//!
+//! * the history is not linearizable, a multi-key write is partly visible, or a pipeline is
+//!   reordered;
+//! * a Region with a healthy quorum accepts no write for 10 s;
+//! * a process exits unexpectedly;
+//! * at the end, replicas differ or a slot does not have exactly one owner;
+//! * a fault has no effect, or a stale directory, a clone or an outdated binary is not rejected.
+//!
+//! The history and logs are kept in `--keep FOLDER`, by default `neokv-chaos-SEED` in the temporary
+//! directory. The seed determines the faults and commands, but not the timing.
+//!
+//! | Category | Faults |
+//! | --- | --- |
+//! | processes | `kill-leader`, `kill-any`, `kill-all`, `slow`, `pause`, `fall-behind`, `hibernate` |
+//! | operators | `transfer`, `replace`, `replace-meta`, `stale-copy`, `clone`, `mixed-releases` |
+//! | network | `isolate`, `mute`, `deafen`, `part` |
+//! | meta servers | `kill-meta`, `kill-any-meta`, `pause-meta`, `isolate-meta`, `part-meta` |
+//! | zones | `kill-zone`, `isolate-zone` |
+//! | disks | `full-disk`, `hung-disk`, `power-loss` |
+//! | clocks | `clock` (2 s), `wrong-clock` (3 days) |
+//!
+//! `isolate-meta` cuts the leading meta server off from the other two, and `part-meta` cuts stores
+//! off from all three. The seed decides whether one direction is lost or both. `kill-zone` drains a
+//! store into a new one in the same zone, and kills both and the zone's meta server once the new
+//! one votes.
+//!
+//! During 50% of faults, a second fault hits another member: a kill, a pause, a partition, a slow
+//! disk or a power loss. The 10 s limit does not apply while stores of two zones are impaired.
+//! `make test` runs 11 of the faults, at least one of each category, with a limit of 30 s. `make
+//! test-long` runs all.
+//!
+//! Network, disk and clock faults need Linux namespaces. A preloaded library
+//! (`tests/src/cluster/machine.c`) offsets the wall clock, delays syncs and records the synced
+//! length of each file. A simulated power loss truncates files to that length or slightly more; it
+//! does not undo renames or deletions. A run with clock faults allows expiry times to be off by up
+//! to 10 s.
+//!
+//! # The previous release
+//!
+//! `mixed-releases` runs once, before the other faults, and starts the cluster on the previous
+//! release, 0.1.3. It upgrades the meta servers and then the stores, rolls one of each back and
+//! forward again, raises the format level, and checks that the old binaries are then rejected.
+//!
+//! `make previous-release` builds the old binaries from git history, once per machine, and `make
+//! test-long` runs it automatically. Without them, the run uses the current binaries at format
+//! level 5, skips the rejection check and says so.
 
 mod applications;
 mod faults;

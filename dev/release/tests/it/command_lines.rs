@@ -40,7 +40,7 @@ const EXEMPT: &[&str] = &[
     "--target-dir",
     // The text of a marker file.
     "neokv store, format 1",
-    // Spellings that docs/upgrading.md lists as gone.
+    // Spellings that docs/changelog.md lists as gone.
     "neoctl slot KEY",
     "neoctl encode region-key N stats",
 ];

@@ -8,7 +8,7 @@ use std::process::Command;
 const FOLDERS: [&str; 2] = ["release/promised", "dev/release/promised"];
 
 /// Lines that were removed before this test existed. Release 0.1.2 changed the type in
-/// `Handler::Session` (`docs/rust-api.md`), and no release had the longer array.
+/// `Handler::Session` (`docs/changelog.md`), and no release had the longer array.
 const LOST: [&str; 4] = [
     "pub const neokv_encoding::metadata::DataType::ALL: [neokv_encoding::DataType; 6]",
     "pub neokv_redis::command::Handler::Session(neokv_redis::SessionHandler)",
