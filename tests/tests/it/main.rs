@@ -54,6 +54,8 @@ mod layering;
 #[cfg(test)]
 mod length;
 #[cfg(test)]
+mod manual;
+#[cfg(test)]
 mod meta_outages;
 #[cfg(test)]
 mod meta_servers;
