@@ -78,7 +78,7 @@ dist: ## Build a tarball and a .deb into dist/, with link-time optimisation
 	$(CARGO) build --profile dist $(WORKSPACE) $(PROGRAMS:%=--bin %) --bin neokv-manuals
 	@dev/scripts/dist "$(CARGO_TARGET_DIR)/dist" dist
 
-book: ## Build the book into target/book; make book ARGS=--open also shows it in a browser
+book: ## Build the manual, the book and the labs into target/book; make book ARGS=--open also shows it in a browser
 	@dev/scripts/setup book
 	$(CARGO) run --quiet --locked --package neokv-book -- update
 	$(CARGO) run --quiet --locked --package neokv-book -- draw

@@ -1,7 +1,8 @@
-//! The mdBook preprocessor that adds the manual and the source files.
+//! The mdBook preprocessor that adds the manual, the labs and the source files.
 //!
 //! Chapters link to files outside the book's folder, which mdBook would not publish. Each such file
-//! becomes a page, so the same relative links work in the repository and in the built book.
+//! becomes a page, so the same relative links work in the repository and in the built book. The
+//! README is the front page, and its index gives the manual's groups and their order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,10 +15,16 @@ use crate::{BOOK, links};
 /// The file endings and media types of images.
 const IMAGES: [(&str, &str); 2] = [(".svg", "image/svg+xml"), (".png", "image/png")];
 
+/// The front page.
+const README: &str = "README.md";
+
+/// The folder of the labs.
+const LABS: &str = "docs/labs/";
+
 /// The title and text of added pages, by the path of their file.
 type Pages = BTreeMap<String, (String, String)>;
 
-/// Rewrites the links of mdBook's list of items, and appends the pages that they lead to.
+/// Rewrites the links of mdBook's list of items, and adds the pages that they lead to.
 ///
 /// # Errors
 /// A link is broken, in the book or in a page that it leads to.
@@ -30,6 +37,13 @@ pub fn preprocess(root: &Path, items: &mut Vec<Value>) -> Result<(), Fault> {
         if let Some(content) = chapter.get_mut("content") {
             *content = text.into();
         }
+        // mdBook would make the book's overview the front page.
+        if let Some(path) = chapter.get_mut("path") {
+            *path = location(&page.path).into();
+        }
+    }
+    if root.join(README).is_file() {
+        pending.insert(README.to_owned());
     }
     // Pages of the manual link to further files.
     let (mut manual, mut source) = (Pages::new(), Pages::new());
@@ -49,17 +63,68 @@ pub fn preprocess(root: &Path, items: &mut Vec<Value>) -> Result<(), Fault> {
     // mdBook nests and folds only pages that have a number.
     let numbers = items.iter().filter_map(|item| item.pointer("/Chapter/number/0")?.as_u64());
     let last = numbers.max().unwrap_or(0);
-    items.push(json!({ "PartTitle": "Reference" }));
-    items.push(section(last + 1, "The manual", "manual/index.md", &manual));
-    items.push(section(last + 2, "Source files", "source/index.md", &source));
+    let (mut labs, mut manual): (Pages, Pages) =
+        manual.into_iter().partition(|(path, _)| path.starts_with(LABS));
+    if let Some(front) = take(&mut manual, README) {
+        let book = std::mem::replace(items, vec![front]);
+        items.extend(groups(root, &mut manual)?);
+        items.push(json!({ "PartTitle": "The book" }));
+        items.extend(book);
+    }
+    if !labs.is_empty() {
+        items.push(json!({ "PartTitle": "The labs" }));
+        items.extend(take(&mut labs, &format!("{LABS}{README}")));
+        let pages = labs.iter();
+        items
+            .extend(pages.map(|(path, (name, text))| item(None, name, &location(path), text, &[])));
+    }
+    items.push(json!({ "PartTitle": "Appendix" }));
+    let rest =
+        [("Other pages", "manual/index.md", manual), ("Source files", "source/index.md", source)];
+    let rest = rest.iter().filter(|(_, _, pages)| !pages.is_empty());
+    for (number, (title, path, pages)) in (last + 1..).zip(rest) {
+        items.push(section(number, title, path, pages));
+    }
     Ok(())
+}
+
+/// A part for each row of the README's index, with the pages that the row takes out of `manual`.
+fn groups(root: &Path, manual: &mut Pages) -> Result<Vec<Value>, Fault> {
+    let readme = Page::read(root, README)?;
+    let (_, index) = readme.text.split_once("\n## Documentation\n").unwrap_or_default();
+    let mut items = Vec::new();
+    for (title, cell) in index.lines().filter_map(|row| row.strip_prefix("| ")?.split_once(" | ")) {
+        let links = Page::parse(README, cell).links;
+        let pages: Vec<Value> =
+            links.iter().filter_map(|link| take(manual, &link.target)).collect();
+        if !pages.is_empty() {
+            items.push(json!({ "PartTitle": title }));
+            items.extend(pages);
+        }
+    }
+    Ok(items)
+}
+
+/// Removes a page from `pages`, and returns it as an item without a number.
+fn take(pages: &mut Pages, path: &str) -> Option<Value> {
+    let (name, text) = pages.remove(path)?;
+    Some(item(None, &name, &location(path), &text, &[]))
+}
+
+/// A page in mdBook's list of items.
+fn item(number: Option<&[u64]>, name: &str, path: &str, text: &str, children: &[Value]) -> Value {
+    json!({ "Chapter": {
+        "name": name, "content": text, "number": number, "sub_items": children,
+        "path": path, "source_path": null, "parent_names": [],
+    }})
 }
 
 /// The page in the built book that shows a file of the repository.
 fn location(path: &str) -> String {
     match path.strip_prefix(BOOK).and_then(|name| name.strip_prefix('/')) {
-        Some("README.md") => "index.md".to_owned(),
+        Some(README) => "overview.md".to_owned(),
         Some(name) => name.to_owned(),
+        None if path == README => "index.md".to_owned(),
         None if path.ends_with(".md") => format!("manual/{path}"),
         None => format!("source/{path}.md"),
     }
@@ -108,17 +173,11 @@ fn listing(file: &Page) -> String {
 
 /// An item that lists `pages` and contains them.
 fn section(number: u64, title: &str, path: &str, pages: &Pages) -> Value {
-    let item = |number: &[u64], name: &str, path: &str, content: &str, children: Vec<Value>| {
-        json!({ "Chapter": {
-            "name": name, "content": content, "number": number, "sub_items": children,
-            "path": path, "source_path": null, "parent_names": [],
-        }})
-    };
     let mut list = format!("# {title}\n\n");
     let mut children = Vec::new();
     for (at, (file, (name, content))) in (1..).zip(pages) {
         list += &format!("* [{name}](../{})\n", location(file));
-        children.push(item(&[number, at], name, &location(file), content, Vec::new()));
+        children.push(item(Some(&[number, at]), name, &location(file), content, &[]));
     }
-    item(&[number], title, path, &list, children)
+    item(Some(&[number]), title, path, &list, &children)
 }
