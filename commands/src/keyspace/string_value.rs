@@ -122,8 +122,14 @@ impl HeaderRow<'_> {
 impl View<'_> {
     /// The string under `key` with its expiry, all of it; WRONGTYPE if there is something else.
     pub fn string(&self, key: &Bytes) -> Result<Option<(Bytes, u64)>, CommandError> {
-        let Some((value, expire_ms)) = self.find_string(key)? else { return Ok(None) };
-        Ok(Some((self.blob_bytes(&value, 0..value.length())?, expire_ms)))
+        Ok(match self.find_string(key)? {
+            // Slicing it would allocate a reference count.
+            Some((Blob::Whole(value), expire_ms)) => Some((value, expire_ms)),
+            Some((value, expire_ms)) => {
+                Some((self.blob_bytes(&value, 0..value.length())?, expire_ms))
+            }
+            None => None,
+        })
     }
 
     /// The string under `key` with its expiry, without its chunks; WRONGTYPE if there is something

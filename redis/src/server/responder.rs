@@ -89,7 +89,10 @@ impl Responder<'_> {
         if let Reply::Error(text) = reply {
             self.link.stats.count_failure(&self.link.context.stats, call.position, text);
         }
-        let reshaped = call.command.spec().reshape(reply, self.session.protocol);
+        let reshaped = match self.session.protocol {
+            Protocol::Resp2 => None,
+            protocol => call.command.spec().reshape(reply, protocol),
+        };
         let reply = reshaped.as_ref().unwrap_or(reply);
         let before = self.link.output.len();
         if self.send(|output, protocol| output.push(reply, protocol)) {
