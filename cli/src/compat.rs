@@ -4,6 +4,7 @@ pub(crate) mod args;
 pub(crate) mod command_line;
 pub(crate) mod handlers;
 pub(crate) mod key_filter;
+pub(crate) mod key_sizes;
 
 use crate::command::explain::Reading;
 use crate::{CliError, Exit};

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 
+#[expect(deprecated, reason = "the released path")]
+pub use crate::compat::key_dump::compare;
 use crate::key_dump::{KeyRow, KeyRows, Role};
 
 /// What has become of a row.
@@ -32,7 +34,7 @@ impl Change {
 
 /// The rows that differ, by family and key. Those behind the limit of a dump are left out.
 #[must_use]
-pub fn compare(before: &KeyRows, after: &KeyRows) -> Vec<(Change, KeyRow)> {
+pub fn changes(before: &KeyRows, after: &KeyRows) -> Vec<(Change, KeyRow)> {
     let (old, new) = (live(before), live(after));
     let put =
         new.iter().filter(|(place, row)| old.get(place).is_none_or(|old| old.value != row.value));

@@ -4,6 +4,7 @@ use neokv_inspect::key_sizes::{SizeReport, TypeTotals};
 use serde::Serialize;
 
 use super::cursor;
+pub use crate::compat::key_sizes::{big, count, sizes};
 use crate::output::Answer;
 use crate::output::json::{Number, UserBytes};
 use crate::output::table::{Overflow, Page, Row, Table};
@@ -12,7 +13,7 @@ use crate::output::table::{Overflow, Page, Row, Table};
 const BAR: u64 = 30;
 
 /// Counts the keys of each type.
-pub fn count(measured: SizeReport) -> impl Answer {
+pub(crate) fn by_type(measured: SizeReport) -> impl Answer {
     Measured::new(measured, |sizes| {
         let [keys, expiring, expired, size] =
             [sizes.keys, sizes.expiring, sizes.expired, sizes.total].map(Number);
@@ -21,7 +22,7 @@ pub fn count(measured: SizeReport) -> impl Answer {
 }
 
 /// Counts the keys of each type by their sizes.
-pub fn sizes(measured: SizeReport) -> impl Answer {
+pub(crate) fn by_size(measured: SizeReport) -> impl Answer {
     Measured::new(measured, |sizes| {
         let bucket = |(&up_to, &keys)| Bucket {
             up_to: Number(up_to),
@@ -34,7 +35,7 @@ pub fn sizes(measured: SizeReport) -> impl Answer {
 }
 
 /// Finds the largest keys of each type.
-pub fn big(measured: SizeReport) -> impl Answer {
+pub(crate) fn largest(measured: SizeReport) -> impl Answer {
     Measured::new(measured, |sizes| {
         let keys = sizes.largest.iter().map(|(size, user)| BigKey {
             size: Number(*size),

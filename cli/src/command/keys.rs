@@ -41,13 +41,13 @@ pub(super) fn run(
             Ok(Keys::whole(key_list::search_parts(parts, query, observer)?))
         }),
         KeysAction::Count(_) => walk(args, query, environment, |parts, observer| {
-            Ok(key_sizes::count(totals(parts, query, observer)))
+            Ok(key_sizes::by_type(totals(parts, query, observer)))
         }),
         KeysAction::Sizes(_) => walk(args, query, environment, |parts, observer| {
-            Ok(key_sizes::sizes(totals(parts, query, observer)))
+            Ok(key_sizes::by_size(totals(parts, query, observer)))
         }),
         KeysAction::Big { .. } => walk(args, query, environment, |parts, observer| {
-            Ok(key_sizes::big(totals(parts, query, observer)))
+            Ok(key_sizes::largest(totals(parts, query, observer)))
         }),
     }
 }

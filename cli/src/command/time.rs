@@ -195,7 +195,7 @@ impl AsOf {
             dumps.iter().flat_map(|(before, after)| before.groups.iter().chain(&after.groups));
         let more = groups.any(|group| group.more);
         let rows = dumps.map(|(before, after)| {
-            key_diff::compare(&before, &after).into_iter().map(ChangedRow::from).collect()
+            key_diff::changes(&before, &after).into_iter().map(ChangedRow::from).collect()
         });
         AsOf { index: Number(index), value, rows, more, truncated: false }
     }

@@ -348,7 +348,7 @@ impl<'a> Tracer<'a> {
         for (before, count) in &self.before {
             let (after, new_count) = rows_of(&source, before.user.clone())?;
             more |= before.groups.iter().chain(&after.groups).any(|group| group.more);
-            changes.extend(key_diff::compare(before, &after));
+            changes.extend(key_diff::changes(before, &after));
             if before.kind.is_some() != after.kind.is_some() {
                 changes.extend(
                     new_count

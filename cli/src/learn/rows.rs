@@ -130,7 +130,7 @@ pub(super) fn zset(class: &mut Class<'_>, playground: &mut Playground) -> Result
     class.redis("ZADD board 20 bob")?;
     let last = class.source()?.progress.values().find_map(|progress| progress.applied).unwrap_or(0);
     class.neoctl(&format!("time board --at {last}"))?;
-    let changes = key_diff::compare(&before, &class.dump("board")?);
+    let changes = key_diff::changes(&before, &class.dump("board")?);
     let why = "In the subkey column family, the score is the row's value and is overwritten in \
                place. In zset_score, the score is part of the row's key, so the old row must be \
                deleted. The write is atomic: no reader sees a partial update.";
@@ -243,7 +243,7 @@ fn elements_written(class: &mut Class<'_>, line: &str) -> Result<usize> {
     let before = class.dump("queue")?;
     class.redis(line)?;
     show_list(class)?;
-    let changes = key_diff::compare(&before, &class.dump("queue")?);
+    let changes = key_diff::changes(&before, &class.dump("queue")?);
     Ok(changes
         .iter()
         .filter(|(it, row)| (*it, row.family) == (Change::Put, Family::Subkey))

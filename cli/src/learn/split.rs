@@ -52,7 +52,7 @@ fn split_region(class: &mut Class<'_>, writers: &[Writer]) -> Result<(u64, u64)>
     class.neoctl("region list")?;
     let after = class.dump_on(store, WITNESS)?;
     class.neoctl(&format!("dump-key {WITNESS} --store {store}"))?;
-    let is_untouched = key_diff::compare(&before, &after).is_empty();
+    let is_untouched = key_diff::changes(&before, &after).is_empty();
     let why = "A row key starts with the slot and contains no Region id, and all Regions of a \
                store share one RocksDB. A split is one log entry that changes who owns which \
                slots. Every replica applies it at the same index, between two writes. It raises \

@@ -7,6 +7,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::DataType;
 
 use crate::error::InspectError;
+use crate::key_diff::{Change, changes};
 use crate::key_dump::{KeyRow, KeyRows, KeyState, Role, RowGroup, read};
 use crate::source::Source;
 
@@ -106,4 +107,28 @@ pub fn dump(source: &Source, user: UserKey, limit: usize) -> Result<KeyDump, Ins
     let groups = groups.into_iter().map(group).collect();
     let kind = kind.and_then(DataType::of);
     Ok(KeyDump { user, region, kind, state, expire_ms, size, version, groups, problems })
+}
+
+/// [`changes`] for the released types.
+#[deprecated(note = "use `changes`")]
+#[must_use]
+pub fn compare(before: &KeyDump, after: &KeyDump) -> Vec<(Change, StoredRow)> {
+    let changes = changes(&before.rows(), &after.rows()).into_iter();
+    changes.map(|(change, row)| (change, StoredRow::of(row))).collect()
+}
+
+impl KeyDump {
+    fn rows(&self) -> KeyRows {
+        let KeyDump { user, region, kind, state, expire_ms, size, version, groups, problems } =
+            self.clone();
+        let group = |Group { family, role, rows, more }| RowGroup {
+            family,
+            role,
+            rows: rows.iter().map(StoredRow::row).collect(),
+            more,
+        };
+        let groups = groups.into_iter().map(group).collect();
+        let kind = kind.map(DataType::key_type);
+        KeyRows { user, region, kind, state, expire_ms, size, version, groups, problems }
+    }
 }

@@ -56,3 +56,12 @@ pub fn measure(parts: &[Part<'_>], query: &KeyQuery, observer: Observer<'_>) -> 
     }
     KeySizes { types, next, problems }
 }
+
+impl From<KeySizes> for SizeReport {
+    fn from(KeySizes { types, next, problems }: KeySizes) -> SizeReport {
+        let totals = |TypeSizes { kind, keys, expiring, expired, total, by_size, largest }| {
+            TypeTotals { kind: kind.key_type(), keys, expiring, expired, total, by_size, largest }
+        };
+        SizeReport { types: types.into_iter().map(totals).collect(), next, problems }
+    }
+}
