@@ -121,3 +121,18 @@ fn hll_registers(string: &[u8]) -> Option<Vec<u8>> {
     }
     (registers.len() == HLL_REGISTERS).then_some(registers)
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn documents_are_compared_by_value() {
+        let digest = |text| super::of_json(&serde_json::from_str(text).unwrap());
+        let first = digest(r#"{"a":[1,2],"b":100}"#);
+        assert_eq!(first, digest(r#"{ "b": 1e2, "a": [1.0, 2] }"#));
+        for other in
+            [r#"{"a":[2,1],"b":100}"#, r#"{"b":[1,2],"a":100}"#, r#"{"a":[1,2],"b":"100"}"#]
+        {
+            assert_ne!(first, digest(other), "{other}");
+        }
+    }
+}
