@@ -135,6 +135,7 @@ fn show_flags(flags: u64) -> String {
 
 /// A record of family `metadata`. `V` owns or borrows an inline value.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum KeyRecord<V = Bytes> {
     /// A blob that stands in its record.
     #[non_exhaustive]
@@ -148,6 +149,13 @@ pub enum KeyRecord<V = Bytes> {
     },
     /// A collection, or a blob in chunks.
     Parts(Header),
+}
+
+impl KeyRecord {
+    /// What the other crates report for a variant that they do not know.
+    #[doc(hidden)]
+    pub const UNKNOWN: DecodeError =
+        DecodeError::Invalid { what: "record", why: "its layout is unknown to this release" };
 }
 
 impl<'a> KeyRecord<&'a [u8]> {

@@ -276,7 +276,7 @@ pub(crate) fn carries(record: Option<&[u8]>, version: u64) -> bool {
     match record.map(KeyRecord::decode) {
         None | Some(Ok(KeyRecord::Inline { .. })) => false,
         Some(Ok(KeyRecord::Parts(collection))) => collection.version == version,
-        Some(Err(_)) => true,
+        Some(_) => true,
     }
 }
 

@@ -172,6 +172,7 @@ fn blob(dump: &KeyRows) -> Result<Bytes, DecodeError> {
     let length = match KeyRecord::decode(&record.value)? {
         KeyRecord::Inline { value, .. } => return Ok(record.value.slice_ref(value)),
         KeyRecord::Parts(chunked) => usize::try_from(chunked.size).ok(),
+        _ => return Err(KeyRecord::UNKNOWN),
     };
     let length = length.filter(|length| *length <= LONGEST);
     // What no chunk holds is zeros.

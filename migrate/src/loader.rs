@@ -188,6 +188,12 @@ impl Loader<'_, '_> {
                         },
                     )?;
                 }
+                Some(_) => {
+                    return Err(MigrateError::local(
+                        format!("import the record {}", at()),
+                        "its kind is unknown",
+                    ));
+                }
             }
         }
     }

@@ -33,6 +33,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 let name = key.map(|(_, name)| name).unwrap_or_default();
                 eprintln!("left out {what} {}", name.escape_ascii());
             }
+            other => eprintln!("left out {other:?}"),
         }
     }
     reader.expect_end()?;

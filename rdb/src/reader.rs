@@ -16,6 +16,7 @@ const MARK_BYTES: usize = 40;
 
 /// The next thing in a file that is data. Hints, statistics and cached scripts are skipped.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Item {
     /// A key. [`Reader::elements`] reads its value.
     Key(KeyHead),

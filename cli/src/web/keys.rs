@@ -154,6 +154,7 @@ fn start_of_blob(source: &Source, user: &UserKey) -> Option<String> {
     let header = match KeyRecord::decode(&record).ok()? {
         KeyRecord::Inline { value, .. } => return Some(shown(value)),
         KeyRecord::Parts(header) => header,
+        _ => return None,
     };
     let first = source.get(Family::Subkey, &user.subkey(header.version, &chunk::subkey(0))).ok()?;
     let mut bytes = Vec::from(first.unwrap_or_default());

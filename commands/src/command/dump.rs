@@ -208,6 +208,7 @@ fn has_piece(tx: &Tx<'_>, key: &Bytes, dump: &Dump<'_>, offset: u64) -> Result<b
         Some(KeyRecord::Inline { value, .. }) => Some(value.len() as u64),
         Some(KeyRecord::Parts(meta)) => Some(meta.size.saturating_sub(meta.field_expiry().count)),
         None => expires.then_some(0),
+        _ => return Err(KeyRecord::UNKNOWN.into()),
     };
     let size = size.filter(|size| *size >= offset);
     Ok(size.ok_or_else(|| CommandError::custom(MISSING_PIECE))? > offset && !expires)

@@ -174,6 +174,7 @@ fn usage(view: &View<'_>, args: &Args) -> CommandResult {
     let (expire_ms, meta) = match record {
         KeyRecord::Inline { expire_ms, .. } => (expire_ms, None),
         KeyRecord::Parts(meta) => (meta.deadlines().purge_ms(), Some(meta)),
+        _ => return Err(KeyRecord::UNKNOWN.into()),
     };
     if expire_ms != 0 {
         bytes += length(&user.expire(expire_ms));

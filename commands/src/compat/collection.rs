@@ -95,6 +95,7 @@ impl<'a> View<'a> {
             Some(KeyRecord::Parts(header)) => {
                 metadata::Collection::of(&header).map(Metadata::Collection)
             }
+            Some(_) => None,
         };
         released.ok_or(CommandError::WrongType).map(Some)
     }

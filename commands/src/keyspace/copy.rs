@@ -48,6 +48,7 @@ impl Tx<'_> {
                 // Not through `save`: a type may exist without elements.
                 self.put_header(target, stored, &meta)?;
             }
+            _ => return Err(KeyRecord::UNKNOWN.into()),
         }
         Ok(true)
     }

@@ -220,6 +220,7 @@ impl<W: Write> Export<W> {
                         batch.expiring.push((user, key, meta));
                     }
                 }
+                _ => return Err(KeyRecord::UNKNOWN.into()),
             }
             Ok(Step::Next)
         })

@@ -48,6 +48,7 @@ const CHUNK_ROWS: u64 = 36;
 /// The bytes of a blob, or where they are.
 #[derive(Clone, Debug)]
 #[expect(clippy::large_enum_variant, reason = "it lives on the stack for one command")]
+#[non_exhaustive]
 pub enum Blob {
     /// It stands in the record, or in a row of the older format.
     Whole(Bytes),

@@ -198,6 +198,7 @@ impl<'a> Tx<'a> {
             KeyRecord::Parts(meta) => {
                 self.put_header(&user, stored, &meta.with_expiry(expire_ms))?;
             }
+            _ => return Err(KeyRecord::UNKNOWN.into()),
         }
         Ok(true)
     }
@@ -302,7 +303,7 @@ impl<'a> Tx<'a> {
         }
         match row.metadata()? {
             KeyRecord::Parts(meta) => Ok((Some(meta), user, stored)),
-            KeyRecord::Inline { .. } => Err(CommandError::WrongType),
+            _ => Err(CommandError::WrongType),
         }
     }
 

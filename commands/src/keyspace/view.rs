@@ -286,7 +286,7 @@ impl<'a> View<'a> {
             KeyRecord::Parts(meta) => {
                 Ok(Some(OpenKey::new(user, meta, row.stored(deadlines, true), true)))
             }
-            KeyRecord::Inline { .. } => Err(CommandError::WrongType),
+            _ => Err(CommandError::WrongType),
         }
     }
 

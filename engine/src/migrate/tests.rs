@@ -91,7 +91,7 @@ fn long_strings_move_into_chunks_and_no_progress_record_stays() {
     let of = |family| rows.iter().filter(move |row| row.0 == family);
     let is_chunked = |value: &[u8]| match KeyRecord::decode(value).unwrap() {
         KeyRecord::Parts(it) => it.version == format1::CHUNK_VERSION,
-        KeyRecord::Inline { .. } => false,
+        _ => false,
     };
     assert_eq!(of(Family::Metadata).filter(|row| is_chunked(&row.2)).count(), 8);
     assert_eq!(of(Family::Default).count(), 1);

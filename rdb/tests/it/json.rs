@@ -13,6 +13,7 @@ fn read(file: &[u8]) -> Result<String, Error> {
     let mut shown = match reader.next_item()?.unwrap() {
         Item::Key(key) => format!("{:?} ", key.kind),
         Item::Unsupported { what, .. } => what.to_string(),
+        other => panic!("{other:?}"),
     };
     reader.elements(|element| {
         let Element::Bytes(text) = element else { panic!("{element:?}") };

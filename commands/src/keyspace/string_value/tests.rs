@@ -74,6 +74,7 @@ fn check_chunks(bench: &Bench) {
                     assert!(end <= meta.size, "chunk {number} ends behind the string");
                 }
             }
+            other => panic!("{other:?}"),
         }
     }
 }
