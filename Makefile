@@ -39,7 +39,7 @@ SKIP := $$(dev/scripts/skipped-tests)
 
 .PHONY: help setup client rocksdb build run cluster install dist test test-one test-long test-package lint fix \
 	record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
-	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab grade simulate-lab test-labs
+	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab labs grade simulate-lab test-labs
 
 help: ## Show this list
 	@awk -F ':[a-z -]*## ' '/^[a-z-]+:[a-z -]*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -98,6 +98,9 @@ lab-build: lab-tool
 lab: lab-tool ## Start a lab in ../neokv-labs, or in LABS: make lab N=3
 	@$(LAB_TOOL) new "$(N)" "$(LABS)"
 
+labs: lab-tool ## Show which labs are done
+	@$(LAB_TOOL) list "$(LABS)"
+
 grade: lab-build ## Grade a lab: make grade N=3, or make grade in its work tree
 	@$(LAB_TOOL) grade "$(N)" "$(LABS)" $(if $(TREE),"$(TREE)")
 
@@ -105,8 +108,9 @@ grade: lab-build ## Grade a lab: make grade N=3, or make grade in its work tree
 simulate-lab: lab-build
 	@$(LAB_TOOL) simulate "$(N)" "$(TREE)" $(or $(ARGS),0..4)
 
-test-labs: lab-build ## Check that the labs compile, fail untouched and pass when solved: make test-labs ARGS='1 4'
+test-labs: lab-build ## Check that the labs pass when solved, and fail untouched or solved wrongly: make test-labs ARGS='1 4'
 	@$(LAB_TOOL) works $(ARGS)
+	@$(LAB_TOOL) rejects $(ARGS)
 
 screenshot: build ## Export docs/neotui.svg from a local cluster under load
 	@dev/scripts/screenshot "$(BIN_DIR)" $(ARGS)

@@ -152,6 +152,22 @@ mod tests {
     }
 
     #[test]
+    fn every_short_key_has_the_slot_of_its_tag() {
+        for number in 0..5usize.pow(7) {
+            let digits =
+                std::iter::successors(Some(number), |it| it.checked_sub(5).map(|it| it / 5));
+            let key: Vec<u8> = digits.map(|it| b"{}a\0\xff"[it % 5]).collect();
+            let rest = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
+            let tag = match rest.split(|byte| *byte == b'}').collect::<Vec<_>>()[..] {
+                [tag @ [_, ..], _, ..] => tag,
+                _ => &key,
+            };
+            let slot = ::crc16::State::<::crc16::XMODEM>::calculate(tag) & 0x3fff;
+            assert_eq!((hash_tag(&key), slot_of(&key)), (tag, slot), "{}", key.escape_ascii());
+        }
+    }
+
+    #[test]
     fn ranges() {
         let low = SlotRange { start: 0, end: 10 };
         let high = SlotRange { start: 10, end: SLOTS };

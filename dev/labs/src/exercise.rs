@@ -26,7 +26,7 @@ pub struct Edit {
     /// The project's code.
     pub solution: String,
     /// Where that is in the file.
-    span: Range<usize>,
+    pub span: Range<usize>,
     /// What the student gets instead.
     replacement: String,
 }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use crate::compile::Build;
 use crate::error::{Context, Result};
 use crate::exercise::UNWRITTEN;
+use crate::mistakes;
 use crate::table::Lab;
 
 /// The time after which a test counts as hung. The simulator has a limit of its own.
@@ -35,9 +36,11 @@ pub enum Grade {
     Passed,
 }
 
-/// Grades the sources in `build`, and prints why.
-pub fn grade(lab: &Lab, build: &Build) -> Result<Grade> {
-    let total = lab.seeds.len() + lab.checks.len();
+/// Grades the sources in `build`, and prints why. With a planted mistake no seed runs: a seed may
+/// pass by chance, so a test must reject it.
+pub fn grade(lab: &Lab, build: &Build, mistake: Option<&str>) -> Result<Grade> {
+    let seeds = if mistake.is_some() { &[][..] } else { &lab.seeds };
+    let total = seeds.len() + lab.checks.len();
     let stop = |passed: usize, grade| {
         println!("\n{passed} of {total} checks passed. {} has hints.", lab.page());
         Ok(grade)
@@ -46,7 +49,7 @@ pub fn grade(lab: &Lab, build: &Build) -> Result<Grade> {
         println!("\n{errors}The code does not compile.");
         Ok(Grade::DoesNotCompile)
     };
-    for (passed, seed) in lab.seeds.iter().enumerate() {
+    for (passed, seed) in seeds.iter().enumerate() {
         println!("  compiling the simulator, and running seed {seed}");
         match build.simulator()? {
             Err(errors) => return reject(&errors),
@@ -55,7 +58,7 @@ pub fn grade(lab: &Lab, build: &Build) -> Result<Grade> {
         }
     }
     let mut programs = BTreeMap::new();
-    for (passed, check) in (lab.seeds.len()..).zip(&lab.checks) {
+    for (passed, check) in (seeds.len()..).zip(&lab.checks) {
         let (program, test) = check.test()?;
         let compiled = programs.entry(program).or_insert_with(|| {
             println!("  compiling the tests of {} ({program})", lab.tests_in);
@@ -65,7 +68,7 @@ pub fn grade(lab: &Lab, build: &Build) -> Result<Grade> {
             Ok(program) => program,
             Err(errors) => return reject(&errors),
         };
-        let Some(output) = failure(&program, test, lab, build)? else {
+        let Some(output) = failure(&program, test, lab, build, mistake)? else {
             println!("  ok      {test}");
             continue;
         };
@@ -96,7 +99,13 @@ fn passes_seed(simulator: &Path, seed: u64) -> Result<bool> {
 }
 
 /// Runs one test. Returns its output if it fails.
-fn failure(program: &Path, test: &str, lab: &Lab, build: &Build) -> Result<Option<String>> {
+fn failure(
+    program: &Path,
+    test: &str,
+    lab: &Lab,
+    build: &Build,
+    mistake: Option<&str>,
+) -> Result<Option<String>> {
     let (log, directory) = (build.log(), build.source(&lab.tests_in));
     let run = || -> std::io::Result<_> {
         // A test that is killed leaves its directories behind.
@@ -105,6 +114,7 @@ fn failure(program: &Path, test: &str, lab: &Lab, build: &Build) -> Result<Optio
         command.args(["--exact", test, "--nocapture", "--quiet"]).current_dir(&directory);
         command.env("CARGO_MANIFEST_DIR", &directory).env("TMPDIR", temporary.path());
         command.env("PROPTEST_RNG_SEED", "1").env_remove("UPDATE_GOLDENFILES");
+        command.envs(mistake.map(|what| (mistakes::VARIABLE, what)));
         let mut child =
             command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).spawn()?;
         let start = Instant::now();

@@ -9,6 +9,7 @@
 //! | [`table`] | the declarations in `labs.toml` |
 //! | [`sources`] | a repository's files in memory |
 //! | [`exercise`] | what a lab changes in them |
+//! | [`mistakes`] | wrong solutions |
 //! | [`work_tree`] | a student's copy |
 //! | [`compile`] | the build directory that all labs share |
 //! | [`grade`] | seeds and tests, up to the first failure |
@@ -18,6 +19,7 @@ mod compile;
 mod error;
 mod exercise;
 mod grade;
+mod mistakes;
 mod sources;
 mod table;
 mod verify;
@@ -35,11 +37,13 @@ use crate::table::Lab;
 const USAGE: &str = "\
 Usage: neokv-labs COMMAND, in the root of the checkout
 
+  list FOLDER                         Show which labs in FOLDER are done
   new LAB FOLDER                      Create a lab's work tree in FOLDER
   grade LAB FOLDER [TREE]             Grade that work tree, or TREE
   simulate LAB TREE [ARGUMENT...]     Run the simulator on a work tree's code
   applies [LAB...]                    Check the labs against the sources, without compiling
   works [LAB...]                      Check that the labs fail untouched and pass when solved
+  rejects [LAB...]                    Check that the labs reject their wrong solutions
 
 LAB is a number or a name, such as 3 or 03-hash.";
 
@@ -72,6 +76,17 @@ fn run(arguments: &[&str]) -> Result<bool> {
         ["simulate", name, tree, rest @ ..] => simulate(&open(lab(name)?, Path::new(tree))?, rest),
         ["applies", names @ ..] => verify::applies(&project()?, &some(names)?).map(|()| true),
         ["works", names @ ..] => verify::works(&project()?, &some(names)?).map(|()| true),
+        ["rejects", names @ ..] => verify::rejects(&project()?, &some(names)?).map(|()| true),
+        ["list", folder] => {
+            for lab in &labs {
+                println!(
+                    "{:20} {}",
+                    lab.name,
+                    work_tree::progress(&Path::new(folder).join(&lab.name))
+                );
+            }
+            Ok(true)
+        }
         _ => Err(USAGE.to_owned()),
     }
 }
@@ -97,7 +112,9 @@ fn open(lab: &Lab, tree: &Path) -> Result<Build> {
 fn grade(lab: &Lab, tree: &Path) -> Result<bool> {
     let build = open(lab, tree)?;
     println!("Lab {lab}");
-    Ok(grade::grade(lab, &build)? == Grade::Passed)
+    let has_passed = grade::grade(lab, &build, None)? == Grade::Passed;
+    work_tree::record(tree, has_passed)?;
+    Ok(has_passed)
 }
 
 fn simulate(build: &Build, arguments: &[&str]) -> Result<bool> {

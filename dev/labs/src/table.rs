@@ -33,6 +33,21 @@ pub struct Lab {
     pub tasks: Vec<Task>,
     /// Its tests, in the order in which a student is expected to pass them.
     pub checks: Vec<Check>,
+    /// Wrong solutions that the checks must reject.
+    #[serde(default, rename = "mistake")]
+    pub mistakes: Vec<Mistake>,
+}
+
+/// A plausible wrong solution.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Mistake {
+    /// What the student got wrong.
+    pub what: String,
+    /// An expression that occurs once in the solution.
+    pub right: String,
+    /// What the student wrote in its place.
+    pub wrong: String,
 }
 
 /// A function for the student to write.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use crate::compile::Build;
 use crate::error::Result;
-use crate::exercise;
 use crate::grade::{Grade, grade};
 use crate::sources::Sources;
 use crate::table::{self, Lab};
+use crate::{exercise, mistakes};
 
 /// The page that lists the labs.
 const INDEX: &str = "docs/labs/README.md";
@@ -22,7 +22,8 @@ pub fn applies(project: &Sources, labs: &[&Lab]) -> Result<()> {
     let faults = labs.iter().filter_map(|lab| {
         let checked = has_tests(project, lab)
             .and_then(|()| has_page(project, lab))
-            .and_then(|()| hides_solution(project, lab, &squeezed));
+            .and_then(|()| hides_solution(project, lab, &squeezed))
+            .and_then(|()| mistakes::plant(project, &[lab]).map(drop));
         checked.err().map(|fault| format!("{}: lab {lab}: {fault}", table::PATH))
     });
     conclude(faults.collect(), format!("{} labs apply", labs.len()))
@@ -44,13 +45,32 @@ pub fn works(project: &Sources, labs: &[&Lab]) -> Result<()> {
                 sources.set(&edit.file, project.text(&edit.file)?.to_owned());
             }
             println!("\nLab {lab}, {state}");
-            let found = grade(lab, &Build::of(&sources)?)?;
+            let found = grade(lab, &Build::of(&sources)?, None)?;
             if found != expected {
                 faults.push(format!("lab {lab}, {state}: expected {expected:?}, got {found:?}"));
             }
         }
     }
     conclude(faults, format!("\n{} labs fail untouched and pass when solved", labs.len()))
+}
+
+/// Checks that a test of each lab rejects each of its mistakes.
+pub fn rejects(project: &Sources, labs: &[&Lab]) -> Result<()> {
+    let build = Build::of(&mistakes::plant(project, labs)?)?;
+    let mut faults = Vec::new();
+    for lab in labs {
+        // First without any, or a test that always fails would reject them all.
+        let wrong = lab.mistakes.iter().map(|it| (it.what.as_str(), Grade::TestFails));
+        for (what, expected) in [("no mistake", Grade::Passed)].into_iter().chain(wrong) {
+            println!("\nLab {lab}: {what}");
+            let found = grade(lab, &build, Some(what))?;
+            if found != expected {
+                faults.push(format!("lab {lab}, {what}: expected {expected:?}, got {found:?}"));
+            }
+        }
+    }
+    let count: usize = labs.iter().map(|lab| lab.mistakes.len()).sum();
+    conclude(faults, format!("\n{count} wrong solutions are rejected"))
 }
 
 fn conclude(faults: Vec<String>, success: String) -> Result<()> {

@@ -36,6 +36,22 @@ pub fn create(lab: &Lab, folder: &Path) -> Result<PathBuf> {
     Ok(tree)
 }
 
+/// Holds the result of the last grade, where `git status` does not show it.
+const RESULT: &str = ".git/grade";
+
+/// Records the result of a grade.
+pub fn record(tree: &Path, has_passed: bool) -> Result<()> {
+    let file = tree.join(RESULT);
+    std::fs::write(&file, if has_passed { "done" } else { "started" })
+        .failed_to("write", file.display())
+}
+
+/// How far a work tree was at its last grade.
+pub fn progress(tree: &Path) -> String {
+    let ungraded = if tree.is_dir() { "started" } else { "not started" };
+    std::fs::read_to_string(tree.join(RESULT)).unwrap_or_else(|_| ungraded.into())
+}
+
 /// The Makefile of a work tree. It calls the checkout's, which has the table and the build cache.
 fn makefile(lab: &Lab, checkout: &Path) -> String {
     let checkout = checkout.display().to_string().replace('$', "$$").replace('#', "\\#");

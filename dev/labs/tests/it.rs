@@ -27,6 +27,11 @@ name = "01-double"
 tests_in = "tiny"
 checks = [["lib::doubles", "Twice 4 is 8."]]
 task = [{ file = "tiny/src/lib.rs", function = "double", text = "Return twice the number." }]
+mistake = [
+    { what = "it squares", right = "number.wrapping_add(number)", wrong = "number * number" },
+    { what = "it adds two", right = "number.wrapping_add(number)", wrong = "number + 2" },
+    { what = "it halves", right = "number.wrapping_add(number)", wrong = "number / 2" },
+]
 "#;
 
 const PAGE: &str = "## Goal\n## Files\n`double` in tiny/src/lib.rs\n## Hints\n## Questions\n";
@@ -84,6 +89,7 @@ fn a_student_is_led_from_an_empty_function_to_a_pass() {
     let (folder, checkout) = tiny_project();
     expect(&checkout, "new 2 ../labs", 2, "there is no lab \"2\"");
     expect(&checkout, "grade 1 ../labs", 2, "is not a work tree");
+    expect(&checkout, "list ../labs", 0, "not started");
     expect(&checkout, "new 1 ../labs", 0, "write double in tiny/src/lib.rs");
 
     let tree = folder.path().join("labs/01-double");
@@ -104,6 +110,7 @@ fn a_student_is_led_from_an_empty_function_to_a_pass() {
     ] {
         fs::write(&file, CODE.replace(old, new)).unwrap();
         expect(&checkout, "grade 1 ../labs", code, part);
+        expect(&checkout, "list ../labs", 0, if code == 0 { "done" } else { "  started" });
     }
     expect(&checkout, "new 1 ../labs", 2, "exists and is left as it is");
     assert!(fs::read_to_string(&file).unwrap().contains("number * 2"));
@@ -114,7 +121,10 @@ fn a_lab_that_has_gone_stale_is_found() {
     let (_folder, checkout) = tiny_project();
     expect(&checkout, "applies", 0, "1 labs apply");
     expect(&checkout, "works", 0, "1 labs fail untouched and pass when solved");
+    expect(&checkout, "rejects", 0, "3 wrong solutions are rejected");
     for (code, command, part) in [
+        (CODE.replace("(4), 8", "(2), 4"), "rejects", "it squares: expected TestFails, got Passed"),
+        (CODE.replace("wrapping", "saturating"), "applies", "the solution must contain"),
         (CODE.replace("double(", "twice("), "applies", "has no function `double`"),
         (CODE.replace("doubles", "other"), "applies", "tiny has no test doubles"),
         (format!("{CODE}// {SOLUTION}\n"), "applies", "tiny/src/lib.rs shows the solution"),

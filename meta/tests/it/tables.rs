@@ -481,6 +481,7 @@ fn placement_prefers_labels_then_regions_then_bytes_then_ids() {
 
 #[test]
 fn of_two_voters_that_are_drained_the_leader_stays_for_now() {
+    found("drain", "settings replicas=1\nstore 1 drain\nstore 2\nstore 4\nregion 1: 4* 1", "");
     planned(
         "settings replicas=1
          store 1 drain

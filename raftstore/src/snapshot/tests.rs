@@ -143,6 +143,8 @@ fn an_install_is_finished_wherever_it_was_cut() {
     };
     let replaced: Steps = |engine, package| {
         begin(package.dir.path(), &package.manifest)?;
+        replace_all(engine, package)?;
+        // A crash just before its end needs the same files again.
         replace_all(engine, package)
     };
     for steps in [announced, linked, replaced] {

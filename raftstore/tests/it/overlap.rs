@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use neokv_encoding::level;
 use neokv_raftstore::transport::Endpoint;
 use neokv_raftstore::{Config, SplitPlan};
 use tokio::task::JoinHandle;
@@ -84,16 +85,20 @@ async fn a_region_without_a_quorum_is_bounded_and_does_not_stop_its_neighbour() 
 #[tokio::test(flavor = "multi_thread")]
 #[expect(clippy::await_holding_lock, reason = "the lock holds up the leader's apply thread")]
 async fn a_confirmed_read_waits_until_its_index_is_applied() {
-    let (cluster, _gates) = cluster(|config| config.read_timeout = NEVER).await;
-    let (leader, held) = (cluster.nodes[0].region(), cluster.nodes[0].toy.rows.lock().unwrap());
-    let written = submit(&cluster);
-    let is_shown = |node: &Node| sum(&node.engine, 1) == 1;
-    until("a follower shows the write", || cluster.nodes[1..].iter().any(is_shown)).await;
-    let mut read = Box::pin(leader.read_index(leader.descriptor().epoch));
-    let early = tokio::time::timeout(Duration::from_millis(300), &mut read).await;
-    drop(held);
-    assert!(early.is_err(), "the read is let through before the write is applied");
-    assert_eq!(leader.read_latest(&read.await.unwrap(), |rows, _| sum(rows, 1)), Ok(1));
-    written.await.unwrap();
-    cluster.close().await;
+    // By a round of heartbeats, and by a message of its own.
+    for level in [level::BASE, level::READ_CONFIRMATION] {
+        let (cluster, _gates) = cluster(|config| config.read_timeout = NEVER).await;
+        cluster.nodes.iter().for_each(|node| node.store.config().level.activate(level));
+        let (leader, held) = (cluster.nodes[0].region(), cluster.nodes[0].toy.rows.lock().unwrap());
+        let written = submit(&cluster);
+        let is_shown = |node: &Node| sum(&node.engine, 1) == 1;
+        until("a follower shows the write", || cluster.nodes[1..].iter().any(is_shown)).await;
+        let mut read = Box::pin(leader.read_index(leader.descriptor().epoch));
+        let early = tokio::time::timeout(Duration::from_millis(300), &mut read).await;
+        drop(held);
+        assert!(early.is_err(), "the read is let through before the write is applied");
+        assert_eq!(leader.read_latest(&read.await.unwrap(), |rows, _| sum(rows, 1)), Ok(1));
+        written.await.unwrap();
+        cluster.close().await;
+    }
 }
