@@ -7,11 +7,11 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::compile::Build;
+use crate::compile::{Build, Compiled};
 use crate::error::{Context, Result};
 use crate::exercise::UNWRITTEN;
 use crate::mistakes;
-use crate::table::Lab;
+use crate::table::{Check, Lab, Step};
 
 /// The time after which a test counts as hung. The simulator has a limit of its own.
 const TEST_TIMEOUT: Duration = Duration::from_secs(120);
@@ -36,52 +36,66 @@ pub enum Grade {
     Passed,
 }
 
-/// Grades the sources in `build`, and prints why. With a planted mistake no seed runs: a seed may
-/// pass by chance, so a test must reject it.
-pub fn grade(lab: &Lab, build: &Build, mistake: Option<&str>) -> Result<Grade> {
-    let seeds = if mistake.is_some() { &[][..] } else { &lab.seeds };
-    let total = seeds.len() + lab.checks.len();
-    let stop = |passed: usize, grade| {
-        println!("\n{passed} of {total} checks passed. {} has hints.", lab.page());
-        Ok(grade)
-    };
-    let reject = |errors: &str| {
-        println!("\n{errors}The code does not compile.");
-        Ok(Grade::DoesNotCompile)
-    };
-    for (passed, seed) in seeds.iter().enumerate() {
-        println!("  compiling the simulator, and running seed {seed}");
-        match build.simulator()? {
-            Err(errors) => return reject(&errors),
-            Ok(program) if !passes_seed(&program, *seed)? => return stop(passed, Grade::SeedFails),
-            Ok(_) => {}
-        }
-    }
+/// Runs these steps on the sources in `build`, with a planted mistake or without, and prints the
+/// outcome of each.
+pub fn grade(lab: &Lab, steps: &[Step<'_>], build: &Build, mistake: Option<&str>) -> Result<Grade> {
+    let total = steps.len();
     let mut programs = BTreeMap::new();
-    for (passed, check) in (seeds.len()..).zip(&lab.checks) {
-        let (program, test) = check.test()?;
-        let compiled = programs.entry(program).or_insert_with(|| {
-            println!("  compiling the tests of {} ({program})", lab.tests_in);
-            build.tests(&lab.tests_in, program)
-        });
+    for (passed, step) in steps.iter().enumerate() {
+        let tests = match step {
+            Step::Seed(_) => None,
+            Step::Test(check) => Some(check.test()?.0),
+        };
+        let compiled = programs.entry(tests).or_insert_with(|| compile(lab, build, tests));
         let program = match compiled.clone()? {
             Ok(program) => program,
-            Err(errors) => return reject(&errors),
+            Err(errors) => {
+                println!("\n{errors}The code does not compile.");
+                return Ok(Grade::DoesNotCompile);
+            }
         };
-        let Some(output) = failure(&program, test, lab, build, mistake)? else {
-            println!("  ok      {test}");
-            continue;
+        let grade = match *step {
+            Step::Seed(seed) if !passes_seed(&program, seed, mistake)? => Grade::SeedFails,
+            Step::Test(it) if !passes_test(&program, it, lab, build, mistake)? => Grade::TestFails,
+            _ => continue,
         };
-        println!("  FAILED  {test}\n");
-        explain(lab, &check.1, &output, &build.log());
-        return stop(passed, Grade::TestFails);
+        println!("\n{passed} of {total} checks passed. {} has hints.", lab.page());
+        return Ok(grade);
     }
     println!("\nAll {total} checks passed. {} ends with questions to think about.", lab.page());
     Ok(Grade::Passed)
 }
 
-fn passes_seed(simulator: &Path, seed: u64) -> Result<bool> {
+/// Compiles a test program, or without one the simulator.
+fn compile(lab: &Lab, build: &Build, tests: Option<&str>) -> Result<Compiled> {
+    let Some(program) = tests else {
+        println!("  compiling the simulator");
+        return build.simulator();
+    };
+    println!("  compiling the tests of {} ({program})", lab.tests_in);
+    build.tests(&lab.tests_in, program)
+}
+
+fn passes_test(
+    program: &Path,
+    check: &Check,
+    lab: &Lab,
+    build: &Build,
+    mistake: Option<&str>,
+) -> Result<bool> {
+    let (_, test) = check.test()?;
+    let Some(output) = failure(program, test, lab, build, mistake)? else {
+        println!("  ok      {test}");
+        return Ok(true);
+    };
+    println!("  FAILED  {test}\n");
+    explain(lab, &check.1, &output, &build.log());
+    Ok(false)
+}
+
+fn passes_seed(simulator: &Path, seed: u64, mistake: Option<&str>) -> Result<bool> {
     let mut command = Command::new(simulator);
+    command.envs(mistake.map(|what| (mistakes::VARIABLE, what)));
     let output = command.arg(format!("--seed={seed}")).args(["--plain", "--json"]).output();
     let output = output.failed_to("run", simulator.display())?;
     let outcome = serde_json::from_slice::<serde_json::Value>(&output.stdout);

@@ -112,7 +112,7 @@ fn open(lab: &Lab, tree: &Path) -> Result<Build> {
 fn grade(lab: &Lab, tree: &Path) -> Result<bool> {
     let build = open(lab, tree)?;
     println!("Lab {lab}");
-    let has_passed = grade::grade(lab, &build, None)? == Grade::Passed;
+    let has_passed = grade::grade(lab, &lab.steps(), &build, None)? == Grade::Passed;
     work_tree::record(tree, has_passed)?;
     Ok(has_passed)
 }

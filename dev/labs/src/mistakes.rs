@@ -24,7 +24,7 @@ pub fn plant(project: &Sources, labs: &[&Lab]) -> Result<Sources> {
         if lab.mistakes.len() < MIN_MISTAKES {
             return Err(format!("it needs at least {MIN_MISTAKES} mistakes"));
         }
-        for Mistake { what, right, wrong } in &lab.mistakes {
+        for Mistake { what, right, wrong, .. } in &lab.mistakes {
             let (file, start) = find(project, lab, right)?;
             *branches.entry((file, start, start + right.len())).or_default() += &format!(
                 "if std::env::var_os({VARIABLE:?}).is_some_and(|it| it == {what:?}) \

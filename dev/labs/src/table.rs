@@ -25,7 +25,7 @@ pub struct Lab {
     pub tests_in: String,
     /// The name of the seeded bug that it plants.
     pub bug: Option<String>,
-    /// Simulation seeds that the bug fails. They run before the checks.
+    /// Simulation seeds that a solution must pass.
     #[serde(default)]
     pub seeds: Vec<u64>,
     /// The functions that it empties.
@@ -48,6 +48,9 @@ pub struct Mistake {
     pub right: String,
     /// What the student wrote in its place.
     pub wrong: String,
+    /// Whether the lab's seeds must reject it too.
+    #[serde(default)]
+    pub fails_seeds: bool,
 }
 
 /// A function for the student to write.
@@ -75,7 +78,21 @@ impl Check {
     }
 }
 
+/// One step of a grade.
+#[derive(Clone, Copy)]
+pub enum Step<'a> {
+    Seed(u64),
+    Test(&'a Check),
+}
+
 impl Lab {
+    /// Its tests and seeds, in order. A bug must be found from its seed: a test would point to it.
+    pub fn steps(&self) -> Vec<Step<'_>> {
+        let seeds = self.seeds.iter().copied().map(Step::Seed);
+        let tests = self.checks.iter().map(Step::Test);
+        if self.bug.is_some() { seeds.chain(tests).collect() } else { tests.chain(seeds).collect() }
+    }
+
     /// The path of its page.
     pub fn page(&self) -> String {
         format!("docs/labs/{}.md", self.name)

@@ -6,7 +6,7 @@ use crate::compile::Build;
 use crate::error::Result;
 use crate::grade::{Grade, grade};
 use crate::sources::Sources;
-use crate::table::{self, Lab};
+use crate::table::{self, Lab, Step};
 use crate::{exercise, mistakes};
 
 /// The page that lists the labs.
@@ -37,7 +37,7 @@ pub fn works(project: &Sources, labs: &[&Lab]) -> Result<()> {
         for lab in labs {
             let (state, expected) = match is_solved {
                 true => ("solved", Grade::Passed),
-                false if lab.seeds.is_empty() => ("untouched", Grade::TestFails),
+                false if lab.bug.is_none() => ("untouched", Grade::TestFails),
                 false => ("untouched", Grade::SeedFails),
             };
             let mut sources = exercise::sources(project, lab)?;
@@ -45,7 +45,7 @@ pub fn works(project: &Sources, labs: &[&Lab]) -> Result<()> {
                 sources.set(&edit.file, project.text(&edit.file)?.to_owned());
             }
             println!("\nLab {lab}, {state}");
-            let found = grade(lab, &Build::of(&sources)?, None)?;
+            let found = grade(lab, &lab.steps(), &Build::of(&sources)?, None)?;
             if found != expected {
                 faults.push(format!("lab {lab}, {state}: expected {expected:?}, got {found:?}"));
             }
@@ -54,16 +54,25 @@ pub fn works(project: &Sources, labs: &[&Lab]) -> Result<()> {
     conclude(faults, format!("\n{} labs fail untouched and pass when solved", labs.len()))
 }
 
-/// Checks that a test of each lab rejects each of its mistakes.
+/// Checks that a test of each lab rejects each of its mistakes, because a seed may pass by chance.
+/// The mistakes that must fail a seed too show that the seeds reach the student's code.
 pub fn rejects(project: &Sources, labs: &[&Lab]) -> Result<()> {
     let build = Build::of(&mistakes::plant(project, labs)?)?;
     let mut faults = Vec::new();
     for lab in labs {
+        let (seeds, tests): (Vec<_>, Vec<_>) =
+            lab.steps().into_iter().partition(|step| matches!(step, Step::Seed(_)));
         // First without any, or a test that always fails would reject them all.
-        let wrong = lab.mistakes.iter().map(|it| (it.what.as_str(), Grade::TestFails));
-        for (what, expected) in [("no mistake", Grade::Passed)].into_iter().chain(wrong) {
+        let mut runs = vec![("no mistake", &tests, Grade::Passed)];
+        for mistake in &lab.mistakes {
+            runs.push((&mistake.what, &tests, Grade::TestFails));
+            if mistake.fails_seeds {
+                runs.push((&mistake.what, &seeds, Grade::SeedFails));
+            }
+        }
+        for (what, steps, expected) in runs {
             println!("\nLab {lab}: {what}");
-            let found = grade(lab, &build, Some(what))?;
+            let found = grade(lab, steps, &build, Some(what))?;
             if found != expected {
                 faults.push(format!("lab {lab}, {what}: expected {expected:?}, got {found:?}"));
             }

@@ -299,14 +299,19 @@ pub(super) fn apply(cx: &mut OperationContext<'_, '_>, membership: &Membership) 
     // The next one fits: larger ones are refused where they come in.
     let epoch = Epoch { conf_ver: old.epoch.conf_ver + 1, ..old.epoch };
     let peers: Vec<Peer> = membership.nodes.iter().map(peer).collect();
+    *cx.descriptor = Arc::new(Descriptor { epoch, peers, ..old.clone() });
+    trace(cx.descriptor, membership);
+}
+
+/// Logs an applied configuration. The simulator compares replicas by this event.
+fn trace(new: &Descriptor, membership: &Membership) {
     tracing::debug!(
-        region = old.id,
-        conf_ver = epoch.conf_ver,
+        region = new.id,
+        conf_ver = new.epoch.conf_ver,
         voters = ?membership.configs.iter().map(Vec::from_iter).collect::<Vec<_>>(),
-        peers = ?peers.iter().map(|peer| [peer.id, peer.store]).collect::<Vec<_>>(),
+        peers = ?new.peers.iter().map(|peer| [peer.id, peer.store]).collect::<Vec<_>>(),
         "applied a configuration"
     );
-    *cx.descriptor = Arc::new(Descriptor { epoch, peers, ..old.clone() });
 }
 
 // On applied.

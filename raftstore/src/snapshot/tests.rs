@@ -16,12 +16,13 @@ use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
 use neokv_encoding::key::{self, RegionKind, UserKey};
 use neokv_encoding::raft::{LogId, Membership};
-use neokv_encoding::region::{Applied, Descriptor, Replica, ReplicaState};
+use neokv_encoding::region::{Applied, Descriptor, RegionState, Replica, ReplicaState};
 use neokv_encoding::slot::SlotRange;
+use neokv_engine::transfer::Pace;
 use neokv_engine::{Durability, Engine};
 
 use super::dir::{Package, files};
-use super::install::{Snapshots, begin, link_all, replace};
+use super::install::{Snapshots, begin, fits, link_all, replace};
 use super::receive::{Arrived, Receiver};
 use super::recovery::{discard, recover};
 use super::source::{Received, RegionSource, Source};
@@ -429,4 +430,69 @@ fn a_shape_that_overlaps_another_region_does_not_fit() {
     };
     assert!(fits(8192, 16384));
     assert!(!fits(8191, 16384), "this store has not applied the split yet");
+}
+
+#[test]
+fn an_export_has_one_state_while_the_region_goes_on() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = store(&dir.path().join("source"), 50, SlotRange::ALL);
+    put_rows(&engine, b"before");
+    let source = RegionSource { engine: engine.clone(), machine: Arc::new(Nothing), region: 1 };
+    let mut apply_more = |_| {
+        put_rows(&engine, b"after");
+        add_region(&engine, 1, 51, SlotRange::ALL);
+        Ok(())
+    };
+    let manifest = source.export(dir.path(), &Arc::new(Pace::new(None)), &mut apply_more).unwrap();
+    assert_eq!(manifest.applied.log_id.unwrap().index, 50, "the applied index");
+    assert_eq!(manifest.files.iter().map(|file| file.rows).sum::<u64>(), 5, "the rows");
+}
+
+#[test]
+fn an_install_clears_the_slots_that_the_region_has_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let source = store(&dir.path().join("source"), 50, SlotRange::new(0, 8192).unwrap());
+    let target = store(&dir.path().join("target"), 9, SlotRange::ALL);
+    put_rows(&target, b"foo");
+    replace_all(&target, &package(&source, &dir.path().join("target/snapshots"))).unwrap();
+    assert_eq!(count_rows(&target, b"foo"), 0, "rows in slot 12182");
+}
+
+#[test]
+fn an_install_that_fails_midway_has_not_applied_the_snapshot() {
+    let (_dir, engine) = interrupted(|engine, package| {
+        begin(package.dir.path(), &package.manifest)?;
+        let last = files(package.dir.path(), &package.manifest).pop().unwrap().path;
+        let bytes = fs::read(&last).unwrap();
+        fs::write(&last, vec![0; bytes.len()]).unwrap();
+        replace_all(engine, package).unwrap_err();
+        assert_eq!(records::applied(engine, 1)?.unwrap().log_id.unwrap().index, 9);
+        fs::write(&last, bytes).unwrap();
+        Ok(())
+    });
+    assert_eq!((count_rows(&engine, b"old"), count_rows(&engine, b"new")), (0, 5));
+}
+
+#[test]
+fn a_joining_replica_resumes_its_install() {
+    for (peer, expected) in [(1, ReplicaState::Member), (7, ReplicaState::Joining)] {
+        let joining = Replica { state: ReplicaState::Joining, ..testing::member(peer) };
+        let (_dir, engine, _) = abandoned(false, |engine| write_replica(engine, joining));
+        assert_eq!(count_rows(&engine, b"new"), 5, "peer {peer}");
+        assert_eq!(records::replica(&engine, 1).unwrap().unwrap().state, expected);
+    }
+}
+
+#[test]
+fn a_frozen_region_takes_only_a_later_shape() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = store(dir.path(), 9, SlotRange::ALL);
+    let mut offered = testing::descriptor(1, SlotRange::ALL);
+    let frozen = Descriptor { state: RegionState::Merging, ..offered.clone() };
+    let mut batch = engine.log_batch();
+    shape::write(&mut batch, &frozen, &testing::member(1));
+    engine.write_log(batch, Durability::Synced).unwrap();
+    assert!(fits(&engine, &Nothing, &offered, Vec::new()).is_err());
+    offered.epoch.version += 1;
+    fits(&engine, &Nothing, &offered, Vec::new()).unwrap();
 }

@@ -68,7 +68,7 @@ impl<M: StateMachine> Inner<M> {
         source.propose_admin(epoch, rollback).await.map(drop)
     }
 
-    /// Asks all stores of the source; see the module.
+    /// Whether the stores of the source prove that its merge will never be committed.
     async fn is_aborted(&self, source: &Region<M>, merge: u64) -> bool {
         let (descriptor, request) = (source.descriptor(), Request::Resolve { merge });
         let views = async || -> Vec<Option<View>> {

@@ -171,8 +171,22 @@ fn a_merge_widens_the_target_and_survives_a_crash_of_all() {
         assert!(matches!(late[..], [Done::Misrouted { .. }]));
         drop(source);
         cluster.crash_all().await;
+        assert!((1..=3).all(|store| cluster.region(store, 2).is_none()), "the source is back");
         cluster.recover().await;
         assert_eq!(cluster.check(7).await, [1]);
+    });
+}
+
+#[test]
+fn a_merge_goes_past_the_versions_of_both_regions() {
+    run(async {
+        let cluster = halves().await;
+        cluster.finish(cluster.split(1, 10, 3)).await.unwrap();
+        let store = cluster.node(1).store.clone();
+        let epoch = cluster.at(1, 2).descriptor().epoch;
+        cluster.finish(tokio::spawn(async move { store.merge(2, epoch, 3).await })).await.unwrap();
+        assert_eq!(cluster.at(1, 3).descriptor().epoch.version, 5);
+        assert_eq!(cluster.check(7).await, [1, 3]);
     });
 }
 
@@ -180,13 +194,16 @@ fn a_merge_widens_the_target_and_survives_a_crash_of_all() {
 fn the_target_goes_on_from_the_later_clock() {
     run(async {
         let cluster = halves().await;
+        let merging = cluster.merge();
+        cluster.deliver_but(says("flush")).await;
         let source = cluster.at(1, 2);
         let ahead = tokio::spawn(async move { write(&source, &[Command::Add(3, 0); 50]).await });
-        cluster.finish(ahead).await.unwrap();
+        cluster.deliver_but(says("flush")).await;
+        ahead.await.unwrap().unwrap();
         let clock = |region| cluster.at(1, region).status().applied_clock;
         let of_source = clock(2);
         assert!(clock(1) < of_source);
-        cluster.finish(cluster.merge()).await.unwrap();
+        cluster.finish(merging).await.unwrap();
         assert_eq!(clock(1), of_source);
         cluster.end().await;
     });
@@ -244,6 +261,21 @@ fn regions_that_do_not_fit_are_not_frozen() {
 }
 
 #[test]
+fn no_commit_is_proposed_until_every_store_has_frozen_the_source() {
+    run(async {
+        let cluster = halves().await;
+        let merging = cluster.merge();
+        let lags = |one: &WaitingMessage| one.to == 3 && says("append")(one);
+        cluster.deliver_but(lags).await;
+        assert_eq!(cluster.at(2, 1).descriptor().slots.end, 8192, "the end of the target");
+        let states = [1, 3].map(|store| cluster.at(store, 2).descriptor().state);
+        assert_eq!(states, [RegionState::Merging, RegionState::Normal]);
+        cluster.finish(merging).await.unwrap();
+        assert_eq!(cluster.check(7).await, [1]);
+    });
+}
+
+#[test]
 fn a_commit_that_comes_after_the_abort_has_no_effect() {
     run(async {
         let cluster = halves().await;
@@ -253,6 +285,8 @@ fn a_commit_that_comes_after_the_abort_has_no_effect() {
         // Its sender gives up on it, and it arrives when the source has taken writes again.
         cluster.network.drop_message(commit.number);
         assert!(cluster.finish(merging).await.is_err());
+        let versions = [1, 2].map(|region| cluster.at(1, region).descriptor().epoch.version);
+        assert_eq!(versions, [3, 4], "the versions of the target and the source");
         cluster.add(1).await;
         let late = cluster.repeat(commit).await.unwrap();
         assert!(late.answer.is_err());
@@ -262,23 +296,25 @@ fn a_commit_that_comes_after_the_abort_has_no_effect() {
 
 #[test]
 fn a_target_that_changes_its_peers_meanwhile_aborts() {
-    run(async {
-        let mut cluster = halves().await;
-        cluster.open(4).await;
-        let merging = cluster.merge();
-        cluster.deliver_but(says("propose merge commit")).await;
-        cluster.node(4).store.create_empty(1, 4).await.unwrap();
-        let (target, learner) =
-            (cluster.at(2, 1), Peer { id: 4, store: 4, role: PeerRole::Learner });
-        let epoch = target.descriptor().epoch;
-        let added = tokio::spawn(async move { target.add_learner(epoch, learner).await });
-        cluster.deliver_but(says("propose merge commit")).await;
-        added.await.unwrap().unwrap();
-        assert!(cluster.finish(merging).await.is_err());
-        assert_eq!(cluster.at(1, 2).descriptor().state, RegionState::Normal);
-        assert_eq!(cluster.at(4, 1).stopped(), None);
-        cluster.end().await;
-    });
+    for held in ["confirm entry", "propose merge commit"] {
+        run(async {
+            let mut cluster = halves().await;
+            cluster.open(4).await;
+            let merging = cluster.merge();
+            cluster.deliver_but(says(held)).await;
+            cluster.node(4).store.create_empty(1, 4).await.unwrap();
+            let (target, learner) =
+                (cluster.at(2, 1), Peer { id: 4, store: 4, role: PeerRole::Learner });
+            let epoch = target.descriptor().epoch;
+            let added = tokio::spawn(async move { target.add_learner(epoch, learner).await });
+            cluster.deliver_but(says(held)).await;
+            added.await.unwrap().unwrap();
+            assert!(cluster.finish(merging).await.is_err());
+            assert_eq!(cluster.at(1, 2).descriptor().state, RegionState::Normal);
+            assert_eq!(cluster.at(4, 1).stopped(), None);
+            cluster.end().await;
+        });
+    }
 }
 
 #[test]
