@@ -31,6 +31,8 @@ pub enum Plot {
     DeposedLeaders,
     /// No fault, only a load that wavers over leaders that cannot be spread evenly.
     NoisyLoad,
+    /// Proxies lose their connections to leaders that have applied a write and not yet answered.
+    LostReplies,
 }
 
 impl Plot {
@@ -53,6 +55,7 @@ impl Scenario {
             12 => (Plot::DeposedLeaders, 3, 3),
             14 if seed % 40 == 34 => (Plot::NoisyLoad, 3, 3),
             15 => pick(rng, [3, 5, 5].map(|count| (Plot::LostQuorum, count, count))),
+            16 if seed % 40 == 16 => (Plot::LostReplies, 3, 3),
             17 => (Plot::HungApply, 3, 3),
             18 => (Plot::LentLeaders, 3, 3),
             19 => (Plot::RestlessMeta, 4, 3),
@@ -87,6 +90,7 @@ impl Scenario {
             Plot::HungApply => self.hung_apply(rng),
             Plot::LentLeaders => self.lent_leaders(),
             Plot::DeposedLeaders => self.deposed_leaders(),
+            Plot::LostReplies => self.lost_replies(),
             Plot::NoisyLoad => {
                 self.regions = 8;
                 self.rest_ms = 200;
@@ -156,6 +160,15 @@ impl Scenario {
         (self.regions, self.data_path.workloads) = (16, vec![Workload::Deposed]);
         for (at, host) in every(10_000).zip(self.stores().cycle()) {
             self.faults.push(Fault::new(at..at + 7000, Kind::Partition, vec![host]));
+        }
+    }
+
+    fn lost_replies(&mut self) {
+        self.is_proxy = true;
+        self.data_path.workloads = vec![Workload::Append];
+        for at in every(1500) {
+            let reset = Fault::new(at..at + 1, Kind::ResetConnections, Vec::new());
+            self.faults.push(Fault { after: Some(Moment::Place(Place::Written)), ..reset });
         }
     }
 
