@@ -12,7 +12,8 @@ import { OperationsView } from "./operations.js";
 import { RaftView } from "./raft.js";
 import { ReplayView } from "./replay.js";
 
-const POLL_MS = 1000;
+/** A poll's cost grows with the Regions, so its interval does too. */
+const POLL_MS = { least: 1000, perRegion: 4, most: 10_000 };
 const THEMES = ["auto", "light", "dark"];
 
 /** A replay needs no server, so it is there from the start. @type {Map<string, View>} */
@@ -63,6 +64,7 @@ async function poll() {
 
 async function keepPolling() {
   const began = performance.now();
+  let interval = POLL_MS.least;
   // A hidden tab costs the cluster nothing.
   if (!document.hidden) {
     const problem = await poll().then(() => null, failure);
@@ -70,8 +72,10 @@ async function keepPolling() {
     // An old verdict must not pass for the current one.
     if (problem) patch(find("#health"));
     document.body.classList.toggle("stale", problem !== null && location.hash !== "#replay");
+    const regions = problem || !live ? 0 : live.state.regions.length;
+    interval = Math.min(Math.max(interval, regions * POLL_MS.perRegion), POLL_MS.most);
   }
-  setTimeout(keepPolling, Math.max(POLL_MS / 4, POLL_MS - (performance.now() - began)));
+  setTimeout(keepPolling, Math.max(interval / 4, interval - (performance.now() - began)));
 }
 
 /** @param {string} theme */
