@@ -29,6 +29,7 @@ use bytes::Bytes;
 use neokv_encoding::region::Descriptor;
 use neokv_engine::{Engine, RowWrites, Unapplied};
 
+use crate::attachments::Attachments;
 use crate::machine::{Outcome, Stamp, StateMachine};
 use crate::overtaking::Overtaking;
 
@@ -55,6 +56,7 @@ pub trait Evaluator<M: StateMachine>: Send + Sync + 'static {
         _earlier: Unapplied,
         _overtaking: &Overtaking,
         commands: &[M::Command],
+        _attachments: &Attachments,
     ) -> (Evaluation<M::Reply>, Option<Projection>) {
         (self.evaluate(cx, commands), None)
     }

@@ -64,6 +64,7 @@
 //! | `config`, `error` | settings, errors |
 //! | `changes` | what apply has changed, for an observer |
 //! | `loads` | waiting for the read pool |
+//! | `attachments` | what the evaluator must know of the clients of commands |
 //! | `machine`, `evaluator` | the seams to the state machine |
 //! | `runtime` | the tasks, timers and channels that openraft runs on |
 //! | `types` | openraft's types, and the bridge to stored ones |
@@ -100,6 +101,7 @@
 mod testing;
 
 pub(crate) mod apply;
+mod attachments;
 mod backoff;
 mod blocking;
 mod changes;
@@ -145,6 +147,8 @@ mod store;
 pub mod transport;
 pub(crate) mod types;
 
+#[doc(hidden)]
+pub use attachments::Attachments;
 #[doc(hidden)]
 pub use backoff::Backoff;
 #[doc(hidden)]

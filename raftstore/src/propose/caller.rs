@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use neokv_encoding::region::Descriptor;
 
+use crate::attachments::Attachments;
+
 /// The client on whose behalf writes are proposed. Clones share it.
 ///
 /// A client that times out closes its connection and sends the write again. If the first copy still
 /// waits in the queue, it must not take effect as well.
 #[derive(Debug, Clone, Default)]
-pub struct Caller(Arc<AtomicBool>);
+pub struct Caller(Arc<AtomicBool>, Attachments);
 
 impl Caller {
     /// How long a write may wait and still be proposed for a client that has left. A client may
@@ -26,6 +28,18 @@ impl Caller {
     /// Whether [`leave`](Self::leave) was called.
     pub fn has_left(&self) -> bool {
         self.0.load(Ordering::Acquire)
+    }
+
+    /// Sets the attachments of the commands that are proposed with this clone.
+    #[doc(hidden)]
+    pub fn attach(&mut self, attachments: Attachments) {
+        self.1 = attachments;
+    }
+
+    /// What [`attach`](Self::attach) has set.
+    #[doc(hidden)]
+    pub fn attachments(&self) -> &Attachments {
+        &self.1
     }
 }
 

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 
 use super::caller::{Caller, Progress};
 use super::quota::Share;
+use crate::attachments::Attachments;
 use crate::config::Config;
 use crate::error::ProposeError;
 
@@ -130,6 +131,15 @@ pub(super) struct Draft<C, R> {
     pub(super) waiters: Vec<Waiter<C, R>>,
 }
 
+impl<C, R> Draft<C, R> {
+    /// The attachments of its commands. Each caller's part is the start of its submission.
+    pub(super) fn attachments(&self) -> Attachments {
+        Attachments::join(self.waiters.iter().map(|waiter| {
+            (waiter.answer.caller.as_ref().map(|(caller, _)| caller.attachments()), waiter.count)
+        }))
+    }
+}
+
 /// What cutting an entry gave.
 pub(super) struct Cut<C, R> {
     /// The next entry, if anything waits for one.
@@ -138,7 +148,7 @@ pub(super) struct Cut<C, R> {
     pub(super) stale: Vec<Submission<C, R>>,
 }
 
-/// See the module.
+/// The submissions of one Region, in the order of their arrival.
 pub(super) struct Queue<C, R> {
     waiting: VecDeque<Submission<C, R>>,
     /// How many at the head were put back.

@@ -4,7 +4,6 @@ use crate::command::declare::{Flag, Role};
 use crate::command::table::Declared;
 use crate::command::{Args, Command, table};
 use crate::error::CommandError;
-use crate::rpc::compat::envelope;
 
 /// The reply to a command that scripts may not call.
 pub(crate) const NOT_IN_SCRIPT: &str = "ERR This Redis command is not allowed from script";
@@ -45,6 +44,5 @@ pub(crate) fn in_script(
 
 /// Finds a command that another store has forwarded. `None` if this release cannot run it.
 pub(crate) fn from_proxy(args: &Args) -> Option<&'static Command> {
-    let with_user = || table::lookup(&envelope::user_of(args)?.0);
-    table::find_logged(args).or_else(with_user).filter(|it| it.check_arity(args).is_ok())
+    table::find_logged(args).filter(|it| it.check_arity(args).is_ok())
 }

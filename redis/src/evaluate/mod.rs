@@ -37,6 +37,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use neokv_engine::Unapplied;
+use neokv_raftstore::Attachments;
 use neokv_raftstore::{Evaluation, EvaluationContext, Evaluator, Overtaking, Projection};
 use neokv_resp::Reply;
 use parking_lot::Mutex;
@@ -192,7 +193,7 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
 
     fn evaluate(&self, cx: &EvaluationContext, commands: &[LogCommand]) -> Evaluation<Reply> {
         self.interests.begin(cx.descriptor.id, tenure(cx));
-        Run::new(self, cx, Unapplied::default()).evaluate(commands).0
+        Run::new(self, cx, Unapplied::default(), &Attachments::default()).evaluate(commands).0
     }
 
     fn evaluate_after(
@@ -201,6 +202,7 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
         earlier: Unapplied,
         overtaking: &Overtaking,
         commands: &[LogCommand],
+        requesters: &Attachments,
     ) -> (Evaluation<Reply>, Option<Projection>) {
         let runs_script = commands.iter().any(has_script);
         let runs_transaction = commands.iter().any(|it| matches!(it, LogCommand::Transaction(_)));
@@ -209,7 +211,7 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
         // Scripts may run for long, so they have slots of their own.
         let _slot = (needs_memory && !runs_script).then(|| self.transactions.take(Duration::MAX));
         self.interests.begin(cx.descriptor.id, tenure(cx));
-        let run = Run::new(self, cx, earlier);
+        let run = Run::new(self, cx, earlier, requesters);
         match (runs_script, runs_transaction) {
             (true, _) => run.evaluate_overtaken((overtaking, BEHIND_SCRIPT), commands),
             (_, true) => run.evaluate_overtaken((overtaking, BEHIND_TRANSACTION), commands),

@@ -25,10 +25,10 @@ impl Run<'_> {
         // A request that was killed, or has exceeded a limit, must not start again.
         let aborted = self.aborted.take();
         let count = outcomes.len() - usize::from(aborted.is_some());
-        let (evaluator, cx) = (self.evaluator, self.cx);
+        let Run { evaluator, cx, requesters, .. } = self;
         (self.finish(commands, outcomes).0.settle)(false);
         // Reads overtake only while no other entry is in flight, so the engine has all rows.
-        let mut again = Run::new(evaluator, cx, Unapplied::default());
+        let mut again = Run::new(evaluator, cx, Unapplied::default(), requesters);
         again.draft.advance_to(now_ms);
         let mut outcomes = again.requests(commands.get(..count).unwrap_or_default());
         if let Some(reply) = aborted {

@@ -11,10 +11,9 @@ use prost::Message;
 
 use super::run::Run;
 use crate::command::declare::keys::keys;
-use crate::command::{CommandResult, Handler, table};
-use crate::machine::{LogCommand, Statement, Transaction};
+use crate::command::{CommandResult, Handler};
+use crate::machine::{LogCommand, Statement};
 use crate::rpc::Reroute;
-use crate::rpc::compat::envelope;
 
 /// Bytes that a reported key takes besides its name.
 const OVERHEAD: u64 = 96;
@@ -38,23 +37,6 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    /// The same request, with the wish for a report.
-    pub(crate) fn request(request: LogCommand) -> LogCommand {
-        let args = envelope::report_marker(matches!(request, LogCommand::Transaction(_)));
-        let Ok((_, command)) = table::find(&args) else { return request };
-        let mut transaction = match request {
-            LogCommand::Transaction(transaction) => transaction,
-            LogCommand::Client { namespace, command, args } => {
-                let statements = vec![Statement { namespace, command, args }];
-                Box::new(Transaction { statements, watches: Vec::new() })
-            }
-            other => return other,
-        };
-        let namespace = transaction.statements.first().map_or(0, |it| it.namespace);
-        transaction.statements.push(Statement { namespace, command, args });
-        LogCommand::Transaction(transaction)
-    }
-
     /// Takes the report out of the reply to such a request, which leaves the client's reply.
     pub(crate) fn take(reply: &mut Reply) -> Option<Report> {
         let Reply::Array(parts) = reply else { return None };
@@ -64,30 +46,6 @@ impl Report {
         *reply = own;
         Report::decode(report).ok()
     }
-}
-
-/// Whether a statement asks for a report.
-pub(super) fn is_marker(statement: &Statement) -> bool {
-    envelope::marked_transaction(&statement.args).is_some()
-}
-
-/// The client's request, if this transaction asks for a report of one.
-pub(super) fn requested(transaction: &Transaction) -> Option<LogCommand> {
-    let (marker, statements) = transaction.statements.split_last()?;
-    let is_transaction = envelope::marked_transaction(&marker.args)?;
-    Some(match statements {
-        [Statement { namespace, command, args }] if !is_transaction => {
-            LogCommand::Client { namespace: *namespace, command, args: args.clone() }
-        }
-        _ => {
-            let (statements, watches) = (statements.to_vec(), transaction.watches.clone());
-            // A peer that nests markers must not exhaust the stack.
-            if statements.last().is_some_and(is_marker) {
-                return None;
-            }
-            LogCommand::Transaction(Box::new(Transaction { statements, watches }))
-        }
-    })
 }
 
 impl Run<'_> {

@@ -9,6 +9,7 @@ use neokv_commands::command::server::check_flush;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_engine::Unapplied;
 use neokv_engine::simulation::{self, Place};
+use neokv_raftstore::Attachments;
 use neokv_raftstore::{Evaluation, EvaluationContext, Outcome, Projection};
 use neokv_resp::Reply;
 
@@ -24,6 +25,7 @@ use crate::error::CommandError;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
 use crate::namespace::{DATABASES, in_database};
 use crate::pubsub::Message;
+use crate::rpc::{Requester, User};
 use crate::schema::OPEN_NAMESPACE;
 use crate::scripts::TIME_LIMIT;
 use crate::services::Services;
@@ -35,6 +37,10 @@ const TIME_SLICE: Duration = Duration::from_millis(100);
 pub(super) struct Run<'e> {
     pub(super) evaluator: &'e RedisEvaluator,
     pub(super) cx: &'e EvaluationContext,
+    /// The [`Requester`]s of the requests.
+    pub(super) requesters: &'e Attachments,
+    /// The user of the current request, if its scripts must be checked.
+    pub(super) user: Option<&'e User>,
     pub(super) draft: Draft<'e>,
     pub(super) effects: Effects,
     /// Whether the Region's writes wait for it. They do not if it runs on a snapshot.
@@ -65,12 +71,23 @@ impl<'e> Run<'e> {
         evaluator: &'e RedisEvaluator,
         cx: &'e EvaluationContext,
         earlier: Unapplied,
+        requesters: &'e Attachments,
     ) -> Run<'e> {
         let services = Arc::clone(&evaluator.services);
         let effects = Effects { services, messages: Vec::new(), claimed: Vec::new() };
         let draft = Draft::after(cx, earlier, evaluator.bounds, &evaluator.cursors);
         let draft = draft.reporting(evaluator.index_queue());
-        Run { evaluator, cx, draft, effects, holds_writes: true, aborted: None, read_keys: None }
+        Run {
+            evaluator,
+            cx,
+            requesters,
+            user: None,
+            draft,
+            effects,
+            holds_writes: true,
+            aborted: None,
+            read_keys: None,
+        }
     }
 
     pub(super) fn region(&self) -> u64 {
@@ -93,7 +110,7 @@ impl<'e> Run<'e> {
     pub(super) fn requests(&mut self, commands: &[LogCommand]) -> Vec<Outcome<Reply>> {
         let (began, mut outcomes) = (Instant::now(), Vec::with_capacity(commands.len()));
         let start = self.draft.mark();
-        for command in commands {
+        for (index, command) in commands.iter().enumerate() {
             if !outcomes.is_empty() && (self.draft.is_full() || began.elapsed() >= TIME_SLICE) {
                 break;
             }
@@ -113,7 +130,13 @@ impl<'e> Run<'e> {
             };
             self.draft.begin_request();
             let before = self.checkpoint();
-            let reply = self.request(command).unwrap_or_else(|error| {
+            let requester = self.requesters.get::<Requester>(index);
+            self.user = requester.and_then(|it| it.user.as_deref());
+            let result = match requester {
+                Some(Requester { report_keys: true, .. }) => self.reported(command),
+                _ => self.request(command),
+            };
+            let reply = result.unwrap_or_else(|error| {
                 self.rollback(before);
                 failure(&error)
             });
@@ -145,9 +168,6 @@ impl<'e> Run<'e> {
     /// Runs what one client has submitted.
     pub(super) fn request(&mut self, command: &LogCommand) -> CommandResult {
         match command {
-            LogCommand::Transaction(it) if let Some(request) = super::report::requested(it) => {
-                self.reported(&request)
-            }
             LogCommand::Client { namespace, args, .. } if is_watch(command) => {
                 self.watch(*namespace, args::rest(args, 1))
             }

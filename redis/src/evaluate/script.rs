@@ -134,7 +134,7 @@ impl Run<'_> {
     fn try_script(&mut self, statement: &Statement, stands_alone: bool) -> Result<Reply, Reply> {
         let Statement { namespace, command, args } = statement;
         let Program { body, flags, keys, arguments, function } = self.program(command, args)?;
-        let user = ScriptUser::of(args).map_err(|error| error.reply())?;
+        let user = self.user.map(ScriptUser::decode).transpose().map_err(|error| error.reply())?;
         let services = &*self.evaluator.services;
         let (owner, seed) = (services.databases.owner(*namespace), self.draft.seed());
         let aborted = |abort: Abort| Reply::error(abort.to_string());

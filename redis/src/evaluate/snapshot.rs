@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use neokv_engine::{Engine, Unapplied};
+use neokv_raftstore::Attachments;
 use neokv_raftstore::{EvaluationContext, Outcome, ReadError, ReadPoint, Region, Stamp};
 use neokv_resp::Reply;
 
@@ -24,7 +25,6 @@ pub(crate) fn is_read_only(request: &LogCommand) -> bool {
         LogCommand::Transaction(transaction) => transaction.statements.iter().all(|it| {
             matches!(it.command.handler, Handler::Read(..))
                 || is_read_only_script(it.command, &it.args)
-                || super::report::is_marker(it)
         }),
         _ => false,
     }
@@ -55,6 +55,7 @@ impl RedisEvaluator {
         engine: &Engine,
         (region, point): (&Region<RedisMachine>, &ReadPoint),
         requests: &[LogCommand],
+        requesters: &Attachments,
     ) -> Result<(Vec<Reply>, u64), ReadError> {
         let term = region.serving_term();
         let cx = EvaluationContext {
@@ -65,7 +66,7 @@ impl RedisEvaluator {
             stamp: Stamp { hlc: 0, seed: identity::random() },
             level: self.services.level.get(),
         };
-        let mut run = Run::new(self, &cx, Unapplied::default());
+        let mut run = Run::new(self, &cx, Unapplied::default(), requesters);
         run.holds_writes = false;
         // A watch vouches only for a snapshot that was taken in its term.
         if region.serving_term() != term {

@@ -4,10 +4,9 @@ use bytes::{Bytes, BytesMut};
 use neokv_resp::client::encode_command;
 use neokv_resp::{Protocol, Reply};
 
-use super::compat::envelope;
 use super::outcome::NotExecuted;
 use super::wait_end::End;
-use super::{Empty, FormatError, Outcome, Request, Requests, Reroute, RespReader, Results};
+use super::{Empty, FormatError, Outcome, Request, Requests, Reroute, RespReader, Results, User};
 
 /// The replies to the first requests; `None` for one whose slots have left the Region.
 pub(crate) type Outcomes = Vec<Option<Reply>>;
@@ -22,51 +21,63 @@ pub(crate) enum Forwarded<W = Vec<Bytes>> {
     },
 }
 
+/// What a leader must know of the client of one request. It is attached to the request.
+#[derive(Default)]
+pub(crate) struct Requester {
+    /// Set if the calls of its scripts must be checked.
+    pub(crate) user: Option<Box<User>>,
+    /// Whether the client caches, and needs to know which keys were read.
+    pub(crate) report_keys: bool,
+}
+
+impl Requester {
+    /// `None` for an ordinary client.
+    pub(crate) fn new(user: Option<Box<User>>, report_keys: bool) -> Option<Requester> {
+        (user.is_some() || report_keys).then_some(Requester { user, report_keys })
+    }
+}
+
+impl Request {
+    pub(crate) fn set_requester(&mut self, requester: &Requester) {
+        self.user.clone_from(&requester.user);
+        self.report_keys = requester.report_keys;
+    }
+}
+
 impl Requests {
     pub(crate) fn new<W: AsRef<[Bytes]>>(all: impl IntoIterator<Item = Forwarded<W>>) -> Requests {
         let mut out = BytesMut::new();
-        let mut put = |request: &mut Request, index: u32, words: &W| {
-            let words = envelope::take_user(request, index, words.as_ref());
-            out.reserve(words.iter().map(|word| word.len() + 32).sum());
-            encode_command(&words, &mut out);
+        let mut put = |words: &W| {
+            out.reserve(words.as_ref().iter().map(|word| word.len() + 32).sum());
+            encode_command(words.as_ref(), &mut out);
         };
-        let requests = all.into_iter().map(|forwarded| {
-            let mut request = Request::default();
-            match envelope::take_report(&mut request, forwarded) {
-                Forwarded::Command(words) => put(&mut request, 0, &words),
-                Forwarded::Transaction { watches, commands } => {
-                    request.is_transaction = true;
-                    request.watches = watches;
-                    for (index, (namespace, words)) in (0..).zip(&commands) {
-                        request.namespaces.push(*namespace);
-                        put(&mut request, index, words);
-                    }
-                }
+        let requests = all.into_iter().map(|forwarded| match forwarded {
+            Forwarded::Command(words) => {
+                put(&words);
+                Request::default()
             }
-            request
+            Forwarded::Transaction { watches, commands } => {
+                commands.iter().for_each(|(_, words)| put(words));
+                let namespaces = commands.iter().map(|(namespace, _)| *namespace).collect();
+                Request { is_transaction: true, namespaces, watches, ..Request::default() }
+            }
         });
         Requests { requests: requests.collect(), commands: out.freeze() }
     }
 
-    /// Parses the commands. `namespace` is that of the target.
-    pub(crate) fn parse(self, namespace: u32) -> Result<Vec<Forwarded>, FormatError> {
+    /// Parses the commands.
+    pub(crate) fn parse(self) -> Result<Vec<(Forwarded, Option<Requester>)>, FormatError> {
         let mut reader = RespReader::new(self.commands);
         let mut all = Vec::with_capacity(self.requests.len());
         for Request { is_transaction, namespaces, watches, user, report_keys } in self.requests {
-            let mut forwarded = if is_transaction {
+            let forwarded = if is_transaction {
                 let commands = namespaces.into_iter().map(|it| Ok((it, reader.command()?)));
                 let commands = commands.collect::<Result<_, FormatError>>()?;
                 Forwarded::Transaction { watches, commands }
             } else {
                 Forwarded::Command(reader.command()?)
             };
-            if let Some(user) = user {
-                envelope::put_user(&mut forwarded, &user).ok_or(FormatError::Malformed("user"))?;
-            }
-            if report_keys {
-                forwarded = envelope::put_report(forwarded, namespace);
-            }
-            all.push(forwarded);
+            all.push((forwarded, Requester::new(user, report_keys)));
         }
         reader.end()?;
         Ok(all)

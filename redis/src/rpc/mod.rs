@@ -25,7 +25,7 @@ use neokv_encoding::level;
 use neokv_raftstore::transport::{Message, Transport, TransportError};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-pub(crate) use self::commands::{Forwarded, Outcomes};
+pub(crate) use self::commands::{Forwarded, Outcomes, Requester};
 pub(crate) use self::reroute::Reroute;
 pub(crate) use self::resp::{RespReader, command_bytes};
 pub(crate) use self::schema::item::Action;

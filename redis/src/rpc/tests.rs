@@ -212,7 +212,7 @@ proptest! {
         let requests = Requests::new([Forwarded::Transaction { watches: vec![7], commands }]);
         let call = Call::new(level, Some(TARGET), Body::Write(requests));
         if let Ok((_, Body::Write(requests), _)) = receive(corrupt(&call.bytes)) {
-            let _ = requests.parse(0);
+            let _ = requests.parse();
         }
         let outcomes = vec![Some(Reply::Ok), None, Some(Reroute(5).reply())];
         let answer = call.format.encode(Response::Results(Results::new(outcomes, Protocol::Resp3)));

@@ -15,6 +15,7 @@ use super::chain::{Chain, End, Link, Predecessor};
 use super::responder::Evaluated;
 use super::stamps::Stamps;
 use super::{DraftOf, InFlightOf, Offer, Proposer};
+use crate::attachments::Attachments;
 use crate::blocking::blocking;
 use crate::error::ProposeError;
 use crate::evaluator::{Evaluation, EvaluationContext, Evaluator, Projection};
@@ -91,7 +92,9 @@ impl<M: StateMachine> Proposer<M> {
     /// Whether a draft is evaluated. Called once for each, in order.
     pub(super) fn is_evaluated(&self, state: &mut Evaluations<M>, draft: &DraftOf<M>) -> bool {
         let Some(evaluator) = state.parts.evaluator.get() else { return false };
-        if evaluator.is_needed(self.parts.region, &draft.commands) {
+        if evaluator.is_needed(self.parts.region, &draft.commands)
+            || !draft.attachments().is_empty()
+        {
             state.linger = LINGER;
             return true;
         }
@@ -114,11 +117,14 @@ impl<M: StateMachine> Proposer<M> {
         (state, stamps): (&mut Evaluations<M>, &mut Stamps),
         (epoch, draft, round): (Epoch, DraftOf<M>, Option<Round>),
     ) {
+        let attachments = draft.attachments();
         let Draft { commands, bytes, mut waiters } = draft;
         let prepared = self.prepare(state, stamps, epoch, commands.len()).await;
         let began = Instant::now();
         let evaluated = match prepared {
-            Ok(prepared) => self.run_evaluator((state, stamps), epoch, prepared, commands).await,
+            Ok(prepared) => {
+                self.run_evaluator((state, stamps), epoch, prepared, (commands, attachments)).await
+            }
             Err(error) => Err(error),
         };
         // The time that a script takes does not count against the write timeout.
@@ -219,7 +225,7 @@ impl<M: StateMachine> Proposer<M> {
         (state, stamps): (&mut Evaluations<M>, &mut Stamps),
         epoch: Epoch,
         Prepared { cx, now_ms, chain, before, earlier }: Prepared,
-        commands: Vec<M::Command>,
+        (commands, attachments): (Vec<M::Command>, Attachments),
     ) -> Result<Pending<M>, ProposeError> {
         let evaluator =
             state.parts.evaluator.get().filter(|_| self.accepts(epoch.version)).cloned();
@@ -233,7 +239,7 @@ impl<M: StateMachine> Proposer<M> {
             };
             let _misses = cx.engine.count_misses();
             let (evaluation, projection) = simulation::with_stalls(|| {
-                evaluator.evaluate_after(&cx, earlier, &overtaking, &commands)
+                evaluator.evaluate_after(&cx, earlier, &overtaking, &commands, &attachments)
             });
             // Large effects end the chain, and are freed on this thread.
             (commands, evaluation, projection.filter(|it| it.rows.bytes() <= limit))

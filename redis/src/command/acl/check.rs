@@ -1,6 +1,7 @@
 //! Applying a user's rules: to a command, to the calls of a script, and to what a connection has
 //! begun under earlier rules.
 
+use std::cell::OnceCell;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -13,9 +14,9 @@ use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler};
 use crate::error::CommandError;
 use crate::host::Host;
-use crate::machine::Statement;
+use crate::machine::LogCommand;
 use crate::pubsub::ChannelKind;
-use crate::rpc::{self, compat::envelope};
+use crate::rpc;
 use crate::schema::OPEN_NAMESPACE;
 use crate::session::Session;
 
@@ -125,40 +126,47 @@ pub(crate) struct ScriptUser {
 }
 
 impl ScriptUser {
-    /// The first word of a call on this connection, if it runs a script that must be checked.
-    /// `running` is the command that the connection runs: the same one, or EXEC.
-    pub(crate) fn word(session: &Session, command: &Command, running: &str) -> Option<Bytes> {
-        let is_script = matches!(command.handler, Handler::Evaluated);
-        let user = session.user().filter(|it| is_script && !it.permissions.allow_everything())?;
-        let (client, name, command) = (&session.client, &user.name, command.name);
-        let (id, peer) = (client.id, client.peer);
-        let user = rpc::User {
-            client: format!("id={id} addr={peer} cmd={running} user={name}").into(),
-            name: name.to_string().into(),
-            rules: user.permissions.rules().join(&b'\n').into(),
-            commands: Vec::new(),
-        };
-        Some(envelope::with_user(command.as_bytes(), &user))
+    /// The connection's rules, one on each line, unless they allow everything.
+    pub(crate) fn rules(session: &Session) -> Option<Bytes> {
+        let user = session.user().filter(|it| !it.permissions.allow_everything())?;
+        Some(user.permissions.rules().join(&b'\n').into())
     }
 
-    /// Adds the connection's user to a statement that runs a script.
-    pub(crate) fn attach(session: &Session, statement: &mut Statement, running: &str) {
-        let word = ScriptUser::word(session, statement.command, running);
-        if let (Some(word), Some(first)) = (word, statement.args.first_mut()) {
-            *first = word;
+    /// The user of a request, if it runs scripts that must be checked. `running` is the command
+    /// that the connection runs: the same one, or EXEC. `rules` caches [`ScriptUser::rules`].
+    pub(crate) fn of_request(
+        (session, rules): (&Session, &OnceCell<Option<Bytes>>),
+        request: &LogCommand,
+        running: &str,
+    ) -> Option<Box<rpc::User>> {
+        let name = &session.user()?.name;
+        let is_script =
+            |it: &Command| matches!(it.handler, Handler::Evaluated) && !it.is(Role::Watches);
+        let commands: Vec<u32> = match request {
+            LogCommand::Client { command, .. } if is_script(command) => vec![0],
+            LogCommand::Transaction(transaction) => {
+                let all = (0..).zip(&transaction.statements);
+                all.filter(|(_, it)| is_script(it.command)).map(|(index, _)| index).collect()
+            }
+            _ => Vec::new(),
+        };
+        if commands.is_empty() {
+            return None;
         }
+        let rules = rules.get_or_init(|| ScriptUser::rules(session)).clone()?;
+        let client = &session.client;
+        let client = format!("id={} addr={} cmd={running} user={name}", client.id, client.peer);
+        let name = name.to_string().into();
+        Some(Box::new(rpc::User { client: client.into(), name, rules, commands }))
     }
 
-    /// The user of a statement; `None` if it may do everything.
-    pub(crate) fn of(args: &Args) -> Result<Option<ScriptUser>, CommandError> {
-        let Some((_, rpc::User { client, name, rules, .. })) = envelope::user_of(args) else {
-            return Ok(None);
-        };
-        let name = String::from_utf8(name.into()).ok();
-        let (name, permissions) = name.zip(Permissions::decode(&rules)).ok_or(
+    /// Decodes the user of a request on its leader.
+    pub(crate) fn decode(user: &rpc::User) -> Result<ScriptUser, CommandError> {
+        let name = String::from_utf8(user.name.to_vec()).ok();
+        let (name, permissions) = name.zip(Permissions::decode(&user.rules)).ok_or(
             CommandError::custom("ERR failed to decode the ACL rules of the script's user"),
         )?;
-        Ok(Some(ScriptUser { client, name, permissions }))
+        Ok(ScriptUser { client: user.client.clone(), name, permissions })
     }
 
     pub(crate) fn may_call(&self, command: &Command, args: &Args) -> bool {

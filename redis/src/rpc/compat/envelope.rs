@@ -1,7 +1,4 @@
-//! The fields of a [`Request`] for which the released `LogCommand` has no room.
-//!
-//! A Region's queue holds `LogCommand`s, because that is the released command type of its state
-//! machine. There, and between stores below format level 6, the fields travel among the words:
+//! A [`Requester`] below format level 6, where it travels among the words of its request:
 //!
 //! ```text
 //! user          the first word is command · client · name · rules, separated by line feeds
@@ -9,54 +6,59 @@
 //! ```
 //!
 //! A client can send neither: no command's name has a line feed, and its own CLIENT CACHING runs on
-//! its connection. Neither enters the log.
-
-use std::borrow::Cow;
+//! its connection.
 
 use bytes::Bytes;
 
-use crate::rpc::{Forwarded, Request, User};
+use crate::rpc::{Forwarded, Requester, Requests, User};
 
 const ALONE: [&str; 3] = ["client", "caching", "alone"];
 const QUEUED: [&str; 3] = ["client", "caching", "queued"];
 
-/// The first word of a command that runs as this user.
-pub(crate) fn with_user(command: &[u8], user: &User) -> Bytes {
-    [command, &user.client, &user.name, &user.rules].join(&b'\n').into()
+/// Spells the requesters of these requests in their words. `namespace` is that of the target.
+pub(super) fn wrap(requests: Requests, namespace: u32) -> Option<Vec<Forwarded>> {
+    let wrapped = requests.parse().ok()?.into_iter().map(|(mut request, requester)| {
+        let Requester { user, report_keys } = requester.unwrap_or_default();
+        if let Some(user) = user {
+            put_user(&mut request, &user)?;
+        }
+        Some(if report_keys { put_report(request, namespace) } else { request })
+    });
+    wrapped.collect()
 }
 
-/// The name of a command and its user, if it has one.
-pub(crate) fn user_of(words: &[Bytes]) -> Option<(Bytes, User)> {
-    let first = words.first().filter(|word| word.contains(&b'\n'))?;
+/// Undoes [`wrap`].
+pub(super) fn open(wrapped: Vec<Forwarded>) -> Requests {
+    let mut requesters = Vec::with_capacity(wrapped.len());
+    let mut requests = Requests::new(wrapped.into_iter().map(|request| {
+        let mut requester = Requester::default();
+        let mut request = take_report(&mut requester, request);
+        match &mut request {
+            Forwarded::Command(words) => take_user(&mut requester, 0, words),
+            Forwarded::Transaction { commands, .. } => {
+                (0..).zip(commands).for_each(|(at, it)| take_user(&mut requester, at, &mut it.1));
+            }
+        }
+        requesters.push(requester);
+        request
+    }));
+    requests.requests.iter_mut().zip(&requesters).for_each(|(to, it)| to.set_requester(it));
+    requests
+}
+
+/// Moves the user out of the command at `index`.
+fn take_user(requester: &mut Requester, index: u32, words: &mut [Bytes]) {
+    let Some(first) = words.first_mut().filter(|word| word.contains(&b'\n')) else { return };
     let mut lines = first.splitn(4, |byte| *byte == b'\n');
     let [command, client, name, rules] =
         std::array::from_fn(|_| first.slice_ref(lines.next().unwrap_or_default()));
-    Some((command, User { client, name, rules, commands: Vec::new() }))
-}
-
-/// The last command of a transaction that asks for a report.
-pub(crate) fn report_marker(is_transaction: bool) -> Vec<Bytes> {
-    if is_transaction { QUEUED } else { ALONE }.map(Bytes::from).to_vec()
-}
-
-/// If these words ask for a report: whether the client has sent a transaction.
-pub(crate) fn marked_transaction(words: &[Bytes]) -> Option<bool> {
-    (*words == QUEUED || *words == ALONE).then(|| *words == QUEUED)
-}
-
-/// Moves the user of the command at `index` into its request.
-pub(in crate::rpc) fn take_user<'w>(
-    request: &mut Request,
-    index: u32,
-    words: &'w [Bytes],
-) -> Cow<'w, [Bytes]> {
-    let Some((command, user)) = user_of(words) else { return words.into() };
-    request.user.get_or_insert_with(|| user.into()).commands.push(index);
-    std::iter::once(command).chain(words.iter().skip(1).cloned()).collect()
+    let user = || User { client, name, rules, commands: Vec::new() }.into();
+    requester.user.get_or_insert_with(user).commands.push(index);
+    *first = command;
 }
 
 /// Undoes [`take_user`]. `None` if an index is invalid.
-pub(in crate::rpc) fn put_user(forwarded: &mut Forwarded, user: &User) -> Option<()> {
+fn put_user(forwarded: &mut Forwarded, user: &User) -> Option<()> {
     // Commands of one name share their word, so that long rules are not copied for each.
     let mut shared: Vec<(Bytes, Bytes)> = Vec::new();
     for index in &user.commands {
@@ -66,10 +68,14 @@ pub(in crate::rpc) fn put_user(forwarded: &mut Forwarded, user: &User) -> Option
                 commands.get_mut(usize::try_from(*index).ok()?)?.1.first_mut()?
             }
         };
-        if shared.len() < MAX_NAMES && shared.iter().all(|(name, _)| name != first) {
-            shared.push((first.clone(), with_user(first, user)));
+        if shared.len() < MAX_NAMES
+            && shared.iter().all(|(name, _)| !name.eq_ignore_ascii_case(first))
+        {
+            let lines = [&first.to_ascii_lowercase()[..], &user.client, &user.name, &user.rules]
+                .join(&b'\n');
+            shared.push((first.clone(), lines.into()));
         }
-        *first = shared.iter().find(|(name, _)| name == first)?.1.clone();
+        *first = shared.iter().find(|(name, _)| name.eq_ignore_ascii_case(first))?.1.clone();
     }
     Some(())
 }
@@ -77,23 +83,20 @@ pub(in crate::rpc) fn put_user(forwarded: &mut Forwarded, user: &User) -> Option
 /// More than there are commands that run scripts.
 const MAX_NAMES: usize = 16;
 
-/// Moves the wish for a report into the request.
-pub(in crate::rpc) fn take_report<W: AsRef<[Bytes]>>(
-    request: &mut Request,
-    mut forwarded: Forwarded<W>,
-) -> Forwarded<W> {
+/// Moves the wish for a report out of a request.
+fn take_report(requester: &mut Requester, mut forwarded: Forwarded) -> Forwarded {
     let Forwarded::Transaction { commands, .. } = &mut forwarded else { return forwarded };
-    let marked = commands.last().and_then(|(_, words)| marked_transaction(words.as_ref()));
-    let Some(is_transaction) = marked else { return forwarded };
-    request.report_keys = true;
-    commands.pop();
-    let is_alone = !is_transaction && commands.len() == 1;
+    let marker = commands.pop_if(|(_, words)| *words == QUEUED || *words == ALONE);
+    let Some((_, marker)) = marker else { return forwarded };
+    requester.report_keys = true;
+    let is_alone = marker == ALONE && commands.len() == 1;
     commands.pop_if(|_| is_alone).map_or(forwarded, |(_, words)| Forwarded::Command(words))
 }
 
 /// Undoes [`take_report`].
-pub(in crate::rpc) fn put_report(forwarded: Forwarded, namespace: u32) -> Forwarded {
-    let marker = report_marker(matches!(forwarded, Forwarded::Transaction { .. }));
+fn put_report(forwarded: Forwarded, namespace: u32) -> Forwarded {
+    let marker = if matches!(forwarded, Forwarded::Command(_)) { ALONE } else { QUEUED };
+    let marker = marker.map(Bytes::from).to_vec();
     let (watches, mut commands) = match forwarded {
         Forwarded::Command(words) => (Vec::new(), vec![(namespace, words)]),
         Forwarded::Transaction { watches, commands } => (watches, commands),

@@ -3,7 +3,7 @@
 //! The first byte is 1 for a forwarded command ([`mod@format`], [`words`]), and 2 for everything
 //! else ([`notices`]).
 
-pub(crate) mod envelope;
+mod envelope;
 pub(crate) mod format;
 pub(crate) mod notices;
 mod words;

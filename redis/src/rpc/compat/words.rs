@@ -14,11 +14,11 @@ use bytes::Bytes;
 use neokv_resp::{Protocol, Reply};
 
 use super::format::Answer;
-use super::{number, word};
+use super::{envelope, number, word};
 use crate::rpc::wait_end::End;
 use crate::rpc::{
-    Block, Body, Empty, Forwarded, Kind, Leave, Park, PollWaiters, Requests, RespReader, Response,
-    Results, WaitEnd, WaitEnds, command_bytes,
+    Block, Body, Empty, Forwarded, Kind, Leave, Park, PollWaiters, RespReader, Response, Results,
+    WaitEnd, WaitEnds, command_bytes,
 };
 
 /// What an answer holds, unless it is a refusal.
@@ -33,7 +33,9 @@ pub(crate) enum Expected {
 pub(super) fn of_body(body: Body, namespace: u32) -> Option<Vec<Vec<Bytes>>> {
     Some(vec![match body {
         Body::Read(requests) | Body::Write(requests) => {
-            return Some(requests.parse(namespace).ok()?.into_iter().map(of_request).collect());
+            return Some(
+                envelope::wrap(requests, namespace)?.into_iter().map(of_request).collect(),
+            );
         }
         Body::Block(block) => of_block(block)?,
         Body::Park(Park { session, token, block }) => {
@@ -65,8 +67,8 @@ pub(super) fn to_body(kind: Kind, commands: Vec<Vec<Bytes>>) -> Option<Body> {
         _ => {
             let requests: Vec<_> = commands.into_iter().map(to_request).collect::<Option<_>>()?;
             match kind {
-                Kind::Read => Body::Read(Requests::new(requests)),
-                Kind::Write => Body::Write(Requests::new(requests)),
+                Kind::Read => Body::Read(envelope::open(requests)),
+                Kind::Write => Body::Write(envelope::open(requests)),
             }
         }
     })

@@ -1,24 +1,29 @@
 //! The writes that a connection gathers and then proposes together, and their replies.
 
+use std::cell::OnceCell;
 use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::Either;
+use neokv_raftstore::Attachments;
 use neokv_raftstore::{Caller, ProposeError};
 use neokv_resp::Reply;
 use tokio::time::Instant;
 
 use super::read_only;
+use crate::command::acl::check::ScriptUser;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
+use crate::rpc::Requester;
 use crate::server::admission::dispatch::Call;
 use crate::server::remote::Origin;
 use crate::server::responder::Outcome;
 use crate::server::routing::Access;
 use crate::server::routing::destination::{Destination, WriteOutcome};
 use crate::server::{Context, ServerLimits};
+use crate::session::Session;
 
 /// Writes get a millisecond more for this many bytes, as in the proposer.
 const BYTES_PER_MILLISECOND: usize = 8 << 10;
@@ -42,6 +47,8 @@ pub struct WritesInOrder {
     next: usize,
     /// Bytes of the replies that are known and have not been taken.
     held: u64,
+    /// Whether their leader must report the keys that they read.
+    pub(super) report_keys: bool,
 }
 
 /// One write.
@@ -108,7 +115,7 @@ pub struct Group {
 pub struct Terms {
     /// What the leader must know of the client.
     pub origin: Origin,
-    /// Whether the client has left.
+    /// Whether the client has left. In a group, it also holds the requesters of the commands.
     pub caller: Caller,
     /// `--write-timeout`.
     pub timeout: Duration,
@@ -122,7 +129,8 @@ impl Group {
         if let Some(context) = &self.reader {
             // No outcome can be unknown, so the time limit of the transaction or script suffices.
             let (to, requests) = (&self.destination, mem::take(&mut self.commands));
-            let reading = read_only::run(context, to, self.terms.origin, requests);
+            let Terms { origin, caller, .. } = &self.terms;
+            let reading = read_only::run(context, to, *origin, requests, caller.attachments());
             return Either::Right(Either::Left(Box::pin(reading)));
         }
         let deadline = self.time_limit().map(|limit| Instant::now() + limit);
@@ -199,7 +207,25 @@ impl GatheredWrites {
 impl WritesInOrder {
     /// A single write.
     pub fn one(write: Write, command: LogCommand) -> WritesInOrder {
-        WritesInOrder { writes: vec![write], open: vec![(0, command)], next: 0, held: 0 }
+        WritesInOrder { writes: vec![write], open: vec![(0, command)], ..WritesInOrder::default() }
+    }
+
+    /// Tells the leaders of these groups what they must know of the client. Every script passes
+    /// here, under the grant that has admitted it.
+    #[inline]
+    pub(super) fn attach_requesters(&self, session: &Session, groups: &mut [Group]) {
+        if session.user().is_none() && !self.report_keys {
+            return;
+        }
+        let rules = OnceCell::new();
+        for group in groups {
+            let requesters = group.places.iter().zip(&group.commands).map(|(place, request)| {
+                let running = self.writes.get(*place).map_or("", |it| it.call.command.name);
+                let user = ScriptUser::of_request((session, &rules), request, running);
+                Requester::new(user, self.report_keys)
+            });
+            group.terms.caller.attach(Attachments::new(requesters));
+        }
     }
 
     /// Whether every write has its reply, and all were taken.

@@ -9,6 +9,7 @@ use std::time::Duration;
 use neokv_encoding::level;
 use neokv_encoding::region::Epoch;
 use neokv_engine::simulation;
+use neokv_raftstore::Attachments;
 use neokv_raftstore::{Done, Progress, ProposeError, ReadError, ReadPoint, Region};
 use neokv_resp::Reply;
 use tokio::sync::oneshot;
@@ -40,13 +41,23 @@ pub(crate) async fn run(
     to: &Destination,
     origin: Origin,
     mut requests: Vec<LogCommand>,
+    requesters: &Attachments,
 ) -> WriteOutcome {
     let Destination { replica, descriptor } = to;
     let replies = match replica {
         Replica::Here(region) => {
-            run_here(context, (region, descriptor.epoch), origin, requests.clone()).await
+            run_here(
+                context,
+                (region, descriptor.epoch),
+                origin,
+                requests.clone(),
+                requesters.clone(),
+            )
+            .await
         }
-        Replica::There(leader) => leader.run_read_only(descriptor, origin, &requests).await,
+        Replica::There(leader) => {
+            leader.run_read_only(descriptor, origin, &requests, requesters).await
+        }
     };
     match replies {
         Ok(replies) if (1..=requests.len()).contains(&replies.len()) => {
@@ -71,6 +82,7 @@ pub(crate) async fn run_here(
     (region, epoch): (&Arc<Region<RedisMachine>>, Epoch),
     origin: Origin,
     requests: Vec<LogCommand>,
+    requesters: Attachments,
 ) -> Result<Vec<Reply>, ReadError> {
     let point = match origin.is_readonly {
         true => region.read_index_from_leader(epoch).await?,
@@ -93,7 +105,7 @@ pub(crate) async fn run_here(
             turn = turn => turn,
         };
         let replies = match &turn {
-            Ok(_) => read(&context, &region, point, requests.into()).await,
+            Ok(_) => read(&context, &region, point, requests.into(), requesters).await,
             Err(refusal) => Ok(vec![refusal.reply()]),
         };
         let _client_has_left = sender.send(replies);
@@ -107,16 +119,18 @@ async fn read(
     region: &Arc<Region<RedisMachine>>,
     mut point: ReadPoint,
     requests: Arc<[LogCommand]>,
+    requesters: Attachments,
 ) -> Result<Vec<Reply>, ReadError> {
     region.renew(&mut point);
     let (now_ms, mut give_up) = (point.now_ms, None);
     loop {
         let owned = (Arc::clone(context), Arc::clone(region), point.clone(), Arc::clone(&requests));
+        let requesters = requesters.clone();
         let ran = neokv_raftstore::spawn_blocking(move || {
             let (context, region, point, requests) = owned;
             let _misses = context.engine.count_misses();
             simulation::with_stalls(|| {
-                context.evaluator.read(&context.engine, (&region, &point), &requests)
+                context.evaluator.read(&context.engine, (&region, &point), &requests, &requesters)
             })
         });
         let Ok(ran) = ran.await else { return Ok(vec![Reply::error(CRASHED)]) };

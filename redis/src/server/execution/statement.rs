@@ -5,7 +5,6 @@ use bytes::Bytes;
 use super::gathered::WriteAnswer;
 use super::state::Writer;
 use super::writes;
-use crate::command::acl::check::ScriptUser;
 use crate::command::declare::Role;
 use crate::command::table::Declared;
 use crate::command::{Handler, function, script};
@@ -45,7 +44,6 @@ pub(crate) fn statement(
             }
             false => script::resolve(&services.scripts, session.namespace(), &mut statement),
         }?;
-        ScriptUser::attach(session, &mut statement, call.command.name);
     } else if call.command.database.is_some() {
         services.translate_database(&mut statement)?;
     }
@@ -102,13 +100,13 @@ pub(crate) async fn write_tracked(
 ) -> Result<WriteAnswer, CloseReason> {
     let is_needed = |it: &&Tracker| request.calls().any(|(to, args)| needs_report(it, to, args));
     let Some(tracker) = writer.session.tracker.as_deref().filter(is_needed) else {
-        return writes::write_one(writer, call, request, slots).await;
+        return writes::write_one(writer, call, request, slots, false).await;
     };
     let (began, skips_own) = (writer.context.services.tracking().now(), tracker.options.skips_own);
     if skips_own {
         tracker.hold();
     }
-    let writing = writes::write_one(writer, call, Report::request(request), slots);
+    let writing = writes::write_one(writer, call, request, slots, true);
     let mut answer = Box::pin(writing).await?;
     let report =
         if let WriteAnswer::Called(reply) = &mut answer { Report::take(reply) } else { None };

@@ -84,7 +84,10 @@ pub(crate) fn enqueue(
 ) -> Outcome {
     let queued = Queued { command: call.command, position: call.position, args };
     let limit = usize::try_from(context.command_bytes()).unwrap_or(usize::MAX);
-    let user_bytes = ScriptUser::word(session, call.command, "exec").map_or(0, |word| word.len());
+    // Below format level 6, a proxy sends the rules with each script.
+    let is_script = matches!(call.command.handler, Handler::Evaluated);
+    let user_bytes =
+        is_script.then(|| ScriptUser::rules(session)).flatten().map_or(0, |it| it.len());
     let extra = forwarded_script_bytes(context, session, &queued) + user_bytes;
     let checked = check_queued(context, session, router, &queued);
     let Some(queue) = &mut session.queue else { return Outcome::Rejected(Reply::error(ABORTED)) };
@@ -260,7 +263,6 @@ fn plan(
                 };
                 match resolved {
                     Ok(body) => {
-                        ScriptUser::attach(session, &mut statement, "exec");
                         statements.push(statement);
                         body.map_or(Source::Region(call), |body| Source::Script(call, body))
                     }
@@ -371,7 +373,7 @@ pub(crate) async fn watch(
         command: call.command,
         args,
     };
-    let answer = match writes::write_one(writer, call, watch, Vec::new()).await? {
+    let answer = match writes::write_one(writer, call, watch, Vec::new(), false).await? {
         WriteAnswer::Called(Reply::Integer(token)) => {
             writer.session.watches.push(Watched { token: token.unsigned_abs(), slots });
             WriteAnswer::Called(Reply::Ok)

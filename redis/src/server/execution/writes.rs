@@ -91,11 +91,13 @@ pub(crate) async fn write_one(
     call: Call,
     command: LogCommand,
     slots: Vec<u16>,
+    report_keys: bool,
 ) -> Result<WriteAnswer, CloseReason> {
     let mut writes = WritesInOrder::one(
         Write { slots, ..Write::new(call, Access::of(writer.session)) },
         command,
     );
+    writes.report_keys = report_keys;
     let mut spent = Duration::ZERO;
     loop {
         let stalled = round(writer, &mut writes, spent).await?;
@@ -127,7 +129,8 @@ async fn round(
             return Ok(None);
         }
     };
-    let groups = groups(writer, writes, is_last, spent);
+    let mut groups = groups(writer, writes, is_last, spent);
+    writes.attach_requesters(writer.session, &mut groups);
     if loads::in_advance(writer.context)
         && let here = led_here(&groups)
         && let namespace = writer.context.keyspace(writer.session)

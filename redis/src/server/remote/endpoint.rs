@@ -16,7 +16,7 @@ use neokv_engine::read_pool::Purpose;
 use neokv_engine::simulation::{self, Place};
 use neokv_raftstore::delay_at;
 use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
-use neokv_raftstore::{Consistency, Done, Progress, ProposeError, SplitMix64};
+use neokv_raftstore::{Attachments, Caller, Consistency, Done, Progress, ProposeError, SplitMix64};
 use neokv_resp::{Protocol, Reply};
 use tokio::runtime::Handle;
 use tokio::task::JoinError;
@@ -24,7 +24,7 @@ use tokio::task::JoinError;
 use super::attempt::{Attempt, WaitTerms};
 use super::mailboxes::Mailboxes;
 use super::refusal::{led_region, region};
-use super::requests::{self, Rejection};
+use super::requests::{self, Arrived, Rejection};
 use super::{Origin, notices};
 use crate::command::declare::ReadMode;
 use crate::command::declare::keys::keys;
@@ -135,20 +135,20 @@ async fn dispatch(
     let head = target.head(if matches!(request, Body::Read(_)) { Kind::Read } else { Kind::Write });
     let response = match request {
         Body::Read(requests) => {
-            let requests = requests::decode(requests, head.namespace)?;
+            let (requests, requesters) = requests::decode(requests, head.namespace)?;
             let outcomes = if requests.first().is_none_or(requests::is_plain_read) {
                 accept_all(context, &requests, requests::is_plain_read)?;
                 read(context, head, &requests).await
             } else {
                 accept_all(context, &requests, is_read_only)?;
-                read_snapshot(context, head, requests).await
+                read_snapshot(context, head, (requests, requesters)).await
             };
             return Ok(outcomes.map(Unencoded::Outcomes));
         }
         Body::Write(requests) => {
-            let requests = requests::decode(requests, head.namespace)?;
+            let (requests, requesters) = requests::decode(requests, head.namespace)?;
             accept_all(context, &requests, requests::is_proposal)?;
-            return Ok(write(context, head, requests).await.map(Unencoded::Outcomes));
+            return Ok(write(context, head, (requests, requesters)).await.map(Unencoded::Outcomes));
         }
         Body::Block(request) => {
             let (statement, terms) = requests::decode_block(request, head.namespace)?;
@@ -311,14 +311,20 @@ async fn read_one(
 async fn read_snapshot(
     context: &Arc<Context>,
     Head { region: id, epoch, namespace, protocol, .. }: Head,
-    requests: Vec<LogCommand>,
+    (requests, requesters): Arrived,
 ) -> Result<Outcomes, Refusal> {
     let origin = Origin { namespace, protocol, is_proxied: false, is_readonly: false };
     let region = region(context, id)?;
     if let Err(error) = loads::of_requests(context, namespace, &requests).await {
         return Ok(vec![Some(error.reply()); requests.len()]);
     }
-    let replies = read_only::run_here(context, (&region, epoch), origin, requests);
+    let replies = read_only::run_here(
+        context,
+        (&region, epoch),
+        origin,
+        requests,
+        Attachments::new(requesters),
+    );
     Ok(replies.await?.into_iter().map(Some).collect())
 }
 
@@ -344,7 +350,7 @@ async fn block(
 async fn write(
     context: &Context,
     head: Head,
-    arrived: Vec<LogCommand>,
+    (arrived, requesters): Arrived,
 ) -> Result<Outcomes, Refusal> {
     let Head { region: id, epoch, .. } = head;
     let region = region(context, id)?;
@@ -366,15 +372,18 @@ async fn write(
         refusal.as_ref().map(CommandError::reply)
     };
     let refusals: Vec<Option<Reply>> = arrived.iter().map(refusal).collect();
-    let allowed = arrived.into_iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
-    let commands: Vec<LogCommand> = allowed.map(|(command, _)| command).collect();
+    let all = arrived.into_iter().zip(requesters).zip(&refusals);
+    let allowed = all.filter(|(_, refusal)| refusal.is_none()).map(|(request, _)| request);
+    let (commands, requesters): Arrived = allowed.unzip();
+    let mut caller = Caller::default();
+    caller.attach(Attachments::new(requesters));
     if commands.is_empty() && context.disk.refusing() && region.is_serving() {
         return Err(Refusal::NoSpace);
     }
     let may_publish = context.services.may_publish(&commands);
     let count = commands.len();
     delay_at(Place::Forwarded).await;
-    let progress = match region.propose_some(epoch, commands).await {
+    let progress = match region.propose_for(Some(&caller), epoch, commands).await {
         // A refusal would not carry the cause, and the proxy would try again.
         Err(error @ ProposeError::NotReady { .. }) if region.held_up_by().is_some() => {
             let reply = Done::Reply(write_refused(&*context.topology, 0, &error));

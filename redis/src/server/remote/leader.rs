@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use neokv_encoding::region::Descriptor;
+use neokv_raftstore::Attachments;
 use neokv_raftstore::transport::{Transport, TransportError};
 use neokv_raftstore::{ActiveLevel, Done, Progress, ProposeError, ReadError};
 use neokv_resp::Reply;
@@ -73,8 +74,9 @@ impl RemoteLeader {
         region: &Arc<Descriptor>,
         origin: Origin,
         requests: &[LogCommand],
+        requesters: &Attachments,
     ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
-        let requests = requests::encode(requests, origin.namespace);
+        let requests = requests::encode(requests, requesters, origin.namespace);
         self.ask(region, Head::new(Kind::Read, region, origin), requests)
     }
 
@@ -140,10 +142,21 @@ impl RemoteLeader {
         &self,
         region: &Arc<Descriptor>,
         origin: Origin,
+        commands: Vec<LogCommand>,
+    ) -> BoxFuture<'static, Result<Progress<LogCommand, Reply>, ProposeError>> {
+        self.propose_for(region, origin, commands, &Attachments::default())
+    }
+
+    /// Like [`RemoteLeader::propose_some`], with the requesters of the commands.
+    pub(crate) fn propose_for(
+        &self,
+        region: &Arc<Descriptor>,
+        origin: Origin,
         mut commands: Vec<LogCommand>,
+        requesters: &Attachments,
     ) -> BoxFuture<'static, Result<Progress<LogCommand, Reply>, ProposeError>> {
         // A request has one namespace. What has another one goes with the next.
-        let requests = requests::encode(&commands, origin.namespace);
+        let requests = requests::encode(&commands, requesters, origin.namespace);
         let mut rest = commands.split_off(requests.requests.len());
         let call = self.call(Head::new(Kind::Write, region, origin), Body::Write(requests));
         let answer = self.send(&call);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_raftstore::Attachments;
 use neokv_resp::Protocol;
 
 use super::attempt::{Attempt, WaitTerms};
@@ -11,8 +12,13 @@ use crate::command::table::Declared;
 use crate::command::{Args, Handler, table};
 use crate::machine::{LogCommand, Statement, Transaction};
 use crate::rpc::wait_end::End;
-use crate::rpc::{Block, Empty, FormatError, Forwarded, Requests, RespReader, command_bytes};
+use crate::rpc::{
+    Block, Empty, FormatError, Forwarded, Requester, Requests, RespReader, command_bytes,
+};
 use crate::server::admission::nested;
+
+/// Each request of a call has its own copy of the ACL rules. A call ends after this many bytes.
+const MAX_RULE_BYTES: usize = 1 << 20;
 
 /// Why a call was not executed, whatever the state of its Region.
 #[derive(Debug, thiserror::Error)]
@@ -32,8 +38,15 @@ impl Rejection {
 }
 
 /// The first commands, as far as a call for this namespace can carry them.
-pub(super) fn encode(commands: &[LogCommand], target: u32) -> Requests {
-    Requests::new(commands.iter().map_while(|command| match command {
+pub(super) fn encode(commands: &[LogCommand], requesters: &Attachments, target: u32) -> Requests {
+    let mut rule_bytes = 0;
+    let fitting = commands.iter().enumerate().take_while(|(index, _)| {
+        let fits = rule_bytes < MAX_RULE_BYTES;
+        let user = requesters.get::<Requester>(*index).and_then(|it| it.user.as_ref());
+        rule_bytes += user.map_or(0, |user| user.rules.len());
+        fits
+    });
+    let mut requests = Requests::new(fitting.map_while(|(_, command)| match command {
         LogCommand::Client { namespace, args, .. } if *namespace == target => {
             Some(Forwarded::Command(args))
         }
@@ -42,11 +55,20 @@ pub(super) fn encode(commands: &[LogCommand], target: u32) -> Requests {
             commands: transaction.statements.iter().map(|it| (it.namespace, &it.args)).collect(),
         }),
         _ => None,
-    }))
+    }));
+    for (index, request) in requests.requests.iter_mut().enumerate() {
+        if let Some(requester) = requesters.get(index) {
+            request.set_requester(requester);
+        }
+    }
+    requests
 }
 
+/// Requests, and the requester of each.
+pub(super) type Arrived = (Vec<LogCommand>, Vec<Option<Requester>>);
+
 /// Finds the commands of requests.
-pub(super) fn decode(requests: Requests, namespace: u32) -> Result<Vec<LogCommand>, Rejection> {
+pub(super) fn decode(requests: Requests, namespace: u32) -> Result<Arrived, Rejection> {
     let one = |request| match request {
         Forwarded::Command(words) => {
             let Statement { command, args, .. } = statement(namespace, words)?;
@@ -54,11 +76,11 @@ pub(super) fn decode(requests: Requests, namespace: u32) -> Result<Vec<LogComman
         }
         Forwarded::Transaction { watches, commands } => {
             let statements = commands.into_iter().map(|(namespace, it)| statement(namespace, it));
-            let statements = statements.collect::<Result<_, _>>()?;
+            let statements = statements.collect::<Result<_, Rejection>>()?;
             Ok(LogCommand::Transaction(Box::new(Transaction { statements, watches })))
         }
     };
-    requests.parse(namespace)?.into_iter().map(one).collect()
+    requests.parse()?.into_iter().map(|(request, from)| one(request).map(|it| (it, from))).collect()
 }
 
 pub(super) fn is_plain_read(request: &LogCommand) -> bool {
@@ -139,7 +161,7 @@ mod tests {
         for line in ["evalsha S 0", "evalsha_ro S 0", "fcall S 0 f"] {
             let call = words(&line.replace('S', &source));
             let queued = Forwarded::Transaction { watches: vec![], commands: vec![(0, &call)] };
-            let requests = decode(Requests::new([Forwarded::Command(&call), queued]), 0).unwrap();
+            let requests = decode(Requests::new([Forwarded::Command(&call), queued]), 0).unwrap().0;
             assert_eq!(
                 requests.iter().filter(|it| it.weight() > source.len()).count(),
                 2,

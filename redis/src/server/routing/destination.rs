@@ -88,7 +88,8 @@ impl Destination {
                 Either::Left(region.propose_for(caller, descriptor.epoch, commands))
             }
             Replica::There(leader) => {
-                Either::Right(leader.propose_some(descriptor, origin, commands))
+                let requesters = caller.map(Caller::attachments).cloned().unwrap_or_default();
+                Either::Right(leader.propose_for(descriptor, origin, commands, &requesters))
             }
         }
     }
