@@ -15,7 +15,7 @@
 //! | 5 | corrections to what apply does; `docs/upgrading.md` lists them |
 //! | | side rows, the rank index of sorted sets, and the expiry of hash fields |
 //! | 6 | more forms of imported writes, renewed store records, stamps of function libraries |
-//! | | JSON documents, and calls between stores in protobuf |
+//! | | JSON documents, the change journal, and calls between stores in protobuf |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -89,6 +89,10 @@ pub const JSON: u32 = 6;
 /// From this level on, stores call each other in protobuf.
 #[doc(hidden)]
 pub const PEER_SCHEMA: u32 = 6;
+
+/// From this level on, Regions can keep a change journal.
+#[doc(hidden)]
+pub const JOURNAL: u32 = 6;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

@@ -58,6 +58,7 @@
 //! | [`raft`] | log entries, votes, memberships |
 //! | [`region`] | replicas, descriptors, applied states |
 //! | [`slot_stats`] | how many keys a slot holds |
+//! | `journal` | what each log entry has done to keys |
 //! | [`meta`] | what the meta servers of a cluster keep |
 //! | `audit` | who changed what |
 //! | `catalog` | what applications configure, and every store must know |
@@ -108,6 +109,8 @@ pub mod field_expiry;
 pub mod format1;
 pub mod hlc;
 pub mod identity;
+#[doc(hidden)]
+pub mod journal;
 pub mod key;
 mod layout;
 pub mod level;

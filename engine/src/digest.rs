@@ -14,6 +14,7 @@
 //! for two states with the same one.
 
 use neokv_encoding::family::Family;
+use neokv_encoding::journal;
 use self_cell::self_cell;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -81,7 +82,10 @@ impl Digest {
         pace: &Pace,
         goes_on: &dyn Fn() -> bool,
     ) -> Result<bool> {
-        self.bytes(family.name().as_bytes());
+        // Earlier releases lack the journal's ranges, and must agree while those are empty.
+        if family != Family::Expire || !journal::is_row(&range.start) {
+            self.bytes(family.name().as_bytes());
+        }
         let mut orphans = OrphanTest::new(snapshot);
         let mut rows = snapshot.scan(family, range)?;
         let mut ahead = 0;

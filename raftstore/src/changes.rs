@@ -1,13 +1,14 @@
 //! The changes that apply makes to the data of a store, for an observer that keeps caches valid.
 //!
 //! Every replica reports, whether it leads or not: after the write, and before the replies leave.
-//! While the feed is off, a write costs two flag tests.
+//! While the feed is off, a write costs three flag tests.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::SlotRange;
+use tokio::sync::Notify;
 
 /// One change. A command that was undone may be listed too.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +33,8 @@ type Observer = Box<dyn Fn(&[DataChange]) + Send + Sync>;
 pub struct ChangeFeed {
     is_on: AtomicBool,
     observer: OnceLock<Observer>,
+    is_awaited: AtomicBool,
+    written: Notify,
 }
 
 impl ChangeFeed {
@@ -45,6 +48,13 @@ impl ChangeFeed {
         self.is_on.store(is_on, Ordering::SeqCst);
     }
 
+    /// Returns once any replica has applied a write after this call, even if the feed is off.
+    pub fn next_write(&self) -> impl Future<Output = ()> {
+        let written = self.written.notified();
+        self.is_awaited.store(true, Ordering::SeqCst);
+        written
+    }
+
     /// A list for the changes of the next write, if the feed is on.
     pub(crate) fn list(&self) -> Option<Vec<DataChange>> {
         self.is_on.load(Ordering::SeqCst).then(Vec::new)
@@ -53,6 +63,10 @@ impl ChangeFeed {
     /// Reports a write to these slots. It has no list if the feed was switched on after it began,
     /// or if a snapshot or a removal has replaced all rows.
     pub(crate) fn report(&self, list: Option<&[DataChange]>, slots: impl FnOnce() -> SlotRange) {
+        if self.is_awaited.load(Ordering::SeqCst) {
+            self.is_awaited.store(false, Ordering::SeqCst);
+            self.written.notify_waiters();
+        }
         if self.is_on.load(Ordering::SeqCst)
             && let Some(observer) = self.observer.get()
         {

@@ -163,6 +163,8 @@ pub use error::{Action, ProposeError, ReadError, StoreError};
 pub use evaluator::Projection;
 pub use evaluator::{Evaluation, EvaluationContext, Evaluator};
 pub use level::ActiveLevel;
+#[doc(hidden)]
+pub use machine::RegionEvent;
 pub use machine::{ApplyContext, ApplyError, Leadership, Outcome, Stamp, StateMachine};
 pub use operation::lifecycle::record_restored;
 pub use operation::split::SplitPlan;

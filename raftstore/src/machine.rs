@@ -44,6 +44,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::region::{Descriptor, Epoch, RegionState};
+use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Batch, Engine, EngineError, KeyRange, RowKeys, RowWrites};
 
 use crate::changes::DataChange;
@@ -78,6 +79,18 @@ pub enum Leadership {
     },
     /// It no longer leads, or has stopped.
     Lost,
+}
+
+/// What has happened to a Region, for [`StateMachine::adapt`].
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RegionEvent {
+    /// It has kept the first range, and a new Region has the second.
+    Split(SlotRange, SlotRange),
+    /// It had the first range, and has taken over the Region with the second.
+    Merge(SlotRange, SlotRange),
+    /// Its clock was rewound, or it was recovered without a quorum and may have lost entries.
+    Reset(SlotRange),
 }
 
 /// What a Region's log entries do to the data. See the module for the laws.
@@ -150,6 +163,13 @@ pub trait StateMachine: Send + Sync + 'static {
     /// The key ranges that hold the data of a Region of this shape, in every family of the machine.
     /// Regions whose slots do not overlap must have ranges that do not overlap.
     fn ranges(&self, descriptor: &Descriptor) -> Vec<(Family, KeyRange)>;
+
+    /// Adapts the rows that the machine keeps per Region, in the write of an entry that changes the
+    /// Region itself. The laws of apply hold.
+    #[doc(hidden)]
+    fn adapt(&self, _batch: &mut Batch<'_>, _to: RegionEvent) -> Result<(), ApplyError> {
+        Ok(())
+    }
 
     /// Entries of a Region were written: `pending` is what [`apply`](Self::apply) gathered. Runs on
     /// the apply thread, after the write and before replies leave and readers see the new index.

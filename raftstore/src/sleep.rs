@@ -80,6 +80,18 @@ impl Sleep {
         }
     }
 
+    /// Since when the log has ended at this index. It falls asleep after `idle_for`.
+    pub(crate) fn idle_since(&self, last_index: u64, idle_for: Duration) -> Option<Instant> {
+        let state = self.state.lock();
+        let awake = state.idle.filter(|(index, _)| *index == last_index).map(|(_, since)| since);
+        state.nap.map_or(awake, |nap| nap.since.checked_sub(idle_for))
+    }
+
+    /// Counts the log as unchanged since then, while it ends at this index.
+    pub(crate) fn stay_idle(&self, last_index: u64, since: Instant) {
+        self.state.lock().idle = Some((last_index, since));
+    }
+
     /// Whether the log has ended at this index for so long. Then the time counts anew, so that a
     /// failed attempt to sleep is not repeated at once.
     pub(crate) fn is_due(&self, last_index: u64, idle_for: Duration) -> bool {

@@ -34,7 +34,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Bitmap, level: APPLICATIONS;
         "Write one bit of a string, growing it if necessary; returns the previous bit.",
         keys: &[one(&[Rw, Access, Update])],
         arguments: &[KEY, integer("offset"), integer("value")],
-        +events: |it| it.each_changed('$', "setbit");
+        +events: |it| it.each_changed('$', "setbit"),
+        +effects: Rule::Command;
     "getbit", 3, Read(getbit, Latest), [ReadOnly Fast], "2.2.0", "O(1)",
         "Read one bit of a string; 0 if it lies beyond the end.",
         keys: &[one(&[Ro, Access])],
@@ -88,7 +89,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Bitmap, level: APPLICATIONS;
             ]).optional().multiple()
         ],
         +events: |it| it.each_changed('$', "setbit"),
-        +key_flags: |args| if only_reads(args) { &[Ro, Access] } else { &[Rw, Access, Update] };
+        +key_flags: |args| if only_reads(args) { &[Ro, Access] } else { &[Rw, Access, Update] },
+        +effects: Rule::Command;
     "bitfield_ro", -2, Read(field::bitfield_ro, Budgeted), [ReadOnly Fast], "6.0.0",
         "O(1) per operation",
         "Read integers of any width at bit offsets of a string.",

@@ -32,25 +32,29 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("seconds"), CONDITION],
         history: CONDITION_ADDED,
-        +events: expire_events;
+        +events: expire_events,
+        +effects: Rule::Deadline;
     "pexpire", -3, Write(pexpire), [Write Fast], "2.6.0", "O(1)",
         "Expire a key after the given number of milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("milliseconds"), CONDITION],
         history: CONDITION_ADDED,
-        +events: expire_events;
+        +events: expire_events,
+        +effects: Rule::Deadline;
     "expireat", -3, Write(expireat), [Write Fast], "1.2.0", "O(1)",
         "Expire a key at the given Unix time, in seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-seconds"), CONDITION],
         history: CONDITION_ADDED,
-        +events: expire_events;
+        +events: expire_events,
+        +effects: Rule::Deadline;
     "pexpireat", -3, Write(pexpireat), [Write Fast], "2.6.0", "O(1)",
         "Expire a key at the given Unix time, in milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-milliseconds"), CONDITION],
         history: CONDITION_ADDED,
-        +events: expire_events;
+        +events: expire_events,
+        +effects: Rule::Deadline;
     "ttl", 2, Read(ttl, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report the seconds until a key expires: -1 if never, -2 if it is missing.",
         keys: &[one(&[Ro, Access])],
@@ -75,7 +79,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         "Clear a key's TTL so that it never expires.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY],
-        +events: |it| it.if_counted('g', "persist");
+        +events: |it| it.if_counted('g', "persist"),
+        +effects: Rule::Deadline;
 };
 
 fn expire(tx: &mut Tx<'_>, args: &Args) -> CommandResult {

@@ -37,7 +37,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { HyperLogLog, level: APPLICATIO
         "Record elements in a HyperLogLog; returns 1 if that created or changed it.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").optional().multiple()],
-        +events: |it| it.if_counted('$', "pfadd");
+        +events: |it| it.if_counted('$', "pfadd"),
+        +effects: Rule::Command;
     "pfcount", -2, Read(pfcount, Budgeted), [ReadOnly], "2.8.9", "O(1) per key",
         "Estimate how many distinct elements one or more HyperLogLogs have recorded together.",
         keys: &[all(&[Rw, Access]).note("Declared `RW` for compatibility; it never writes.")],

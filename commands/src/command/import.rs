@@ -38,11 +38,12 @@ use super::table::{self, Index};
 use super::{Args, Command, CommandResult, CommandSpec, Handler, args};
 use crate::error::{CommandError, shown};
 use crate::keyspace::Tx;
+use crate::keyspace::journal::Rule;
 use crate::namespace::{in_database, parse_database};
 use crate::number;
 
 /// How the names of position keys begin.
-pub const KEY_PREFIX: &str = "neoctl:follow:";
+pub const KEY_PREFIX: &str = crate::keyspace::journal::POSITION_PREFIX;
 
 /// The first word of the reply if the key is not as expected.
 pub const CONFLICT: &str = "conflict";
@@ -229,7 +230,8 @@ fn run(
     if slots != SlotRange::ALL && !keys(command.keys, words).all(|it| slots.contains(slot_of(it))) {
         return Err(other_region());
     }
-    handler(tx, words).map(|_| None)
+    let result = handler(tx, words);
+    command.record(tx, words, result).map(|_| None)
 }
 
 fn flush(tx: &mut Tx<'_>, words: &Args, slots: SlotRange) -> Result<Option<u16>, CommandError> {
@@ -254,7 +256,7 @@ fn flush(tx: &mut Tx<'_>, words: &Args, slots: SlotRange) -> Result<Option<u16>,
         Ok(true)
     })?;
     names.iter().try_for_each(|name| tx.delete(name).map(drop))?;
-    Ok(next)
+    tx.record(Rule::Rows, "flushdb", words).map(|()| next)
 }
 
 /// A slot, or the end of the last one.

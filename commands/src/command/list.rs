@@ -171,16 +171,19 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
             KEY, one_of("where", &[token("BEFORE"), token("AFTER")]), string("pivot"),
             string("element")
         ],
-        +events: |it| it.if_counted('l', "linsert");
+        +events: |it| it.if_counted('l', "linsert"),
+        +effects: Rule::Command;
     "lrem", 4, Write(edit::lrem), [Write], "1.0.0",
         "O(N+M) for a list of N elements, M of which are removed",
         "Remove occurrences of a value from a list; count sets the limit and direction.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("count"), string("element")],
-        +events: |it| it.if_counted('l', "lrem");
+        +events: |it| it.if_counted('l', "lrem"),
+        +effects: Rule::Command;
     "ltrim", 4, Write(edit::ltrim), [Write], "1.0.0", "O(N) for N elements removed",
         "Keep only the list elements from index start to stop, inclusive.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("start"), integer("stop")],
-        +events: |it| it.when(it.existed(), 'l', "ltrim");
+        +events: |it| it.when(it.existed(), 'l', "ltrim"),
+        +effects: Rule::Command;
 };

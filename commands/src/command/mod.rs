@@ -25,6 +25,8 @@ mod hash_expiry;
 pub mod hyperloglog;
 #[doc(hidden)]
 pub mod import;
+#[doc(hidden)]
+pub mod journal;
 mod json;
 pub mod keys;
 pub mod lcs;

@@ -30,6 +30,8 @@ mod write;
 use neokv_resp::Reply;
 
 #[doc(hidden)]
+pub use self::read::single_xread;
+#[doc(hidden)]
 pub use self::read::{Awaited, awaited};
 use super::declare::words::{block, integer, named_token, one_of, string, token};
 use super::declare::{Argument, specs, words};
@@ -114,7 +116,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         blocks: Some(read::XREAD_BLOCKS),
         keys: &[streams(1, &[Ro, Access])],
         arguments: &[COUNT, BLOCK, STREAMS],
-        history: &[("7.4.0", "The id `+` asks for the last entry.")];
+        history: &[("7.4.0", "The id `+` asks for the last entry.")],
+        +roles: &[ReadsFeed];
     "xreadgroup", -7, Write(read::xreadgroup), [Write Blocking], "5.0.0",
         "O(M) for M entries returned",
         "Deliver new entries to a group's consumer, or repeat those it has not acknowledged.",

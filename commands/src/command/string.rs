@@ -122,7 +122,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
                 unix_time("unix-time-milliseconds").after("PXAT"), token("PERSIST")
             ]).optional()
         ],
-        +events: getex_events;
+        +events: getex_events,
+        +effects: Rule::Deadline;
     "mget", -2, Read(mget, Budgeted), [ReadOnly Fast], "1.0.0", "O(N) for N keys",
         "Read several strings, with nil for each key that is missing or of another type.",
         keys: &[all(&[Ro, Access])],
@@ -149,7 +150,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
         "Add bytes to the end of a string; returns the new length.",
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("value")],
-        +events: |it| it.always('$', "append");
+        +events: |it| it.always('$', "append"),
+        +effects: Rule::Command;
     "getrange", 4, Read(getrange, Latest), [ReadOnly], "2.4.0", "O(N) for N bytes in the reply",
         "Read a string's bytes from offset start to end, inclusive.",
         keys: &[one(&[Ro, Access])],
@@ -163,7 +165,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
         "Write bytes into a string at an offset, filling any gap with zero bytes.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("offset"), string("value")],
-        +events: |it| it.each_changed('$', "setrange");
+        +events: |it| it.each_changed('$', "setrange"),
+        +effects: Rule::Command;
 };
 
 /// The key, which every command here has as its first argument.

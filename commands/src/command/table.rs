@@ -18,7 +18,8 @@
 use std::sync::LazyLock;
 
 use super::declare::{CommandTable, NotFound};
-use super::{Args, Command, CommandSpec};
+use super::{Args, Command, CommandResult, CommandSpec};
+use crate::keyspace::Tx;
 
 macro_rules! tables {
     ($($rows:expr,)*) => {
@@ -70,7 +71,8 @@ pub struct Index {
 const EMPTY: u16 = u16::MAX;
 
 /// Apply also knows the commands that only the server proposes. Clients' tables lack them.
-const INTERNAL: &[&[CommandSpec]] = &[super::zset::index::SPECS, super::json::splice::SPECS];
+const INTERNAL: &[&[CommandSpec]] =
+    &[super::zset::index::SPECS, super::json::splice::SPECS, super::journal::SPECS];
 
 static ROWS: LazyLock<Rows> = LazyLock::new(|| Rows::new(&[FOR_CLIENTS, INTERNAL].concat()));
 
@@ -133,6 +135,17 @@ pub(crate) fn spec_of_call(args: &Args) -> Option<&'static CommandSpec> {
 }
 
 impl Command {
+    /// Hands a call that has succeeded to the change journal. It fails if its effects are too long.
+    pub(crate) fn record(
+        &self,
+        tx: &mut Tx<'_>,
+        args: &Args,
+        result: CommandResult,
+    ) -> CommandResult {
+        let reply = result?;
+        tx.record(spec(self).effects.unwrap_or_default(), self.name, args).map(|()| reply)
+    }
+
     /// Whether the leader must evaluate this write, and log its result.
     #[doc(hidden)]
     #[inline]

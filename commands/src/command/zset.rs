@@ -126,12 +126,14 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { SortedSet;
         "Delete the sorted set members ranked from start to stop.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("start"), integer("stop")],
-        +events: |it| it.if_counted('z', "zremrangebyrank");
+        +events: |it| it.if_counted('z', "zremrangebyrank"),
+        +effects: Rule::Command;
     "zremrangebyscore", 4, Write(remove::zremrangebyscore), [Write], "1.2.0", REMOVAL_COST,
         "Delete the sorted set members with scores between min and max.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, double("min"), double("max")],
-        +events: |it| it.if_counted('z', "zremrangebyscore");
+        +events: |it| it.if_counted('z', "zremrangebyscore"),
+        +effects: Rule::Command;
     "zremrangebylex", 4, Write(remove::zremrangebylex), [Write], "2.8.9", REMOVAL_COST,
         "Delete the sorted set members between min and max in lexicographic order.",
         keys: &[one(&[Rw, Delete])],

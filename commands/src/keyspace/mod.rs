@@ -29,6 +29,7 @@
 //!   rest.
 //! * `fields` hides and maintains the expiring fields of a hash, whose times are in side rows.
 //! * `ranks` reads and maintains the rank index of a sorted set, which is stored in side rows.
+//! * `journal` records what each command has changed, and reads those records.
 //! * [`export`] writes a namespace as an RDB file. `elements` and `load` convert one value to RDB
 //!   elements and back.
 //!
@@ -50,6 +51,8 @@ mod fields;
 pub mod float;
 pub mod glob;
 mod iterate;
+#[doc(hidden)]
+pub mod journal;
 mod latest;
 mod load;
 mod lookups;

@@ -2,11 +2,37 @@
 
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
 use neokv_engine::{Batch, Read};
 
 use crate::error::CommandError;
+
+/// How the change journal spells what a command has done.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Rule {
+    /// By the rows that it has written. This is right for every command.
+    #[default]
+    Rows,
+    /// As it was sent. Its first argument is its only key, and it uses neither time nor chance.
+    Command,
+    /// It has changed nothing but a deadline.
+    Deadline,
+    /// By its rows, as the removal of what has expired.
+    Purge,
+}
+
+/// A command that has succeeded.
+pub struct Written<'a> {
+    pub(super) rule: Rule,
+    pub(super) name: &'a str,
+    pub(super) args: &'a [Bytes],
+    /// The time by which it has seen keys as expired.
+    pub(super) now_ms: u64,
+    /// What the batch's meter may show.
+    pub(super) full_at: u64,
+}
 
 /// What a transaction writes to: a batch that shows its own writes to its reads.
 pub trait WriteBatch: Read {
@@ -38,6 +64,17 @@ pub trait WriteBatch: Read {
     /// Notes that the command's limit may change which rows it writes. Only evaluation listens.
     #[doc(hidden)]
     fn note_limited(&self) {}
+    /// Turns the rows since the last call into effects. Only the journal listens.
+    #[doc(hidden)]
+    fn record(&mut self, _command: &Written<'_>) -> Result<(), CommandError> {
+        Ok(())
+    }
+    /// Notes that the keys of a stored namespace are deleted as a range.
+    #[doc(hidden)]
+    fn record_flush(&mut self, _namespace: u32) {}
+    /// Makes one unit of the effects of the entry's last commands.
+    #[doc(hidden)]
+    fn record_unit(&mut self, _commands: usize) {}
     /// The batch as something to read from.
     fn as_read(&self) -> &dyn Read;
 }

@@ -14,6 +14,7 @@ use neokv_raftstore::ApplyError;
 use prost::encoding::{DecodeContext, decode_key, decode_varint};
 use prost::{DecodeError, Message};
 
+use crate::command::declare::Role;
 use crate::command::{Command, table};
 
 // The first bytes of fields: number and wire type.
@@ -51,6 +52,12 @@ impl Decoded {
                 level::MAX
             ))),
         }
+    }
+
+    /// Whether the entry leaves its Region's clock as it is.
+    pub(super) fn keeps_clock(&self) -> bool {
+        let [Item::Client { found: Some(command), .. }] = self.commands[..] else { return false };
+        command.is_alone() && table::spec(command).is(Role::KeepsClock)
     }
 
     /// The words of an [`Item::Client`].

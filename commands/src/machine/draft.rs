@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use neokv_encoding::hlc;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::SlotRange;
+use neokv_encoding::{hlc, level};
 use neokv_engine::{Overlay, Savepoint, Unapplied};
 use neokv_raftstore::{EvaluationContext, Projection, SplitMix64};
 use neokv_resp::Reply;
@@ -19,15 +19,17 @@ use super::request::{self, Head};
 use super::scratch::Scratch;
 use super::{Bounds, EntryContext, ExpiredKey, LogCommand, Purged, Statement};
 use crate::command::declare::events::{Before, Event};
+use crate::command::journal::unit_words;
 use crate::command::{CommandResult, Handler, table};
 use crate::error::CommandError;
+use crate::keyspace::journal::{Recorder, recorded};
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::keyspace::{CursorTable, Lookups, RankDemand, View, ViewSource, WriteBatch};
 
 /// Maximum bytes of rows, as metered, that are copied for the leader's apply.
 const MAX_HANDED_OVER: u64 = 16 << 20;
 
-/// See the module.
+/// A log entry that the leader is evaluating.
 pub struct Draft<'e> {
     scratch: Scratch<'e>,
     head: Head,
@@ -51,12 +53,16 @@ pub struct Draft<'e> {
     /// The earliest deadline of a key that a command has found alive.
     live: AtomicU64,
     lookups: Lookups,
+    /// From the first write on, if the journal is on. It only meters: apply writes the record.
+    recorder: Option<Box<Recorder>>,
+    /// The number of logged commands before the current request.
+    request_start: usize,
 }
 
 /// Bytes that a [`Draft`] holds.
 #[derive(Clone, Copy, Default)]
 struct Usage {
-    /// Of rows, as apply meters them.
+    /// Of rows and effects, as apply meters them.
     rows: u64,
     logged: u64,
     answered: u64,
@@ -81,6 +87,8 @@ pub struct Mark {
     logged: usize,
     positions: u64,
     logged_bytes: u64,
+    effects: usize,
+    request_start: usize,
 }
 
 impl<'e> Draft<'e> {
@@ -117,6 +125,8 @@ impl<'e> Draft<'e> {
             expired: AtomicU64::new(0),
             live: AtomicU64::new(u64::MAX),
             lookups: Lookups::default(),
+            recorder: None,
+            request_start: 0,
         }
     }
 
@@ -185,7 +195,33 @@ impl<'e> Draft<'e> {
     /// Begins a client's request: a command, a transaction or a script. Everything that it runs
     /// shares [`Bounds::command_bytes`].
     pub fn begin_request(&mut self) {
+        self.end_request();
         self.exempt = self.usage();
+    }
+
+    /// Tells the journal which commands belong together. The log has no other trace of that.
+    fn end_request(&mut self) {
+        let commands = self.logged.len() - self.request_start;
+        if commands > 1 && self.recorder.is_some() {
+            let args = unit_words(commands);
+            let Ok((_, command)) = table::find(&args) else { unreachable!("it is in the table") };
+            self.log(LogCommand::Client { namespace: 0, command, args });
+        }
+        self.request_start = self.logged.len();
+    }
+
+    /// Must be called before each write.
+    fn begin_write(&mut self) -> Result<(), CommandError> {
+        self.scratch.begin_command();
+        if self.logged.is_empty() {
+            self.recorder = Recorder::open(&self.scratch, self.slots)?;
+        }
+        if self.recorder.is_some() && self.head.level < level::JOURNAL {
+            return Err(CommandError::custom(
+                "TRYAGAIN this store has not reached the cluster's format level",
+            ));
+        }
+        Ok(())
     }
 
     /// Lets the current request log this write on top of its limit, because the client has sent it.
@@ -223,7 +259,8 @@ impl<'e> Draft<'e> {
     }
 
     fn usage(&self) -> Usage {
-        Usage { rows: self.scratch.metered(), logged: self.logged_bytes, answered: self.answered }
+        let rows = self.scratch.metered() + self.recorder.as_ref().map_or(0, |it| it.metered());
+        Usage { rows, logged: self.logged_bytes, answered: self.answered }
     }
 
     /// Runs a data command whose keys are in the Region. One that fails leaves nothing behind.
@@ -245,14 +282,15 @@ impl<'e> Draft<'e> {
             }
         };
         let (mark, entry, position) = (self.mark(), self.entry(), self.position());
-        self.scratch.begin_command();
+        self.begin_write()?;
         self.scratch.overlay.set_new_versions(entry.base..self.next_version().saturating_add(1));
-        let mut tx = entry.tx(&mut self.scratch, self.slots, position, *namespace);
-        tx.live = Some(&self.live);
-        tx.replacement = command.is_leader_only(args).then(Vec::new);
-        let result = handler(&mut tx, args);
-        let replacement = tx.replacement.take();
-        drop(tx);
+        let (result, replacement) = recorded(&mut self.recorder, &mut self.scratch, |batch| {
+            let mut tx = entry.tx(batch, self.slots, position, *namespace);
+            tx.live = Some(&self.live);
+            tx.replacement = command.is_leader_only(args).then(Vec::new);
+            let result = handler(&mut tx, args);
+            (command.record(&mut tx, args, result), tx.replacement.take())
+        });
         if result.is_err() {
             self.rollback(mark);
         } else if self.has_written_since(mark) {
@@ -295,7 +333,7 @@ impl<'e> Draft<'e> {
         keys: &[ExpiredKey],
     ) -> Result<Purged, CommandError> {
         let (mark, entry, position) = (self.mark(), self.entry(), self.position());
-        self.scratch.begin_command();
+        self.begin_write()?;
         let removed = entry.purge(&mut self.scratch, self.slots, (position, namespace), keys);
         match &removed {
             Ok(_) if !self.has_written_since(mark) => {}
@@ -315,6 +353,8 @@ impl<'e> Draft<'e> {
             logged: self.logged.len(),
             positions: self.positions,
             logged_bytes: self.logged_bytes,
+            effects: self.recorder.as_ref().map_or(0, |it| it.count()),
+            request_start: self.request_start,
         }
     }
 
@@ -327,6 +367,8 @@ impl<'e> Draft<'e> {
         self.logged.truncate(mark.logged);
         self.logged_bytes = mark.logged_bytes;
         self.positions = mark.positions;
+        self.request_start = mark.request_start;
+        self.recorder.iter_mut().for_each(|it| it.truncate(mark.effects));
     }
 
     /// Gives up returning to any mark after `outer`, and frees the overwritten values that only
@@ -361,18 +403,20 @@ impl<'e> Draft<'e> {
 
     /// The payload, and the rows and clock that apply will leave, if those are known.
     #[doc(hidden)]
-    pub fn project(self) -> (Option<Bytes>, Option<Projection>) {
+    pub fn project(mut self) -> (Option<Bytes>, Option<Projection>) {
+        self.end_request();
         // Near its limit a bulk removal deletes row by row, where apply, which has no limit, may
         // rewrite the collection (`Tx::plan_rewrite`).
         let is_exact = !self.scratch.is_limited.load(Ordering::Relaxed);
         let held = self.logged_bytes.saturating_add(self.answered);
         let held = usize::try_from(held).unwrap_or(usize::MAX / 2);
-        let Draft { head, logged, scratch, positions, .. } = self;
+        let Draft { head, logged, scratch, positions, recorder, .. } = self;
         let payload = (!logged.is_empty()).then(|| request::encode(&head, &logged));
         let unchanged = head.evaluated_at.filter(|_| logged.is_empty());
         let clock = unchanged.unwrap_or(head.stamp.hlc + positions);
         let is_handed_over = is_exact
             && payload.is_some()
+            && recorder.is_none()
             && !scratch.has_expired_fields
             && scratch.metered() <= MAX_HANDED_OVER;
         let writes = is_handed_over.then(|| Arc::new(scratch.overlay.writes()));

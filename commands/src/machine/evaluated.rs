@@ -1,25 +1,26 @@
 //! Applying an evaluated entry. The leader already has its rows, and need not run it twice.
 
 use neokv_engine::simulation;
-use neokv_raftstore::{ApplyContext, ApplyError};
+use neokv_raftstore::ApplyError;
 
-use super::EntryContext;
 use super::decoded::Decoded;
+use super::{EntryContext, Target};
 
 impl EntryContext {
     /// Applies an evaluated entry whose clock is the Region's.
     pub(super) fn apply_evaluated(
         &self,
-        cx: &mut ApplyContext<'_>,
+        (cx, recorder): Target<'_, '_>,
         entry: &Decoded,
     ) -> Result<(), ApplyError> {
         let rows = cx.evaluated.take();
-        // Only the commands can tell an observer which keys change.
-        if let Some(rows) = rows.as_ref().filter(|_| cx.changes.is_none() && !self.compares()) {
+        // Only the commands can tell an observer or the journal which keys change.
+        let must_run = cx.changes.is_some() || recorder.is_some() || self.compares();
+        if let Some(rows) = rows.as_ref().filter(|_| !must_run) {
             rows.write_to(&mut cx.batch);
             return Ok(());
         }
-        self.apply(cx, entry, u64::MAX, false)?;
+        self.apply((cx, recorder), entry, u64::MAX, false)?;
         if let Some(rows) = rows.filter(|_| self.compares()) {
             assert!(rows.are_those_of(&cx.batch)?, "apply and evaluation wrote different rows");
         }

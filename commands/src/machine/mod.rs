@@ -22,7 +22,7 @@
 //!   they have no effect and no reply, and the leader proposes them again. So an entry takes
 //!   bounded memory to apply, whatever its commands ask for (`SUNIONSTORE` writes a whole set,
 //!   `GETEX` returns a whole string). The leader writes both bounds into the entry, and what is
-//!   counted follows from state and entry alone ([`Batch::metered`](neokv_engine::Batch::metered),
+//!   counted follows from state and entry alone ([`Batch::metered`],
 //!   [`reply_bytes`]), so all replicas stop at the same command. That makes the count a part of
 //!   what an entry means: if a new release of a handler counted differently, replicas of the two
 //!   releases would diverge.
@@ -41,6 +41,7 @@
 //!   instead: if each replica guessed, they would diverge.
 
 mod bounds;
+mod call;
 mod decoded;
 mod draft;
 mod evaluated;
@@ -55,17 +56,21 @@ mod transaction;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::{head_bounds, record_bounds};
 use neokv_encoding::key::{self, slot_bounds};
 use neokv_encoding::proto::WriteCommand;
 use neokv_encoding::proto::write_command::Kind;
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_encoding::{hlc, level};
-use neokv_engine::{EngineError, KeyRange, RowKeys};
-use neokv_raftstore::{ApplyContext, ApplyError, Outcome, SplitMix64, Stamp, StateMachine};
+use neokv_engine::{Batch, EngineError, KeyRange, RowKeys};
+use neokv_raftstore::{
+    ApplyContext, ApplyError, Outcome, RegionEvent, SplitMix64, Stamp, StateMachine,
+};
 use neokv_resp::Reply;
 
 pub use self::bounds::Bounds;
+use self::call::{Call, check_write, client_of, command_of, write_command};
 use self::decoded::{Decoded, Item};
 pub use self::draft::{Draft, Mark};
 #[doc(hidden)]
@@ -73,10 +78,11 @@ pub use self::purge::{PurgeCounts, Purged};
 use self::request::Head;
 pub use self::request::{ExpiredKey, LogCommand};
 pub use self::transaction::{Statement, TOO_LARGE, Transaction};
+use crate::command::declare::Scope;
 use crate::command::declare::keys::keys;
-use crate::command::declare::{Scope, WriteHandler};
 use crate::command::{Command, table};
 use crate::error::CommandError;
+use crate::keyspace::journal::{self, Recorder, recorded};
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::keyspace::{Tx, TxSource, WriteBatch};
 
@@ -182,20 +188,45 @@ impl StateMachine for RedisMachine {
         let (seed, level) = (request.seed, level::of_field(request.level));
         let entry = EntryContext { base, seed, level, command_bytes: bounds.command_bytes };
         // Before the commands, because restored rows move it further.
-        cx.clock = clock;
-        cx.batch.set_new_versions(base..clock);
-        if request.evaluated_at.is_none() {
-            return entry.apply(cx, &decoded, bounds.entry_bytes, true);
+        if !decoded.keeps_clock() {
+            cx.clock = clock;
         }
-        entry.apply_evaluated(cx, &decoded)?;
-        Ok(vec![Outcome::Reply(Reply::Ok)])
+        cx.batch.set_new_versions(base..clock);
+        // By the head alone: a new leader may not have heard of the level or the setting yet.
+        let mut recorder = Recorder::open(&cx.batch, cx.descriptor.slots).map_err(fault)?;
+        let outcomes = match request.evaluated_at {
+            None => entry.apply((cx, &mut recorder), &decoded, bounds.entry_bytes, true)?,
+            Some(_) => {
+                entry.apply_evaluated((cx, &mut recorder), &decoded)?;
+                vec![Outcome::Reply(Reply::Ok)]
+            }
+        };
+        if let Some(recorder) = &mut recorder {
+            recorder.finish(&mut cx.batch, hlc::ms(base));
+        }
+        Ok(outcomes)
+    }
+
+    fn adapt(&self, batch: &mut Batch<'_>, to: RegionEvent) -> Result<(), ApplyError> {
+        journal::adapt(batch, to).map_err(fault)
     }
 
     fn ranges(&self, descriptor: &Descriptor) -> Vec<(Family, KeyRange)> {
-        let (start, end) = slot_bounds(descriptor.slots);
-        Family::DATA.map(|family| (family, KeyRange::new(start.clone(), end.clone()))).to_vec()
+        let journal = [head_bounds(descriptor.slots), record_bounds(descriptor.slots)];
+        let journal = journal.map(|(start, end)| (Family::Expire, KeyRange::new(start, end)));
+        key_ranges(descriptor.slots).into_iter().chain(journal).collect()
     }
 }
+
+/// The ranges that hold the keys of these slots: those of a Region, without its journal.
+#[doc(hidden)]
+pub fn key_ranges(slots: SlotRange) -> Vec<(Family, KeyRange)> {
+    let (start, end) = slot_bounds(slots);
+    Family::DATA.map(|family| (family, KeyRange::new(start.clone(), end.clone()))).to_vec()
+}
+
+/// Where an entry is applied, and its recorder while the journal is on.
+type Target<'a, 'e> = (&'a mut ApplyContext<'e>, &'a mut Option<Box<Recorder>>);
 
 /// What a command has done.
 struct CommandEffect {
@@ -228,7 +259,7 @@ impl EntryContext {
     /// no bound has limited their sum.
     fn apply(
         &self,
-        cx: &mut ApplyContext<'_>,
+        (cx, recorder): Target<'_, '_>,
         entry: &Decoded,
         entry_bytes: u64,
         keeps_replies: bool,
@@ -236,22 +267,27 @@ impl EntryContext {
         let commands = &entry.commands;
         let mut outcomes = Vec::with_capacity(commands.len());
         let (mut position, mut spent) = (0u64, 0u64);
+        let mut limit = entry_bytes;
         cx.batch.start_meter();
         fetch_records(cx, entry);
         for command in commands {
             // The first command is always carried out, so that every entry makes progress.
             let written = u64::try_from(cx.batch.metered()).unwrap_or(u64::MAX);
-            if position > 0 && written.saturating_add(spent) >= entry_bytes {
+            if position > 0 && written.saturating_add(spent) >= limit {
                 break;
             }
             let effect = match command {
                 Item::Client { namespace, found, words } => {
                     let call = (*found, entry.args(words));
-                    self.client(cx, (position, *namespace), call, commands.len() == 1)?
+                    self.client((cx, recorder), (position, *namespace), call, commands.len() == 1)?
                 }
-                Item::Other(command) => self.other(cx, position, command)?,
+                Item::Other(command) => self.other((cx, recorder), position, command)?,
             };
             position += positions(command);
+            if let Some(recorder) = recorder {
+                recorder.end_command();
+                limit = entry_bytes.saturating_sub(recorder.metered());
+            }
             if !keeps_replies {
                 continue;
             }
@@ -269,7 +305,7 @@ impl EntryContext {
     /// Runs a command that is not a client's.
     fn other(
         &self,
-        cx: &mut ApplyContext<'_>,
+        (cx, recorder): Target<'_, '_>,
         position: u64,
         command: &WriteCommand,
     ) -> Result<CommandEffect, ApplyError> {
@@ -278,15 +314,24 @@ impl EntryContext {
                 let owned = purge.keys.iter().filter(|it| cx.owns(slot_of(&it.key)));
                 let keys: Vec<ExpiredKey> = owned.cloned().map(ExpiredKey::from).collect();
                 let (slots, namespace) = (cx.descriptor.slots, command.namespace);
-                let removed = self.purge(&mut cx.batch, slots, (position, namespace), &keys);
+                let removed = recorded(recorder, &mut cx.batch, |batch| {
+                    self.purge(batch, slots, (position, namespace), &keys)
+                });
                 let removed = removed.map_err(fault)?;
                 if let Some(changes) = &mut cx.changes {
                     changes.extend(removed.changes(self.base + position));
                 }
                 Ok(CommandEffect::reply(removed.reply()))
             }
-            Some(Kind::Transaction(transaction)) => self.transaction(cx, position, transaction),
+            Some(Kind::Transaction(transaction)) => {
+                self.transaction((cx, recorder), position, transaction)
+            }
             Some(Kind::Restore(rows)) => {
+                // Rows have no effects, so no reader can follow a restore.
+                if cx.owns(cx.descriptor.slots.start) && recorder.take().is_some() {
+                    journal::adapt(&mut cx.batch, RegionEvent::Reset(cx.descriptor.slots))
+                        .map_err(fault)?;
+                }
                 Ok(CommandEffect { outcome: restore::apply(cx, rows), undone_bytes: 0 })
             }
             Some(Kind::Client(_)) | None => {
@@ -332,7 +377,7 @@ impl EntryContext {
     /// Runs a client's command. `alone`: it is the only one of its entry.
     fn client(
         &self,
-        cx: &mut ApplyContext<'_>,
+        (cx, recorder): Target<'_, '_>,
         (position, namespace): (u64, u32),
         (found, args): (Option<&'static Command>, &[Bytes]),
         alone: bool,
@@ -348,15 +393,14 @@ impl EntryContext {
             // It deletes ranges, which later reads of the batch would not notice.
             cx.seal();
         }
-        let mut tx = self.tx(&mut cx.batch, cx.descriptor.slots, position, namespace);
-        tx.changes = cx.changes.as_mut();
-        match handler(&mut tx, args) {
+        let call = Call { command, handler, args, position, namespace };
+        match self.run_write(&mut cx.batch, cx.descriptor.slots, (&mut cx.changes, recorder), &call)
+        {
             Ok(reply) => Ok(CommandEffect::reply(reply)),
             // The store cannot be read or written: the Region stops.
             Err(error) if error.is_fault() => Err(fault(error)),
             // The command fails: its writes are undone, and the error is its reply.
             Err(error) => {
-                tx.rollback().map_err(fault)?;
                 let exceeded = matches!(error, CommandError::LimitExceeded);
                 Ok(CommandEffect {
                     outcome: Outcome::Reply(error.reply()),
@@ -417,60 +461,6 @@ fn fetch_records(cx: &ApplyContext<'_>, entry: &Decoded) {
         let counts: Vec<_> = prefixes.map(|(slot, it)| key::slot_stats(slot, it)).collect();
         cx.batch.fetch(Family::SlotStats, &counts);
     }
-}
-
-fn client_of(namespace: u32, args: Vec<Bytes>) -> Result<LogCommand, ApplyError> {
-    Ok(LogCommand::Client { namespace, command: write_command(&args)?.0, args })
-}
-
-/// A command out of an entry, as it was when it went in.
-fn command_of(command: WriteCommand) -> Result<LogCommand, ApplyError> {
-    let namespace = command.namespace;
-    match command.kind {
-        Some(Kind::Client(client)) => client_of(namespace, client.args),
-        Some(Kind::Purge(purge)) => {
-            let keys = purge.keys.into_iter().map(ExpiredKey::from).collect();
-            Ok(LogCommand::Purge { namespace, keys })
-        }
-        Some(Kind::Transaction(transaction)) => {
-            let statements = transaction.statements.into_iter().map(|it| {
-                let command = write_command(&it.args)?.0;
-                Ok(Statement { namespace: it.namespace, command, args: it.args })
-            });
-            let statements = statements.collect::<Result<_, ApplyError>>()?;
-            Ok(LogCommand::Transaction(Box::new(Transaction { statements, watches: Vec::new() })))
-        }
-        Some(Kind::Restore(rows)) => Ok(LogCommand::Restore(Box::new(rows))),
-        None => Err(ApplyError::Undecodable("unknown command type".to_owned())),
-    }
-}
-
-/// The write command that `args` name, with its code.
-fn write_command(args: &[Bytes]) -> Result<(&'static Command, WriteHandler), ApplyError> {
-    check_write(table::find(args).ok().map(|(_, command)| command), args)
-}
-
-/// The same for a command that has been looked up.
-fn check_write(
-    found: Option<&'static Command>,
-    args: &[Bytes],
-) -> Result<(&'static Command, WriteHandler), ApplyError> {
-    let name = || args.first().map(|name| String::from_utf8_lossy(name)).unwrap_or_default();
-    let why = match found.map(|command| (command, command.write_handler())) {
-        Some((command, Some(code))) if command.check_arity(args).is_ok() => {
-            return Ok((command, code));
-        }
-        Some((_, Some(_))) => {
-            format!(
-                "wrong number of arguments for {:?}: {}, including the name",
-                name(),
-                args.len()
-            )
-        }
-        Some((_, None)) => format!("{:?} is not a write command", name()),
-        None => format!("unknown command {:?}", name()),
-    };
-    Err(ApplyError::Undecodable(why))
 }
 
 /// A fault of the store, found while applying.

@@ -9,6 +9,7 @@ use neokv_resp::Reply;
 use super::{EntryContext, ExpiredKey};
 use crate::command::declare::events::Event;
 use crate::error::CommandError;
+use crate::keyspace::journal::Rule;
 use crate::keyspace::{PURGE_BYTES, Removed, WriteBatch};
 
 /// What a purge has removed.
@@ -110,6 +111,7 @@ impl EntryContext {
                 Removed::Nothing => {}
                 removed => keys.push((it.key.clone(), removed)),
             }
+            tx.record(Rule::Purge, "purge", &[])?;
         }
         Ok(Purged { namespace, keys, is_cut: budget == 0 })
     }

@@ -14,14 +14,14 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::proto;
 use neokv_engine::{Batch, Cursor, Direction, EngineError, KeyRange, Read, Slice};
-use neokv_raftstore::{ApplyContext, ApplyError, Outcome};
+use neokv_raftstore::{ApplyError, Outcome};
 use neokv_resp::Reply;
 
-use super::{CommandEffect, EntryContext, belongs_here, fault, write_command};
-use crate::command::declare::WriteHandler;
+use super::{Call, CommandEffect, EntryContext, Target, belongs_here, fault, write_command};
 use crate::command::{Command, Handler};
 use crate::error::CommandError;
 use crate::keyspace::WriteBatch;
+use crate::keyspace::journal::Recorder;
 use crate::keyspace::reply_limit::reply_bytes;
 
 /// The reply to a transaction that was undone because of its size.
@@ -80,39 +80,36 @@ enum Run {
     TooLarge,
 }
 
-type Resolved<'t> = (WriteHandler, &'t proto::Statement);
-
 impl EntryContext {
     /// Applies a transaction whose first statement has this position.
     pub(super) fn transaction(
         &self,
-        cx: &mut ApplyContext<'_>,
+        (cx, recorder): Target<'_, '_>,
         position: u64,
         transaction: &proto::Transaction,
     ) -> Result<CommandEffect, ApplyError> {
         let mut statements = Vec::with_capacity(transaction.statements.len());
-        for statement in &transaction.statements {
+        for (position, statement) in (position..).zip(&transaction.statements) {
             let (command, handler) = write_command(&statement.args)?;
             self.check(command, false)?;
             if !belongs_here(cx, command, &statement.args) {
                 return Ok(CommandEffect { outcome: Outcome::Misrouted, undone_bytes: 0 });
             }
-            statements.push((handler, statement));
+            let proto::Statement { namespace, args } = statement;
+            statements.push(Call { command, handler, args, position, namespace: *namespace });
         }
         let mut failed = BTreeMap::new();
+        let effects = recorder.as_ref().map_or(0, |it| it.count());
         while failed.len() <= MOST_RERUNS {
             cx.batch.savepoint();
-            match self.run(cx, position, &statements, &failed)? {
-                Run::Done(replies) => return Ok(CommandEffect::reply(Reply::Array(replies))),
-                Run::Failed(index, reply) => {
-                    cx.batch.rollback()?;
-                    failed.insert(index, reply);
-                }
-                Run::TooLarge => {
-                    cx.batch.rollback()?;
-                    break;
-                }
+            let run = self.run((cx, recorder), &statements, &failed)?;
+            if let Run::Done(replies) = run {
+                return Ok(CommandEffect::reply(Reply::Array(replies)));
             }
+            cx.batch.rollback()?;
+            recorder.iter_mut().for_each(|it| it.truncate(effects));
+            let Run::Failed(index, reply) = run else { break };
+            failed.insert(index, reply);
         }
         let outcome = Outcome::Reply(Reply::error(TOO_LARGE));
         Ok(CommandEffect { outcome, undone_bytes: self.command_bytes })
@@ -121,33 +118,28 @@ impl EntryContext {
     /// Runs the statements, except for those that are known to fail.
     fn run(
         &self,
-        cx: &mut ApplyContext<'_>,
-        position: u64,
-        statements: &[Resolved<'_>],
+        (cx, recorder): Target<'_, '_>,
+        statements: &[Call<'_>],
         failed: &BTreeMap<u64, Reply>,
     ) -> Result<Run, ApplyError> {
         let slots = cx.descriptor.slots;
         let mut batch = Unsaved { batch: &mut cx.batch, needs_rerun: false };
-        let (began, mut answered) = (batch.metered(), 0);
+        let began = metered(&batch, recorder.as_deref());
+        let mut answered = 0;
         let mut replies = Vec::with_capacity(statements.len());
-        for (index, (handler, statement)) in (0u64..).zip(statements) {
+        for (index, call) in (0u64..).zip(statements) {
             if let Some(reply) = failed.get(&index) {
                 replies.push(reply.clone());
                 continue;
             }
-            let spent = batch.metered().saturating_sub(began) + answered;
+            let spent = metered(&batch, recorder.as_deref()).saturating_sub(began) + answered;
             let rest =
                 EntryContext { command_bytes: self.command_bytes.saturating_sub(spent), ..*self };
-            let mut tx = rest.tx(&mut batch, slots, position + index, statement.namespace);
-            tx.changes = cx.changes.as_mut();
-            let reply = match handler(&mut tx, &statement.args) {
+            let reply = match rest.run_write(&mut batch, slots, (&mut cx.changes, recorder), call) {
                 Ok(reply) => reply,
                 Err(error) if error.is_fault() => return Err(fault(error)),
                 Err(CommandError::LimitExceeded) => return Ok(Run::TooLarge),
-                Err(error) => {
-                    tx.rollback().map_err(fault)?;
-                    error.reply()
-                }
+                Err(error) => error.reply(),
             };
             if batch.needs_rerun {
                 return Ok(Run::Failed(index, reply));
@@ -155,13 +147,20 @@ impl EntryContext {
             answered += reply_bytes(&reply);
             // Handlers do not check what is small in one command: a short string that they return,
             // or the deletion of a record. Many statements add that up.
-            if batch.metered().saturating_sub(began) + answered > self.command_bytes {
+            if metered(&batch, recorder.as_deref()).saturating_sub(began) + answered
+                > self.command_bytes
+            {
                 return Ok(Run::TooLarge);
             }
             replies.push(reply);
         }
         Ok(Run::Done(replies))
     }
+}
+
+/// Bytes of the entry's rows and effects.
+fn metered(batch: &dyn WriteBatch, recorder: Option<&Recorder>) -> u64 {
+    batch.metered().saturating_add(recorder.map_or(0, Recorder::metered))
 }
 
 impl WriteBatch for Unsaved<'_, '_> {

@@ -37,6 +37,7 @@
 
 pub mod columns;
 mod guess;
+mod journal;
 mod limit;
 mod message;
 mod record;
@@ -135,6 +136,7 @@ pub fn key(family: Family, bytes: &[u8]) -> Explained {
             let (explained, score) = record(&format, bytes, key::read_score);
             checked(explained, score.map(|score| (score.slot, score.key)))
         }
+        Family::Expire if crate::journal::is_row(bytes) => journal::key(bytes),
         Family::Expire => {
             let format =
                 Format { name: "expire key", why: "one key with a TTL, ordered by expiry time" };
@@ -221,6 +223,9 @@ pub fn value(family: Family, key: &[u8], value: &[u8]) -> Explained {
             }
             Err(error) => unknown_key(value, &error),
         },
+        Family::Expire if let Ok(key) = crate::journal::RowKey::decode(key) => {
+            journal::value(key, value)
+        }
         Family::Expire if !value.is_empty() => side::expiry_cause(value),
         Family::ZsetScore | Family::Expire => empty(value),
         Family::SlotStats => stats(value),

@@ -229,6 +229,9 @@ impl<M: StateMachine> Applier<M> {
             store: self.parts.store,
         };
         let outcome = operations.apply(&mut cx, change)?;
+        if let Some(event) = cx.event(change, (shape.descriptor().slots, &applied)) {
+            self.parts.machine.adapt(cx.batch, event)?;
+        }
         applied.clock = cx.clock;
         if let Change::Membership(membership) = change {
             applied.membership = membership.clone();

@@ -7,12 +7,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use neokv_encoding::hlc;
 use neokv_encoding::proto::AdminCommand;
 use neokv_encoding::raft::Membership;
-use neokv_encoding::region::{Descriptor, Epoch};
+use neokv_encoding::region::{Applied, Descriptor, Epoch, RegionState};
+use neokv_encoding::slot::SlotRange;
 use neokv_engine::Batch;
 
-use crate::machine::ApplyError;
+use crate::machine::{ApplyError, RegionEvent};
 use crate::transport::{Message, TransportError};
 
 /// A change of the Region itself, as an entry carries it.
@@ -47,6 +49,33 @@ pub(crate) struct OperationContext<'a, 'e> {
     /// The store of this replica. Effects on records that only this store has may depend on it;
     /// nothing else may.
     pub(crate) store: u64,
+}
+
+impl OperationContext<'_, '_> {
+    /// What the machine must know of a change that was just applied to this state.
+    pub(crate) fn event(
+        &self,
+        change: &Change,
+        (old, applied): (SlotRange, &Applied),
+    ) -> Option<RegionEvent> {
+        let new = self.descriptor.slots;
+        let is_reset = match change {
+            // An elected leader begins its term with a blank entry. Only a recovery does not.
+            Change::Membership(membership) => {
+                membership.log_id.zip(applied.log_id).is_some_and(|(it, last)| it.term > last.term)
+            }
+            Change::Admin { .. } if new.end < old.end => {
+                return Some(RegionEvent::Split(new, SlotRange { start: new.end, end: old.end }));
+            }
+            Change::Admin { .. } if new.end > old.end => {
+                return Some(RegionEvent::Merge(old, SlotRange { start: old.end, end: new.end }));
+            }
+            Change::Admin { .. } => hlc::era(self.clock) != hlc::era(applied.clock),
+        };
+        // The target of a merge reads the rows of a frozen Region, at another time on each store.
+        (is_reset && self.descriptor.state == RegionState::Normal)
+            .then_some(RegionEvent::Reset(new))
+    }
 }
 
 /// How apply reaches the operations.

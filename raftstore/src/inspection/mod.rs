@@ -94,6 +94,12 @@ pub trait Traffic: Send + Sync {
         Err("this server does not restore backups".into())
     }
 
+    /// Answers a question about the change journal, if it has one. It may block.
+    #[doc(hidden)]
+    fn journal(&self, _request: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
     /// The latency of their commands, if it is measured.
     fn latency(&self) -> Option<&Histogram> {
         None

@@ -102,6 +102,10 @@ impl<'a> Session<'a> {
                 let failed = self.traffic().ok_or_else(|| unknown("service"))?.restore(rows).err();
                 answer.failure = failed.map(|why| Failure { why, is_damage: false });
             }
+            Kind::Journal(request) => {
+                let reply = self.traffic().and_then(|traffic| traffic.journal(&request));
+                answer.run = reply.ok_or_else(|| unknown("service"))?.into();
+            }
             Kind::StateFile(name) => read_state_file(engine, &name, answer)?,
             Kind::Metrics(with_usage) => {
                 answer.metrics = Some(self.metrics(with_usage));

@@ -51,6 +51,9 @@ impl<M: StateMachine> Region<M> {
                 ahead of it; restart the meta servers and then the stores, one at a time";
             return Err(refused(why.into()));
         }
+        if self.is_frozen() {
+            return Err(refused("a merge is in progress; retry when it has ended".into()));
+        }
         if self.config.level.get() < level::CLOCK_REWIND {
             return Err(refused(format!(
                 "rewinding the clock requires format level {}",

@@ -13,6 +13,19 @@ use crate::transport::{Message, MessageKind};
 const VOUCHED: Duration = Duration::from_millis(1250);
 
 impl<M: StateMachine> Region<M> {
+    /// Awaits the proposal of one entry that must not delay hibernation.
+    #[doc(hidden)]
+    pub async fn staying_idle<T>(&self, proposal: impl Future<Output = T>) -> T {
+        let sleep = &self.published.sleep;
+        let index = self.last_index();
+        let since = self.config.hibernate_after.and_then(|after| sleep.idle_since(index, after));
+        let outcome = proposal.await;
+        if let Some(since) = since {
+            sleep.stay_idle(index + 1, since);
+        }
+        outcome
+    }
+
     /// Whether this replica hibernates: its Region is idle, and its timers are stopped.
     pub fn is_hibernating(&self) -> bool {
         self.published.sleep.is_asleep()

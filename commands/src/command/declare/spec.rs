@@ -8,6 +8,7 @@ use neokv_resp::{Protocol, Reply};
 use super::{Command, CommandGroup, Events, KeyFlag};
 use crate::command::{Args, CommandResult};
 use crate::keyspace::View;
+use crate::keyspace::journal::Rule;
 
 /// A way in which the server treats a command, beyond its handler and its flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,6 +81,12 @@ pub enum Role {
     NotInCluster,
     /// Runs the writes that its words hold, on any key and in any database.
     Imports,
+    /// Maintains the change journal, and touches no key.
+    KeepsJournal,
+    /// Leaves its Region's clock as it is: moving that would expire keys and void evaluations.
+    KeepsClock,
+    /// Reads the change feed if it names that stream.
+    ReadsFeed,
 }
 
 /// Everything that is declared about a command. Unlike [`Command`], it can get more fields.
@@ -92,6 +99,8 @@ pub struct CommandSpec {
     pub roles: Option<&'static [Role]>,
     /// Of a write: adds the keyspace events of a call that has succeeded.
     pub events: Option<fn(&mut Events<'_>)>,
+    /// Of a write: how the change journal spells it, if not by its rows.
+    pub effects: Option<Rule>,
     /// Of a write that may create a part of a value on the way: whether the key has that part.
     pub has_part: Option<fn(&View<'_>, &Bytes, &Args) -> bool>,
     /// Finds the keys of an `unknown` key specification.
@@ -128,6 +137,7 @@ impl CommandSpec {
         children: &[],
         roles: None,
         events: None,
+        effects: None,
         has_part: None,
         find_keys: None,
         unnamed_keys: None,
@@ -224,7 +234,7 @@ macro_rules! specs {
             children: $crate::specs!(@children $($field $value,)*),
             $($($extra: {
                 #[allow(unused_imports)]
-                use __declare::Role::*;
+                use {__declare::Role::*, $crate::keyspace::journal::Rule};
                 Some($extra_value)
             },)+)?
             ..__declare::CommandSpec::EMPTY

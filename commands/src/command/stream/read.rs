@@ -118,6 +118,13 @@ impl<'a> Request<'a> {
     }
 }
 
+/// The COUNT, the timeout and the ID of an XREAD; `None` if it names several streams.
+#[doc(hidden)]
+pub fn single_xread(args: &Args) -> Result<Option<(u64, Option<Duration>, Bytes)>, CommandError> {
+    let Request { count, timeout, ids, .. } = Request::parse(args, false)?;
+    Ok(if let [id] = ids { Some((count, timeout, id.clone())) } else { None })
+}
+
 fn timeout(arg: &[u8]) -> Result<Duration, CommandError> {
     let ms = parse::integer_or(arg, "ERR timeout is not an integer or out of range")?;
     let ms = u64::try_from(ms).map_err(|_| refusal("ERR timeout is negative"))?;

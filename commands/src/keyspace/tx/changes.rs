@@ -1,11 +1,32 @@
-//! What a command tells the watches, waiters and caches of the keys that it changes.
+//! What a command tells watches, waiters, caches and the journal about the keys that it changes.
 
+use bytes::Bytes;
 use neokv_encoding::key::UserKey;
+use neokv_encoding::slot::SlotRange;
 use neokv_raftstore::DataChange;
 
 use super::Tx;
+use crate::error::CommandError;
+use crate::keyspace::write_batch::{Rule, WriteBatch, Written};
 
 impl Tx<'_> {
+    /// Ends a command that has succeeded. Its effects count against its limit, except in a purge.
+    pub(crate) fn record(
+        &mut self,
+        rule: Rule,
+        name: &str,
+        args: &[Bytes],
+    ) -> Result<(), CommandError> {
+        let now_ms = if self.ignores_expiry { 0 } else { self.now_ms() };
+        let full_at = if rule == Rule::Purge { u64::MAX } else { self.full_at };
+        self.source.batch.record(&Written { rule, name, args, now_ms, full_at })
+    }
+
+    /// The batch and the Region's slots, for the commands that maintain the journal.
+    pub(crate) fn journal(&mut self) -> (&mut dyn WriteBatch, SlotRange) {
+        (self.source.batch, self.source.slots)
+    }
+
     /// Keeps the command's writes from breaking a WATCH. Redis counts only a stream's entries as
     /// its value, not its consumer groups or its last id.
     pub(crate) fn spare_watches(&mut self) {

@@ -27,7 +27,14 @@ impl<'a> Tx<'a> {
         self.list_flush(namespaces);
         self.mark();
         // Strings of the older format are all of namespace 0, and no slot counts them.
-        if namespaces.contains(&OPEN_NAMESPACE) && !is_shared {
+        let is_whole = namespaces.contains(&OPEN_NAMESPACE) && !is_shared;
+        for namespace in namespaces {
+            if is_whole && *namespace == OPEN_NAMESPACE || slots.iter().any(|it| it.1 == *namespace)
+            {
+                self.source.batch.record_flush(*namespace);
+            }
+        }
+        if is_whole {
             let (start, end) = key::slot_bounds(self.source.slots);
             for family in Family::DATA {
                 self.source.batch.delete_range(family, &start, &end);
