@@ -76,6 +76,8 @@ pub(crate) struct Shares {
     pub(crate) watches: usize,
     /// The keys that clients cache.
     pub(crate) tracking: usize,
+    /// The pages of the change feed.
+    pub(crate) feed: usize,
     /// The slow log.
     pub(crate) slow_log: usize,
     /// The cached scripts of all namespaces.
@@ -107,6 +109,7 @@ impl Shares {
             outbox: (memory / 10).min(64 * MIB),
             watches: memory / 20,
             tracking: memory / 20,
+            feed: (memory / 50).min(32 * MIB),
             slow_log: memory / 100,
             script_cache: memory / 20,
             // Compiled code takes up to about 16 times its source.

@@ -36,6 +36,7 @@
 //! | [`clients`], [`pubsub`], [`notice`] | all connections, their channels, news for other stores |
 //! | `rpc` | the messages of the call between stores |
 //! | `tracking` | the keys that clients cache, and their invalidation |
+//! | `feed` | what the readers of the change journal share |
 //! | [`admin`] | the slow log, pauses, and the request to stop |
 //! | [`session`] | the state of one connection |
 //! | [`stats`], [`facts`], [`identity`], [`disk`] | counters, what INFO tells, names, free space |
@@ -85,6 +86,7 @@ pub mod disk;
 pub mod evaluate;
 #[doc(hidden)]
 pub mod facts;
+mod feed;
 mod functions;
 #[doc(hidden)]
 pub mod host;

@@ -61,6 +61,7 @@ use crate::identity::NodeIdentity;
 use crate::machine::{Bounds, RedisMachine};
 use crate::process::memory_limit::memory_limit;
 use crate::server::execution::{indexer, park};
+use crate::server::feed::{keeper, poller};
 use crate::server::tracking::feeds;
 use crate::server::{Context, ContextSource, Ports, Server, Threads, report, tls};
 use crate::timestamps::LocalOracle;
@@ -201,6 +202,12 @@ impl Node {
         self.tasks.push(tokio::spawn(feeds::run(Arc::clone(context), stop())));
         self.tasks.push(tokio::spawn(park::watch_leaders(Arc::clone(context), stop())));
         self.tasks.push(tokio::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
+        self.tasks.push(tokio::spawn(keeper::run(Arc::clone(context), stop())));
+        self.tasks.push(tokio::spawn(poller::run(Arc::clone(context), stop())));
+        // So that the first write has a record.
+        if context.store.config().stands_alone && context.has_journal() {
+            context.services.feed().settle().await;
+        }
         if context.proxy {
             let announcing = sentinel::announce(Arc::clone(context), self.stop.subscribe());
             self.tasks.push(tokio::spawn(announcing));

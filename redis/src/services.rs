@@ -13,6 +13,7 @@ use crate::admin::Admin;
 use crate::config::EventSetting;
 use crate::databases::Databases;
 use crate::error::CommandError;
+use crate::feed::Feed;
 use crate::machine::{LogCommand, Statement};
 use crate::namespace::{DATABASES, database_of, parse_database};
 use crate::notice::Notice;
@@ -66,6 +67,12 @@ impl Services {
     #[inline]
     pub(crate) fn tracking(&self) -> &Arc<Tracking> {
         &self.admin.tracking
+    }
+
+    /// The change feed.
+    #[inline]
+    pub(crate) fn feed(&self) -> &Arc<Feed> {
+        &self.admin.feed
     }
 
     /// Whether writes send keyspace notifications.

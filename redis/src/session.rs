@@ -68,6 +68,8 @@ pub struct Session {
     deferred: Mutex<Option<Deferred>>,
     /// Whether other stores may still lack messages or subscriptions of this client.
     pub(crate) has_unacknowledged: bool,
+    /// When it may get the next `progress` entry of the change feed.
+    pub(crate) next_progress: Option<tokio::time::Instant>,
     /// The index of the selected database.
     database: u8,
     /// The last SELECT was refused: the client may believe to be in another database.
@@ -125,6 +127,7 @@ impl Session {
             library_change: None,
             deferred: Mutex::default(),
             has_unacknowledged: false,
+            next_progress: None,
             database: 0,
             no_database: false,
             replies: ReplyMode::On,

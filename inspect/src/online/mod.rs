@@ -8,6 +8,7 @@
 //! Calls block. After a call that got no answer the session is over: open another one. Each call is
 //! a debug event of `tracing`.
 
+mod feed;
 mod rows;
 
 use std::os::unix::fs::MetadataExt as _;
@@ -397,6 +398,7 @@ fn in_words(question: &Kind) -> String {
     };
     match question {
         Kind::Status(_) => "status".into(),
+        Kind::Journal(_) => "change journal".into(),
         Kind::Get(get) => format!("get {} \"{}\"", get.family, get.key.escape_ascii()),
         Kind::Scan(scan) => format!("scan {}", scan.range.as_ref().map(range).unwrap_or_default()),
         Kind::Release(_) => "release the snapshot".into(),

@@ -91,6 +91,11 @@ impl Permissions {
         std::iter::once(&self.root).chain(&self.others)
     }
 
+    /// Whether a command that reaches all databases may show this one.
+    pub(crate) fn allow_database(&self, database: u8) -> bool {
+        !self.limit_databases() || self.may_use(database)
+    }
+
     fn limit_databases(&self) -> bool {
         self.selectors().any(Selector::limits_databases)
     }

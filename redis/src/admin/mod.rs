@@ -40,6 +40,7 @@ pub struct Admin {
     pub(crate) pause: Pause,
     pub(crate) gate: Gate,
     pub(crate) tracking: std::sync::Arc<crate::tracking::Tracking>,
+    pub(crate) feed: std::sync::Arc<crate::feed::Feed>,
     pub(crate) keyspace: KeyspaceStats,
     pub(crate) readiness: Readiness,
     pub(crate) cross_region: refusals::Refusals,
@@ -57,6 +58,7 @@ impl Admin {
             slow_log: CommandLog::new(6 * eighth, Some(10_000)),
             large_requests: CommandLog::new(eighth, None),
             large_replies: CommandLog::new(eighth, None),
+            feed: crate::feed::Feed::new(shares.feed).into(),
             ..Admin::default()
         }
     }

@@ -19,10 +19,12 @@ use neokv_encoding::slot_stats::SlotStats;
 use neokv_engine::{Compression, Direction, Engine, EngineError, KeyRange, Read, simulation};
 use neokv_meta::api;
 use neokv_meta::operator::Cut;
-use neokv_raftstore::{StateMachine, Status};
+use neokv_raftstore::StateMachine;
+use neokv_raftstore::Status;
 use parking_lot::Mutex;
 
 use super::load::{LoadMeter, middle};
+use crate::machine::key_ranges;
 use crate::server::Context;
 
 /// A Region is measured again after as long as it had been unchanged, within these bounds. Files
@@ -108,12 +110,14 @@ impl Meter {
         if state.compression_at.is_none_or(|at| now - at >= COMPRESSION_INTERVAL) {
             (state.compression, state.compression_at) = (engine.compression(), Some(now));
         }
-        let ranges = self.context.store.machine().ranges(&status.descriptor);
+        let ranges = key_ranges(slots);
         let keys = count_keys(engine, slots)?;
         let (file_bytes, size) = if simulation::is_active() {
             (0, keys.saturating_mul(SIMULATED_KEY_BYTES))
         } else {
-            (engine.file_bytes(&ranges)?, engine.data_size(&ranges, &state.compression)?)
+            // The journal takes disk space, but a split would not divide it.
+            let all = self.context.store.machine().ranges(&status.descriptor);
+            (engine.file_bytes(&all)?, engine.data_size(&ranges, &state.compression)?)
         };
         Ok(Data { slots, at: now, applied, file_bytes, size, keys })
     }
@@ -121,11 +125,8 @@ impl Meter {
     /// The first slot of the second half of a Region, which must have at least two.
     pub(super) fn cut(&self, region: &Descriptor, cut: Cut) -> u16 {
         let state = self.state.lock();
-        let (engine, machine) = (self.context.store.engine(), self.context.store.machine());
-        let size = |slots| {
-            let ranges = machine.ranges(&Descriptor { slots, ..region.clone() });
-            engine.data_size(&ranges, &state.compression).unwrap_or(0)
-        };
+        let engine = self.context.store.engine();
+        let size = |slots| engine.data_size(&key_ranges(slots), &state.compression).unwrap_or(0);
         let found = match cut {
             Cut::At(slot) => Some(slot),
             Cut::ByLoad => middle(region.slots, |slots| state.load.heat(slots)),

@@ -342,6 +342,15 @@ options! {
         Bytes { min: 0, max: 1024 * GIB }, "256mb", "disk-reserve",
         "Minimum free disk space. Below it, writes that need space are rejected; reads and deletes \
          still work. 0 disables the check.";
+    journal_retention: Duration = "journal-retention", Storage,
+        Time { unit: Seconds, min: 0, max: 31_536_000 }, "0", "journal-retention",
+        "How long the change journal keeps changes, in seconds. 0 disables it and deletes it. \
+         Requires format level 6. Use the same value on all stores. A value from CONFIG SET \
+         overrides it, also after restarts.";
+    journal_size: u64 = "journal-size", Storage,
+        Bytes { min: 1024, max: 1024 * GIB }, "4gb", "journal-size",
+        "Maximum size of each Region's change journal, before compression. The oldest changes are \
+         deleted first. A value from CONFIG SET overrides it.";
     block_cache: usize = "block-cache", Storage,
         Bytes { min: 0, max: 1024 * GIB }, "0", "block-cache",
         "Size of the RocksDB block cache for data, index and filter blocks. 0 uses 25% of \

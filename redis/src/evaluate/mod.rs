@@ -177,6 +177,9 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
         if let [LogCommand::Client { namespace, command, .. }] = commands
             && command.is_alone()
         {
+            if command.is(Role::KeepsJournal) {
+                return false;
+            }
             let databases = &self.services.databases;
             self.interests.flush(region, |other| match command.is(Role::AllDatabases) {
                 true => databases.owner(other) == databases.owner(*namespace),

@@ -22,6 +22,7 @@ use crate::command::declare::{Role, Scope};
 use crate::command::table::Declared;
 use crate::command::{CommandResult, Handler, args, pubsub, scan};
 use crate::error::CommandError;
+use crate::feed::ONLY_XREAD;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
 use crate::namespace::{DATABASES, in_database};
 use crate::pubsub::Message;
@@ -212,6 +213,9 @@ impl<'e> Run<'e> {
                 statement.command.name
             );
             return Err(CommandError::CrossRegion(text.into()));
+        }
+        if self.evaluator.services.feed().is_named(statement.command, &statement.args) {
+            return Err(CommandError::custom(ONLY_XREAD));
         }
         // Apply runs a write again, so its time counts twice.
         let (tenants, is_write) = (self.evaluator.services.tenants(), statement.command.is_write());

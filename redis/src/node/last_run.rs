@@ -14,6 +14,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use neokv_encoding::family::Family;
+use neokv_encoding::key::slot_bounds;
+use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Direction, Engine, KeyRange, Read};
 use neokv_raftstore::Clock;
 use neokv_raftstore::clock::{SystemTimeSource, TimeSource};
@@ -87,7 +89,8 @@ fn words(ms: u64) -> String {
 pub(super) fn check(engine: &Engine, clock: &Clock) -> Result<(), NodeError> {
     // A first start, or one after an earlier release, has nothing to compare with.
     let Ok(Some(last)) = StateFile::new(engine.dir(), FILE).read() else { return Ok(()) };
-    let expiring = engine.cursor(Family::Expire, KeyRange::all(), Direction::Forward);
+    let (start, end) = slot_bounds(SlotRange::ALL);
+    let expiring = engine.cursor(Family::Expire, KeyRange::new(start, end), Direction::Forward);
     let has_rows = |mut rows: neokv_engine::Cursor<'_>| rows.next().map(|row| row.is_some());
     let has_expiring_keys = expiring.and_then(has_rows).unwrap_or(true);
     let jump = Moment::now(clock).jump_since(&last, has_expiring_keys);

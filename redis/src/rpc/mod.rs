@@ -22,6 +22,7 @@ mod schema {
 
 use bytes::{Buf, Bytes};
 use neokv_encoding::level;
+use neokv_encoding::slot::SlotRange;
 use neokv_raftstore::transport::{Message, Transport, TransportError};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
@@ -126,6 +127,13 @@ impl Response {
 
     pub(crate) fn data(&self) -> Option<&Bytes> {
         if let Response::Data(Data { bytes }) = self { Some(bytes) } else { None }
+    }
+}
+
+impl Slots {
+    /// `None` if they are no valid range.
+    pub(crate) fn range(self) -> Option<SlotRange> {
+        SlotRange::new(self.start.try_into().ok()?, self.end.try_into().ok()?)
     }
 }
 

@@ -142,6 +142,7 @@ impl Context {
         services
             .events
             .set(EventClasses::parse(&config.notify_keyspace_events).unwrap_or_default());
+        services.feed().configure_from(&settings.options());
         let clients = Clients::with_shares(names(), &shares);
         if proxy {
             services.peers.share(&services.pubsub);
@@ -182,6 +183,11 @@ impl Context {
     /// The active format level.
     pub(crate) fn level(&self) -> u32 {
         self.store.config().level.get()
+    }
+
+    /// Whether the change journal is enabled here, at a format level that has it.
+    pub(crate) fn has_journal(&self) -> bool {
+        self.services.feed().is_enabled() && self.level() >= neokv_encoding::level::JOURNAL
     }
 
     /// Whether the disk has had reads for seconds, and finished none.

@@ -112,6 +112,10 @@ impl Traffic for Context {
         super::execution::restore::handle(self, rows).map_err(|error| error.to_string())
     }
 
+    fn journal(&self, request: &[u8]) -> Option<Vec<u8>> {
+        super::feed::tools::answer(self, request)
+    }
+
     fn not_ready(&self) -> Vec<String> {
         let reasons = self.services.admin.readiness.reasons(&self.schema);
         reasons.iter().map(ToString::to_string).collect()

@@ -50,6 +50,7 @@
 //! | [`pipeline`], [`exchange`] | takes a connection's commands through these stages, in order |
 //! | [`request`], [`responder`] | what a stage is given, and how its outcome is answered |
 //! | [`tracking`] | client-side caching: what a connection reads, and its invalidations |
+//! | [`feed`] | the change feed, and the upkeep of its journal |
 //! | [`remote`] | running a command on the store that leads the Region |
 //! | [`context`], [`host`], [`report`] | what all connections share, and what commands see of it |
 
@@ -58,6 +59,7 @@ pub mod connection;
 pub mod context;
 mod exchange;
 pub(crate) mod execution;
+pub(crate) mod feed;
 mod host;
 pub mod pipeline;
 pub mod remote;

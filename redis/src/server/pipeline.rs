@@ -41,7 +41,7 @@ use super::execution::{
 };
 use super::responder::{Outcome, count_slot};
 use super::routing::{Access, scope};
-use super::{Context, tracking};
+use super::{Context, feed, tracking};
 use crate::clients::Client;
 use crate::command::Handler;
 use crate::command::declare::keys::keys;
@@ -63,6 +63,7 @@ enum Alone {
     Exec,
     Flush(Merge),
     Sync,
+    Feed,
 }
 
 /// The commands of one connection that have begun and are not answered yet.
@@ -241,6 +242,11 @@ impl Pipeline {
             self.exchange.finish(call, outcome);
             return Ok(());
         }
+        if self.exchange.context.services.feed().is_named(command, &self.exchange.args)
+            && command.is(Role::ReadsFeed)
+        {
+            return self.run_alone(call, Alone::Feed).await;
+        }
         let needs_report =
             self.exchange.session.is_tracking() && Box::pin(self.track(call)).await?;
         let Exchange { session, args, .. } = &self.exchange;
@@ -274,6 +280,7 @@ impl Pipeline {
         let running = match alone {
             Alone::Block(timeout) => blocking::block(writer, (call, args), timeout).boxed(),
             Alone::Statement => statement::run_alone(writer, call, args).boxed(),
+            Alone::Feed => feed::xread::run(writer, call, args).boxed(),
             Alone::Watch => transaction::watch(writer, call, args).boxed(),
             Alone::Exec => transaction::exec(writer, call, args).boxed(),
             Alone::Flush(merge) => flush::write_every(writer, (call, args), merge).boxed(),

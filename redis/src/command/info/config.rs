@@ -6,13 +6,15 @@
 //! else is refused: options are read once, at the start, and a value that is not in the file, the
 //! environment or the flags would not survive a restart.
 //!
-//! The exceptions are `notify-keyspace-events`, which programs set when they start, and the tuning
-//! parameters. From format level 5 they go into the catalog, and so reach every store and survive
-//! restarts. `bind` can gain loopback addresses and `loglevel` can change, on this node and until
-//! it restarts.
+//! The exceptions are `notify-keyspace-events`, which programs set when they start, the options of
+//! the change journal, and the tuning parameters. From format level 5 they go into the catalog, and
+//! so reach every store and survive restarts. `bind` can gain loopback addresses and `loglevel` can
+//! change, on this node and until it restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::catalog::{self, Catalog, SETTINGS};
@@ -28,10 +30,11 @@ use crate::command::declare::{SessionCx, session, specs};
 use crate::command::{Args, CommandResult, CommandSpec, args, audit};
 use crate::config::ParameterValues::{Fixed, FixedOr};
 use crate::config::{
-    EventClasses, OptionValue, Parameter, ParameterStore, Setting, Settings, buffer_limit_text,
-    is_buffer_limit,
+    ConfigOption, EventClasses, OptionValue, Parameter, ParameterStore, Setting, Settings,
+    buffer_limit_text, is_buffer_limit,
 };
 use crate::error::{CommandError, shown};
+use crate::feed::{RETENTION, SIZE};
 use crate::host::Host;
 use crate::keyspace::glob::Pattern;
 use crate::notice::Notice;
@@ -83,7 +86,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
                 ];
             "config|set", -4, session!(set), [Admin NoScript Loading Stale], "2.0.0",
                 "O(N) for N settings",
-                "Set notify-keyspace-events or a tuning parameter, durably and on all stores.",
+                "Set notify-keyspace-events, journal or tuning options, durably and on all stores.",
                 arguments: &[
                     block("parameter_value", &[string("parameter"), string("value")]).multiple()
                 ],
@@ -127,6 +130,8 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         known.merge_from(&changes);
         known == *before
     };
+    let has_retention = changes.section(SETTINGS).any(|(name, _)| name == RETENTION);
+    let feed = has_retention.then(|| Arc::clone(services.feed()));
     let changed = audited(cx.host, audit::actor(cx.session), move |catalog| {
         catalog.merge_from(&changes);
         Ok(())
@@ -134,7 +139,13 @@ fn set(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     cx.session.defer(async move {
         match changed.await {
             // No lease depends on settings, so a store may learn of them later.
-            Ok(()) | Err(ChangeError::Unconfirmed { .. }) => set_log_level(),
+            Ok(()) | Err(ChangeError::Unconfirmed { .. }) => {
+                // So that the client's next write has a record.
+                if let Some(feed) = feed {
+                    feed.settle().await;
+                }
+                set_log_level()
+            }
             // A program that sets the same at every start must start without the meta servers.
             Err(_) if is_kept => set_log_level(),
             Err(why) => Err(CommandError::custom(format!("ERR CONFIG SET failed - {why}"))),
@@ -250,6 +261,10 @@ impl<'a> Configuration<'a> {
         match (setting.option.name, &setting.value) {
             ("port", OptionValue::Port(Some(0))) => OptionValue::Port(Some(self.port)),
             (EventClasses::OPTION, _) => OptionValue::Text(self.services.events.get().to_string()),
+            (RETENTION, _) => {
+                OptionValue::Time(Duration::from_millis(self.services.feed().retention_ms()))
+            }
+            (SIZE, _) => OptionValue::Number(self.services.feed().max_bytes()),
             (BIND, OptionValue::Addresses(bound)) => {
                 let added = self.services.admin.loopback.added.lock();
                 OptionValue::Addresses([bound.as_slice(), added.as_slice()].concat())
@@ -307,6 +322,10 @@ impl<'a> Configuration<'a> {
                     tracing::warn!(%classes, "CONFIG SET overrides --notify-keyspace-events");
                 }
                 self.services.events.set(classes);
+            } else if let Some(value) =
+                self.journal_option(name.as_bytes()).and_then(|it| it.kind.parse(&text))
+            {
+                self.services.feed().configure(name, &value);
             } else {
                 tracing::warn!(name, "ignoring an unknown or invalid setting in the catalog");
             }
@@ -325,6 +344,10 @@ impl<'a> Configuration<'a> {
         self.settings.list.iter().find(|setting| args::is(name, setting.option.config_get))
     }
 
+    fn journal_option(&self, name: &[u8]) -> Option<&ConfigOption> {
+        self.option(name).map(|it| it.option).filter(|it| matches!(it.name, RETENTION | SIZE))
+    }
+
     /// The name and value to keep for one pair; `None` if the value is the only one allowed.
     fn change(&self, name: &[u8], value: &[u8]) -> Result<Option<(&str, String)>, CommandError> {
         let text = String::from_utf8_lossy(value);
@@ -335,6 +358,15 @@ impl<'a> Configuration<'a> {
                 return Err(failed(name, why));
             }
             return Ok(Some((EventClasses::OPTION, classes.to_string())));
+        }
+        if let Some(option) = self.journal_option(name) {
+            let wrong = || failed(name, &format!("expected {}", option.kind.allowed()));
+            let value = option.kind.parse(&text).ok_or_else(wrong)?;
+            if self.services.level.get() < level::JOURNAL {
+                let why = "the change journal needs format level 6; finish the upgrade first";
+                return Err(failed(name, why));
+            }
+            return Ok(Some((option.name, option.kind.text(&value))));
         }
         // The log of a program that embeds the server is that program's own.
         if args::is(name, LOG_LEVEL) && logging::level().is_some() {

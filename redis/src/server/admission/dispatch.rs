@@ -17,10 +17,11 @@ use neokv_encoding::slot::slot_of;
 use neokv_resp::Protocol;
 
 use crate::command::acl::check::{NOT_FOR_TENANTS, authorize, is_available};
-use crate::command::declare::{Flag, NotFound, Role};
+use crate::command::declare::{CommandGroup, Flag, NotFound, Role};
 use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler, args, nested, sentinel, table};
 use crate::error::{CommandError, shown};
+use crate::feed::ONLY_XREAD;
 use crate::host::Host;
 use crate::schema::LOADING;
 use crate::session::Session;
@@ -180,6 +181,9 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
     if state.is_loading && touches_keys(command) {
         return Err(refuse(LOADING.to_owned()));
     }
+    if misuses_feed(state, session, command, args) {
+        return Err(refuse(ONLY_XREAD.to_owned()));
+    }
     if session.no_database
         && session.queue.is_none()
         && !matches!(command.handler, Handler::Session(_))
@@ -195,6 +199,13 @@ fn check(state: ServerState<'_>, session: &mut Session, args: &Args) -> Result<C
         begun?;
     }
     Ok(Call { command, position })
+}
+
+#[inline]
+fn misuses_feed(state: ServerState<'_>, session: &Session, command: &Command, args: &Args) -> bool {
+    command.group == CommandGroup::Stream
+        && state.host.is_some_and(|host| host.services().feed().is_named(command, args))
+        && (session.queue.is_some() || !command.is(Role::ReadsFeed))
 }
 
 /// EXEC counts, because its commands may have been queued before a restore began.

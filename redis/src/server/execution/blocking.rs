@@ -37,7 +37,7 @@ use crate::server::routing::refusals::{NoRoute, changing};
 use crate::server::routing::{RouteWait, every_region};
 use crate::server::tracking;
 
-const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
+pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
 /// From this format level on, a proxy's waiters share one session with each leader.
 const RELAYED: u32 = level::CORRECTIONS;

@@ -17,6 +17,8 @@ const SWAP_WAIT: Duration = Duration::from_secs(3);
 
 const STILL_BUSY: &str = "TRYAGAIN SWAPDB timed out waiting for the commands of other clients";
 
+const JOURNALED: &str = "ERR SWAPDB is not allowed while the change journal is on";
+
 /// Runs the SWAPDB in `args`.
 pub(crate) async fn swap_databases(link: &Link, session: &Session, args: &Args) -> CommandResult {
     let context = &link.context;
@@ -34,6 +36,8 @@ pub(crate) async fn swap_databases(link: &Link, session: &Session, args: &Args) 
     link.client.end_work();
     let outcome = match context.services.admin.gate.close(&context.clients, SWAP_WAIT).await {
         None => Err(CommandError::custom(STILL_BUSY)),
+        // It bypasses the log. CONFIG SET is a command too, so it has ended by now.
+        Some(_) if context.services.feed().is_enabled() => Err(CommandError::custom(JOURNALED)),
         Some(_closed) => {
             let databases = Arc::clone(&context.services.databases);
             let dir = context.engine.dir().to_path_buf();

@@ -42,6 +42,7 @@ use crate::server::execution::loads::{self, Loaded};
 use crate::server::execution::park;
 use crate::server::execution::read_only;
 use crate::server::execution::region_read::{Ran, RegionRead};
+use crate::server::feed;
 use crate::server::responder::error_reply;
 use crate::server::routing::refusals::write_refused;
 use crate::server::tracking::{polls, relay};
@@ -175,6 +176,9 @@ async fn dispatch(
         Body::Resync(counts) => Some(notices::resync(context, &counts)),
         Body::Query(Query { question: Some(question) }) => notices::answer(context, question).await,
         Body::Query(_) => None,
+        Body::PollHeads(_) | Body::ReadPage(_) | Body::AdvanceHeads(_) => {
+            Some(feed::leader::answer(context, request).await)
+        }
     };
     Ok(Ok(Unencoded::Ready(response.ok_or(FormatError::Malformed("body"))?)))
 }
