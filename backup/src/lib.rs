@@ -14,6 +14,7 @@
 //! | `error` | why work has failed |
 //! | `progress`, `target` | what the caller provides |
 //! | `cut` | the whole keyspace at one instant |
+//! | `feed` | the changes since a cut |
 //! | `s3` | retries, timeouts and certificates for a bucket |
 //! | `location` | a directory or a bucket |
 //! | `catalog` | which backups a location holds, and reading them |
@@ -37,6 +38,8 @@ pub mod create;
 pub mod cut;
 #[doc(hidden)]
 pub mod error;
+#[doc(hidden)]
+pub mod feed;
 #[doc(hidden)]
 pub mod location;
 mod lock;

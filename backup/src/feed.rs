@@ -1,0 +1,158 @@
+//! The change feed of a target, through whichever store answers, and a cut's place in it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use neokv_encoding::family::Family;
+use neokv_encoding::journal::feed::FeedError;
+use neokv_encoding::journal::{Head, Id, Page, Position};
+use neokv_encoding::level::JOURNAL;
+use neokv_inspect::InspectError;
+use neokv_inspect::online::Session;
+use neokv_meta::api::DescribeReply;
+
+use crate::cut::Cut;
+use crate::error::BackupError;
+use crate::target::{self, Target};
+
+/// The outer error is final. A store that cannot be reached is [`FeedError::Stalled`], after which
+/// the caller pauses and asks again.
+pub type Answered<T> = Result<Result<T, FeedError>, BackupError>;
+
+/// A connection to the feed of all namespaces.
+pub struct Feed<'t> {
+    target: &'t dyn Target,
+    session: Option<Session>,
+    /// The stores of a cluster. The feed goes on without the meta servers.
+    known: Option<DescribeReply>,
+    /// Counts connections, so that each begins with another store.
+    turn: usize,
+}
+
+impl<'t> Feed<'t> {
+    /// Connects to a running server or cluster.
+    pub fn open(target: &'t dyn Target) -> Result<Feed<'t>, BackupError> {
+        let known = target.asks_cluster()?.then(|| target.describe()).transpose()?;
+        let mut feed = Feed { target, session: None, known, turn: 0 };
+        feed.session = Some(feed.connect()?);
+        Ok(feed)
+    }
+
+    /// As [`Session::changes`]: the next page, and the resolved timestamp with its generation.
+    pub fn read(&mut self, after: Id, wait: Duration) -> Answered<(Page, Id)> {
+        self.ask(|session| session.changes(after, wait))
+    }
+
+    /// As [`Session::journal_now`]: a cursor between the writes so far and all later ones.
+    pub fn now(&mut self, follows_time: bool) -> Answered<Id> {
+        self.ask(|session| session.journal_now(follows_time))
+    }
+
+    /// The oldest valid cursor.
+    pub fn oldest(&mut self) -> Answered<Id> {
+        self.ask(|session| Ok(session.journal_status()?.0))
+    }
+
+    fn ask<T>(
+        &mut self,
+        question: impl Fn(&Session) -> Result<Result<T, FeedError>, InspectError>,
+    ) -> Answered<T> {
+        let is_reused = self.session.is_some();
+        let session = match self.session.take().map_or_else(|| self.connect(), Ok) {
+            Ok(session) => session,
+            Err(error) => return Ok(Err(FeedError::Stalled(error.in_one_line()))),
+        };
+        match question(&session) {
+            // This store may be the one that is cut off.
+            Ok(Err(stall @ FeedError::Stalled(_))) => Ok(Err(stall)),
+            Ok(answer) => {
+                self.session = Some(session);
+                Ok(answer)
+            }
+            // A store ends a session that has been silent for a minute.
+            Err(InspectError::Server { .. }) if is_reused => self.ask(question),
+            Err(error @ InspectError::Server { .. }) => {
+                // A release without the journal answers other questions.
+                let is_old = session.status(u64::MAX).is_ok_and(|(it, _)| it.max_level < JOURNAL);
+                let stall = FeedError::Stalled(BackupError::from(error).in_one_line());
+                Ok(Err(if is_old { FeedError::Off } else { stall }))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn connect(&mut self) -> Result<Session, BackupError> {
+        let target = self.target;
+        let not_running = || {
+            let why = format!("no server is running at {}", target.place());
+            BackupError::usage("failed to read the change feed", why, "start the server first")
+        };
+        let Some(known) = &mut self.known else { return target.session()?.ok_or_else(not_running) };
+        if let Some(Ok(newer)) = (self.turn > 0).then(|| target.describe()) {
+            *known = newer;
+        }
+        let peers = target::regions(known).flat_map(|(region, _)| region.peers);
+        let stores: BTreeSet<u64> = peers.map(|peer| peer.store).collect();
+        let mut outcome = Err(not_running());
+        for store in stores.iter().cycle().skip(self.turn % stores.len().max(1)).take(stores.len())
+        {
+            self.turn += 1;
+            outcome = target.session_with(known, *store);
+            if outcome.is_ok() {
+                break;
+            }
+        }
+        outcome
+    }
+}
+
+/// The journal clocks of a cut, which tell the changes that it holds from those after it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Clocks {
+    /// That of the journal.
+    pub generation: u8,
+    /// The first slot and the clock of each Region, in slot order.
+    pub regions: Vec<(u16, u64)>,
+}
+
+impl Clocks {
+    /// Those of a cut; `None` unless all its Regions have a journal of one generation. Call
+    /// [`Feed::now`] before the cut, or an idle Region's clock may be behind the horizon.
+    pub fn of(cut: &Cut) -> Result<Option<Clocks>, BackupError> {
+        cut.keyspace.read(|parts| {
+            let mut generation = None;
+            let mut regions = Vec::new();
+            for (source, slots) in parts {
+                let row = source.get(Family::Expire, &Head::key(slots.start))?;
+                let head = row.map_or(Ok(Head::default()), |row| Head::decode(&row));
+                let head = head.map_err(|why| BackupError::local("decode a journal head", why))?;
+                if !head.is_on || *generation.get_or_insert(head.generation) != head.generation {
+                    return Ok(None);
+                }
+                regions.push((slots.start, head.clock));
+            }
+            Ok(generation.map(|generation| Clocks { generation, regions }))
+        })
+    }
+
+    /// Whether the cut holds a change: it is below the clock of the Region that has its lane.
+    pub fn holds(&self, change: Position) -> bool {
+        let owners = self.regions.partition_point(|(slot, _)| *slot <= change.lane);
+        let owner = owners.checked_sub(1).and_then(|last| self.regions.get(last));
+        owner.is_some_and(|(_, clock)| change.timestamp < *clock)
+    }
+
+    /// The cursor before the first change that the cut may lack.
+    pub fn start(&self) -> Id {
+        self.before(self.regions.iter().map(|(_, clock)| *clock).min())
+    }
+
+    /// The cursor after the last change that the cut may hold.
+    pub fn end(&self) -> Id {
+        self.before(self.regions.iter().map(|(_, clock)| *clock).max())
+    }
+
+    fn before(&self, clock: Option<u64>) -> Id {
+        Id { generation: self.generation, position: Position::before(clock.unwrap_or(0)) }
+    }
+}
