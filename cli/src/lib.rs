@@ -34,6 +34,7 @@
 //! | [`input`] | paths and secrets from flags, variables and profiles |
 //! | [`guard`] | what a change needs: `--write`, a confirmation |
 //! | [`bytes_input`] | how bytes are written on a command line |
+//! | `moment` | how a time is written on a command line |
 //! | [`replay`] | the state with the log applied |
 //! | [`cluster`] | a live cluster, asked through its meta servers |
 //! | [`output`] | answers and their printers |
@@ -104,6 +105,7 @@ pub mod input;
 pub mod learn;
 #[doc(hidden)]
 pub mod load;
+mod moment;
 #[doc(hidden)]
 pub mod output;
 #[doc(hidden)]
