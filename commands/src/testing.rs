@@ -319,6 +319,7 @@ impl Bench {
             }
         }
         let mut rows: BTreeSet<Vec<u8>> = self.rows(Family::Expire).into_keys().collect();
+        rows.retain(|row| !neokv_encoding::journal::is_row(row));
         if self.has_stale_expiries {
             rows.retain(|row| expected.contains(row));
         }

@@ -2,6 +2,7 @@
 
 mod draft;
 mod fetch;
+mod journal;
 mod levels;
 mod loads;
 mod removed;

@@ -37,8 +37,8 @@ impl Oracle {
         }
     }
 
-    /// What it is asked. Only Redis judges the broken forms of commands that both get.
-    pub(super) fn generator(self, seed: u64, now_ms: u64) -> Result<Generator, TemplateError> {
+    /// The random commands that it can judge.
+    pub fn generator(self, seed: u64, now_ms: u64) -> Result<Generator, TemplateError> {
         match self {
             Oracle::Redis => Generator::of(SHAPES.iter().collect(), &[], seed, now_ms),
             Oracle::Valkey => Generator::of(newer::all().collect(), SHAPES, seed, now_ms),

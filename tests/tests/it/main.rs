@@ -39,6 +39,8 @@ mod elastic;
 #[cfg(test)]
 mod events;
 #[cfg(test)]
+mod feed_replay;
+#[cfg(test)]
 mod first_build;
 #[cfg(test)]
 mod functions;

@@ -10,7 +10,7 @@ pub(super) fn statement(namespace: u32, line: &str) -> Statement {
     Statement { namespace, command: table::find(&args).unwrap().1, args }
 }
 
-fn transaction(lines: &[&str]) -> LogCommand {
+pub(super) fn transaction(lines: &[&str]) -> LogCommand {
     let statements = lines.iter().map(|line| statement(OPEN_NAMESPACE, line)).collect();
     LogCommand::Transaction(Box::new(Transaction { statements, watches: Vec::new() }))
 }
@@ -20,12 +20,12 @@ fn payload(command_bytes: u64, commands: &[LogCommand]) -> Bytes {
     machine.encode_at(level::MAX, Stamp { hlc: hlc::from_ms(START_MS), seed: 5 }, commands)
 }
 
-fn run(bench: &mut Bench, command_bytes: u64, commands: &[LogCommand]) -> Vec<String> {
+pub(super) fn run(bench: &mut Bench, command_bytes: u64, commands: &[LogCommand]) -> Vec<String> {
     bench.apply_entry(&payload(command_bytes, commands)).unwrap().iter().map(show).collect()
 }
 
 /// A list `edge` with room for one more element at its head: a push of two fails after one.
-fn list_at_the_edge(bench: &mut Bench) {
+pub(super) fn list_at_the_edge(bench: &mut Bench) {
     bench.run("RPUSH edge x");
     let user = bench.view().user_key(&Bytes::from("edge"));
     let Some(KeyRecord::Parts(mut meta)) = bench.view().record(&user.key).unwrap() else {

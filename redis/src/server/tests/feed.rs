@@ -1,0 +1,174 @@
+//! XREAD on `__changes__`.
+
+use neokv_encoding::level;
+use neokv_encoding::slot::SlotRange;
+use neokv_resp::client::Value;
+
+use super::setups::{standalone, until};
+use super::{limited, namespace};
+use crate::feed::ONLY_XREAD;
+use crate::testing::client::{Client, text};
+use crate::testing::cluster::{Cluster, Wires};
+
+const ON: &[&str] = &["--journal-retention", "1h"];
+const FROM_START: &str = "XREAD STREAMS __changes__ 0";
+
+struct Consumer {
+    client: Client,
+    cursor: String,
+}
+
+impl Consumer {
+    async fn new(port: u16, cursor: &str) -> Consumer {
+        Consumer { client: Client::connect(port).await, cursor: cursor.into() }
+    }
+
+    fn line(&self, options: &str) -> String {
+        format!("XREAD {options} STREAMS __changes__ {}", self.cursor).replace("  ", " ")
+    }
+
+    /// The fields of the next entries.
+    async fn read(&mut self, options: &str) -> Vec<String> {
+        let items = |value: &Value| match value {
+            Value::Array(items) => items.clone(),
+            Value::Error(why) => panic!("{why}"),
+            _ => Vec::new(),
+        };
+        let streams = items(&self.client.call(&self.line(options)).await);
+        let entries = streams.iter().flat_map(|stream| items(&items(stream)[1])).map(|entry| {
+            self.cursor = text(&items(&entry)[0]);
+            items(&items(&entry)[1]).iter().map(text).collect::<Vec<_>>().join(" ")
+        });
+        entries.collect()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_name_is_a_key_until_the_journal_is_enabled_and_each_start_loses_old_cursors() {
+    let (node, port, _dir) = standalone(3, &[]).await;
+    let mut client = Client::connect(port).await;
+    client
+        .check(&[
+            ("XADD __changes__ 1 a b", "1-0"),
+            (FROM_START, "[[__changes__ [[1-0 [a b]]]]]"),
+            ("CONFIG SET journal-retention soon", "ERR CONFIG SET failed…"),
+            ("CONFIG SET journal-retention 2h", "OK"),
+            ("SET k v", "OK"),
+            ("CONFIG GET journal-retention", "[journal-retention 7200]"),
+            ("XADD __changes__ 2 a b", ONLY_XREAD),
+            ("XREADGROUP GROUP g c STREAMS __changes__ >", ONLY_XREAD),
+            ("XREAD STREAMS __changes__ other 0 0", ONLY_XREAD),
+            ("EVAL \"return redis.pcall('xread','streams',KEYS[1],0)\" 1 __changes__", ONLY_XREAD),
+            ("XREAD STREAMS __changes__ +", "ERR Invalid stream ID for __changes__…"),
+            ("XREAD STREAMS __changes__ 1700000000000", "CHANGESLOST …"),
+            ("SWAPDB 0 1", "ERR SWAPDB is not allowed while the change journal is on"),
+            ("journalstop 1", "ERR unknown command…"),
+            ("MULTI", "OK"),
+            (FROM_START, ONLY_XREAD),
+            ("EXEC", "EXECABORT…"),
+        ])
+        .await;
+    let mut consumer = Consumer::new(port, "0").await;
+    assert_eq!(consumer.read("").await, ["db 0 key k op set 1 v"]);
+    client
+        .check(&[
+            (&consumer.line("BLOCK 10"), "nil"),
+            ("CONFIG SET journal-retention 0", "OK"),
+            (&consumer.line(""), "ERR the change journal is off…"),
+            ("CONFIG SET journal-retention 1d", "OK"),
+            (&consumer.line(""), "CHANGESLOST …"),
+            (FROM_START, "nil"),
+        ])
+        .await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_trim_loses_only_the_cursors_that_are_behind() {
+    let (node, port, _dir) = standalone(1, ON).await;
+    let mut client = Client::connect(port).await;
+    client.pipeline(&["INCR n"; 100]).await;
+    let mut slow = Consumer::new(port, "0").await;
+    let mut idle = Consumer::new(port, "0").await;
+    assert_eq!(slow.read("COUNT 1").await.len(), 1);
+    assert_eq!(idle.read("").await.len(), 100);
+    client.check(&[("CONFIG SET journal-size 1kb", "OK")]).await;
+    until(&mut client, &slow.line(""), |reply| reply.starts_with("CHANGESLOST")).await;
+    client.check(&[("INCR n", "101")]).await;
+    assert_eq!(idle.read("").await, ["db 0 key n op set 1 101"]);
+    client.check(&[("CONFIG SET journal-retention 1", "OK")]).await;
+    until(&mut client, FROM_START, |reply| reply == "nil").await;
+    let lost = format!("CHANGESLOST {} …", idle.cursor);
+    client.check(&[(&slow.line(""), &lost), (&idle.line(""), "nil")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_sees_its_namespace_and_the_keys_that_it_may_dump() {
+    let (node, port, _dir) = standalone(1, ON).await;
+    node.context().schema.learn([limited(0, 10_000), namespace(2, "blog", "red")]);
+    let mut client = Client::connect(port).await;
+    let user = "ACL SETUSER ada on >pw +xread +dump ~a* %R~__changes__";
+    client.pipeline(&[user, "SELECT 3", "MSET a1 1 b 1 a2 1 c 1", "FLUSHDB"]).await;
+    let mut ada = Consumer::new(port, "0").await;
+    ada.client.check(&[("AUTH ada pw", "OK")]).await;
+    let flush = "db 3 key  op flush 1 0 2 16384";
+    assert_eq!(
+        ada.read("").await,
+        ["db 3 key a1 op set 1 1 more 1", "db 3 key a2 op set 1 1", flush]
+    );
+    // A unit whose end is hidden and in another reply still ends.
+    ada.cursor = "0".into();
+    assert!(ada.read("COUNT 2").await[1].ends_with("more 1"));
+    assert_eq!(ada.read("").await, ["op progress", flush]);
+    ada.client.send(&ada.line("BLOCK 0")).await;
+    until(&mut client, "INFO clients", |info| info.contains("blocked_clients:1")).await;
+    client.pipeline(&["ACL SETUSER ada resetkeys ~b %R~__changes__", "MSET a1 2 b 2"]).await;
+    let reply = ada.client.receive().await;
+    assert!(reply.contains("key b ") && !reply.contains("key a1"), "{reply}");
+
+    client.check(&[("ACL SETUSER ada -select +select|1", "OK")]).await;
+    assert!(!ada.client.ask(FROM_START).await.contains("db 3"));
+
+    let mut blog = Consumer::new(port, "0").await;
+    blog.client.check(&[("AUTH red", "OK")]).await;
+    assert_eq!(blog.read("BLOCK 0").await, ["op progress"]);
+    blog.client.check(&[("SET own 1", "OK")]).await;
+    assert_eq!(blog.read("").await, ["db 0 key own op set 1 1"]);
+    assert!(!client.ask(FROM_START).await.contains("own"));
+
+    // A neighbour's bytes do not count against the quota, and its own do.
+    client.ask(&format!("SET long {}", "v".repeat(60_000))).await;
+    let mut shop = Client::connect(port).await;
+    let read = (FROM_START, "[[__changes__ …");
+    let long = ("EVAL \"return redis.call('set', 'k', ('v'):rep(60000))\" 0", "OK");
+    shop.check(&[("AUTH blue", "OK"), read, long, read, (FROM_START, "THROTTLED…")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_store_serves_all_regions_and_names_the_one_that_stalls_the_feed() {
+    let mut cluster = Cluster::open_with(3, Wires::Grpc, false, ON).await;
+    cluster.activate(level::JOURNAL - 1);
+    cluster.create(1, SlotRange { start: 0, end: 8000 }, &[1]).await;
+    cluster.create(2, SlotRange { start: 8000, end: 16384 }, &[2]).await;
+    let mut left = cluster.client(1).await;
+    assert!(left.ask("CONFIG SET journal-retention 1h").await.contains("needs format level 6"));
+    cluster.activate(level::JOURNAL);
+    until(&mut left, FROM_START, |reply| reply == "nil").await;
+    left.check(&[("SET b before", "OK")]).await;
+    let mut consumer = Consumer::new(cluster.port(3), "$").await;
+    assert_eq!(consumer.read("").await, ["op progress"]);
+    for (store, key) in [(2, "a"), (1, "b"), (1, "b"), (2, "a")] {
+        let mut writer = cluster.client(store).await;
+        let set = format!("SET {key} v");
+        let (entries, _) = tokio::join!(consumer.read("BLOCK 0"), writer.ask(&set));
+        assert_eq!(entries, [format!("db 0 key {key} op set 1 v")]);
+    }
+    cluster.stop_node(2).await;
+    left.check(&[("SET b after", "OK")]).await;
+    let reply = consumer.client.ask(&consumer.line("")).await;
+    assert!(reply.starts_with("TRYAGAIN the change feed is stalled"), "{reply}");
+    assert!(reply.contains("Region 2") || reply.contains("slot 8000"), "{reply}");
+    cluster.stop().await;
+}
