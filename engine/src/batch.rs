@@ -224,8 +224,9 @@ impl Read for Batch<'_> {
         }
         let at = self.table.last_published();
         let found = self.db.raw().get_pinned_cf_opt(self.db.handle(family), key, self.reads)?;
-        // One that does not exist is about to be written, most likely.
-        if found.is_some() {
+        // One that does not exist is about to be written, most likely. But every entry asks for
+        // the head of a journal that may never be enabled.
+        if found.is_some() || family == Family::Expire {
             self.table.keep(family, key, found.as_deref(), at);
         }
         Ok(found.map(Slice::pinned))

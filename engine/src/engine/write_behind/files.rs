@@ -18,12 +18,17 @@
 //!
 //! RocksDB takes a file in by giving it a second name; it removes the first one after its list of
 //! files is on the disk. So a file that is gone from the directory is in RocksDB.
+//!
+//! A busy lane of the change journal gets a file of its own, `expire-SLOT.sst`. It overlaps no
+//! older file, so RocksDB puts it in the last level and never compacts it.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::RowKey;
 use neokv_encoding::key;
 use rocksdb::{IngestExternalFileOptions, SstFileWriter};
 
@@ -33,6 +38,9 @@ use crate::error::{EngineError, Result};
 use crate::families::{self, BEHIND_DIR as DIR};
 use crate::rows::Behind;
 use crate::simulation::{self, Place};
+
+/// Bytes from which a lane is busy.
+const LANE_BYTES: usize = 512 << 10;
 
 /// Where the rows of a family are on their way.
 fn path(engine: &Engine, family: Family) -> PathBuf {
@@ -60,7 +68,7 @@ pub(super) fn write(engine: &Engine, rows: &Behind<'_>) -> Result<()> {
     finish(engine)
 }
 
-/// Writes and syncs the file of one family.
+/// Writes and syncs the files of one family.
 fn write_file(
     engine: &Engine,
     rows: &Behind<'_>,
@@ -69,9 +77,23 @@ fn write_file(
 ) -> Result<()> {
     let options = families::for_new_rows(family, &engine.0.shared, rows.bytes());
     let steps = families::file_steps();
-    let mut writer = SstFileWriter::create_with_env_options(&options, &steps);
-    writer.open(path(engine, family))?;
+    let open = |path: PathBuf| {
+        let mut writer = SstFileWriter::create_with_env_options(&options, &steps);
+        writer.open(path).map(|()| writer)
+    };
+    let busy = if family == Family::Expire { busy_lanes(rows)? } else { Vec::new() };
+    let mut writer = open(path(engine, family))?;
+    // The busy lane that the open file holds, if any, once it has a row.
+    let mut held = None;
     rows.each_of(family, |key, value| {
+        if !busy.is_empty() {
+            let own = lane(key).filter(|lane| busy.binary_search(lane).is_ok());
+            if held.replace(own).is_some_and(|held| held != own) {
+                writer.finish()?;
+                let name = format!("{}-{}.sst", family.name(), lane(key).unwrap_or(u16::MAX));
+                writer = open(path(engine, family).with_file_name(name))?;
+            }
+        }
         match value {
             Some(value) => writer.put(key, value)?,
             None => writer.delete(key)?,
@@ -81,6 +103,27 @@ fn write_file(
     })?;
     writer.finish()?;
     bring_back(&path(engine, family), pace)
+}
+
+/// The lane of a row of family `expire`, if it is a record of the journal.
+fn lane(key: &[u8]) -> Option<u16> {
+    if let Ok(RowKey::Record(position, _)) = RowKey::decode(key) {
+        Some(position.lane)
+    } else {
+        None
+    }
+}
+
+/// The lanes that get files of their own, in order.
+fn busy_lanes(rows: &Behind<'_>) -> Result<Vec<u16>> {
+    let mut sizes = BTreeMap::<u16, usize>::new();
+    rows.each_of(Family::Expire, |key, value| {
+        if let Some((lane, value)) = lane(key).zip(value) {
+            *sizes.entry(lane).or_default() += value.len();
+        }
+        Ok::<_, EngineError>(())
+    })?;
+    Ok(sizes.into_iter().filter(|(_, bytes)| *bytes >= LANE_BYTES).map(|(lane, _)| lane).collect())
 }
 
 /// Reads a file, so that the page cache has it.
@@ -118,7 +161,20 @@ pub(crate) fn finish(engine: &Engine) -> Result<()> {
     for family in Family::ALL {
         take_in(engine, family, &path(engine, family))?;
     }
+    for path in lane_files(&dir).map_err(|error| EngineError::from_io(&dir, error))? {
+        take_in(engine, Family::Expire, &path)?;
+    }
     mark(engine, false)
+}
+
+/// The files of family `expire` after its first, in the order of their names.
+fn lane_files(dir: &Path) -> std::io::Result<BTreeSet<PathBuf>> {
+    let mut found = BTreeSet::new();
+    for entry in dir.exists().then(|| fs::read_dir(dir)).transpose()?.into_iter().flatten() {
+        let name = entry?.file_name();
+        found.extend(name.as_encoded_bytes().starts_with(b"expire-").then(|| dir.join(name)));
+    }
+    Ok(found)
 }
 
 /// Hands a file to RocksDB, if it is there.
@@ -201,6 +257,27 @@ mod tests {
         assert_eq!(found.len(), 2 * ROWS as usize + 1);
         found.dedup();
         found
+    }
+
+    #[test]
+    fn a_busy_lane_gets_files_that_overlap_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        for timestamp in 1..=2 {
+            let mut batch = engine.batch();
+            batch.put(Family::Expire, RowKey::Head(0).encode(), b"head");
+            for (lane, bytes) in [(0, 1), (1, LANE_BYTES), (2, LANE_BYTES), (3, 1), (4, 1)] {
+                let position = neokv_encoding::journal::Position { timestamp, lane, index: 1 };
+                batch.put(Family::Expire, RowKey::Record(position, 0).encode(), vec![0; bytes]);
+            }
+            engine.write_behind(vec![batch]).unwrap();
+            engine.drain().unwrap();
+        }
+        let files = engine.sst_files().unwrap();
+        let busy = files.iter().filter(|it| it.first == it.last && lane(&it.first).is_some());
+        assert_eq!(busy.map(|file| file.level).collect::<Vec<_>>(), [6; 4]);
+        let mut rows = engine.cursor(Family::Expire, KeyRange::all(), Direction::Forward).unwrap();
+        assert_eq!(std::iter::from_fn(|| rows.next().unwrap().map(drop)).count(), 11);
     }
 
     #[test]
