@@ -9,8 +9,9 @@ use std::process::{Command, Stdio};
 use parking_lot::Mutex;
 
 use crate::bugs::{self, BUGS};
+use crate::feed_bugs::FEED_BUGS;
 use crate::run::Outcome;
-use crate::scenario::Scenario;
+use crate::scenario::{Mode, Scenario};
 
 /// From so many seeds on, a rare event or marked place that none reaches is a failure.
 const LONG: usize = 500;
@@ -24,8 +25,7 @@ pub struct Runner {
     pub bug: Option<&'static str>,
     /// Whether the trace also has every entry and message, for the web console.
     pub has_steps: bool,
-    /// Whether the seed draws only the cluster and its faults.
-    pub is_plain: bool,
+    pub mode: Mode,
 }
 
 impl Runner {
@@ -54,14 +54,18 @@ impl Runner {
             if only.is_empty() { "--faults".into() } else { format!("--faults={}", list(only)) }
         });
         let steps = self.has_steps.then(|| "--json".into());
-        let plain = self.is_plain.then(|| "--plain".into());
-        [Some(format!("--seed={seed}")), stores, plain, steps, only].into_iter().flatten().collect()
+        let mode = match self.mode {
+            Mode::Full => None,
+            Mode::Plain => Some("--plain".into()),
+            Mode::Feed => Some("--feed".into()),
+        };
+        [Some(format!("--seed={seed}")), stores, mode, steps, only].into_iter().flatten().collect()
     }
 
     /// Runs seeds on all cores, and prints each failure and a summary. Returns whether all passed.
     pub fn run_all(self, seeds: Range<u64>, keeps_going: bool) -> io::Result<bool> {
         let report = |seed, violation: &str| println!("seed {seed}: {violation}");
-        Ok(summarize(&self.outcomes(seeds, keeps_going, report)?, self.is_plain))
+        Ok(summarize(&self.outcomes(seeds, keeps_going, report)?, self.mode))
     }
 
     fn outcomes(
@@ -99,7 +103,7 @@ impl Runner {
     pub fn shrink(self, failed: &Outcome) -> io::Result<()> {
         let invariant =
             |outcome: &Outcome| Some(outcome.violation.as_ref()?.split(':').next()?.to_owned());
-        let faults = Scenario::draw(failed.seed, self.stores, self.is_plain).faults;
+        let faults = Scenario::draw(failed.seed, self.stores, self.mode).faults;
         let mut kept: Vec<usize> = (0..faults.len()).collect();
         let mut chunk = kept.len();
         while chunk > 0 {
@@ -129,10 +133,12 @@ impl Runner {
 /// found.
 pub fn find_bugs(part: &str) -> io::Result<bool> {
     let mut found = Vec::new();
-    for bug in BUGS.iter().filter(|bug| bug.name.contains(part)) {
-        let runner = Runner { bug: Some(bug.name), ..Runner::default() };
+    let all = BUGS.iter().map(|bug| (bug, Mode::Full));
+    let all = all.chain(FEED_BUGS.iter().map(|bug| (bug, Mode::Feed)));
+    for (bug, mode) in all.filter(|(bug, _)| bug.name.contains(part)) {
+        let runner = Runner { bug: Some(bug.name), mode, ..Runner::default() };
         let (within, needs) = bug.seeds;
-        let seeds = (0..within).filter(|seed| has_all(&Scenario::draw(*seed, None, false), needs));
+        let seeds = (0..within).filter(|seed| has_all(&Scenario::draw(*seed, None, mode), needs));
         let outcomes = runner.outcomes(seeds, false, |_, _| ())?;
         let first = outcomes.into_iter().filter_map(|it| Some((it.seed, it.violation?))).min();
         let (is_found, verdict) = match first {
@@ -163,7 +169,7 @@ fn has_all(scenario: &Scenario, phrases: &str) -> bool {
 }
 
 /// Prints the totals. Returns whether all passed.
-fn summarize(outcomes: &[Outcome], is_plain: bool) -> bool {
+fn summarize(outcomes: &[Outcome], mode: Mode) -> bool {
     let sum = |of: fn(&Outcome) -> u64| outcomes.iter().map(of).sum::<u64>();
     let (failed, simulated) = (sum(|it| it.violation.is_some().into()), sum(|it| it.simulated_ms));
     println!(
@@ -178,7 +184,8 @@ fn summarize(outcomes: &[Outcome], is_plain: bool) -> bool {
         *counts.entry(name).or_default() += count;
     }
     counts.iter().for_each(|(name, count)| println!("{count:9} {name}"));
-    let is_covered = is_plain || outcomes.len() < LONG || counts.values().all(|count| *count > 0);
+    let is_covered =
+        mode != Mode::Full || outcomes.len() < LONG || counts.values().all(|count| *count > 0);
     if !is_covered {
         println!("some rare events or marked places were never reached");
     }

@@ -17,7 +17,7 @@
 //! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
-//! | [`run`], [`bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
+//! | [`run`], [`bugs`], [`feed_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
 //!
 //! # A run
 //!
@@ -82,6 +82,11 @@
 //! | cache | a changed key is invalidated within 5 s, or the connection ends |
 //! | flush | outside cluster mode, `FLUSHDB` removes what was written before it, and nothing else |
 //! | deposed | a store that is cut off serves no old value, to a command, a transaction or a script |
+//! | feed | consumers that crash and resume get every acknowledged write once, in whole units, or a justified `CHANGESLOST`; replayed, the feed equals the keys |
+//!
+//! Half of the seeds have the change journal on, and those of them without a plot also run `feed`.
+//! With `--feed` it is every seed's only workload, and meets `FLUSHALL`, `CONFIG SET` and plots of
+//! its own (`dev/simulation/src/scenario/journal.rs`).
 //!
 //! # Marked places
 //!
@@ -104,7 +109,8 @@
 //! # Seeded bugs
 //!
 //! A **seeded bug** takes one guard out of a copy of the sources. `dev/simulation/src/bugs.rs`
-//! lists them, each with the number of seeds within which it must be found.
+//! lists them, each with the number of seeds within which it must be found. Those of the
+//! change feed are in `dev/simulation/src/feed_bugs.rs`.
 
 #[path = "../../../tests/src/async_client.rs"]
 mod async_client;
@@ -115,6 +121,7 @@ mod clients;
 mod clock;
 mod disk;
 mod faults;
+mod feed_bugs;
 mod invariants;
 mod liveness;
 mod machine;
@@ -143,7 +150,7 @@ use std::time::Duration;
 use clap::Parser;
 
 use crate::campaign::Runner;
-use crate::scenario::Scenario;
+use crate::scenario::{Mode, Scenario};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -166,6 +173,9 @@ struct Options {
     /// Test only placement: no workloads, marked places or plots
     #[arg(long)]
     plain: bool,
+    /// Test only the change feed: every seed has its workload, and most follow one of its plots
+    #[arg(long, conflicts_with_all = ["plain", "stores"])]
+    feed: bool,
     /// Run one seed. If it fails, find a small set of its faults that still does
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     seed: Option<u64>,
@@ -198,7 +208,12 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 fn main() -> ExitCode {
     let options = Options::parse();
     let stores = options.stores.map(usize::from);
-    let runner = Runner { stores, bug: None, has_steps: options.json, is_plain: options.plain };
+    let mode = match (options.plain, options.feed) {
+        (true, _) => Mode::Plain,
+        (_, true) => Mode::Feed,
+        _ => Mode::Full,
+    };
+    let runner = Runner { stores, bug: None, has_steps: options.json, mode };
     let passed = match (options.seed, &options.root) {
         _ if let Some(copy) = &options.plant => plant::plant(copy).map(|()| true),
         _ if let Some(name) = &options.bugs => campaign::find_bugs(name),
@@ -221,7 +236,7 @@ fn be_one_run(seed: u64, runner: Runner, only: Option<&[usize]>, root: &Path) ->
         eprintln!("it has not ended within {HUNG:?}");
         system::exit(1);
     });
-    let scenario = Scenario::draw(seed, runner.stores, runner.is_plain);
+    let scenario = Scenario::draw(seed, runner.stores, runner.mode);
     let outcome = run::run(seed, scenario, only, root, runner.has_steps)?;
     writeln!(io::stdout(), "{}", serde_json::to_string(&outcome)?)?;
     system::exit(0)

@@ -7,7 +7,7 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::clock;
-use crate::scenario::{FAULTS, Scenario};
+use crate::scenario::{FAULTS, Plot, Scenario};
 
 const BURST_MS: u64 = 150;
 
@@ -18,11 +18,11 @@ static BURST: Notify = Notify::const_new();
 
 thread_local! {
     static BURST_ENDS_MS: Cell<u64> = const { Cell::new(0) };
-    static QUIET_FROM_MS: Cell<Option<u64>> = const { Cell::new(None) };
+    static PLOT: Cell<Option<Plot>> = const { Cell::new(None) };
 }
 
 pub fn start(scenario: &Scenario) {
-    QUIET_FROM_MS.set(scenario.plot.and_then(|plot| plot.quiet_from_ms()));
+    PLOT.set(scenario.plot);
 }
 
 /// Starts a burst, unless one has just ended.
@@ -48,9 +48,7 @@ pub async fn next_turn(longest_ms: u64) -> bool {
 
 /// Waits while the plot wants no commands.
 pub async fn unless_quiet() {
-    // The operator must have seen the cluster before a write wakes it.
-    let end = FAULTS.end + 1000;
-    if QUIET_FROM_MS.get().is_some_and(|from| (from..end).contains(&clock::now_ms())) {
+    if let Some(end) = PLOT.get().and_then(|plot| plot.quiet_until_ms(clock::now_ms())) {
         sleep_until(end).await;
     }
 }

@@ -4,6 +4,7 @@
 //! (swarm testing). Everything is drawn before the run, so a run can leave some faults out.
 
 mod data_path;
+mod journal;
 mod plots;
 
 use std::fmt;
@@ -24,6 +25,17 @@ pub const METAS: Range<usize> = 1..4;
 
 /// When the faults begin and end, in milliseconds.
 pub const FAULTS: Range<u64> = 6_000..66_000;
+
+/// What the seeds of a campaign draw.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Mode {
+    #[default]
+    Full,
+    /// Only the cluster and its faults: no workloads, marked places or plot.
+    Plain,
+    /// The change feed as the only workload, on a small cluster.
+    Feed,
+}
 
 /// A cluster and what happens to it.
 #[derive(Debug)]
@@ -115,8 +127,8 @@ pub enum Kind {
 }
 
 impl Scenario {
-    /// Draws a scenario. One that `is_plain` has no workloads, marked places or plot.
-    pub fn draw(seed: u64, stores: Option<usize>, is_plain: bool) -> Scenario {
+    /// Draws a scenario.
+    pub fn draw(seed: u64, stores: Option<usize>, mode: Mode) -> Scenario {
         let rng = &mut Rng::with_seed(seed);
         let count = stores.unwrap_or(pick(rng, [3, 3, 3, 4, 4, 4, 5, 5, 6, 9]));
         let replicas = pick(rng, [1, 2, 3, 3, 3, 3, 3, 3, 4, 5]).min(count);
@@ -153,7 +165,7 @@ impl Scenario {
         }
         scenario.draw_commands(rng);
         scenario.draw_blackout(rng);
-        if !is_plain {
+        if mode != Mode::Plain {
             scenario.data_path = DataPath::draw(rng, scenario.is_proxy);
             if !is_rollback {
                 scenario.draw_aimed_faults(rng);
@@ -162,6 +174,11 @@ impl Scenario {
             if stores.is_none() && !is_rollback {
                 scenario.draw_plot(seed, rng);
             }
+        }
+        match mode {
+            Mode::Full => scenario.draw_journal(rng),
+            Mode::Plain => {}
+            Mode::Feed => scenario.draw_feed(seed, rng),
         }
         scenario.faults.sort_by_key(|fault| fault.during.start);
         scenario

@@ -56,6 +56,16 @@ fn a_region_is_repaired_after_recover() {
 }
 
 #[test]
+fn the_change_feed_survives_trims_and_merges_and_repeats() {
+    let [first, second] = [(); 2].map(|()| simulate("--feed --seed 15 --trace"));
+    let printed = String::from_utf8_lossy(&first.stdout);
+    assert!(first.status.success() && first.stdout == second.stdout, "{printed}");
+    for text in ["TrimmedPages", "MERGED", "acknowledged calls"] {
+        assert!(printed.contains(text), "{printed}");
+    }
+}
+
+#[test]
 fn an_empty_range_is_a_usage_error() {
     let output = simulate("7..7");
     assert_eq!(output.status.code(), Some(2));

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use neokv_encoding::journal::{Id, Page};
+use neokv_engine::simulation::{self, Place};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
@@ -43,9 +44,13 @@ impl PageCache {
         PageCache { limit, pages: Mutex::default(), queues }
     }
 
+    fn limit(&self) -> usize {
+        if simulation::chooses(Place::SmallBudget) { 2048 } else { self.limit }
+    }
+
     /// The weight of the pages that one fetch asks of all Regions together.
     pub(crate) fn fetch_weight(&self) -> usize {
-        self.limit / 8
+        self.limit() / 8
     }
 
     /// A page that goes on from this cursor.

@@ -6,6 +6,7 @@ use std::fmt;
 use fastrand::Rng;
 use neokv_engine::simulation::Place;
 
+use super::journal::Journal;
 use super::{FAULTS, Fault, Kind, Moment, Scenario, pick};
 use crate::clock::Disk;
 
@@ -35,6 +36,7 @@ pub enum Workload {
     Cache,
     Flush,
     Deposed,
+    Feed,
 }
 
 /// The clients of the data path, and how the stores treat them.
@@ -48,6 +50,7 @@ pub struct DataPath {
     pub avoids_evaluation: bool,
     /// How often each marked place misbehaves.
     pub percent: BTreeMap<Place, u8>,
+    pub journal: Journal,
 }
 
 impl DataPath {
@@ -69,7 +72,14 @@ impl DataPath {
         let (mut percent, flags) = (BTreeMap::from_iter(percent), flags.join(" "));
         // Both stand for a slow disk.
         percent.extend(percent.get(&Place::Miss).map(|it| (Place::Load, *it)));
-        DataPath { workloads, flags, percent, avoids_evaluation: rng.u8(..3) == 0 }
+        let avoids_evaluation = rng.u8(..3) == 0;
+        DataPath { workloads, flags, percent, avoids_evaluation, journal: Journal::default() }
+    }
+
+    /// Whether the run spends its time on the workloads: on several, or on the feed alone.
+    pub fn is_busy(&self) -> bool {
+        let others = self.workloads.iter().filter(|it| **it != Workload::Feed);
+        others.count() > 1 || self.workloads == [Workload::Feed]
     }
 }
 
@@ -176,6 +186,6 @@ impl fmt::Display for DataPath {
                 write!(f, "; {what}: {list}")?;
             }
         }
-        Ok(())
+        f.write_str(if self.journal.has_flushes { "; FLUSHALL" } else { "" })
     }
 }

@@ -1,12 +1,16 @@
 //! Series of faults that chance would rarely put together. A plot replaces a seed's other faults.
 
+use std::ops::Range;
+
 use fastrand::Rng;
 use neokv_engine::simulation::Place;
 
+use super::journal::{UNREAD_MS, UNWRITTEN_MS, end_of};
 use super::{DataPath, FAULTS, Fault, Kind, Moment, Scenario, Workload, pick};
 
-/// When the clients of [`Plot::LostQuorum`] fall silent.
-const QUIET_FROM_MS: u64 = 22_000;
+/// When the clients of [`Plot::LostQuorum`] are silent. The survivors then have every write, so
+/// that `recover` may lose none. The operator must have seen the cluster before a write wakes it.
+const QUIET_MS: Range<u64> = 22_000..FAULTS.end + 1000;
 
 /// What happens. Stores that are lost must be replaced by the end of the faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,20 +37,36 @@ pub enum Plot {
     NoisyLoad,
     /// Proxies lose their connections to leaders that have applied a write and not yet answered.
     LostReplies,
+    /// Regions merge while the change feed has no reader, and are read before the next write.
+    UnreadMerges,
+    /// A short journal is trimmed under slow readers, while its Regions split and merge.
+    TrimmedPages,
+    /// Leaders whose clocks differ by seconds fail under the feed's readers.
+    SkewedLeaders,
+    /// The journal is disabled and enabled while its Regions split and merge.
+    SwitchedJournal,
 }
 
 impl Plot {
-    /// From when on no client sends. The survivors then have every write, so that `recover` may
-    /// lose none.
-    pub fn quiet_from_ms(self) -> Option<u64> {
-        (self == Plot::LostQuorum).then_some(QUIET_FROM_MS)
+    /// When clients send again, if they must not now.
+    pub fn quiet_until_ms(self, now_ms: u64) -> Option<u64> {
+        match self {
+            Plot::LostQuorum => QUIET_MS.contains(&now_ms).then_some(QUIET_MS.end),
+            Plot::UnreadMerges => end_of(UNWRITTEN_MS, now_ms),
+            _ => None,
+        }
+    }
+
+    /// When the change feed is read again, if it must not be now.
+    pub fn unread_until_ms(self, now_ms: u64) -> Option<u64> {
+        end_of(UNREAD_MS, now_ms).filter(|_| self == Plot::UnreadMerges)
     }
 }
 
 impl Scenario {
     /// Gives about half of the seeds a plot. They take turns, so that a short run has each.
     pub(super) fn draw_plot(&mut self, seed: u64, rng: &mut Rng) {
-        let (plot, stores, replicas) = match seed % 20 {
+        let drawn = match seed % 20 {
             1 | 11 => (Plot::Reshaping, 3, 3),
             3 | 13 => (Plot::ColdCache, 3, pick(rng, [1, 1, 3])),
             5 => (Plot::LostQuorum, 5, 5),
@@ -61,6 +81,10 @@ impl Scenario {
             19 => (Plot::RestlessMeta, 4, 3),
             _ => return,
         };
+        self.follow(drawn, rng);
+    }
+
+    pub(super) fn follow(&mut self, (plot, stores, replicas): (Plot, usize, usize), rng: &mut Rng) {
         self.zones = ['a', 'b', 'c'].into_iter().cycle().take(stores).collect();
         (self.plot, self.replicas, self.split_keys) = (Some(plot), replicas, 1000);
         (self.regions, self.rest_ms) = (self.regions.min(3), 1000);
@@ -91,6 +115,10 @@ impl Scenario {
             Plot::LentLeaders => self.lent_leaders(),
             Plot::DeposedLeaders => self.deposed_leaders(),
             Plot::LostReplies => self.lost_replies(),
+            Plot::UnreadMerges => self.unread_merges(),
+            Plot::TrimmedPages => self.trimmed_pages(rng),
+            Plot::SkewedLeaders => self.skewed_leaders(rng),
+            Plot::SwitchedJournal => self.switched_journal(rng),
             Plot::NoisyLoad => {
                 self.regions = 8;
                 self.rest_ms = 200;
@@ -109,7 +137,7 @@ impl Scenario {
     fn lost_quorum(&mut self, rng: &mut Rng) {
         let lost = rng.choose_multiple(self.stores(), self.replicas / 2 + 1);
         let survivors = self.stores().filter(|host| !lost.contains(host)).collect();
-        let loss = QUIET_FROM_MS + rng.u64(12_000..16_000);
+        let loss = QUIET_MS.start + rng.u64(12_000..16_000);
         self.faults.extend([
             Fault::new(loss..u64::MAX, Kind::PowerLoss, lost.clone()),
             Fault::new(loss + 6000..loss + 6001, Kind::Recover, lost),
@@ -202,6 +230,6 @@ impl Scenario {
 }
 
 /// Times at which short faults can begin.
-fn every(ms: usize) -> impl Iterator<Item = u64> {
+pub(super) fn every(ms: usize) -> impl Iterator<Item = u64> {
     (FAULTS.start + 2000..FAULTS.end - 3000).step_by(ms)
 }

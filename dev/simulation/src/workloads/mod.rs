@@ -10,10 +10,12 @@
 //! | [`model`] | the commands of every type reply as a simple model does |
 //! | [`cache`] | a client's cache is invalidated in time |
 //! | [`flush`] | FLUSHDB removes what was written before it, and nothing else |
+//! | [`feed`] | the change feed has every acknowledged write once, and replays to the keyspace |
 
 mod append;
 mod cache;
 mod deposed;
+mod feed;
 mod flush;
 mod leases;
 mod model;
@@ -52,6 +54,7 @@ async fn run_one(workload: Workload, scenario: &Scenario) -> Checked {
         Workload::Model => model::run(scenario).await,
         Workload::Cache => cache::run(scenario).await,
         Workload::Flush => flush::run(scenario).await,
+        Workload::Feed => feed::run(scenario).await,
         Workload::Deposed => deposed::run(scenario).await,
     }
 }

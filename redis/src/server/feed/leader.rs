@@ -15,7 +15,7 @@ use neokv_encoding::key::{self, RegionKind};
 use neokv_encoding::level;
 use neokv_encoding::region::Descriptor;
 use neokv_engine::{Read, simulation};
-use neokv_raftstore::Region;
+use neokv_raftstore::{Region, delay_at};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::Sync;
@@ -163,6 +163,7 @@ async fn page(context: &Context, request: ReadPage) -> Result<Option<Response>, 
     let Some(lanes) = request.lanes.and_then(|lanes| lanes.range()) else { return Ok(None) };
     let max_weight = usize::try_from(request.max_weight.min(MAX_WEIGHT)).unwrap_or(0);
     let region = context.store.region(request.region).into_iter().collect();
+    delay_at(simulation::Place::Permitted).await;
     let pages = read_led(context, region, move |read, Led { descriptor, head, .. }| {
         let has_lanes = descriptor.slots.start <= lanes.start && lanes.end <= descriptor.slots.end;
         let is_current = head.is_on && u32::from(head.generation) == request.generation;
