@@ -8,6 +8,7 @@
 
 mod action;
 mod backup;
+mod changes;
 mod diagnose;
 mod directory;
 mod encode;
@@ -30,6 +31,7 @@ use neokv_encoding::slot::SLOTS;
 
 pub(crate) use self::action::Action;
 pub use self::backup::{Backup, BackupLocation, CreateBackup, OneBackup, PruneBackups};
+pub(crate) use self::changes::ChangesArgs;
 pub use self::diagnose::{Audit, Debugging, Diagnose};
 pub use self::directory::{Annotate, DumpKey, EntryAt, Get, Raft, RaftLog, Time};
 pub(crate) use self::directory::{FilterArgs, GetArgs, KeysAction, TimeArgs};

@@ -124,6 +124,15 @@ codes! {
         "Unless it was cut over before, the source still takes writes, so keep the application on \
          it. A cut-over needs a running import --follow that has caught up, and must compare the \
          last writes within --max-pause; see docs/migrate.md. It is safe to run it again.";
+    JOURNAL_OFF = "NEO-C-0009", Refused, "The change journal is off",
+        "CONFIG SET journal-retention 1d enables it on all stores, from format level 6 on. It \
+         records only later changes; see docs/changes.md.";
+    CHANGES_LOST = "NEO-C-0010", NotUnderstood, "The journal no longer has the requested changes",
+        "Redis clients get CHANGESLOST for this. The changes were trimmed by journal-retention or \
+         journal-size, or the journal has restarted since the ID was given out.";
+    FEED_STALLED = "NEO-C-0011", NoAnswer, "The change feed is stalled",
+        "The feed orders the changes of all Regions, so one without a quorum or with a long script \
+         holds it up. neoctl doctor names the Region. It is safe to run the command again.";
     LOCATION = "NEO-B-0001", CannotOpen, "Failed to read or write the backup location",
         "A location is a directory or s3://BUCKET/PREFIX. S3 is configured with the AWS_* \
          environment variables; see docs/backup.md. A backup that was interrupted is not listed, \

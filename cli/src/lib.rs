@@ -211,6 +211,7 @@ fn answer(
         (Action::Raft(Raft::Log(log)), _) if log.follow => {
             watch::follow_log(args, log, environment)
         }
+        (Action::Changes(options), _) => command::changes::run(args, options, environment),
         (Action::Interactive(command), _) => match command {
             Interactive::Tui { .. } => Err(become_tui(line)),
             Interactive::Learn { lesson } => {

@@ -59,6 +59,12 @@ Examples:
   neoctl time greeting
   neoctl time greeting --at 3    the value and rows written at entry 3")]
     Time(TimeArgs),
+    /// List or follow the changes to keys, from the change journal of running servers
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl changes 'user:*' --since '10 minutes ago'
+  neoctl changes --op flush    find the moment of a FLUSHALL")]
+    Changes(super::ChangesArgs),
 
     /// Send a Redis command and trace it from RESP through the Raft log to storage
     #[command(help_template = TEMPLATE, before_help = "\

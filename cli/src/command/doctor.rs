@@ -43,6 +43,7 @@ pub fn of(source: &Source) -> Findings {
     let findings = doctor::examine(source).into_iter().chain(stale(source));
     let catalog = server_catalog::read(source, source.place.as_ref());
     let findings = findings.chain(import_mode::of_catalog(catalog));
+    let findings = findings.chain(super::changes::findings::of_server(source));
     let findings = findings.chain(unreadable_files(source)).collect();
     Findings::new(findings, &["Keys were not checked; run neoctl verify to check them."])
 }

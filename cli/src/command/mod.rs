@@ -6,6 +6,7 @@
 mod backup;
 pub mod bench;
 pub mod changed_rows;
+pub(crate) mod changes;
 pub mod codes;
 pub mod decode;
 mod diagnose;
@@ -107,6 +108,8 @@ pub(crate) fn execute(
                 time::follow(time, user, shows_all(args, *full), source)
             })
         }
+        Action::Changes(options) if options.follow => Err(not_nested()),
+        Action::Changes(options) => changes::run(args, options, environment),
         Action::Trace(trace) => trace::run(args, trace, environment),
         Action::Region(region) => run_region(args, *region, environment),
         Action::Storage(storage) => storage::execute(args, storage, environment),

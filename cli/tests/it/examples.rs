@@ -8,8 +8,6 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use clap::CommandFactory as _;
-
 use crate::golden::neoctl_with;
 use crate::live::Live;
 use crate::real::Real;
@@ -93,7 +91,9 @@ const LOCATION: &str = "/backups/neokv";
 /// The examples that can run in any order.
 pub fn all() -> BTreeSet<String> {
     let uses_files = |example: &String| {
-        [LOCATION, "dump.rdb", "users.acl", "bundle.json"].iter().any(|it| example.contains(it))
+        [LOCATION, "dump.rdb", "users.acl", "bundle.json", " changes "]
+            .iter()
+            .any(|it| example.contains(it))
     };
     with_backups().into_iter().filter(|example| !uses_files(example)).collect()
 }
@@ -238,12 +238,17 @@ pub fn run_backups(
         " import ",
         " import-users ",
         " bundle ",
+        " changes ",
     ];
     examples.sort_by_key(|example| steps.iter().position(|step| example.contains(step)).unwrap());
+    let mut mistake = vec!["CONFIG SET journal-retention 1h", "SET user:1 ada", "FLUSHALL"];
     for example in examples {
+        if example.contains(" changes ") {
+            mistake.drain(..).for_each(|line| assert_eq!(alone.redis(line), "OK"));
+        }
         let line =
             names.iter().fold(example.clone(), |line, (real, name)| line.replace(name, real));
-        let mut words: Vec<OsString> = line.split(' ').map(OsString::from).collect();
+        let mut words: Vec<OsString> = shlex::Shlex::new(&line).map(OsString::from).collect();
         if !["--dir", "--meta"].iter().any(|source| line.contains(source)) {
             words.push(format!("--dir={}", target.display()).into());
         }

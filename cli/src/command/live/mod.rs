@@ -40,6 +40,7 @@ mod settings;
 mod stores;
 mod tso;
 
+use neokv_encoding::level::BASE;
 use neokv_inspect::Source;
 use neokv_meta::api::DescribeReply;
 use neokv_meta::api::change_request::Change;
@@ -47,6 +48,7 @@ use neokv_meta::records::Records;
 use neokv_meta::service::describe_records;
 
 use super::allow;
+use super::changes::findings as journal;
 use super::doctor::{self, Findings};
 use super::slot::Slots;
 use super::slot_map::SlotMap;
@@ -333,6 +335,9 @@ pub(crate) fn run_doctor(
             found.extend(findings::of_cluster(known));
             found.extend(growth::of_sizes(known));
             found.extend(growth::of_stores(&args.target, known));
+            let running = known.stores.iter().filter(|it| findings::is_heard(it)).map(|it| it.id);
+            let level = known.cluster.as_ref().map_or(0, |it| it.level).max(BASE);
+            found.extend(journal::of_stores(&args.target, running, level, environment.now_ms));
         }
         Err(error) => found.push(doctor::failure(error)),
     }
