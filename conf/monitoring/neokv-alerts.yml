@@ -95,6 +95,32 @@ groups:
           summary: "{{ $labels.instance }} found replicas with different data."
           runbook: docs/alerts.md#neokvreplicasdiffer
 
+      - alert: NeoKVFeedStalled
+        expr: neokv_feed_stalled_seconds > 5
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A Region holds up the change feed on {{ $labels.instance }}."
+          runbook: docs/alerts.md#neokvfeedstalled
+
+      - alert: NeoKVFeedReaderBehind
+        expr: neokv_feed_reader_lag_seconds > (neokv_journal_retention_seconds > 0) / 2
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A reader of the change feed on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
+          runbook: docs/alerts.md#neokvfeedreaderbehind
+
+      - alert: NeoKVChangesLost
+        expr: increase(neokv_feed_lost_reads_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A reader of the change feed on {{ $labels.instance }} has missed changes."
+          runbook: docs/alerts.md#neokvchangeslost
+
       - alert: NeoKVDiskAlmostFull
         expr: neokv_disk_used_ratio > 0.85
         for: 5m

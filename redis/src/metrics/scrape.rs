@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use neokv_encoding::journal::feed::Report;
 use neokv_meta::measure::certificates::{Certificates, Files};
 use neokv_meta::measure::table::{self, Description, Histogram, Metric, Read, Series};
 use neokv_meta::measure::{Export, cluster, server};
@@ -25,14 +26,45 @@ const COMMAND_METRICS: &[Metric<ServerStats>] = &[Metric {
     read: Read::Histograms("command", durations),
 }];
 
+/// The metrics of the change journal and its readers.
+const FEED_METRICS: &[Metric<Report>] = &[
+    Metric {
+        name: "neokv_journal_retention_seconds",
+        help: "This server's journal-retention; 0 if the journal is off.",
+        read: Read::Gauge(|it| it.retention_ms as f64 / 1e3),
+    },
+    Metric {
+        name: "neokv_journal_bytes",
+        help: "Size of the journals of the Regions that are led here, before compression.",
+        read: Read::WholeGauge(|it| it.bytes),
+    },
+    Metric {
+        name: "neokv_feed_reader_lag_seconds",
+        help: "How far the slowest reader of the last 30 seconds was behind the newest change.",
+        read: Read::Gauge(|it| it.reader_lag_ms as f64 / 1e3),
+    },
+    Metric {
+        name: "neokv_feed_stalled_seconds",
+        help: "How long a Region has held up this server's readers; 0 without readers.",
+        read: Read::Gauge(|it| it.stalled_ms as f64 / 1e3),
+    },
+    Metric {
+        name: "neokv_feed_lost_reads_total",
+        help: "Reads by clients and tools that were refused with CHANGESLOST.",
+        read: Read::Counter(|it| it.lost_reads),
+    },
+];
+
 /// The metrics that are measured at a scrape, by the servers that export them.
 #[must_use]
 pub fn tables() -> [(&'static str, Vec<Description>); 4] {
+    let of_commands = COMMAND_METRICS.iter().map(Metric::describe);
+    let of_feed = FEED_METRICS.iter().map(Metric::describe);
     [
         ("Every server", server::METRICS.iter().map(Metric::describe).collect()),
         ("Meta servers", cluster::META_METRICS.iter().map(Metric::describe).collect()),
         ("The meta leader", cluster::LEADER_METRICS.iter().map(Metric::describe).collect()),
-        ("Command latency", COMMAND_METRICS.iter().map(Metric::describe).collect()),
+        ("Command latency and the change feed", of_commands.chain(of_feed).collect()),
     ]
 }
 
@@ -63,6 +95,7 @@ fn certificates(config: &Config) -> Certificates {
 fn page(context: &Context, certificates: &Certificates) -> String {
     server::page(&context.store, certificates, &context.schema.catalog().current())
         + &table::render(COMMAND_METRICS, &context.stats)
+        + &table::render(FEED_METRICS, &context.services.feed().report())
 }
 
 fn durations(stats: &ServerStats) -> Series<Histogram> {

@@ -13,6 +13,7 @@ pub(crate) const PUBLIC_CODES: &[&str] = &[
     "BUSY",
     "BUSYGROUP",
     "BUSYKEY",
+    "CHANGESLOST",
     "CLUSTERDOWN",
     "CROSSSLOT",
     "ERR",

@@ -9,6 +9,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use neokv_encoding::family::Family;
 use neokv_engine::{Direction, Durability, Engine, KeyRange, Options, Read as _};
+use neokv_inspect::online::{Restore, Session};
+use neokv_redis::server::restore::RECORD_ARCHIVE;
 use neokv_tests::cluster::machine::Machine;
 use neokv_tests::cluster::{Node, PATIENCE, sandbox};
 use neokv_tests::process::{Server, built_binary, free_port};
@@ -119,6 +121,19 @@ impl Monitored {
         self.back_up_both(&[]);
     }
 
+    fn abandon_archives(&mut self) {
+        // A store's local socket is in its own network namespace.
+        let store = format!("{}:8110", self.cluster.address(0).unwrap().ip());
+        let (family, clock) = (RECORD_ARCHIVE.into(), (now() - 3600) * 1000);
+        let session = Session::remote(&store, None, PATIENCE).unwrap();
+        session.restore(Restore { family, clock, ..Restore::default() }).unwrap();
+        abandon_archive(&self.standalone);
+        self.prometheus.fires("NeoKVArchiveBehind", &["main", STANDALONE]);
+        self.cluster.wait_for_finding("archived only up to").unwrap();
+        neoctl(&format!("--meta={} backup unfollow -w", self.cluster.meta_addresses()), &[]);
+        neoctl(&format!("--dir={} backup unfollow -w", self.standalone.data().display()), &[]);
+    }
+
     fn leave_import_mode_on(&mut self) {
         let turn = |line| {
             until(line, || self.cluster.reply(0, line) == "OK");
@@ -223,6 +238,32 @@ impl Monitored {
         disk.delay_syncs(Duration::ZERO).unwrap();
     }
 
+    /// Leaves one store running.
+    fn hinder_readers(&mut self) {
+        let Monitored { prometheus, cluster, standalone, stores, .. } = self;
+        let mut client = standalone.connect().unwrap();
+        assert_eq!(ask(&mut client, "CONFIG SET journal-retention 2s"), "OK");
+        let lag = || {
+            ask(&mut client, "INCR changing");
+            ask(&mut client, "XREAD COUNT 1 STREAMS __changes__ 0");
+            std::thread::sleep(Duration::from_millis(100));
+        };
+        repeating(lag, || {
+            prometheus.fires("NeoKVFeedReaderBehind", &[STANDALONE]);
+            prometheus.has_data("neokv_journal_bytes{job='neokv'} > 0");
+        });
+        assert!(ask(&mut client, "XREAD STREAMS __changes__ 1").contains("CHANGESLOST"));
+        prometheus.fires("NeoKVChangesLost", &[STANDALONE]);
+        prometheus.has_data("neokv_errors_total{code='CHANGESLOST'} == 1");
+
+        until("the journal", || cluster.reply(0, "CONFIG SET journal-retention 1h") == "OK");
+        // A store that had kept all leaders would still know that no change is missing.
+        cluster.kill_together(&[0, 1, 2].map(Node::Store)).unwrap();
+        cluster.restart(0).unwrap();
+        let read = || drop(cluster.reply(0, "XREAD STREAMS __changes__ 0"));
+        repeating(read, || prometheus.fires("NeoKVFeedStalled", &[&stores[0]]));
+    }
+
     fn corrupt_a_replica(&mut self) {
         self.cluster.stop(Node::Store(1)).unwrap();
         let dir = self.cluster.server(1).unwrap().data();
@@ -258,8 +299,9 @@ fn each_fault_fires_its_alert_and_a_healthy_cluster_none() {
     // Two stores and two meta servers have restarted since.
     it.prometheus.has_data(&format!("count({BACKUP} > time() - 3600) == 7"));
     it.corrupt_a_replica();
+    it.hinder_readers();
     it.standalone.kill().unwrap();
-    it.cluster.kill_together(&[0, 1, 2].map(Node::Store)).unwrap();
+    it.cluster.kill_together(&[Node::Store(0)]).unwrap();
     it.prometheus.fires("NeoKVAllDown", &["main", STANDALONE]);
 
     let (runbook, mut alerts) = (shipped("docs/alerts.md"), BTreeSet::new());
