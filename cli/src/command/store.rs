@@ -69,7 +69,7 @@ fn holds(family: Family) -> &'static str {
         Family::Metadata => "one row per key",
         Family::Subkey => "fields, members, elements",
         Family::ZsetScore => "sorted set score index",
-        Family::Expire => "expiry index",
+        Family::Expire => "expiry index, change journal",
         Family::SlotStats => "key counts by slot",
     }
 }

@@ -29,7 +29,7 @@ struct Count {
 
 /// Checks a whole store.
 pub fn verify(source: &Source, report: Report<'_>) -> Verified {
-    let found = verify::verify(source, report);
+    let (found, journal_rows) = verify::verify_and_count(source, report);
     let counts = [
         ("entries", found.entries, "Raft log entries of all Regions"),
         ("keys", found.keys, "metadata rows, one per key"),
@@ -44,10 +44,13 @@ pub fn verify(source: &Source, report: Report<'_>) -> Verified {
             "outdated expiry index rows; removed in the background",
         ),
     ];
+    let journal = ("journal", journal_rows, "heads and records of the change journal");
     Verified {
         counts: counts
+            .into_iter()
+            .chain((journal_rows > 0).then_some(journal))
             .map(|(kind, rows, remark)| Count { kind, rows: Number(rows), remark })
-            .into(),
+            .collect(),
         gaps: found.gaps.into_iter().map(SlotsView::from).collect(),
         problems: found.problems,
     }

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use neokv_encoding::explain::{self, Explained, Span};
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::{Position, RowKey};
 use neokv_encoding::key::{ExpireKey, ScoreKey, SubkeyKey, UserKey};
 use neokv_encoding::slot::slot_of;
 use neokv_inspect::key::Key;
@@ -51,7 +52,34 @@ fn add_fields(span: &Span, line: &mut String) {
 
 impl Serialize for StoredKey {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.family == Family::Expire
+            && let Ok(key) = RowKey::decode(&self.bytes)
+        {
+            return three_ways(&self.bytes, &JournalKey::from(key), serializer);
+        }
         three_ways(&self.bytes, &Decoded::of(self.family, &self.bytes), serializer)
+    }
+}
+
+/// What a key of the change journal says. [`Decoded`] is released, and cannot grow.
+#[derive(Serialize)]
+#[serde(tag = "kind")]
+enum JournalKey {
+    #[serde(rename = "journal_head")]
+    Head { slot: u16 },
+    #[serde(rename = "journal_record")]
+    Record { lane: u16, timestamp: Number, time: Timestamp, last_index: u32, piece: u16 },
+}
+
+impl From<RowKey> for JournalKey {
+    fn from(key: RowKey) -> JournalKey {
+        match key {
+            RowKey::Head(slot) => JournalKey::Head { slot },
+            RowKey::Record(last @ Position { timestamp, lane, index }, piece) => {
+                let (timestamp, time) = (Number(timestamp), Timestamp(last.ms()));
+                JournalKey::Record { lane, timestamp, time, last_index: index, piece }
+            }
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
+use neokv_encoding::journal::{Id, RowKey};
 use neokv_encoding::key::{
     self, DefaultKey, ExpireKey, ScoreKey, SubkeyFamilyRef, SubkeyKey, UserKey,
 };
@@ -37,6 +38,12 @@ fuzz_target!(|bytes: &[u8]| {
     }
     if let Ok(DefaultKey::Ingest { region }) = key::decode_default(bytes) {
         assert_eq!(key::ingest(region), bytes);
+    }
+    if let Ok(row) = RowKey::decode(bytes) {
+        assert_eq!(row.encode(), bytes);
+    }
+    if let Ok(id) = String::from_utf8_lossy(bytes).parse::<Id>() {
+        assert_eq!(id.to_string().parse(), Ok(id));
     }
     let end = key::prefix_end(bytes);
     assert!(end.is_empty() || end.as_slice() > bytes);

@@ -6,6 +6,7 @@ use libfuzzer_sys::fuzz_target;
 use neokv_encoding::{
     backup, double, explain,
     identity::Identity,
+    journal::{Effect, Head, Page, Piece},
     marker::{self, Marker},
     metadata::{self, KeyRecord},
     raft::{LogId, Membership, Vote},
@@ -62,6 +63,7 @@ fuzz_target!(|bytes: &[u8]| {
         assert_eq!(value.encode(), bytes);
     }
     stream_rows(bytes);
+    journal(bytes);
     backup_files(bytes);
 });
 
@@ -83,6 +85,23 @@ fn stream_rows(bytes: &[u8]) {
     }
     if let Ok(value) = stream::State::decode(bytes) {
         assert_eq!(value.encode(), bytes);
+    }
+}
+
+fn journal(bytes: &[u8]) {
+    if let Ok(head) = Head::decode(bytes) {
+        assert_eq!(head.encode(), bytes);
+    }
+    if let Ok(piece) = Piece::decode(bytes) {
+        assert_eq!(piece.encode(), bytes);
+        assert!(piece.end() > piece.offset);
+    }
+    if let Ok(page) = Page::decode(bytes.to_vec().into()) {
+        assert_eq!(page.encode(), bytes);
+    }
+    if let Ok(effect) = Effect::take(&mut bytes.to_vec().into()) {
+        assert!(bytes.starts_with(effect.bytes()));
+        assert!(effect.command().len() >= if effect.flushed().is_some() { 4 } else { 2 });
     }
 }
 

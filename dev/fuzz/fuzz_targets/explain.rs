@@ -28,6 +28,10 @@ fuzz_target!(|bytes: &[u8]| {
         let (key, value) = bytes.split_at(bytes.len().min(9));
         check(&explain::value(family, key, value), value);
     }
+    // The keys of a journal's head and of its records.
+    for (key, value) in [2, 16].into_iter().filter_map(|at| bytes.split_at_checked(at)) {
+        check(&explain::value(Family::Expire, key, value), value);
+    }
     for &kind in KeyType::ALL {
         check(&explain::part_of(kind, bytes), bytes);
     }

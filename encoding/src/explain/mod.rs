@@ -226,6 +226,12 @@ pub fn value(family: Family, key: &[u8], value: &[u8]) -> Explained {
         Family::Expire if let Ok(key) = crate::journal::RowKey::decode(key) => {
             journal::value(key, value)
         }
+        Family::Expire
+            if key.is_empty()
+                && let Some(row) = journal::keyless(value) =>
+        {
+            row
+        }
         Family::Expire if !value.is_empty() => side::expiry_cause(value),
         Family::ZsetScore | Family::Expire => empty(value),
         Family::SlotStats => stats(value),

@@ -12,6 +12,7 @@ use neokv_encoding::{
     explain::{self, Explained, Span},
     family::Family,
     identity::Identity,
+    journal::{EffectWriter, Head},
     key::{self, RaftStateKind, RegionKind, UserKey},
     marker,
     metadata::{Header, KeyRecord, KeyType},
@@ -140,6 +141,19 @@ fn rank_roots() -> Vec<Explained> {
     [1, 0].map(explain).into()
 }
 
+/// The keys and values of a journal's head and of a record.
+fn journal_rows() -> Vec<Explained> {
+    let mut head = Head::default();
+    let mut rows = vec![(Head::key(0).to_vec(), head.encode())];
+    let mut effects = EffectWriter::default();
+    effects.begin(0, "del", b"a").begin(0, "hset", b"user").word("name").word("Ada").end_unit();
+    head.append((0, 1_700_000_000_000), &effects, |key, value| rows.push((key, value)));
+    let explain = |(key, value): &(Vec<u8>, Vec<u8>)| {
+        [explain::key(Family::Expire, key), explain::value(Family::Expire, key, value)]
+    };
+    rows.iter().flat_map(explain).collect()
+}
+
 /// Every format, by the name of its table, with its samples explained.
 fn formats() -> Vec<(String, Vec<Explained>)> {
     let mut formats = Vec::new();
@@ -178,6 +192,7 @@ fn formats() -> Vec<(String, Vec<Explained>)> {
     let score = explain::part_of(KeyType::Zset, &double::encode_value(1.5));
     formats.push(("score".into(), vec![score]));
     formats.push(("rank index root".into(), rank_roots()));
+    formats.extend(journal_rows().into_iter().map(|it| (it.what.clone(), vec![it])));
     let manifests = descriptors().into_iter().zip(applied()).enumerate();
     let manifests = manifests.map(|(more, (descriptor, applied))| {
         let names = [Family::Metadata, Family::SlotStats, Family::Subkey];

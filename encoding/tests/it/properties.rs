@@ -12,6 +12,7 @@ use neokv_encoding::{
     explain::{self, Explained, Span, render},
     family::Family,
     identity::Identity,
+    journal::RowKey,
     key::{
         self, ExpireKey, RaftStateKind, RegionKind, ScoreKey, SubkeyFamilyRef, SubkeyKey, UserKey,
     },
@@ -392,7 +393,8 @@ proptest! {
         agree(&UserKey::decode_metadata(bytes), &key(Family::Metadata), bytes, foreign);
         agree(&SubkeyFamilyRef::decode(bytes), &key(Family::Subkey), bytes, foreign);
         agree(&ScoreKey::decode(bytes), &key(Family::ZsetScore), bytes, foreign);
-        agree(&ExpireKey::decode(bytes), &key(Family::Expire), bytes, foreign);
+        let of_expire = ExpireKey::decode(bytes).map(drop).or(RowKey::decode(bytes).map(drop));
+        agree(&of_expire, &key(Family::Expire), bytes, foreign);
         agree(&key::decode_raft_log(bytes), &key(Family::RaftLog), bytes, "");
         agree(&key::decode_raft_state(bytes), &key(Family::RaftState), bytes, "");
         agree(&key::decode_region(bytes), &key(Family::Region), bytes, "");

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Deadlines;
+use neokv_encoding::journal::Head;
 use neokv_encoding::key::{self, ExpireKey, ScoreRef, SubkeyFamilyRef, UserKey};
 use neokv_encoding::metadata::{Header, KeyRecord, KeyType};
 use neokv_encoding::slot::slot_of;
@@ -53,12 +54,16 @@ impl Checker<'_> {
         mut check: impl FnMut(&mut Self, &[u8], &[u8]) -> Result<(), DecodeError>,
     ) -> Option<u64> {
         let mut decoded = 0;
-        let walked = scan(self.source, family, KeyRange::all(), report, |key, value| {
-            match check(self, key, value) {
+        // The change journal follows the expiry index, and has a check of its own.
+        let range = match family {
+            Family::Expire => KeyRange::new(Vec::new(), Head::key(0)),
+            _ => KeyRange::all(),
+        };
+        let walked =
+            scan(self.source, family, range, report, |key, value| match check(self, key, value) {
                 Ok(()) => decoded += 1,
                 Err(error) => self.problems.unreadable(family, key, &error),
-            }
-        });
+            });
         self.problems.note(walked).map(|_| decoded)
     }
 

@@ -12,11 +12,13 @@
 //! | streams | recorded first ids and counts of groups, consumers and pending entries are right |
 //! | expiries | each key that expires is in the index of the cleaner |
 //! | counts | each slot has as many keys as its count says |
+//! | the change journal | effects can be read; each lane has no gap, and ends as its head says |
 //!
 //! Orphans and stale expiries are counted and are no problem: deleting leaves them behind on
 //! purpose. RocksDB compares the checksum of each block that is read.
 
 mod fields;
+mod journal;
 mod keys;
 mod ranks;
 mod regions;
@@ -54,9 +56,16 @@ pub struct Verified {
 
 /// Checks a whole store.
 pub fn verify(source: &Source, report: Report<'_>) -> Verified {
+    verify_and_count(source, report).0
+}
+
+/// As [`verify`], with the number of journal rows, for which [`Verified`] has no field.
+#[doc(hidden)]
+pub fn verify_and_count(source: &Source, report: Report<'_>) -> (Verified, u64) {
     let mut problems = Problems::default();
     check_records(source, &mut problems);
     let entries = regions::check_logs(source, report, &mut problems);
     let counted = keys::check(source, report, &mut problems);
-    Verified { gaps: gaps(source), entries, problems: problems.sentences(), ..counted }
+    let rows = journal::check(source, report, &mut problems);
+    (Verified { gaps: gaps(source), entries, problems: problems.sentences(), ..counted }, rows)
 }

@@ -4,6 +4,7 @@ use neokv_encoding::family::Family::{
     self, Expire, Metadata, RaftLog, RaftState, SlotStats, Subkey, ZsetScore,
 };
 use neokv_encoding::field_expiry::{Cause, Row, Summary, encode_time};
+use neokv_encoding::journal::{EffectWriter, Head, PIECE_BYTES};
 use neokv_encoding::key::{self, RaftStateKind};
 use neokv_encoding::meta::proto::{self, record::Kind};
 use neokv_encoding::meta::{Name, Stored};
@@ -302,4 +303,43 @@ fn the_regions_of_a_meta_server_have_each_slot_once() {
         let fits = found.iter().zip(expected).all(|(found, words)| found.contains(words));
         assert!(fits && found.len() == expected.len(), "{found:#?}");
     }
+}
+
+type Rows = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// Writes a journal after a change to its rows: the head, a record of two pieces, and three short
+/// records.
+fn journal(change: impl FnOnce(&mut Rows, Head)) -> impl FnOnce(&mut Batch<'_>) {
+    let (mut head, mut rows) = (Head { generation: 1, is_on: true, ..Head::default() }, Vec::new());
+    for length in [PIECE_BYTES, 1, 1, 1] {
+        let mut effects = EffectWriter::default();
+        effects.begin(0, "set", b"key").word(vec![7; length]).end_unit();
+        head.append((0, NOW_MS), &effects, |key, value| rows.push((key, value)));
+    }
+    rows.insert(0, (Head::key(0).into(), head.encode()));
+    change(&mut rows, head);
+    move |batch| rows.into_iter().for_each(|(key, value)| batch.put(Expire, key, value))
+}
+
+#[test]
+fn a_whole_or_trimmed_journal_changes_no_count() {
+    let plain = verify(&changed(|_| {}).0, &mut |_| {});
+    for trimmed in [1..1, 1..3] {
+        let (source, _dir) = changed(journal(|rows, _| drop(rows.drain(trimmed))));
+        assert_eq!(verify(&source, &mut |_| {}), plain);
+    }
+}
+
+#[test]
+fn journal_records_must_fit_each_other_and_their_head() {
+    finds("invalid effect", journal(|rows, _| drop(rows.remove(1))));
+    finds("invalid effect", journal(|rows, _| rows[3].1[12] = 0xff));
+    finds("rows are missing before", journal(|rows, _| drop(rows.remove(4))));
+    finds("does not end at its head", journal(|rows, _| rows.truncate(5)));
+    finds("does not end at its head", journal(|rows, _| rows.truncate(1)));
+    finds("has no head", journal(|rows, _| drop(rows.drain(..5))));
+    finds("journal clock", journal(|rows, _| rows[0].1.truncate(5)));
+    finds("no Region starts", journal(|rows, it| rows.push((Head::key(9).into(), it.encode()))));
+    let earlier = |head: Head| Head { clock: head.clock - 1, ..head }.encode();
+    finds("newer than its Region's head", journal(|rows, head| rows[0].1 = earlier(head)));
 }

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Cause;
-use neokv_encoding::key;
 use neokv_encoding::raft::LogId;
+use neokv_encoding::slot::SlotRange;
 use neokv_encoding::slot_stats::SlotStats;
+use neokv_encoding::{journal, key};
 use neokv_engine::{Direction, Engine, EngineError, EngineStats, KeyRange, Read};
 use neokv_raftstore::Status;
 
@@ -191,7 +192,11 @@ pub(crate) fn all_keys(engine: &Engine) -> Option<u64> {
 
 /// Adds up the counts that apply keeps. A count that cannot be read is left out of the sum.
 fn keys(engine: &Engine, counted: &Counted) -> Result<Keys, EngineError> {
-    let mut rows = engine.cursor(Family::SlotStats, KeyRange::all(), Direction::Forward)?;
+    keys_in(engine, counted, KeyRange::all())
+}
+
+fn keys_in(engine: &Engine, counted: &Counted, range: KeyRange) -> Result<Keys, EngineError> {
+    let mut rows = engine.cursor(Family::SlotStats, range, Direction::Forward)?;
     let mut keys = Keys::default();
     while let Some((row, value)) = rows.next()? {
         let of_slot = SlotStats::decode(value).map_or(0, |stats| stats.keys);
@@ -213,16 +218,30 @@ fn expires(
     keys: Keys,
 ) -> (ExpiryFacts, u64) {
     let Ok(found) = count_expires(engine, counted) else { return Default::default() };
-    let Sample { keys: mut count, mut hashes, rows, is_whole } = found;
+    let Sample { keys: mut count, mut hashes, rows, is_whole, .. } = found;
     if !is_whole {
         // RocksDB estimates the whole store; the counted keys get their share of that.
         let family = stats.families.iter().find(|stats| stats.family == Family::Expire);
         let all_rows = family.map_or(0, |stats| stats.keys).max(COUNTED_EXPIRES);
         let share = scaled(all_rows, keys.counted, keys.all).unwrap_or(0);
+        let share = share.min(beside_journal(engine, counted, &found, keys).unwrap_or(u64::MAX));
         count = count.max(scaled(share, count, rows).unwrap_or(share));
         hashes = hashes.max(scaled(share, hashes, rows).unwrap_or(0));
     }
     (ExpiryFacts { count, exact: is_whole }, hashes)
+}
+
+/// The rows of all counted keys, extrapolated from the sampled slots, if RocksDB's estimate also
+/// counts records of the change journal.
+fn beside_journal(engine: &Engine, counted: &Counted, sample: &Sample, keys: Keys) -> Option<u64> {
+    let (start, end) = journal::record_bounds(SlotRange::ALL);
+    let bytes = engine.approximate_size(Family::Expire, &KeyRange::new(start, end));
+    bytes.ok().filter(|bytes| *bytes > 0)?;
+    let (slot, rows_of_slot) = sample.last_slot;
+    let before =
+        keys_in(engine, counted, KeyRange::new(Vec::new(), key::slot_prefix(slot))).ok()?;
+    // The sample ends inside its last slot, of which only the expiring keys were seen.
+    scaled(keys.counted, sample.rows, before.counted.saturating_add(rows_of_slot))
 }
 
 fn scaled(number: u64, part: u64, whole: u64) -> Option<u64> {
@@ -238,6 +257,8 @@ struct Sample {
     /// Those of hashes whose fields do.
     hashes: u64,
     is_whole: bool,
+    /// The last slot that was examined, and how many of the rows are in it.
+    last_slot: (u16, u64),
 }
 
 /// Counts among the first [`COUNTED_EXPIRES`] rows of the counted slots.
@@ -248,7 +269,12 @@ fn count_expires(engine: &Engine, counted: &Counted) -> Result<Sample, EngineErr
         let mut rows =
             engine.cursor(Family::Expire, KeyRange::new(start, end), Direction::Forward)?;
         while let Some((row, value)) = rows.next()? {
-            if key::ExpireKey::decode(row).is_ok_and(|key| counted.has(key.slot, key.namespace)) {
+            let key = key::ExpireKey::decode(row).ok();
+            if let Some(key) = key.as_ref().filter(|key| key.slot != sample.last_slot.0) {
+                sample.last_slot = (key.slot, 0);
+            }
+            if key.is_some_and(|key| counted.has(key.slot, key.namespace)) {
+                sample.last_slot.1 += 1;
                 let cause = Cause::decode(value).unwrap_or_default();
                 sample.rows += 1;
                 sample.keys += u64::from(cause != Cause::Fields);
