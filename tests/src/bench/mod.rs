@@ -6,6 +6,9 @@
 //! compared with `redis-server --appendonly yes --appendfsync always`, which promises what NeoKV's
 //! default promises (an OK is on the disk); a read is compared with plain `redis-server`.
 //!
+//! System calls are counted with `perf` or `strace` in a separate short round, and shown as `-` if
+//! neither is available.
+//!
 //! | module | what it is |
 //! | --- | --- |
 //! | [`arguments`] | command lines |

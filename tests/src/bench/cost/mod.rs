@@ -10,6 +10,10 @@
 //! left out: write-behind, compaction, heartbeats to the meta servers and the search for expired
 //! keys.
 //!
+//! Clusters run with `--follower-pause 0ms`, so every entry and commit notice goes to both
+//! followers; under load the default sends fewer messages. Valgrind slows the server down, so
+//! `insert` prefetches more eagerly than it does natively.
+//!
 //! | module | what it is |
 //! | --- | --- |
 //! | `callgrind` | starts, controls and reads the counter |
