@@ -18,10 +18,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     for message in messages.filter(|message| message.name() == "BackupManifest") {
         message.name = Some("Manifest".into());
     }
-    prost_build::Config::new()
+    let mut config = prost_build::Config::new();
+    for name in ["Cut", "Clock", "Segment", "Schema"] {
+        config.message_attribute(format!(".neokv.backup.Journal{name}"), "#[doc(hidden)]");
+    }
+    config
         .bytes(["."])
         .message_attribute(".neokv.backup.Manifest", "#[non_exhaustive]")
         .field_attribute(".neokv.backup.Manifest.catalog", "#[doc(hidden)]")
+        .field_attribute(".neokv.backup.Manifest.journal", "#[doc(hidden)]")
         .extern_path(".neokv.catalog.Catalog", "crate::catalog::Catalog")
         .compile_fds(files)?;
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("messages.rs"), table)?;

@@ -20,7 +20,7 @@ const MAX_MANIFEST_BYTES: u64 = 256 << 20;
 /// so a wrong clock cannot make a new one look old.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupId {
-    number: u64,
+    pub(crate) number: u64,
     time: String,
     /// The first digits of the id of the cluster or standalone server.
     pub(crate) source: String,
@@ -88,14 +88,8 @@ impl Backup {
         let bytes = location.get(&path, MAX_MANIFEST_BYTES)?;
         match Manifest::from_file(&bytes.map_err(|why| corrupt(location, &path, why))?) {
             Ok(manifest) => Ok(Backup { id, manifest }),
-            Err(error @ DecodeError::Unknown { .. }) => Err(BackupError::Failed {
-                code: ErrorKind::NewerBackup,
-                what: "the backup is in a format that this release does not know",
-                place: location.place(&path),
-                why: error.to_string(),
-                hint: "use the neoctl of the release that wrote it, or a later one",
-            }),
-            Err(error) => Err(corrupt(location, &path, error.to_string())),
+            Err(error) => Err(newer(location, &path, &error)
+                .unwrap_or_else(|| corrupt(location, &path, error.to_string()))),
         }
     }
 
@@ -233,6 +227,17 @@ fn missing(location: &Location, newest: Option<&BackupId>) -> BackupError {
     let (code, what) = (ErrorKind::Missing, "there is no such backup");
     let hint = "neoctl backup list LOCATION";
     BackupError::Failed { code, what, place: location.name.clone(), why, hint }
+}
+
+/// The error for a file that cannot be decoded, if that is because a newer release wrote it.
+pub(crate) fn newer(location: &Location, path: &str, error: &DecodeError) -> Option<BackupError> {
+    matches!(error, DecodeError::Unknown { .. }).then(|| BackupError::Failed {
+        code: ErrorKind::NewerBackup,
+        what: "the backup is in a format that this release does not know",
+        place: location.place(path),
+        why: error.to_string(),
+        hint: "use the neoctl of the release that wrote it, or a later one",
+    })
 }
 
 pub(crate) fn corrupt(location: &Location, path: &str, why: String) -> BackupError {

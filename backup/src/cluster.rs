@@ -5,9 +5,12 @@
 //! 3. Namespaces, settings and the catalog are set.
 //! 4. The rows go through the Raft log of whichever Region has their slots. Regions split and move
 //!    meanwhile as under any other load, so the size of the cluster does not matter.
-//! 5. The record is removed, and the stores serve.
+//! 5. For a restore to a time, the changes are replayed, and then their positions are deleted.
+//! 6. The record is removed, and the stores serve.
 //!
 //! Every step can be repeated, so a restore that was interrupted is run again from the start.
+//! But rows would undo changes, and without positions these would be applied twice. So both parts
+//! of step 5 are *phases* in the record, before which no run goes back.
 
 use std::collections::btree_map::{BTreeMap, Entry};
 
@@ -15,13 +18,15 @@ use bytes::Bytes;
 use neokv_encoding::backup::file::DataFile;
 use neokv_encoding::backup::rows;
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::{Change as KeyChange, Page, Position};
 use neokv_encoding::meta::proto;
-use neokv_encoding::slot::SlotRange;
+use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 use neokv_inspect::key_list::Part;
 use neokv_inspect::online::{Restore, Session};
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{ChangeSettings, DescribeReply, PutNamespace};
-use neokv_redis::server::restore::CLEAR;
+use neokv_meta::decide::restore::NEXT_PHASE;
+use neokv_redis::server::restore::{CLEAR, FORGET, REPLAY, UNFINISHED, pack};
 
 use crate::catalog::Backup;
 use crate::cut::{self, Cut};
@@ -29,6 +34,7 @@ use crate::error::{BackupError, ErrorKind};
 use crate::location::Location;
 use crate::preflight::{self, Contents};
 use crate::progress::Progress;
+use crate::replay::Replay;
 use crate::retry::{AGAIN, retry};
 use crate::target::{self, MetaWriter, Target};
 use crate::workers::{self, Job};
@@ -36,21 +42,28 @@ use crate::workers::{self, Job};
 /// A log entry is closed once its rows have this many bytes.
 const ENTRY_BYTES: usize = 512 << 10;
 
+/// Changes are sent by this many threads, each for an equal share of the slots.
+const SENDERS: u16 = 4;
+
+/// Slots whose positions one request deletes, in all namespaces.
+const FORGET_SLOTS: u16 = 512;
+
 /// Carries out all steps.
 pub fn restore(
     target: &dyn Target,
-    (location, backup): (&Location, &Backup),
+    (location, backup, replay): (&Location, &Backup, Option<&Replay>),
     contents: &Contents,
     progress: &mut dyn Progress,
     meta: &dyn MetaWriter,
 ) -> Result<(), BackupError> {
-    let id = backup.id.to_string();
+    let id = preflight::name(backup, replay);
     let change = |change| meta.change(change);
     let state = |is_loading| proto::Restore { backup: id.clone(), is_loading };
     // The stores refuse clients after the first change, so no later error may say that nothing was
     // changed, unless that change was taken back.
     let unfinished = |error| unfinished(target, error);
-    if !preflight::check(target, backup, contents)? {
+    let phases_done = preflight::check(target, (backup, replay), contents)?;
+    if phases_done.is_none() {
         progress.say("waiting for the stores to refuse clients");
         change(Change::Restore(state(false)))?;
         let ready = retry(target, || all_stores_say(target, &id, |_| true));
@@ -62,9 +75,42 @@ pub fn restore(
         }
         change(Change::Restore(state(true))).map_err(unfinished)?;
     }
-    schema_changes(backup).into_iter().try_for_each(change).map_err(unfinished)?;
+    let mut record = state(true);
+    for phase in phases_done.unwrap_or(0)..=if replay.is_some() { 2 } else { 0 } {
+        record.backup = id.chars().chain(std::iter::repeat_n(NEXT_PHASE, phase)).collect();
+        let id = record.backup.as_str();
+        let Some(replay) = replay.filter(|_| phase > 0) else {
+            load(target, (location, backup, id), progress, meta).map_err(unfinished)?;
+            continue;
+        };
+        change(Change::Restore(record.clone())).map_err(unfinished)?;
+        retry(target, || all_stores_say(target, id, is_running)).map_err(unfinished)?;
+        let mut senders: Vec<Loader> = (0..SENDERS).map(|_| Loader::default()).collect();
+        if phase == 1 {
+            replay.for_each_batch(location, progress, |batch| {
+                in_shares(&mut senders, |sender, slots| sender.replay((target, id), slots, batch))
+            })
+        } else {
+            progress.say("deleting the positions of the replay");
+            in_shares(&mut senders, |sender, slots| sender.forget((target, id), slots))
+        }
+        .map_err(unfinished)?;
+    }
+    change(Change::EndRestore(record)).map_err(unfinished)?;
+    wait_until_served(target);
+    Ok(())
+}
+
+/// Steps 3 and 4.
+fn load(
+    target: &dyn Target,
+    (location, backup, id): (&Location, &Backup, &str),
+    progress: &mut dyn Progress,
+    meta: &dyn MetaWriter,
+) -> Result<(), BackupError> {
+    schema_changes(backup).into_iter().try_for_each(|change| meta.change(change))?;
     if let Some(catalog) = backup.manifest.catalog.as_ref().filter(|it| !it.is_empty()) {
-        meta.put_catalog(catalog).map_err(unfinished)?;
+        meta.put_catalog(catalog)?;
     }
 
     // Metadata first: without it, compaction would drop the other rows as orphans.
@@ -72,19 +118,34 @@ pub fn restore(
     let (first, rest): (Vec<_>, Vec<_>) = backup.files().partition(is_metadata);
     for (jobs, activity) in [(first, "restoring keys"), (rest, "restoring elements")] {
         workers::for_each(&jobs, (activity, progress), |loader: &mut Loader, job| {
-            loader.load(target, &id, job.0.clock, &backup.read_file(location, job)?)
-        })
-        .map_err(unfinished)?;
+            loader.load(target, id, job.0.clock, &backup.read_file(location, job)?)
+        })?;
     }
-    change(Change::EndRestore(state(true))).map_err(unfinished)?;
-    wait_until_served(target);
     Ok(())
+}
+
+/// Has each sender work on its share of the slots, and waits for all.
+fn in_shares(
+    senders: &mut [Loader],
+    work: impl Fn(&mut Loader, SlotRange) -> Result<(), BackupError> + Sync,
+) -> Result<(), BackupError> {
+    let (work, share) = (&work, SLOTS / SENDERS);
+    std::thread::scope(|scope| {
+        let shares = (0..SENDERS).map(|it| SlotRange { start: it * share, end: (it + 1) * share });
+        let all = senders.iter_mut().zip(shares);
+        let threads: Vec<_> = all.map(|(it, slots)| scope.spawn(move || work(it, slots))).collect();
+        let mut joined = threads.into_iter().map(|thread| thread.join());
+        joined.try_for_each(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+    })
+}
+
+fn is_running(silent_ms: u64) -> bool {
+    silent_ms < 3000
 }
 
 /// Cannot fail, because the restore has ended either way: a store that is down serves when it is
 /// back.
 fn wait_until_served(target: &dyn Target) {
-    let is_running = |silent_ms| silent_ms < 3000;
     let _served = retry(target, || all_stores_say(target, "", is_running));
 }
 
@@ -214,6 +275,86 @@ impl Loader {
         Ok(())
     }
 
+    /// Applies a batch to some slots. No client looks on, so only the order in each slot matters.
+    fn replay(
+        &mut self,
+        to: (&dyn Target, &str),
+        share: SlotRange,
+        batch: &[KeyChange],
+    ) -> Result<(), BackupError> {
+        if let [flush] = batch
+            && let Some(flushed) = flush.effect.flushed()
+        {
+            let (mut start, end) = (flushed.start.max(share.start), flushed.end.min(share.end));
+            while start < end {
+                let request = |slots: SlotRange| (page(batch.to_vec()), slots.end);
+                start = self.step(to, REPLAY, SlotRange { start, end }, request)?;
+            }
+            return Ok(());
+        }
+        let slotted = batch.iter().map(|change| (slot_of(change.effect.key()), change));
+        let mut own: Vec<_> = slotted.filter(|(slot, _)| share.contains(*slot)).collect();
+        own.sort_by_key(|(slot, _)| *slot);
+        let mut rest = &own[..];
+        while let Some(&(start, _)) = rest.first() {
+            let sent = self.step(to, REPLAY, SlotRange { start, ..share }, |slots| {
+                let mut weight = 0;
+                let head = rest.iter().take_while(|(slot, change)| {
+                    let has_room = weight < ENTRY_BYTES;
+                    weight += change.weight();
+                    has_room && slots.contains(*slot)
+                });
+                let head: Vec<KeyChange> = head.map(|&(_, change)| change.clone()).collect();
+                let count = head.len();
+                (page(head), count)
+            })?;
+            rest = rest.get(sent..).unwrap_or_default();
+        }
+        Ok(())
+    }
+
+    fn forget(&mut self, to: (&dyn Target, &str), mut rest: SlotRange) -> Result<(), BackupError> {
+        while !rest.is_empty() {
+            let slots = SlotRange { end: rest.end.min(rest.start + FORGET_SLOTS), ..rest };
+            rest.start = self.step(to, FORGET, slots, |slots| (Bytes::new(), slots.end))?;
+        }
+        Ok(())
+    }
+
+    /// Carries out a step on as many of these slots as the first one's Region has. `request` is
+    /// given those, and makes the step's bytes and the result.
+    fn step<T>(
+        &mut self,
+        (target, id): (&dyn Target, &str),
+        kind: &str,
+        wanted: SlotRange,
+        request: impl Fn(SlotRange) -> (Bytes, T),
+    ) -> Result<T, BackupError> {
+        loop {
+            let outcome = retry(target, || {
+                let (owned, session) = self.leader_of(target, wanted.start)?;
+                let slots = SlotRange { end: wanted.end.min(owned.end), ..wanted };
+                let ((rows, result), clock) = (request(slots), pack(slots));
+                match session.restore(Restore {
+                    backup: id.into(),
+                    family: kind.into(),
+                    rows,
+                    clock,
+                }) {
+                    Ok(()) => Ok(Some(result)),
+                    Err(error) if error.why() == UNFINISHED => Ok(None),
+                    Err(error) => {
+                        *self = Loader::default();
+                        Err(format!("{}: {}", error.place(), error.why()))
+                    }
+                }
+            })?;
+            if let Some(result) = outcome {
+                return Ok(result);
+            }
+        }
+    }
+
     /// The slots of the Region that has a slot, and a session with its leader.
     fn leader_of(
         &mut self,
@@ -247,4 +388,10 @@ fn head(run: &[u8], slots: SlotRange) -> Vec<u8> {
         rows::push(&mut head, row.key, row.value);
     }
     head
+}
+
+fn page(mut changes: Vec<KeyChange>) -> Bytes {
+    changes.sort_unstable_by_key(|change| change.position);
+    let end = changes.last().map(|last| last.position).unwrap_or_default();
+    Page { after: Position::default(), end, changes }.encode().into()
 }

@@ -5,7 +5,7 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use neokv_encoding::backup::file::DataFile;
-use neokv_encoding::backup::proto::{BackupNamespace, BackupRegion, Manifest};
+use neokv_encoding::backup::proto::{BackupNamespace, BackupRegion, JournalCut, Manifest};
 use neokv_encoding::backup::rows;
 use neokv_encoding::catalog::{Catalog, LEVEL};
 use neokv_encoding::family::Family;
@@ -23,9 +23,10 @@ use crate::boundary::ends_file;
 use crate::catalog::{self, Backup, BackupId};
 use crate::cut::Cut;
 use crate::error::{BackupError, ErrorKind};
+use crate::feed::{Clocks, Feed};
 use crate::location::{Location, MANIFESTS};
 use crate::lock::Lock;
-use crate::progress::Progress;
+use crate::progress::{self, Progress};
 use crate::target::Target;
 use crate::upload::Uploader;
 
@@ -77,6 +78,8 @@ pub fn create(
     let mut attempt = 1;
     let (manifest, paused, catalog, cached) = loop {
         progress.say("taking a consistent snapshot");
+        // With an idle Region's old journal clock, a replay would begin long before the backup.
+        let _only_with_a_journal = Feed::open(target).and_then(|mut feed| feed.now(true));
         let cut = Cut::take_or_fall_back(target, options.max_pause, options.fallback)?;
         let catalog = read_catalog(target, &cut)?;
         match copier.copy(target, location, &cut, progress) {
@@ -111,19 +114,23 @@ pub fn read_catalog(target: &dyn Target, cut: &Cut) -> Result<Catalog, BackupErr
     }
 }
 
+/// A restored copy has no backup and no archive of its own yet.
+pub(crate) fn without_records(mut catalog: Catalog) -> Catalog {
+    (catalog.last_backup_ms, catalog.archived_ms) = (0, 0);
+    catalog
+}
+
 /// Writes the manifest, if all its files are there.
 fn commit(
     location: &Location,
-    (mut manifest, mut catalog): (Manifest, Catalog),
+    (mut manifest, catalog): (Manifest, Catalog),
     progress: &mut dyn Progress,
 ) -> Result<Backup, BackupError> {
     // The first lock may have expired while this process was suspended, and let a prune in.
     let lock = Lock::shared(location, progress)?;
     let id = BackupId::after(&catalog::ids(location)?, &manifest);
-    // A restored copy has no backup of its own yet.
-    catalog.last_backup_ms = 0;
     let has_catalog = manifest.level >= LEVEL || !catalog.is_empty();
-    manifest.catalog = has_catalog.then_some(catalog);
+    manifest.catalog = has_catalog.then(|| without_records(catalog));
     let backup = Backup { id, manifest };
     missing_file(location, &backup)?.map_or(Ok(()), Err)?;
     location.put(&backup.id.path(), backup.manifest.to_file())?;
@@ -171,8 +178,10 @@ impl Copier<'_> {
         cut: &Cut,
         progress: &mut dyn Progress,
     ) -> Result<Manifest, BackupError> {
+        let clocks = Clocks::of(cut)?;
         cut.keyspace.read(|parts| {
             let mut manifest = outline(cut, parts);
+            manifest.journal = clocks.as_ref().map(JournalCut::from);
             if let Some(cached) = &cut.cached {
                 manifest.namespaces.clone_from(&cached.namespaces);
             } else if let Some(known) = &cut.cluster {
@@ -220,6 +229,7 @@ impl Copier<'_> {
                     let page = source.live_rows(file.family, KeyRange::new(from, end.clone()))?;
                     self.append(region, file, &page.rows)?;
                     next = page.next;
+                    progress::check(progress)?;
                     progress.show("copying", (start.into(), SLOTS.into()), self.read);
                 }
             }
@@ -304,7 +314,10 @@ pub(crate) fn meta_records(
     Ok(records.ok_or_else(|| failed("failed to read the meta leader's records"))?.records)
 }
 
-fn namespaces(target: &dyn Target, leader: u64) -> Result<Vec<BackupNamespace>, BackupError> {
+pub(crate) fn namespaces(
+    target: &dyn Target,
+    leader: u64,
+) -> Result<Vec<BackupNamespace>, BackupError> {
     let found = meta_records(target, leader)?.into_iter().filter_map(|(name, stored)| {
         match (name, stored.record.kind) {
             (Name::Namespace(id), Some(Kind::Namespace(namespace))) => {

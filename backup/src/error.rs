@@ -83,6 +83,11 @@ impl BackupError {
         Self::Local { what: what.to_string(), why: why.to_string() }
     }
 
+    /// Whether a file is corrupt, missing or of a newer release, in a location that can be read.
+    pub(crate) fn is_bad_file(&self) -> bool {
+        matches!(self, Self::Failed { code: ErrorKind::BadBackup | ErrorKind::NewerBackup, .. })
+    }
+
     /// The cause.
     pub(crate) fn why(&self) -> String {
         match self {

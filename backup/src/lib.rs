@@ -3,6 +3,7 @@
 //! ```text
 //! LOCATION/manifests/7-20261226T020000Z-3fa1c2d9   one for each backup, written last
 //! LOCATION/data/SHA-256                            rows; shared between backups
+//! LOCATION/journal/3fa1c2d9_AFTER_END              the changes between two IDs
 //! LOCATION/locks/create-…, prune-…                 only while such a command runs
 //! ```
 //!
@@ -18,15 +19,20 @@
 //! | `s3` | retries, timeouts and certificates for a bucket |
 //! | `location` | a directory or a bucket |
 //! | `catalog` | which backups a location holds, and reading them |
+//! | `archive` | which changes it holds, and to which times they lead |
+//! | `replay` | the changes from a backup up to a time |
 //! | `lock` | keeps `prune` from deleting what a running `create` needs |
 //! | `boundary` | where data files end, so that backups share most of them |
 //! | `upload`, `create` | from a cut to files |
+//! | `follow` | from the feed to segments |
 //! | `prune` | deleting backups, and the files that no other needs |
 //! | `workers` | work on all files of a backup, a few at a time |
 //! | `retry` | repeating a step of a restore |
 //! | `preflight` | whether a cluster can take a backup |
 //! | `standalone`, `cluster` | restoring into a directory, and into a cluster |
 
+#[doc(hidden)]
+pub mod archive;
 mod boundary;
 #[doc(hidden)]
 pub mod catalog;
@@ -41,6 +47,8 @@ pub mod error;
 #[doc(hidden)]
 pub mod feed;
 #[doc(hidden)]
+pub mod follow;
+#[doc(hidden)]
 pub mod location;
 mod lock;
 #[doc(hidden)]
@@ -49,6 +57,8 @@ pub mod preflight;
 pub mod progress;
 #[doc(hidden)]
 pub mod prune;
+#[doc(hidden)]
+pub mod replay;
 mod retry;
 mod s3;
 #[doc(hidden)]

@@ -27,6 +27,9 @@ pub(crate) const MANIFESTS: &str = "manifests";
 /// The folder of the data files.
 pub(crate) const DATA: &str = "data";
 
+/// The folder of the segments, which earlier releases ignore.
+pub(crate) const JOURNAL: &str = "journal";
+
 /// One file in a folder of a location.
 #[derive(Clone, Debug)]
 pub(crate) struct Object {
@@ -41,6 +44,8 @@ pub(crate) struct Object {
 pub enum Access {
     Existing,
     Create,
+    /// Also creates the folder of the segments.
+    Archive,
 }
 
 /// An open location. Its calls block, and several threads may make them at once.
@@ -154,7 +159,11 @@ impl Location {
 
     /// Makes the deletions in a folder durable, and removes the temporary files that killed
     /// writers have left there for names that are ours. A bucket needs neither.
-    pub(crate) fn tidy(&self, folder: &str, is_ours: fn(&str) -> bool) -> Result<(), BackupError> {
+    pub(crate) fn tidy(
+        &self,
+        folder: &str,
+        is_ours: impl Fn(&str) -> bool,
+    ) -> Result<(), BackupError> {
         let dir = self.dir.as_ref().map(|dir| dir.join(folder));
         let Some(dir) = dir.filter(|dir| dir.exists()) else { return Ok(()) };
         let tidy = || -> std::io::Result<()> {
@@ -197,7 +206,7 @@ impl Location {
 type Cause = Box<dyn std::error::Error>;
 
 fn directory(dir: &std::path::Path, access: Access) -> Result<Arc<dyn ObjectStore>, Cause> {
-    if access == Access::Create {
+    if access != Access::Existing {
         let absolute = std::path::absolute(dir)?;
         if let Some(store) = absolute.ancestors().find(|it| it.join(marker::FILE_NAME).is_file()) {
             let store = store.display();
@@ -205,7 +214,9 @@ fn directory(dir: &std::path::Path, access: Access) -> Result<Arc<dyn ObjectStor
                 format!("it is in the data directory {store}, and would be lost with it").into()
             );
         }
-        for folder in [DATA, MANIFESTS] {
+        for folder in
+            [DATA, MANIFESTS].into_iter().chain((access == Access::Archive).then_some(JOURNAL))
+        {
             // A backup holds every key of every namespace.
             DirBuilder::new().recursive(true).mode(0o700).create(dir.join(folder))?;
         }

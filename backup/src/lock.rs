@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use crate::error::{BackupError, ErrorKind};
 use crate::location::{Location, Object};
 use crate::now_ms;
-use crate::progress::Progress;
+use crate::progress::{self, Progress};
 
 const LOCKS: &str = "locks";
 const CREATE: &str = "create-";
@@ -62,6 +62,7 @@ impl<'l> Lock<'l> {
                 return Ok(lock);
             }
             drop(lock);
+            progress::check(progress)?;
             progress.say("waiting for neoctl backup prune to finish");
             std::thread::sleep(POLL_INTERVAL);
         }

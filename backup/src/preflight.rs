@@ -15,6 +15,7 @@ use neokv_inspect::key_list::Part;
 use neokv_inspect::online::Restore;
 use neokv_meta::api::DescribeReply;
 use neokv_meta::decide::namespaces;
+use neokv_meta::decide::restore::NEXT_PHASE;
 use neokv_meta::records::{Draft, Records};
 use neokv_redis::databases::Databases;
 use neokv_redis::namespace::OPEN_NAMESPACE;
@@ -26,6 +27,7 @@ use crate::cut::{self, Cut};
 use crate::error::{BackupError, ErrorKind};
 use crate::location::Location;
 use crate::progress::Progress;
+use crate::replay::Replay;
 use crate::retry::retry;
 use crate::target::Target;
 use crate::workers;
@@ -42,12 +44,13 @@ impl Contents {
     /// Reads the key counts, which are a small part of the files.
     pub fn read(
         (location, backup): (&Location, &Backup),
+        replay: Option<&Replay>,
         progress: &mut dyn Progress,
     ) -> Result<Contents, BackupError> {
         let databases = Databases::default();
         databases.learn(backup.manifest.namespaces.iter().map(|namespace| namespace.id));
         let counts = backup.files().filter(|(_, file)| file.family == Family::SlotStats.name());
-        let found = Mutex::new(Contents::default());
+        let found = Mutex::new(replay.map(|it| it.namespaces.clone()).unwrap_or_default());
         workers::for_each(&counts.collect::<Vec<_>>(), ("checking", progress), |(), job| {
             let file = backup.read_file(location, job)?;
             let mut found = found.lock().unwrap_or_else(PoisonError::into_inner);
@@ -55,12 +58,15 @@ impl Contents {
                 let (_, stored) = key::decode_slot_stats(row.key).map_err(|why| {
                     catalog::corrupt(location, &catalog::data_path(job.1), why.to_string())
                 })?;
-                found.namespaces.insert(databases.owner(stored));
-                found.databases.extend(Some(databases.index(stored)).filter(|index| *index != 0));
+                found.insert(stored);
             }
             Ok(())
         })?;
-        Ok(found.into_inner().unwrap_or_else(PoisonError::into_inner))
+        let found = found.into_inner().unwrap_or_else(PoisonError::into_inner);
+        Ok(Contents {
+            namespaces: found.iter().map(|it| databases.owner(*it)).collect(),
+            databases: found.iter().map(|it| databases.index(*it)).filter(|it| *it != 0).collect(),
+        })
     }
 
     /// The databases that cluster mode would hide, as `database 3` or `databases 3, 5`.
@@ -71,12 +77,20 @@ impl Contents {
     }
 }
 
-/// Refuses a cluster that cannot take the backup. Returns whether its rows are being loaded.
+/// What the meta servers call a restore. Only a run with the same name may resume it.
+pub(crate) fn name(Backup { id, .. }: &Backup, replay: Option<&Replay>) -> String {
+    // The backup's whole id would not fit beside the goal.
+    replay.map_or(id.to_string(), |it| format!("{}-{} {}", id.number, id.source, it.options()))
+}
+
+/// Refuses a cluster that cannot take the backup. If it is being loaded, returns how many phases
+/// of that are complete.
 pub fn check(
     target: &dyn Target,
-    backup: &Backup,
+    (backup, replay): (&Backup, Option<&Replay>),
     contents: &Contents,
-) -> Result<bool, BackupError> {
+) -> Result<Option<usize>, BackupError> {
+    let name = name(backup, replay);
     let known = target.describe()?;
     let cluster = known.cluster.clone().unwrap_or_default();
     let (has, needs) = (level::of_field(cluster.level), backup.manifest.level.max(level::RESTORE));
@@ -87,9 +101,19 @@ pub fn check(
     }
     match &cluster.restore {
         // Stores may be down by now: the first run has checked them.
-        Some(restore) if restore.is_loading && restore.backup == backup.id.to_string() => {}
-        Some(other) if other.is_loading => {
-            return Err(not_empty(target, format!("it holds part of backup {}", other.backup)));
+        Some(restore) if restore.is_loading => {
+            let begun = restore.backup.trim_end_matches(NEXT_PHASE);
+            if begun != name {
+                let why = match begun.split_once('-').zip(begun.split_once(' ')) {
+                    Some(((number, _), (_, options))) => {
+                        format!(
+                            "it holds part of a restore; resume with --backup {number} {options}"
+                        )
+                    }
+                    None => format!("it holds part of backup {begun}"),
+                };
+                return Err(not_empty(target, why));
+            }
         }
         // A run was interrupted before its rows. If there are keys, the next one must get far
         // enough to find them and let the stores serve again.
@@ -108,7 +132,7 @@ pub fn check(
         let hint = "remove or change the cluster's namespace; see neoctl namespace list";
         unfit(target, why, hint)
     })?;
-    Ok(cluster.restore.is_some_and(|restore| restore.is_loading))
+    Ok(cluster.restore.filter(|it| it.is_loading).map(|it| it.backup.matches(NEXT_PHASE).count()))
 }
 
 /// Refuses any key, also one that no client can reach now. Orphans are no keys.

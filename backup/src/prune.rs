@@ -1,10 +1,11 @@
-//! Deletes backups, and the data files that no other backup needs.
+//! Deletes backups, and the data files and segments that no other backup needs.
 
 use std::collections::{HashMap, HashSet};
 
+use crate::archive::{Base, Name};
 use crate::catalog::{self, Backup, BackupId};
 use crate::error::{BackupError, ErrorKind};
-use crate::location::{DATA, Location, MANIFESTS};
+use crate::location::{DATA, JOURNAL, Location, MANIFESTS};
 use crate::lock::Lock;
 use crate::target::WritePermit;
 
@@ -42,7 +43,7 @@ pub fn all_but(
     Ok(ids)
 }
 
-/// Deletes these backups. Returns the bytes of data files that were freed.
+/// Deletes these backups. Returns the bytes that were freed.
 pub fn prune(
     location: &Location,
     doomed: &[BackupId],
@@ -50,23 +51,40 @@ pub fn prune(
 ) -> Result<u64, BackupError> {
     let lock = Lock::exclusive(location)?;
     // A manifest that cannot be read stops everything: nobody knows which files it needs.
-    let mut needed = HashSet::new();
+    let (mut needed, mut bases) = (HashSet::new(), Vec::new());
     for id in catalog::ids(location)?.into_iter().filter(|id| !doomed.contains(id)) {
         let backup = Backup::read(location, id).map_err(with_way_out)?;
+        bases.extend(Base::of(&backup));
         needed.extend(backup.files().map(|(_, file)| catalog::data_name(file)));
     }
     // The manifests first, and durably: a backup must never be listed without its files.
     location.delete(MANIFESTS, &doomed.iter().map(ToString::to_string).collect::<Vec<_>>())?;
     location.tidy(MANIFESTS, |name| BackupId::parse(name).is_some())?;
 
-    let mut unused = location.list(DATA)?;
     let is_ours = |name: &str| name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
-    unused.retain(|file| is_ours(&file.name) && !needed.contains(&file.name));
+    let data = sweep(location, &lock, DATA, |name| is_ours(name) && !needed.contains(name))?;
+    location.tidy(DATA, is_ours)?;
+
+    // A follower holds no lock. A base that it takes later begins after all of these.
+    let is_unused = |name: Name| !bases.iter().any(|base| base.needs(&name));
+    let changes = sweep(location, &lock, JOURNAL, |name| Name::parse(name).is_some_and(is_unused))?;
+    location.tidy(JOURNAL, |name| Name::parse(name).is_some_and(is_unused))?;
+    Ok(data.saturating_add(changes))
+}
+
+/// Deletes files of a folder, and returns their bytes.
+fn sweep(
+    location: &Location,
+    lock: &Lock<'_>,
+    folder: &str,
+    is_unused: impl Fn(&str) -> bool,
+) -> Result<u64, BackupError> {
+    let mut unused = location.list(folder)?;
+    unused.retain(|file| is_unused(&file.name));
     for batch in unused.chunks(BATCH) {
-        lock.delete(DATA, &batch.iter().map(|file| file.name.clone()).collect::<Vec<_>>())?;
+        lock.delete(folder, &batch.iter().map(|file| file.name.clone()).collect::<Vec<_>>())?;
     }
     lock.check()?;
-    location.tidy(DATA, is_ours)?;
     Ok(unused.iter().map(|file| file.size).fold(0, u64::saturating_add))
 }
 

@@ -9,14 +9,16 @@ use neokv_encoding::hlc;
 use neokv_engine::staging::Staging;
 use neokv_engine::{Durability, Engine, EngineError, Options};
 use neokv_redis::node::deployment::establish_restored;
+use neokv_redis::server::restore::Offline;
 
 use crate::catalog::Backup;
 use crate::error::{BackupError, ErrorKind};
 use crate::location::Location;
 use crate::now_ms;
 use crate::progress::Progress;
+use crate::replay::Replay;
 use crate::target::WritePermit;
-use crate::workers;
+use crate::{preflight, workers};
 
 /// Refuses a directory that holds anything but an unfinished restore.
 pub fn check(dir: &Path) -> Result<(), BackupError> {
@@ -27,7 +29,7 @@ pub fn check(dir: &Path) -> Result<(), BackupError> {
 /// `caller` is recorded in the audit trail.
 pub fn restore(
     dir: &Path,
-    (location, backup): (&Location, &Backup),
+    (location, backup, replay): (&Location, &Backup, Option<&Replay>),
     caller: String,
     progress: &mut dyn Progress,
     _: &dyn WritePermit,
@@ -42,9 +44,16 @@ pub fn restore(
         rows::iter(&file.rows).flatten().for_each(|row| batch.put(file.family, row.key, row.value));
         engine.write_log(batch, Durability::Buffered).map_err(failed)
     })?;
-    progress.say("flushing");
     let manifest = &backup.manifest;
-    let clock = manifest.regions.iter().map(|region| region.clock).fold(0, hlc::merge);
+    let mut clock = manifest.regions.iter().map(|region| region.clock).fold(0, hlc::merge);
+    if let Some(replay) = replay {
+        let misfit = |why| BackupError::local("replay the changes", why);
+        let mut region =
+            Offline { engine: &engine, level: manifest.level, clock, now_ms: now_ms() };
+        replay.for_each_batch(location, progress, |batch| region.replay(batch).map_err(misfit))?;
+        clock = region.finish().map_err(misfit)?;
+    }
+    progress.say("flushing");
     establish_restored(&engine, manifest.level, clock).map_err(failed)?;
     engine.flush().map_err(failed)?;
     drop(held);
@@ -54,7 +63,7 @@ pub fn restore(
     catalog.retain_namespaces(|namespace| namespace == 0);
     if manifest.level >= LEVEL {
         let actor = Actor { name: caller, ..Actor::default() };
-        let detail = format!("backup {}", backup.id);
+        let detail = format!("backup {}", preflight::name(backup, replay));
         catalog.audit(Record::new(now_ms(), &actor, "restore finish", &detail));
     }
     if !catalog.is_empty() {
@@ -64,11 +73,14 @@ pub fn restore(
     staging.commit().map_err(failed)
 }
 
-/// Nothing is read and no client is served, so the caches are small and the disk is not shared.
+/// Little is read and no client is served, so the caches are small and the disk is not shared.
 fn engine_options() -> Options {
     Options {
         block_cache_bytes: 8 << 20,
         memtable_bytes: 24 << 20,
+        dirty_bytes: 32 << 20,
+        row_bytes: 48 << 20,
+        first_row_bytes: 48 << 20,
         // Each open file keeps its index in memory.
         max_open_files: Some(64),
         background_bytes_per_second: None,

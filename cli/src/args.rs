@@ -30,6 +30,9 @@ use neokv_encoding::metadata::KeyType;
 use neokv_encoding::slot::SLOTS;
 
 pub(crate) use self::action::Action;
+#[doc(hidden)]
+pub use self::backup::FollowJournal;
+pub(crate) use self::backup::RestoreArgs;
 pub use self::backup::{Backup, BackupLocation, CreateBackup, OneBackup, PruneBackups};
 pub(crate) use self::changes::ChangesArgs;
 pub use self::diagnose::{Audit, Debugging, Diagnose};

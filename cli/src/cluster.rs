@@ -309,8 +309,17 @@ impl Cluster {
 
     /// The catalog of the cluster with this id.
     pub(crate) fn catalog(&self, cluster: u64) -> Result<Catalog, CliError> {
-        let read = self.call("Catalog", self.client.catalog(cluster, None));
-        read.map(Option::unwrap_or_default).map_err(|source| failed(&self.servers, source))
+        self.newer_catalog(cluster, None).map(Option::unwrap_or_default)
+    }
+
+    /// The same, or `None` if it has the version `known`.
+    pub(crate) fn newer_catalog(
+        &self,
+        cluster: u64,
+        known: Option<u64>,
+    ) -> Result<Option<Catalog>, CliError> {
+        let read = self.call("Catalog", self.client.catalog(cluster, known));
+        read.map_err(|source| failed(&self.servers, source))
     }
 
     /// Adds entries to the cluster's catalog.
@@ -327,12 +336,12 @@ impl Cluster {
         }
     }
 
-    /// Records the time of a backup in the catalog. It is bookkeeping, and needs no token.
-    pub(crate) fn record_backup(&self, cluster: u64, time_ms: u64) -> Result<(), CliError> {
+    /// Records the time of a backup or an archive in the catalog. Such bookkeeping needs no token.
+    pub(crate) fn record(&self, cluster: u64, set: impl Fn(&mut Catalog)) -> Result<(), CliError> {
         // Each repetition means that a client's change has succeeded.
         loop {
             let mut new = self.catalog(cluster)?;
-            new.last_backup_ms = time_ms;
+            set(&mut new);
             let put = self.call("Catalog", self.client.replace_catalog(cluster, &new));
             if put.map_err(|source| failed(&self.servers, source))?.is_some() {
                 return Ok(());

@@ -184,6 +184,17 @@ groups:
           summary: "No backup has been recorded."
           runbook: docs/alerts.md#neokvnobackup
 
+      - alert: NeoKVArchiveBehind
+        expr: >-
+          time() - (neokv_archive_timestamp_seconds{job="neokv"} > 0
+          or max by (cluster) (neokv_archive_timestamp_seconds{job="neostore"}) > 0) > 300
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of changes is {{ $value | humanizeDuration }} behind."
+          runbook: docs/alerts.md#neokvarchivebehind
+
       - alert: NeoKVImportModeOn
         expr: >-
           neokv_import_mode_namespaces{job="neokv"} > 0

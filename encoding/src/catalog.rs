@@ -88,6 +88,10 @@ pub struct Catalog {
     /// The audit trail; absent before its first record.
     #[prost(message, optional, tag = "6")]
     pub trail: Option<Trail>,
+    /// The Unix millisecond up to which the change journal is archived; 0 if it is not. A backup
+    /// does not hold it either.
+    #[prost(uint64, tag = "7")]
+    pub archived_ms: u64,
 }
 
 /// The entries of one namespace.

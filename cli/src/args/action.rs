@@ -5,8 +5,8 @@ use clap_complete::Shell;
 
 use super::{
     Backup, Bench, Decode, Diagnose, DumpKey, Encode, Explain, GetArgs, Interactive, KeysAction,
-    Meta, Migration, NamespaceAction, OneBackup, Raft, Recover, Region, Slot, Storage, StoreAction,
-    TEMPLATE, TimeArgs, Trace, Web,
+    Meta, Migration, NamespaceAction, Raft, Recover, Region, RestoreArgs, Slot, Storage,
+    StoreAction, TEMPLATE, TimeArgs, Trace, Web,
 };
 
 /// The commands.
@@ -147,7 +147,7 @@ Examples:
   neoctl --meta 10.0.0.1:8010 bench --clients 4 --time 1s --write")]
     Bench(Bench),
 
-    /// Create, list, verify and prune backups
+    /// Create, list, verify and prune backups, and archive changes
     #[command(subcommand, help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl --dir /var/lib/neokv backup create /backups/neokv
@@ -158,7 +158,7 @@ Examples:
 Examples:
   neoctl --dir /var/lib/restored restore /backups/neokv --write
   neoctl --meta 10.0.0.1:8010 restore /backups/neokv --backup 1 --write")]
-    Restore(OneBackup),
+    Restore(RestoreArgs),
     /// Commands about RDB files.
     #[command(flatten)]
     Migration(Migration),

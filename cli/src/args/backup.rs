@@ -6,6 +6,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand, value_parser};
 
 use super::TEMPLATE;
+use crate::cluster::duration;
 
 /// Commands about backups.
 #[derive(Clone, Debug, Subcommand)]
@@ -17,12 +18,12 @@ Examples:
   neoctl --dir /var/lib/neokv backup create /backups/neokv
   neoctl --meta 10.0.0.1:8010 backup create /backups/neokv --rate-limit 20mb")]
     Create(CreateBackup),
-    /// List the backups in a location
+    /// List the backups in a location, and the times that can be restored
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl backup list /backups/neokv")]
     List(BackupLocation),
-    /// Read every file of a backup and check it against the manifest
+    /// Read every file of a backup and of the archived changes, and check it
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl backup verify /backups/neokv
@@ -34,6 +35,51 @@ Examples:
   neoctl backup prune /backups/neokv --keep 7 --dry-run
   neoctl backup prune /backups/neokv --keep 7 --write --yes")]
     Prune(PruneBackups),
+    /// Archive every change until stopped, for restore --to; takes a base backup if one is needed
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --dir /var/lib/neokv backup follow /backups/neokv --dry-run")]
+    Follow(FollowJournal),
+    /// Stop reporting archive lag, after backup follow was given up; deletes no file
+    #[command(help_template = TEMPLATE, before_help = "\
+Examples:
+  neoctl --dir /var/lib/neokv backup unfollow --dry-run")]
+    Unfollow,
+}
+
+/// Arguments of `backup follow`.
+#[derive(Clone, Debug, Args)]
+#[non_exhaustive]
+pub struct FollowJournal {
+    /// Where to
+    #[command(flatten)]
+    pub(crate) at: BackupLocation,
+    /// Longest time between two segments while keys change; a segment also ends at 16 MiB
+    #[arg(long, default_value = "5s", value_name = "TIME", value_parser = duration)]
+    pub(crate) segment_interval: Duration,
+    /// Time between two cuts for restore --at-cut; each pauses a cluster's writes briefly
+    #[arg(long, default_value = "1m", value_name = "TIME", value_parser = duration)]
+    pub(crate) cut_interval: Duration,
+    /// Most data to read per second for a base backup (20mb, 1gb); 0 means no limit
+    #[arg(long, default_value = "100mb", value_name = "SIZE", value_parser = size)]
+    pub(crate) rate_limit: u64,
+    /// Longest pause of a cluster's writes, per attempt to take a cut (at most 2s)
+    #[arg(long, default_value = "150ms", value_name = "TIME", value_parser = pause)]
+    pub(crate) max_pause: Duration,
+}
+
+/// Arguments of `restore`.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct RestoreArgs {
+    #[command(flatten)]
+    pub(crate) from: OneBackup,
+    /// Replay the archived changes before this time or change ID, which is itself left out:
+    /// 2026-12-31T14:05:00Z, "10 minutes ago", an ID from neoctl changes, or latest
+    #[arg(long, value_name = "TIME")]
+    pub(crate) to: Option<String>,
+    /// Stop at the last cut before --to, which is one instant in all Regions
+    #[arg(long, requires = "to")]
+    pub(crate) at_cut: bool,
 }
 
 /// Where backups are kept.
@@ -106,6 +152,6 @@ fn size(text: &str) -> Result<u64, String> {
 }
 
 fn pause(text: &str) -> Result<Duration, String> {
-    let pause = Some(crate::cluster::duration(text)?).filter(|it| *it <= Duration::from_secs(2));
+    let pause = Some(duration(text)?).filter(|it| *it <= Duration::from_secs(2));
     pause.ok_or_else(|| "must be at most 2s; write milliseconds as 150ms".into())
 }

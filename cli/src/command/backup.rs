@@ -1,12 +1,14 @@
 //! `backup create`, `list`, `verify` and `prune`.
 
 pub(super) mod bar;
+mod follow;
 mod record;
 pub(super) mod target;
 
 use std::num::NonZeroU64;
 use std::sync::{Mutex, PoisonError};
 
+use neokv_backup::archive::Archive;
 use neokv_backup::catalog::{self, Backup, BackupId};
 use neokv_backup::error::{BackupError, ErrorKind};
 use neokv_backup::location::{Access, Location};
@@ -21,7 +23,7 @@ use crate::error::CliError;
 use crate::guard::Plan;
 use crate::output::amount::Size;
 use crate::output::json::{Number, Timestamp};
-use crate::output::listing::{Listed, Listing, cells};
+use crate::output::listing::{Listed, Listing, cells, table};
 use crate::output::table::Page;
 use crate::output::{Answer, print};
 
@@ -34,13 +36,16 @@ pub(super) fn run(
         args::Backup::Create(asked) => run_create(args, asked, environment),
         args::Backup::List(at) => {
             let listing = list(&at.location)?;
-            listing.rows.iter().flat_map(|it| &it.warning).for_each(|it| environment.note(it));
+            let warnings = listing.backups.rows.iter().flat_map(|it| &it.warning);
+            warnings.for_each(|it| environment.note(it));
             print(&listing, None, &args.output, environment)
         }
         args::Backup::Verify(asked) => {
             print(&verify(asked, environment)?, None, &args.output, environment)
         }
         args::Backup::Prune(asked) => run_prune(args, asked, environment),
+        args::Backup::Follow(asked) => follow::follow(args, asked, environment),
+        args::Backup::Unfollow => follow::unfollow(args, environment),
     }
 }
 
@@ -115,16 +120,74 @@ impl Listed for BackupView {
     }
 }
 
-fn list(location: &str) -> Result<Listing<BackupView>, CliError> {
+/// Times that `restore --to` accepts, both ends included.
+#[derive(Debug, Serialize)]
+struct IntervalView {
+    from: Timestamp,
+    to: Timestamp,
+    /// The id of the oldest backup in it.
+    base: String,
+}
+
+impl Listed for IntervalView {
+    const SCHEMA: &'static str = BackupView::SCHEMA;
+    const TITLES: &'static [&'static str] = &["restorable from", "to", "first backup"];
+    const NONE: &'static str = "";
+    const REMARK: &'static str = "neoctl restore --to TIME takes any time in these intervals.";
+
+    fn cells(&self) -> Vec<String> {
+        cells(&[&self.from, &self.to, &self.base])
+    }
+}
+
+/// What a location holds.
+#[derive(Debug, Serialize)]
+struct Holdings {
+    #[serde(flatten)]
+    backups: Listing<BackupView>,
+    intervals: Vec<IntervalView>,
+}
+
+impl Answer for Holdings {
+    const SCHEMA: &'static str = BackupView::SCHEMA;
+    const ROWS: Option<&'static str> = Some("rows");
+
+    fn page(&self, page: &mut Page) {
+        self.backups.page(page);
+        if !self.intervals.is_empty() {
+            page.blank();
+            table(&self.intervals, page);
+        }
+    }
+
+    fn is_negative(&self) -> bool {
+        self.backups.is_negative()
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.backups.problems()
+    }
+}
+
+fn list(location: &str) -> Result<Holdings, CliError> {
     let location = Location::open(location, Access::Existing)?;
     let mut listing = Listing::from_iter([]);
+    let mut archive = Archive::without_bases(&location)?;
     for id in catalog::ids(&location)? {
         match unless_corrupt(Backup::read(&location, id))? {
-            Ok(backup) => listing.rows.push(BackupView::from(&backup)),
+            Ok(backup) => {
+                archive.add(&backup);
+                listing.rows.push(BackupView::from(&backup));
+            }
             Err(problem) => listing.problems.push(problem),
         }
     }
-    Ok(listing)
+    let intervals = archive.intervals().into_iter().map(|it| IntervalView {
+        from: Timestamp(it.from_ms),
+        to: Timestamp(it.to_ms),
+        base: it.base.to_string(),
+    });
+    Ok(Holdings { backups: listing, intervals: intervals.collect() })
 }
 
 /// Turns a corrupt file into a problem to report, and leaves other failures errors.
@@ -218,6 +281,10 @@ fn run_create(
 struct Verified {
     backup: BackupView,
     files: usize,
+    /// Segments of archived changes that were read.
+    segments: usize,
+    #[serde(skip)]
+    segment_problems: Vec<String>,
     /// The newest backups of the location's other clusters and standalone servers.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     others: Vec<Verified>,
@@ -236,6 +303,14 @@ impl Answer for Verified {
         });
         self.backup.page(&[("files", self.files.to_string(), "")], page);
         self.problems.iter().for_each(|problem| page.problem(problem));
+        if !self.segment_problems.is_empty() {
+            page.text(
+                "Some times cannot be restored: each from a segment below to the next backup.",
+            );
+            self.segment_problems.iter().for_each(|problem| page.problem(problem));
+        } else if self.segments > 0 {
+            page.text(&format!("The archived changes are intact (segments: {}).", self.segments));
+        }
         for other in &self.others {
             page.blank();
             other.page(page);
@@ -248,7 +323,8 @@ impl Answer for Verified {
     }
 
     fn problems(&self) -> Vec<String> {
-        self.problems.iter().cloned().chain(self.others.iter().flat_map(Self::problems)).collect()
+        let own = self.problems.iter().chain(&self.segment_problems).cloned();
+        own.chain(self.others.iter().flat_map(Self::problems)).collect()
     }
 }
 
@@ -260,8 +336,18 @@ fn verify(asked: &OneBackup, environment: &mut Environment<'_>) -> Result<Verifi
         id => vec![catalog::choose(&location, id)?],
     };
     let mut bar = Bar::new(environment);
-    let newest = verify_one(&location, ids.remove(0), &mut bar)?;
-    let others = ids.into_iter().map(|id| verify_one(&location, id, &mut bar));
+    let archive = Archive::read(&location)?;
+    let mut with_changes = |id: BackupId| -> Result<Verified, CliError> {
+        let (segments, errors) =
+            archive.verify(&location, (&id, asked.backup.is_none()), &mut bar)?;
+        let mut verified = Verified { segments, ..verify_one(&location, id, &mut bar)? };
+        for error in errors {
+            verified.segment_problems.extend(unless_corrupt::<()>(Err(error))?.err());
+        }
+        Ok(verified)
+    };
+    let newest = with_changes(ids.remove(0))?;
+    let others = ids.into_iter().map(with_changes);
     Ok(Verified { others: others.collect::<Result<_, _>>()?, ..newest })
 }
 
@@ -276,7 +362,14 @@ fn verify_one(location: &Location, id: BackupId, bar: &mut Bar<'_>) -> Result<Ve
     let mut problems = problems.into_inner().unwrap_or_else(PoisonError::into_inner);
     problems.sort();
     let files = jobs.len();
-    Ok(Verified { backup: BackupView::from(&backup), files, others: Vec::new(), problems })
+    Ok(Verified {
+        backup: BackupView::from(&backup),
+        files,
+        segments: 0,
+        segment_problems: Vec::new(),
+        others: Vec::new(),
+        problems,
+    })
 }
 
 /// What was deleted.

@@ -42,7 +42,10 @@ struct FindingView {
 pub fn of(source: &Source) -> Findings {
     let findings = doctor::examine(source).into_iter().chain(stale(source));
     let catalog = server_catalog::read(source, source.place.as_ref());
-    let findings = findings.chain(import_mode::of_catalog(catalog));
+    // A stopped server has no changes to archive.
+    let running = catalog.as_ref().ok().filter(|_| source.session.is_some());
+    let lag = running.and_then(|it| super::archive_lag::of(it, source.read_at_ms));
+    let findings = findings.chain(lag).chain(import_mode::of_catalog(catalog));
     let findings = findings.chain(super::changes::findings::of_server(source));
     let findings = findings.chain(unreadable_files(source)).collect();
     Findings::new(findings, &["Keys were not checked; run neoctl verify to check them."])

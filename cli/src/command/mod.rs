@@ -3,6 +3,7 @@
 //! `answer` asks one store, `surveyed` all replicas, and [`live`] the meta servers. Which store
 //! that is, [`crate::target`] tells.
 
+mod archive_lag;
 mod backup;
 pub mod bench;
 pub mod changed_rows;

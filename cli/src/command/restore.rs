@@ -1,23 +1,27 @@
-//! `restore`: a backup into an empty directory or a new cluster.
+//! `restore`: a backup into an empty directory or a new cluster, and the changes up to a time.
 
 use neokv_backup::catalog::{self, Backup};
 use neokv_backup::location::{Access, Location};
 use neokv_backup::preflight::{self, Contents};
+use neokv_backup::replay::{self, Goal, Replay};
 use neokv_backup::{cluster, standalone, workers};
 use neokv_encoding::backup::proto::Manifest;
 use neokv_encoding::catalog::Catalog;
+use neokv_encoding::journal::{Effect, Id};
 use neokv_redis::command::import::KEY_PREFIX;
 use serde::Serialize;
 
 use super::backup::BackupView;
 use super::backup::bar::Bar;
 use super::backup::target::Writable;
-use crate::args::{Globals, OneBackup};
+use crate::args::{Globals, RestoreArgs};
 use crate::cluster::caller;
 use crate::code::Exit;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::Plan;
+use crate::moment;
+use crate::output::json::{Number, Timestamp};
 use crate::output::table::Page;
 use crate::output::{Answer, print};
 
@@ -27,8 +31,19 @@ struct Restored {
     backup: BackupView,
     /// The directory, or the addresses of the meta servers.
     target: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replayed: Option<Replayed>,
     #[serde(skip)]
     notes: Vec<String>,
+}
+
+/// The changes that were applied on top of the backup.
+#[derive(Debug, Serialize)]
+struct Replayed {
+    to: Timestamp,
+    changes: Number,
+    /// The ID of the last one.
+    last: Option<String>,
 }
 
 impl Answer for Restored {
@@ -37,6 +52,9 @@ impl Answer for Restored {
     fn page(&self, page: &mut Page) {
         page.text(&format!("Restored backup {} into {}.", self.backup.id, self.target));
         self.backup.page(&[], page);
+        if let Some(Replayed { to, changes, .. }) = &self.replayed {
+            page.text(&format!("Replayed the changes from then up to {to} (changes: {changes})."));
+        }
     }
 
     fn notes(&self) -> Vec<String> {
@@ -46,7 +64,7 @@ impl Answer for Restored {
 
 pub(super) fn run(
     args: &Globals,
-    asked: &OneBackup,
+    asked: &RestoreArgs,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     let (target, is_cluster) = (&args.target, args.target.asks_cluster()?);
@@ -54,21 +72,38 @@ pub(super) fn run(
         let why = "a backup is restored into an empty directory or a whole cluster";
         return Err(CliError::usage("cannot restore into one server", why, "use --dir or --meta"));
     }
-    let location = Location::open(&asked.at.location, Access::Existing)?;
-    let mut backup = Backup::read(&location, catalog::choose(&location, asked.backup.as_deref())?)?;
+    let goal = goal(asked, environment.now_ms)?;
+    let location = Location::open(&asked.from.at.location, Access::Existing)?;
+    let newest = catalog::choose(&location, asked.from.backup.as_deref())?;
+    let (mut backup, replay) = match goal {
+        Some(goal) => replay::plan(&location, newest, goal, &mut Bar::new(environment))?,
+        None => (Backup::read(&location, newest)?, None),
+    };
+    let replay = replay.as_ref();
+    if goal.is_some() {
+        replay_notes(replay).iter().for_each(|note| environment.note(note));
+    }
     // Before the plan, so that a dry run tells too.
     let warning = backup.warning();
     for note in warning.into_iter().chain(backup.manifest.catalog.iter_mut().flat_map(end_imports))
     {
         environment.note(&note);
     }
-    let contents = Contents::read((&location, &backup), &mut Bar::new(environment))?;
+    let contents = Contents::read((&location, &backup), replay, &mut Bar::new(environment))?;
     let kind = match is_cluster {
-        true => preflight::check(target, &backup, &contents).map(|_| "cluster"),
+        true => preflight::check(target, (&backup, replay), &contents).map(|_| "cluster"),
         false => standalone::check(&target.dir).map(|()| "directory"),
     }?;
     let (id, keys, place) = (&backup.id, backup.keys(), target.place());
-    let plan = Plan::new(format!("restore backup {id} (keys: {keys}) into the {kind} {place}"));
+    let replayed = replay.map(|it| Replayed {
+        to: Timestamp(it.time_ms()),
+        changes: Number(it.count),
+        last: it.last.as_ref().map(|(id, _)| id.to_string()),
+    });
+    let more = replayed.as_ref().map(|it| format!(" and its changes up to {}", it.to));
+    let more = more.unwrap_or_default();
+    let plan =
+        Plan::new(format!("restore backup {id} (keys: {keys}){more} into the {kind} {place}"));
     let Some(token) = plan.allow(args.guard, environment)? else {
         return print(&plan, None, &args.output, environment);
     };
@@ -79,15 +114,49 @@ pub(super) fn run(
     })?;
     let notes = if is_cluster {
         let meta = Writable(target.open_cluster()?, token);
-        cluster::restore(target, (&location, &backup), &contents, &mut bar, &meta)?;
+        cluster::restore(target, (&location, &backup, replay), &contents, &mut bar, &meta)?;
         Vec::new()
     } else {
-        standalone::restore(&target.dir, (&location, &backup), caller(), &mut bar, &token)?;
+        standalone::restore(&target.dir, (&location, &backup, replay), caller(), &mut bar, &token)?;
         standalone_notes(&backup.manifest, &contents, &place)
     };
     drop(bar);
-    let restored = Restored { backup: BackupView::from(&backup), target: place, notes };
+    let restored = Restored { backup: BackupView::from(&backup), target: place, replayed, notes };
     print(&restored, None, &args.output, environment)
+}
+
+fn goal(asked: &RestoreArgs, now_ms: u64) -> Result<Option<Goal>, CliError> {
+    let Some(text) = &asked.to else { return Ok(None) };
+    let before = match moment::change_id(text) {
+        None if text.trim().eq_ignore_ascii_case("latest") => None,
+        None => Some(Id::before_ms(moment::parse(text, now_ms)?)),
+        id => id,
+    };
+    Ok(Some(Goal { before, at_cut: asked.at_cut, with_older: asked.from.backup.is_none() }))
+}
+
+/// Says on which side of the end the nearest changes are.
+fn replay_notes(replay: Option<&Replay>) -> Vec<String> {
+    const KEY_BYTES: usize = 60;
+    let Some(replay) = replay else { return vec!["no archived change follows the backup".into()] };
+    let at = |id: &Id| format!("{} ({id})", Timestamp(id.position.ms()));
+    let shown = |(id, effect): &(Id, Effect)| {
+        let key = effect.key().chunks(KEY_BYTES).next().unwrap_or_default().escape_ascii();
+        let more = if effect.key().len() > KEY_BYTES { "…" } else { "" };
+        let subject =
+            effect.flushed().map_or(format!("\"{key}{more}\""), |it| format!("of slots {it}"));
+        format!("{} {subject} at {}", effect.op().escape_ascii(), at(id))
+    };
+    let (time, options) = (Timestamp(replay.time_ms()), replay.options());
+    let notes = [
+        Some(format!("the restore stops at {time}, as with {options}")),
+        replay.last.as_ref().map(|it| format!("last change included: {}", shown(it))),
+        replay.next.as_ref().map(|it| format!("first change left out: {}", shown(it))),
+        replay.recent_flush.map(|id| {
+            format!("the flush at {} is included; to leave it out, pass that ID to --to", at(&id))
+        }),
+    ];
+    notes.into_iter().flatten().collect()
 }
 
 /// Turns import mode off, since no import follows into the copy. Returns a note for each namespace.

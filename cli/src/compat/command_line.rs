@@ -10,8 +10,8 @@ use neokv_encoding::metadata::KeyType;
 use crate::args::{
     Action, Backup, Bench, Decode, DumpKey, Encode, Explain, Export, Get, GetArgs, Globals, Import,
     Interactive, Invocation, KeyFilter, KeysAction, Meta, Migration, NamespaceAction, OneBackup,
-    PutArgs, PutNamespace, Raft, Recover, Region, Slot, Storage, Store, StoreAction, Time,
-    TimeArgs, Trace,
+    PutArgs, PutNamespace, Raft, Recover, Region, RestoreArgs, Slot, Storage, Store, StoreAction,
+    Time, TimeArgs, Trace,
 };
 use crate::input::SecretFile;
 use crate::target::Target;
@@ -205,7 +205,7 @@ impl Command {
             Action::Storage(it) => Command::Storage(it),
             Action::Bench(it) => Command::Bench(it),
             Action::Backup(it) => Command::Backup(it),
-            Action::Restore(it) => Command::Restore(it),
+            Action::Restore(RestoreArgs { from, to: None, .. }) => Command::Restore(from),
             Action::Recover(it) => Command::Recover(it),
             Action::Interactive(it) => Command::Interactive(it),
             Action::Completions { shell } => Command::Completions { shell },
@@ -241,7 +241,9 @@ impl Command {
             Command::Storage(it) => Action::Storage(it),
             Command::Bench(it) => Action::Bench(it),
             Command::Backup(it) => Action::Backup(it),
-            Command::Restore(it) => Action::Restore(it),
+            Command::Restore(from) => {
+                Action::Restore(RestoreArgs { from, to: None, at_cut: false })
+            }
             Command::Recover(it) => Action::Recover(it),
             Command::Interactive(it) => Action::Interactive(it),
             Command::Completions { shell } => Action::Completions { shell },

@@ -233,6 +233,7 @@ pub fn run_backups(
         " verify ",
         " restore ",
         " create ",
+        " follow ",
         " prune ",
         " export ",
         " import ",

@@ -87,6 +87,12 @@ backup:
   # Pruning keeps this many backups, and all of this many days.
   keep: 7
   keepDays: 7
+  # Adds a Deployment that archives every change there, for a restore to any time. It needs the
+  # journal, such as store.extraArgs: [--journal-retention=1d]. It shares the job's settings below,
+  # except extraArgs. A claim must be ReadWriteMany, unless nodeSelector names one node.
+  follow: false
+  # Options for it, such as [--cut-interval=10m].
+  followArgs: []
   # An existing account in place of serviceAccount, so that only this job can reach the bucket.
   serviceAccountName: ""
   resources:

@@ -86,13 +86,15 @@ pub(crate) fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<DataFile> {
         r.bytes(NAME, usize::from(length))
     })?)?;
     let length = usize::try_from(r.u32(LENGTH)?).unwrap_or(usize::MAX);
-    let block = r.rest(ROWS);
-    // The length decides how much is allocated, so it must be possible for this block.
-    let is_possible = length <= block.len().saturating_mul(MAX_EXPANSION);
-    let rows = is_possible.then(|| lz4_flex::block::decompress(block, length).ok()).flatten();
-    let why = "they do not decompress to the stated length";
-    let rows = rows.filter(|rows| rows.len() == length);
-    let rows = rows.ok_or(DecodeError::Invalid { what: "rows", why })?;
+    let rows = decompress(r.rest(ROWS), length, "rows")?;
     rows::iter(&rows).try_for_each(|row| row.map(drop))?;
     Ok(DataFile { family, rows })
+}
+
+pub(super) fn decompress(block: &[u8], length: usize, what: &'static str) -> Result<Vec<u8>> {
+    // The length decides how much is allocated, so it must be possible for this block.
+    let is_possible = length <= block.len().saturating_mul(MAX_EXPANSION);
+    let bytes = is_possible.then(|| lz4_flex::block::decompress(block, length).ok()).flatten();
+    let why = "they do not decompress to the stated length";
+    bytes.filter(|bytes| bytes.len() == length).ok_or(DecodeError::Invalid { what, why })
 }

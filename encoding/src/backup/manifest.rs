@@ -3,7 +3,7 @@
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-use super::proto::{BackupRegion, Manifest};
+use super::proto::{BackupRegion, JournalCut, Manifest};
 use super::rows;
 #[expect(deprecated, reason = "their released paths")]
 pub use crate::compat::manifest::{decode, encode};
@@ -16,14 +16,14 @@ const MAGIC: u64 = u64::from_be_bytes(*b"NEOKVBAK");
 const VERSION: u8 = 1;
 
 /// Bytes of a SHA-256.
-const SUM_BYTES: usize = 32;
+pub(super) const SUM_BYTES: usize = 32;
 
 const MAGIC_FIELD: &Field = &Field::new("magic", "identifies the manifest of a backup")
     .show(show::magic)
     .evidence(|found| evidence::magic(found, MAGIC));
-const VERSION_FIELD: &Field =
+pub(super) const VERSION_FIELD: &Field =
     &Field::new("version", "format version, which determines how the remaining bytes are decoded");
-const CHECKSUM: &Field = &Field::new("checksum", "SHA-256 of the message");
+pub(super) const CHECKSUM: &Field = &Field::new("checksum", "SHA-256 of the message");
 const MESSAGE: &Field =
     &Field::new("message", "the Regions, their files, and the cluster's namespaces and settings")
         .message("BackupManifest");
@@ -87,9 +87,8 @@ pub(crate) fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<Manifest> {
 
 fn check(manifest: &Manifest) -> Result<()> {
     const COVERAGE: &str = "they must cover every slot exactly once, in order";
-    if !level::is_supported(manifest.level) {
-        return Err(DecodeError::Unknown { what: "format level", value: manifest.level.into() });
-    }
+    check_level(manifest.level)?;
+    manifest.journal.iter().try_for_each(check_cut)?;
     let is_permutation = manifest.database_indexes().is_some();
     require(is_permutation, "database order", "it must name each database once")?;
     let mut covered = 0;
@@ -106,6 +105,19 @@ fn check(manifest: &Manifest) -> Result<()> {
     require(covered == SLOTS, "Regions", COVERAGE)
 }
 
-fn require(holds: bool, what: &'static str, why: &'static str) -> Result<()> {
+pub(super) fn check_level(found: u32) -> Result<()> {
+    let unknown = DecodeError::Unknown { what: "format level", value: found.into() };
+    if level::is_supported(found) { Ok(()) } else { Err(unknown) }
+}
+
+pub(super) fn check_cut(JournalCut { generation, clocks }: &JournalCut) -> Result<()> {
+    require((1..=255).contains(generation), "journal generation", "it must be from 1 to 255")?;
+    let is_valid = clocks.first().is_some_and(|first| first.start == 0)
+        && clocks.is_sorted_by(|left, right| left.start < right.start)
+        && clocks.iter().all(|it| it.start < SLOTS.into() && hlc::era(it.clock) == 0);
+    require(is_valid, "journal clocks", "they must be in range, and in slot order from slot 0")
+}
+
+pub(super) fn require(holds: bool, what: &'static str, why: &'static str) -> Result<()> {
     if holds { Ok(()) } else { Err(DecodeError::Invalid { what, why }) }
 }

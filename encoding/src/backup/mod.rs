@@ -5,6 +5,8 @@
 //!                    │ names each data file by its SHA-256
 //!                    ▼
 //! data/SHA-256   magic 8 · version 1 · family · length 4 · rows, compressed with LZ4
+//!
+//! journal/NAME   magic 8 · version 1 · checksum 32 · JournalSegment
 //! ```
 //!
 //! Data files are immutable, so backups share those that have not changed.
@@ -12,10 +14,13 @@
 //! * [`rows`]: a run of rows, as in a data file and in the log entries of a restore.
 //! * [`mod@file`]: a data file.
 //! * [`manifest`]: what a backup consists of.
+//! * `segment`: archived changes, which lead from a backup to a later time.
 
 pub mod file;
 pub mod manifest;
 pub mod rows;
+#[doc(hidden)]
+pub mod segment;
 
 /// The messages of `proto/backup.proto`.
 pub mod proto {

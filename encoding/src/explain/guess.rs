@@ -1,8 +1,9 @@
 //! Unknown bytes: every plausible reading, the best first.
 
 use super::{
-    Explained, applied, backup_file, backup_manifest, descriptor, entry, key, log_id, manifest,
-    meta_record, metadata, raw, replica, stats, store_identity, v1_string, vote, write_request,
+    Explained, applied, backup_file, backup_manifest, descriptor, entry, journal_segment, key,
+    log_id, manifest, meta_record, metadata, raw, replica, stats, store_identity, v1_string, vote,
+    write_request,
 };
 use crate::family::Family;
 
@@ -30,6 +31,7 @@ pub fn guess(bytes: &[u8]) -> Vec<Explained> {
         meta_record,
         backup_manifest,
         backup_file,
+        journal_segment,
     ];
     let mut readings: Vec<Explained> =
         Family::ALL.iter().map(|family| key(*family, bytes)).collect();

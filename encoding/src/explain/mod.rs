@@ -427,6 +427,12 @@ pub fn backup_file(bytes: &[u8]) -> Explained {
     record(&Format { name: "backup data file", why }, bytes, backup::file::read).0
 }
 
+/// Explains a segment of archived changes.
+fn journal_segment(bytes: &[u8]) -> Explained {
+    let why = "the changes between two cursors, which a restore replays on top of a backup";
+    record(&Format { name: "journal segment", why }, bytes, backup::segment::read).0
+}
+
 /// Explains the note that each batch carries in the write-ahead log.
 pub fn synced_note(bytes: &[u8]) -> Explained {
     let why = "the sequence numbers of the last write and the last synced write before this batch";

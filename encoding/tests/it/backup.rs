@@ -2,11 +2,15 @@
 
 use neokv_encoding::audit::{Actor, Record, Trail};
 use neokv_encoding::backup::file::DataFile;
-use neokv_encoding::backup::proto::{BackupFile, BackupNamespace, BackupRegion, Manifest};
+use neokv_encoding::backup::proto::{
+    BackupFile, BackupNamespace, BackupRegion, JournalClock, JournalCut, JournalSchema, Manifest,
+};
+use neokv_encoding::backup::segment::Segment;
 use neokv_encoding::backup::{manifest, rows};
 use neokv_encoding::catalog::{self, Catalog};
 use neokv_encoding::explain;
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::{Change, Effect, EffectWriter, Position};
 use neokv_encoding::key::{self, UserKey};
 use neokv_encoding::meta::proto::{Cluster, Namespace};
 use neokv_encoding::proto::RestoreRows;
@@ -53,13 +57,39 @@ fn with_catalog() -> Manifest {
     catalog.put(catalog::SETTINGS, "timeout", "5");
     catalog.insert(7, catalog::USERS, "ada", "on");
     (catalog.version, catalog.oracle_ms, catalog.last_backup_ms) = (11, 12, 13);
+    catalog.archived_ms = 16;
     let [name, address, certificate] = ["ada", "a:1", "ff"].map(String::from);
     let actor = Actor { namespace: Some(7), name, address, certificate };
     let records = vec![Record::new(14, &actor, "acl setuser", "bob")];
     catalog.trail = Some(Trail { records, evicted: 15 });
     let mut manifest = sample();
     manifest.catalog = Some(catalog);
+    let clocks = vec![JournalClock { start: 0, clock: 8 }, JournalClock { start: 9, clock: 7 }];
+    manifest.journal = Some(JournalCut { generation: 17, clocks });
     manifest
+}
+
+#[test]
+fn a_segment_is_explained_and_refused_after_any_damage() {
+    let Manifest { journal, catalog, cluster, namespaces, .. } = with_catalog();
+    let (mut segment, mut writer) = (Segment::default(), EffectWriter::default());
+    (segment.head.source, segment.head.level, segment.head.previous) = (7, 6, "one".into());
+    segment.head.cuts.extend(journal);
+    segment.head.schemas.push(JournalSchema { timestamp: 3, catalog, cluster, namespaces });
+    writer.begin(7, "rpush", b"list").word("a");
+    let effect = Effect::take(&mut writer.bytes().to_vec().into()).unwrap();
+    segment.page.end = Position { timestamp: 9, lane: 0, index: 1 };
+    segment.page.changes.push(Change { position: segment.page.end, effect });
+    let mut bytes = segment.clone().into_file();
+    assert!(bytes.starts_with(b"NEOKVSEG\x01"));
+    assert_eq!(Segment::from_file(&bytes), Ok(segment));
+    let best = &explain::guess(&bytes)[0];
+    assert!(best.what == "journal segment" && best.is_clean(), "{best:?}");
+    for at in 0..bytes.len() {
+        bytes[at] ^= 1;
+        assert!(Segment::from_file(&bytes).is_err() && Segment::from_file(&bytes[..at]).is_err());
+        bytes[at] ^= 1;
+    }
 }
 
 #[test]
@@ -68,7 +98,9 @@ fn the_catalog_of_a_manifest_is_explained() {
     assert_eq!(Manifest::from_file(&bytes), Ok(with_catalog()));
     let best = &explain::guess(&bytes)[0];
     assert!(best.what == "backup manifest" && best.is_clean(), "{best:?}");
-    for (field, value) in [("oracle_ms", "12"), ("evicted", "15"), ("detail", "\"bob\"")] {
+    for (field, value) in
+        [("oracle_ms", "12"), ("generation", "17"), ("evicted", "15"), ("detail", "\"bob\"")]
+    {
         assert_eq!(best.find(field).unwrap().value, value);
     }
 }
@@ -145,6 +177,7 @@ fn a_manifest_must_describe_one_whole_keyspace_of_a_known_level() {
         (refusal(|it| it.regions[0].clock = u64::MAX), "clock"),
         (refusal(|it| it.regions[0].files[0].family = "region".into()), "user data"),
         (refusal(|it| it.database_order = 1), "database"),
+        (refusal(|it| it.journal = Some(JournalCut::default())), "generation"),
         (refusal(|it| it.level = 99), "newer release"),
     ] {
         assert!(refusal.contains(words), "{refusal}");

@@ -16,6 +16,11 @@ use crate::records::{Draft, Records};
 /// Longest id of a backup, in bytes.
 const LONGEST_ID: usize = 64;
 
+/// Appended to the id of a loading restore for each further phase. Stores compare the whole id, so
+/// they refuse the late requests of an earlier phase.
+#[doc(hidden)]
+pub const NEXT_PHASE: char = '+';
+
 /// The restore that has started and not finished.
 pub fn current(records: &Records) -> Option<&proto::Restore> {
     records.cluster()?.restore.as_ref()
@@ -36,7 +41,11 @@ pub fn advance(draft: &mut Draft<'_>, asked: &proto::Restore) -> Result<(), Refu
             "restore needs format level {level}; run neoctl meta level {level} -w"
         ));
     }
+    let last_phase = backup.strip_suffix(NEXT_PHASE).filter(|_| asked.is_loading);
     match current(records) {
+        Some(known) if known.is_loading && last_phase == Some(known.backup.as_str()) => {
+            set(draft, Some(asked.clone()))
+        }
         Some(known) if known.backup == *backup && known.is_loading => Ok(()),
         Some(known) if known.backup != *backup && (known.is_loading || asked.is_loading) => {
             Err(another(known))

@@ -412,7 +412,10 @@ fn a_restore_that_is_loading_is_neither_given_up_nor_replaced() {
         (advance, state("a", false), true, Some(state("a", true))),
         (advance, state("b", false), false, Some(state("a", true))),
         (end, state("a", false), false, Some(state("a", true))),
-        (end, state("a", true), true, None),
+        (advance, state("a++", true), false, Some(state("a", true))),
+        (advance, state("a+", true), true, Some(state("a+", true))),
+        (advance, state("a", true), false, Some(state("a+", true))),
+        (end, state("a+", true), true, None),
     ] {
         assert_eq!(
             decide(&mut records, |draft| step(draft, &asked)).is_ok(),

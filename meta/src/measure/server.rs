@@ -22,6 +22,7 @@ pub struct ServerFacts {
     /// NaN if the file system does not answer.
     disk_used_ratio: f64,
     last_backup_ms: u64,
+    archived_ms: u64,
     importing_namespaces: usize,
     certificates: Series<f64>,
 }
@@ -113,6 +114,12 @@ pub const METRICS: &[Metric<ServerFacts>] = &[
         read: Gauge(|f| f.last_backup_ms as f64 / 1000.0),
     },
     Metric {
+        name: "neokv_archive_timestamp_seconds",
+        help: "Unix time up to which changes are archived, as recorded once a minute; 0 if they \
+            are not archived.",
+        read: Gauge(|f| f.archived_ms as f64 / 1000.0),
+    },
+    Metric {
         name: "neokv_import_mode_namespaces",
         help: "Namespaces in import mode, whose expired keys are not freed.",
         read: Gauge(|f| f.importing_namespaces as f64),
@@ -146,6 +153,7 @@ pub fn page<M: StateMachine>(
         reads,
         disk_used_ratio: space.map_or(f64::NAN, ratio),
         last_backup_ms: catalog.last_backup_ms,
+        archived_ms: catalog.archived_ms,
         importing_namespaces: catalog.importing().len(),
         certificates: certificates.expiries(),
     };

@@ -18,6 +18,7 @@ use rcgen::{CertificateParams, KeyPair};
 use rustix::process::Signal;
 use serde_json::Value as Json;
 
+use crate::backup::archive::abandon_archive;
 use crate::length::short_or_long;
 use crate::prometheus::{Prometheus, shipped};
 use crate::scenario::{Scenario, repeating};
@@ -122,11 +123,7 @@ impl Monitored {
     }
 
     fn abandon_archives(&mut self) {
-        // A store's local socket is in its own network namespace.
-        let store = format!("{}:8110", self.cluster.address(0).unwrap().ip());
-        let (family, clock) = (RECORD_ARCHIVE.into(), (now() - 3600) * 1000);
-        let session = Session::remote(&store, None, PATIENCE).unwrap();
-        session.restore(Restore { family, clock, ..Restore::default() }).unwrap();
+        abandon_archive(self.cluster.server(0).unwrap());
         abandon_archive(&self.standalone);
         self.prometheus.fires("NeoKVArchiveBehind", &["main", STANDALONE]);
         self.cluster.wait_for_finding("archived only up to").unwrap();
@@ -290,6 +287,7 @@ fn each_fault_fires_its_alert_and_a_healthy_cluster_none() {
     }
     let mut it = Monitored::start();
     it.miss_backups();
+    it.abandon_archives();
     it.leave_import_mode_on();
     it.serve_clients();
     it.lose_quorums();

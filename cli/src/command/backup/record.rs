@@ -14,7 +14,9 @@ pub(crate) fn record(target: &Target, manifest: &Manifest) -> Result<(), CliErro
     if manifest.level < LEVEL {
         return Ok(());
     } else if manifest.cluster.is_some() {
-        return target.open_cluster()?.record_backup(manifest.source, manifest.time_ms);
+        return target
+            .open_cluster()?
+            .record(manifest.source, |it| it.last_backup_ms = manifest.time_ms);
     }
     let Some(session) = target.session(About::Store)? else { return Ok(()) };
     let (family, clock) = (RECORD_BACKUP.into(), manifest.time_ms);

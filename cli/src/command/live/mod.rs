@@ -333,6 +333,8 @@ pub(crate) fn run_doctor(
     match &known {
         Ok(known) => {
             found.extend(findings::of_cluster(known));
+            let catalog = known.cluster.as_ref().and_then(|it| cluster.catalog(it.id).ok());
+            found.extend(catalog.and_then(|it| super::archive_lag::of(&it, environment.now_ms)));
             found.extend(growth::of_sizes(known));
             found.extend(growth::of_stores(&args.target, known));
             let running = known.stores.iter().filter(|it| findings::is_heard(it)).map(|it| it.id);

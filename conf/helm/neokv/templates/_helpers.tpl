@@ -1,4 +1,4 @@
-{{/* The templates that take a list get the root context, then "meta", "store" or "backup". */}}
+{{/* The templates that take a list get the root context, then "meta", "store", "backup" or "archive". */}}
 
 {{- define "neokv.selector" -}}
 app.kubernetes.io/name: neokv

@@ -102,6 +102,7 @@ fn with_helm_the_chart_passes_lint_and_refuses_unsafe_values() {
         ("authSecret=a,meta.extraArgs={--bootstrap}", "a lost volume"),
         ("authSecret=a,backup.s3=/tmp/lost", "/tmp/lost"),
         ("authSecret=a,backup.s3=s3://b,backup.claim=c", "not both"),
+        ("authSecret=a,backup.follow=true", "needs backup.s3"),
     ] {
         let output = helm(&["template"], values).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
@@ -135,6 +136,17 @@ fn with_helm_accounts_and_variables_reach_only_their_pods() {
     assert_eq!(pods.collect::<Vec<_>>(), expected);
     assert_eq!(job["containers"][0]["args"][0], "s3://b/p");
     assert!(!json!(of_kind(&objects, "CronJob")).to_string().contains("prune"));
+}
+
+#[test]
+fn with_helm_changes_are_archived_where_the_backups_are() {
+    let values = "authSecret=a,backup.claim=saved,backup.serviceAccountName=own";
+    assert!(of_kind(&render(values), "Deployment").is_empty());
+    let objects = render(&format!("{values},backup.follow=true,backup.followArgs={{-v}}"));
+    let pod = &named(&objects, "Deployment", "db-archive")["spec"]["template"]["spec"];
+    let job = backup_pod(&objects);
+    assert_eq!(pod["containers"][0]["args"], json!([job["containers"][0]["args"][0], "-v"]));
+    assert_eq!((&pod["volumes"], text(&pod["serviceAccountName"])), (&job["volumes"], "own"));
 }
 
 struct Pod {

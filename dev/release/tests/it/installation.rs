@@ -135,6 +135,7 @@ fn the_tarball_and_the_deb_hold_a_server_that_runs() {
     assert_eq!(shell("cat deb/DEBIAN/conffiles"), conffiles);
     let backup = "cd deb/usr/lib/systemd/system; grep -c /usr/bin/neoctl neokv-backup.*";
     assert_eq!(shell(backup), "neokv-backup.service:2\nneokv-backup.timer:0\n");
+    assert_eq!(shell(&backup.replace("backup", "archive")), "1\n");
     let start = "grep -h ^ExecStart */lib/systemd/system/neometa* deb/usr/lib/systemd/*/neometa*";
     assert_eq!(shell(start), "ExecStart=/usr/local/bin/neometa\nExecStart=/usr/bin/neometa\n");
 }

@@ -1,25 +1,35 @@
 //! What `neoctl restore` asks of a store.
 //!
 //! A request names a column family and carries rows of it. In place of the family it may name one
-//! of the steps that come before the rows: [`CHECK_DATABASES`] or [`CLEAR`]. `neoctl backup`
-//! sends [`RECORD_BACKUP`] in the same way.
+//! of the steps that come before the rows: [`CHECK_DATABASES`] or [`CLEAR`], or after them:
+//! [`REPLAY`] or [`FORGET`]. `neoctl backup` sends [`RECORD_BACKUP`] and [`RECORD_ARCHIVE`] in the
+//! same way.
+
+mod offline;
+mod replayer;
 
 use std::sync::PoisonError;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use neokv_encoding::backup::rows;
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::Page;
 use neokv_encoding::key::{self, RegionKind};
 use neokv_encoding::level;
 use neokv_encoding::proto::RestoreRows;
 use neokv_encoding::region::{Applied, Descriptor, Epoch};
+use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Direction, KeyRange, Read};
 use neokv_raftstore::inspection::Restore;
 use neokv_raftstore::{Done, Region};
 use neokv_resp::Reply;
 
+use self::replayer::{Failure, Replayer};
+#[doc(hidden)]
+pub use self::{offline::Offline, replayer::UNFINISHED};
 use crate::command::{catalog, table};
-use crate::machine::{LogCommand, RedisMachine};
+use crate::machine::{LogCommand, RedisMachine, Statement};
 use crate::schema::OPEN_NAMESPACE;
 use crate::server::Context;
 
@@ -36,15 +46,38 @@ pub const CLEAR: &str = "clear";
 /// Records in the catalog that a backup was made, as of the Unix millisecond in `clock`.
 pub const RECORD_BACKUP: &str = "record-backup";
 
-type Failure = Box<dyn std::error::Error>;
+/// The same for the end of the archive; 0 says that there is none.
+#[doc(hidden)]
+pub const RECORD_ARCHIVE: &str = "record-archive";
+
+/// Applies the [`Page`] in `rows` to the slots in `clock`, which are all in one Region.
+#[doc(hidden)]
+pub const REPLAY: &str = "replay";
+
+/// Deletes the position keys that [`REPLAY`] has left in the slots in `clock`.
+#[doc(hidden)]
+pub const FORGET: &str = "forget";
+
+/// After this time, either ends with [`UNFINISHED`]. A flush could outlast any timeout.
+const STEP_TIME: Duration = Duration::from_secs(1);
+
+/// Slots as the `clock` of a request.
+#[doc(hidden)]
+pub fn pack(slots: SlotRange) -> u64 {
+    u64::from(slots.start) << 16 | u64::from(slots.end)
+}
+
+fn unpack(clock: u64) -> Option<SlotRange> {
+    SlotRange::new((clock >> 16).try_into().ok()?, (clock & 0xffff).try_into().ok()?)
+}
 
 /// Blocks until the request is applied. An error says why it may not have been.
 pub(crate) fn handle(context: &Context, request: Restore) -> Result<(), Failure> {
     let Restore { backup, family, rows, clock } = request;
     if family == CHECK_DATABASES {
         return if context.cluster_mode { Err(CLUSTER_MODE.into()) } else { Ok(()) };
-    } else if family == RECORD_BACKUP {
-        return record_backup(context, clock);
+    } else if family == RECORD_BACKUP || family == RECORD_ARCHIVE {
+        return record(context, family == RECORD_BACKUP, clock);
     } else if backup.is_empty() || backup != context.schema.restoring() {
         return Err(format!("this store is not restoring backup {backup:?}").into());
     } else if context.store.config().level.get() < level::RESTORE {
@@ -53,14 +86,59 @@ pub(crate) fn handle(context: &Context, request: Restore) -> Result<(), Failure>
     context.disk.check().map_err(|error| error.to_string())?;
     if family == CLEAR {
         clear(context, &Descriptor::decode(&rows)?, clock)
+    } else if family == REPLAY {
+        let page = Page::decode(rows)?;
+        replay(context, &backup, clock, |replayer| replayer.replay(&page.changes))
+    } else if family == FORGET {
+        replay(context, &backup, clock, |replayer| replayer.forget())
     } else {
         write(context, RestoreRows { family, rows, clock })
     }
 }
 
-fn record_backup(context: &Context, time_ms: u64) -> Result<(), Failure> {
+fn replay(
+    context: &Context,
+    phase: &str,
+    slots: u64,
+    work: impl FnOnce(&mut Replayer<'_>) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let slots = unpack(slots).ok_or("invalid range of slots")?;
+    let moved = || format!("this store has no Region with all of slots {slots}");
+    let region = context.store.region_of_slot(slots.start).ok_or_else(moved)?;
+    let (runtime, Descriptor { epoch, slots: owned, .. }) =
+        (context.store.runtime(), &*region.descriptor());
+    if !owned.contains(slots.start) || owned.end < slots.end {
+        return Err(moved().into());
+    } else if context.level() < level::JOURNAL {
+        return Err(format!("this store has not reached format level {}", level::JOURNAL).into());
+    }
+    let execute = &mut |writes: Vec<Statement>| {
+        // The positions that were just read are missing if the next phase has deleted them.
+        if context.schema.restoring() != phase {
+            return Err(Failure::from("another run of the restore has got further"));
+        }
+        let commands = writes.into_iter().map(|Statement { namespace, command, args }| {
+            LogCommand::Client { namespace, command, args }
+        });
+        let done = runtime.block_on(region.propose(*epoch, commands.collect()))?;
+        let replies = done.into_iter().map(|done| match done {
+            Done::Reply(reply) => Ok(reply),
+            Done::Misrouted { .. } => Err(moved().into()),
+        });
+        replies.collect::<Result<Vec<Reply>, Failure>>()
+    };
+    // Slots that look empty are skipped, so the rows must be the leader's from start to end.
+    runtime.block_on(region.read_index(*epoch))?;
+    let deadline = Some(Instant::now() + STEP_TIME);
+    work(&mut Replayer { engine: &context.engine, slots, deadline, execute })?;
+    runtime.block_on(region.read_index(*epoch))?;
+    Ok(())
+}
+
+fn record(context: &Context, is_backup: bool, time_ms: u64) -> Result<(), Failure> {
     let recording = catalog::changing(context, move |catalog| {
-        catalog.last_backup_ms = time_ms;
+        let field = if is_backup { &mut catalog.last_backup_ms } else { &mut catalog.archived_ms };
+        *field = time_ms;
         Ok(())
     });
     Ok(context.store.runtime().block_on(recording)?)

@@ -1,7 +1,9 @@
 //! `neoctl backup` and `neoctl restore`, on real servers.
 
+pub mod archive;
 mod bucket;
 mod cluster;
+mod cluster_archive;
 mod import_mode;
 mod locks;
 mod releases;

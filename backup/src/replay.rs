@@ -1,0 +1,350 @@
+//! The changes that lead from a backup to a later time.
+//!
+//! A restore stops *before* its goal, so the time or the ID of a mistake leaves that mistake out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use neokv_encoding::backup::proto::JournalSchema;
+use neokv_encoding::backup::segment::Segment;
+use neokv_encoding::explain;
+use neokv_encoding::journal::{Change, Effect, EffectWriter, Id, Position};
+use neokv_encoding::slot::SlotRange;
+use neokv_redis::namespace::{DATABASES, database_of, in_database};
+
+use crate::archive::{self, Archive, Base, Name};
+use crate::catalog::{Backup, BackupId};
+use crate::error::{BackupError, ErrorKind};
+use crate::feed::Clocks;
+use crate::location::Location;
+use crate::progress::Progress;
+
+/// Changes are applied in batches that take about this much memory.
+const BATCH_BYTES: usize = 16 << 20;
+
+/// Flushes of several Regions within this time may be one command.
+const ONE_FLUSH_MS: u64 = 1000;
+
+/// A flush so shortly before the goal is probably what the user wants to undo.
+const RECENT_FLUSH_MS: u64 = 60_000;
+
+/// Where a restore stops.
+#[derive(Clone, Copy)]
+pub struct Goal {
+    /// The first change that is left out; `None` for the end of the archive.
+    pub before: Option<Id>,
+    /// Whether it goes back from there to the last cut.
+    pub at_cut: bool,
+    /// Whether an older backup of the same source may be the base.
+    pub with_older: bool,
+}
+
+/// The changes to replay. All their segments have been read and checked once.
+pub struct Replay {
+    base: Clocks,
+    /// The cursor after the last change.
+    end: Position,
+    cut: Option<Clocks>,
+    segments: Vec<Name>,
+    /// After SWAPDB, the index of each stored database.
+    indexes: Option<[u8; 16]>,
+    /// The stored namespaces that they write to.
+    pub(crate) namespaces: BTreeSet<u32>,
+    /// Their number.
+    pub count: u64,
+    /// The last of them.
+    pub last: Option<(Id, Effect)>,
+    /// The first that is left out, if it is in the same segment.
+    pub next: Option<(Id, Effect)>,
+    /// A flush among them that is shortly before their end.
+    pub recent_flush: Option<Id>,
+}
+
+/// Chooses a base that is not newer than `newest`, and gives it the catalog as of the goal. There
+/// is no replay if the goal is the end of the archive, and that backup is newer.
+pub fn plan(
+    location: &Location,
+    newest: BackupId,
+    goal: Goal,
+    progress: &mut dyn Progress,
+) -> Result<(Backup, Option<Replay>), BackupError> {
+    let mut archive = Archive::read(location)?;
+    archive.bases.retain(|it| it.id == newest || goal.with_older && it.id.source == newest.source);
+    let Some(before) = goal.before.or_else(|| latest(&archive, &newest)) else {
+        return Ok((Backup::read(location, newest)?, None));
+    };
+    let end = before.position.previous();
+    let is_of = |base: &&Base| [0, base.journal.generation].contains(&before.generation);
+    let earlier = || archive.bases.iter().rev().filter(is_of).filter(|base| base.end <= end);
+    let Some(base) = earlier().find(|base| archive.reach(base) >= end) else {
+        let gap = earlier().next().map(|base| gap_after(location, &archive, base)).transpose()?;
+        return Err(gap.flatten().unwrap_or_else(|| outside(location, &archive, before)));
+    };
+    let mut backup = Backup::read(location, base.id.clone())?;
+    let manifest = &backup.manifest;
+    let clocks = manifest.journal.as_ref().and_then(archive::clocks);
+    // Whether a unit goes on shows in its earlier changes, so nothing after `end` is needed.
+    let segments = archive.segments.iter().filter(|it| base.needs(it) && it.after < end);
+    let mut replay = Replay {
+        base: clocks.ok_or_else(|| outside(location, &archive, before))?,
+        end,
+        cut: None,
+        segments: segments.copied().collect(),
+        indexes: manifest.database_indexes().filter(|_| manifest.database_order != 0),
+        namespaces: BTreeSet::new(),
+        count: 0,
+        last: None,
+        next: None,
+        recent_flush: None,
+    };
+    if goal.at_cut {
+        replay.go_to_cut(location)?;
+    }
+    let flushes = replay.survey(location, &mut backup, progress)?;
+    replay.check(&flushes, goal.before.is_some() && !goal.at_cut)?;
+    Ok((backup, Some(replay)))
+}
+
+/// The end of the last whole record after a backup, even beyond a gap, which must be reported.
+fn latest(archive: &Archive, backup: &BackupId) -> Option<Id> {
+    let base = archive.bases.iter().find(|base| base.id == *backup)?;
+    let end = archive.segments.iter().filter(|it| base.needs(it)).map(|it| it.end).max()?;
+    (end >= base.end).then(|| base.journal.id(Position::before(end.timestamp)))
+}
+
+/// An error that names the segment which is missing where the changes after a base end.
+fn gap_after(
+    location: &Location,
+    archive: &Archive,
+    base: &Base,
+) -> Result<Option<BackupError>, BackupError> {
+    let reached = archive.reach(base);
+    let next = archive.segments.iter().find(|it| base.needs(it) && it.after > reached);
+    let next = next.map(|name| name.read(location)).transpose()?;
+    Ok(next.and_then(|next| archive::missing(location, reached, &next)))
+}
+
+fn outside(location: &Location, archive: &Archive, asked: Id) -> BackupError {
+    let utc = |ms| explain::utc(ms).unwrap_or_else(|| format!("{ms} ms"));
+    let spans = archive.intervals().into_iter();
+    let spans: Vec<_> =
+        spans.map(|it| format!("{} to {}", utc(it.from_ms), utc(it.to_ms))).collect();
+    let is_known = |base: &Base| [0, base.journal.generation].contains(&asked.generation);
+    let time = utc(asked.position.ms());
+    let why = if spans.is_empty() {
+        format!("no archived changes lead to {time}; neoctl backup follow archives them")
+    } else if archive.bases.iter().any(is_known) {
+        format!("{time} is not within {}", spans.join(", or "))
+    } else {
+        format!("the change {asked} of {time} is from another journal")
+    };
+    let (code, what) = (ErrorKind::Missing, "the archive does not cover that time");
+    let hint = "choose a time from neoctl backup list LOCATION, or use --to latest";
+    BackupError::Failed { code, what, place: location.name.clone(), why, hint }
+}
+
+/// The flushes of one namespace that may belong to its last FLUSHDB or FLUSHALL.
+struct Flush {
+    first: Position,
+    last: Position,
+    slots: Vec<SlotRange>,
+}
+
+impl Flush {
+    fn goes_on_with(&self, position: Position, slots: SlotRange) -> bool {
+        // One record has a flush for each database.
+        (position.timestamp, position.lane) == (self.last.timestamp, self.last.lane)
+            || position.ms() <= self.last.ms() + ONE_FLUSH_MS
+                && !self.slots.iter().any(|earlier| earlier.overlaps(&slots))
+    }
+}
+
+/// By namespace.
+type Flushes = BTreeMap<u32, Flush>;
+
+impl Replay {
+    /// The time at which it ends, in milliseconds since 1970.
+    pub fn time_ms(&self) -> u64 {
+        self.cut.as_ref().map_or(self.end, |cut| cut.end().position).ms()
+    }
+
+    /// The options that choose the same changes again, which a relative time would not.
+    pub fn options(&self) -> String {
+        match self.cut {
+            Some(_) => format!("--to {} --at-cut", self.end.ms()),
+            None => {
+                let index = self.end.index + u32::from(self.end.index > 0);
+                format!("--to {}", self.id(Position { index, ..self.end }))
+            }
+        }
+    }
+
+    fn id(&self, position: Position) -> Id {
+        Id { generation: self.base.generation, position }
+    }
+
+    /// Moves the end back to the first millisecond for which the last cut is chosen.
+    fn go_to_cut(&mut self, location: &Location) -> Result<(), BackupError> {
+        let base_end = self.base.end().position;
+        let mut found = (archive::ceil_ms(base_end), self.base.clone());
+        for name in self.segments.iter().rev() {
+            let head = name.read(location)?.head;
+            // A cut that overlaps the base may be the earlier of the two.
+            let cuts = head.cuts.iter().filter_map(archive::clocks);
+            let cuts = cuts.filter(|cut| cut.start().position >= base_end);
+            let mut cuts = cuts.map(|cut| (cut.end().position.max(name.after).ms() + 1, cut));
+            if let Some(last) = cuts.rfind(|(ms, _)| *ms <= self.end.ms()) {
+                found = last;
+                break;
+            }
+        }
+        (self.end, self.cut) = (Position::before_ms(found.0), Some(found.1));
+        self.segments.retain(|it| it.after < self.end);
+        Ok(())
+    }
+
+    /// Reads all changes once, and moves the end back to that of the last whole unit.
+    fn survey(
+        &mut self,
+        location: &Location,
+        Backup { manifest, .. }: &mut Backup,
+        progress: &mut dyn Progress,
+    ) -> Result<Flushes, BackupError> {
+        let (mut namespaces, mut flushes) = (BTreeSet::new(), Flushes::new());
+        let (mut count, mut last, mut next) = (0, None, None);
+        // The first change of a unit that has not ended, and the number of its changes.
+        let mut open: Option<(Change, u64)> = None;
+        let mut schema_at = self.base.end().position.timestamp;
+        self.read(location, ("verifying changes", progress), |Segment { head, page }| {
+            manifest.level = manifest.level.max(head.level);
+            for JournalSchema { timestamp, catalog, cluster, namespaces } in head.schemas {
+                if schema_at < timestamp && timestamp <= self.end.timestamp {
+                    (schema_at, manifest.catalog) = (timestamp, catalog);
+                    (manifest.cluster, manifest.namespaces) = (cluster, namespaces);
+                }
+            }
+            for change in page.changes {
+                if !self.includes(change.position) {
+                    next.get_or_insert(change);
+                    continue;
+                }
+                let (first, before) = open.take().unwrap_or_else(|| (change.clone(), 0));
+                let flushed = change.effect.flushed();
+                namespaces.extend(flushed.is_none().then(|| change.effect.namespace()));
+                if change.effect.has_more() {
+                    open = Some((first, before + 1));
+                    continue;
+                }
+                flushed.into_iter().for_each(|slots| note_flush(&mut flushes, &first, slots));
+                (count, last) = (count + before + 1, Some(change));
+            }
+            Ok(())
+        })?;
+        if let Some((first, _)) = open {
+            (self.end, next) = (first.position.previous(), Some(first));
+        }
+        if let Some(catalog) = &mut manifest.catalog {
+            catalog.oracle_ms = catalog.oracle_ms.max(self.end.ms() + 1);
+        }
+        [self.last, self.next] =
+            [last, next].map(|change| change.map(|it| (self.id(it.position), it.effect)));
+        (self.count, self.namespaces) = (count, namespaces);
+        Ok(flushes)
+    }
+
+    /// Refuses changes that cannot be replayed, and an end that the user cannot have meant.
+    fn check(&mut self, flushes: &Flushes, is_exact: bool) -> Result<(), BackupError> {
+        if let Some(wide) = self.namespaces.iter().find(|it| database_of(**it) >= DATABASES) {
+            let why = format!("namespace {wide} has an id of 2^28 or more");
+            let hint = "restore a backup without --to";
+            return Err(BackupError::usage("the changes cannot be replayed", why, hint));
+        }
+        let newest = flushes.values().map(|flush| flush.first).max();
+        let recent = newest.filter(|first| first.ms() + RECENT_FLUSH_MS > self.end.ms());
+        self.recent_flush = recent.map(|first| self.id(first));
+        if let Some((next, effect)) = self.next.as_ref().filter(|_| is_exact)
+            && let Some(flush) = flushes.get(&in_database(effect.namespace(), 0))
+            && effect.flushed().is_some_and(|slots| flush.goes_on_with(next.position, slots))
+        {
+            let first = self.id(flush.first);
+            let why = format!("each Region flushes on its own, and the first did so at {first}");
+            let hint = format!("to leave out the whole flush, use --to {first}");
+            return Err(BackupError::usage("that time is in the middle of a flush", why, hint));
+        }
+        Ok(())
+    }
+
+    fn includes(&self, change: Position) -> bool {
+        change <= self.end && self.cut.as_ref().is_none_or(|cut| cut.holds(change))
+    }
+
+    /// Hands over all changes in order. A flush is a batch by itself.
+    pub(crate) fn for_each_batch(
+        &self,
+        location: &Location,
+        progress: &mut dyn Progress,
+        mut apply: impl FnMut(&[Change]) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        let is_keyed = |change: &Change| change.effect.flushed().is_none();
+        let mut apply_all = |all: Vec<Change>| {
+            all.chunk_by(|left, right| is_keyed(left) && is_keyed(right)).try_for_each(&mut apply)
+        };
+        let (mut batch, mut weight) = (Vec::new(), 0);
+        self.read(location, ("replaying changes", progress), |Segment { page, .. }| {
+            weight += page.weight();
+            batch.extend(page.changes.into_iter().filter(|it| self.includes(it.position)));
+            if weight >= BATCH_BYTES {
+                weight = 0;
+                apply_all(std::mem::take(&mut batch))?;
+            }
+            Ok(())
+        })?;
+        apply_all(batch)
+    }
+
+    /// Hands over the segments, each with the changes that are not in the base or an earlier one.
+    fn read(
+        &self,
+        location: &Location,
+        (activity, progress): (&str, &mut dyn Progress),
+        mut each: impl FnMut(Segment) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        let (mut cursor, mut bytes) = (self.base.start().position, 0);
+        for (done, name) in (0..).zip(&self.segments) {
+            progress.show(activity, (done, self.segments.len() as u64), bytes);
+            let mut segment = name.read(location)?;
+            let changes = &mut segment.page.changes;
+            changes.retain(|it| it.position > cursor && !self.base.holds(it.position));
+            if let Some(indexes) = self.indexes {
+                changes.iter_mut().try_for_each(|it| renumber(&mut it.effect, indexes))?;
+            }
+            cursor = cursor.max(name.end);
+            bytes += segment.page.weight() as u64;
+            each(segment)?;
+        }
+        Ok(())
+    }
+}
+
+fn note_flush(flushes: &mut Flushes, Change { position, effect }: &Change, slots: SlotRange) {
+    let namespace = in_database(effect.namespace(), 0);
+    let earlier = flushes.remove(&namespace).filter(|it| it.goes_on_with(*position, slots));
+    let (first, mut all) = earlier.map_or((*position, Vec::new()), |it| (it.first, it.slots));
+    all.push(slots);
+    flushes.insert(namespace, Flush { first, last: *position, slots: all });
+}
+
+/// Moves an effect to the index by which clients knew its database, as the rows of its base are.
+fn renumber(effect: &mut Effect, indexes: [u8; 16]) -> Result<(), BackupError> {
+    let stored = effect.namespace();
+    let Some(index) = indexes.get(usize::from(database_of(stored))) else { return Ok(()) };
+    let mut writer = EffectWriter::default();
+    writer.begin(in_database(stored, *index), &String::from_utf8_lossy(effect.op()), effect.key());
+    effect.arguments().fold(&mut writer, EffectWriter::word);
+    if !effect.has_more() {
+        writer.end_unit();
+    }
+    let moved = Effect::take(&mut Bytes::copy_from_slice(writer.bytes()));
+    *effect = moved.map_err(|why| BackupError::local("move a change to its database", why))?;
+    Ok(())
+}
