@@ -54,6 +54,7 @@ pub use self::transfer::{Export, Import, ImportUsers};
 pub use self::web::Web;
 use crate::bytes_input::BytesArg;
 pub use crate::compat::args::*;
+#[expect(deprecated, reason = "their released paths")]
 pub use crate::compat::command_line::{Args, Command, Keys, Namespace, Transfer};
 pub use crate::compat::key_filter::KeyFilter;
 use crate::environment::Environment;
@@ -148,6 +149,13 @@ pub(crate) struct Invocation {
     /// What to do
     #[command(subcommand)]
     pub action: Action,
+}
+
+/// The declaration of the command line, with its environment variables.
+#[doc(hidden)]
+#[must_use]
+pub fn declaration() -> clap::Command {
+    Invocation::with_variables()
 }
 
 impl Invocation {

@@ -1,4 +1,5 @@
 //! The released command line, whose types cannot grow. They parse through the current tree.
+#![expect(deprecated, reason = "it serves the released types")]
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use crate::{guard, output};
 
 /// A command line.
 #[derive(Clone, Debug)]
+#[deprecated(note = "pass the words of the command line to `neoctl::run`")]
 pub struct Args {
     /// Who is asked.
     pub target: Target,
@@ -38,6 +40,7 @@ pub struct Args {
 
 /// The commands.
 #[derive(Clone, Debug)]
+#[deprecated(note = "pass the words of the command line to `neoctl::run`")]
 pub enum Command {
     /// `explain`.
     Explain(Explain),

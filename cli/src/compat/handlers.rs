@@ -1,4 +1,5 @@
 //! The released functions that take [`Args`].
+#![expect(deprecated, reason = "it serves the released types")]
 
 use crate::args::{Args, Invocation};
 use crate::{CliError, Environment, Exit, command};

@@ -110,7 +110,7 @@ fn with_backups() -> BTreeSet<String> {
         include_str!("../../../docs/backup.md"),
         inside,
     ]);
-    examples(&neoctl::args::Args::command(), &mut found);
+    examples(&neoctl::args::declaration(), &mut found);
     found.extend(
         of(&[
             include_str!("../../../docs/operate.md"),

@@ -1,4 +1,5 @@
 //! What people type: durations, sizes, paths, secrets and profiles; and the help that they get.
+#![expect(deprecated, reason = "the released types must go on parsing")]
 
 use std::ffi::OsString;
 use std::path::Path;

@@ -234,7 +234,7 @@ fn an_option_of_one_command_has_a_variable_of_its_own() {
 
 #[test]
 fn servers_do_not_warn_about_the_variables_of_neoctl() {
-    let neoctl = neoctl::args::Args::with_variables();
+    let neoctl = neoctl::args::declaration();
     for variable in neoctl.get_arguments().filter_map(|arg| arg.get_env()) {
         let loaded = neokv_redis::config::load(["neokv".into()], [(variable.into(), "1".into())]);
         let Ok(neokv_redis::config::Request::Serve(settings)) = loaded else { panic!() };
@@ -244,7 +244,7 @@ fn servers_do_not_warn_about_the_variables_of_neoctl() {
 
 #[test]
 fn no_variable_means_two_things() {
-    let (mut commands, mut without) = (vec![neoctl::args::Args::with_variables()], Vec::new());
+    let (mut commands, mut without) = (vec![neoctl::args::declaration()], Vec::new());
     let mut names: Vec<_> = neokv_redis::config::OPTIONS.iter().map(|it| it.env()).collect();
     let mut twice = Vec::new();
     while let Some(command) = commands.pop() {

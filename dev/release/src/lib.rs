@@ -20,7 +20,7 @@ pub fn programs() -> [Command; 5] {
         config::command(Program::Neokv),
         config::command(Program::Neostore),
         neokv_meta::config::command(),
-        neoctl::args::Args::with_variables(),
+        neoctl::args::declaration(),
         neotui::command(),
     ]
 }
