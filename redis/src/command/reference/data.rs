@@ -140,7 +140,11 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
          different number than Redis. `stream-node-max-entries` has no effect.",
     ),
     ("xsetid", "Refuses an id below that of a deleted entry, as Redis 7.2 does."),
-    ("xread", "The id `+` asks for the last entry. A wait for it returns all new entries."),
+    (
+        "xread",
+        "The id `+` asks for the last entry. A wait for it returns all new entries. The stream \
+         `__changes__` is the [change feed](changes.md#read-the-feed), once that was enabled.",
+    ),
     (
         "xreadgroup xclaim xautoclaim",
         "As in Redis 7.2, a call creates its consumer even if it finds nothing, and resets the \

@@ -89,9 +89,10 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("config|get", "Returns NeoKV's options and a subset of Redis's parameters."),
     (
         "config|set",
-        "`notify-keyspace-events` (without the class `m`) and Redis's tuning parameters are \
+        "`notify-keyspace-events` (without the class `m`), `journal-retention`, `journal-size` \
+         and Redis's tuning parameters are \
          [kept for all stores](applications.md#settings). Most tuning parameters have no effect. \
-         An option can only be set to its current value, except that `bind` can \
+         Another option can only be set to its current value, except that `bind` can \
          [gain loopback addresses](applications.md#settings) and `loglevel` \
          [changes on this node](monitoring.md#the-log-level). `maxmemory` must be 0 and \
          `maxmemory-policy` must be `noeviction`, so no command is refused for memory. Valkey's \
@@ -140,7 +141,7 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "swapdb",
         "Only on a standalone server, and not in transactions or scripts. Waits up to 3 seconds \
          for the commands under way, then fails with `TRYAGAIN`. Breaks every `WATCH`, in all \
-         databases.",
+         databases. Refused while the [change journal](changes.md) is on.",
     ),
     ("config|rewrite", "Always fails. `neokv --print-config` generates a configuration file."),
     (
