@@ -119,11 +119,12 @@ codes! {
     REDIS = "NEO-C-0007", CannotOpen, "A request to a store's Redis port failed",
         "The trace, bench and import commands connect as Redis clients. Use --redis-ca for TLS, \
          and --password-file or NEOKV_PASSWORD for a password or token. A write that got no reply \
-         may still have been applied.";
+         may still have been applied. export --to has options of its own for its target.";
     CUT_OVER = "NEO-C-0008", NoAnswer, "The cut-over did not happen",
         "Unless it was cut over before, the source still takes writes, so keep the application on \
          it. A cut-over needs a running import --follow that has caught up, and must compare the \
-         last writes within --max-pause; see docs/migrate.md. It is safe to run it again.";
+         last writes within --max-pause; see docs/migrate.md. It is safe to run it again. That of \
+         an export needs a finished copy, and a source whose clients have stopped writing.";
     JOURNAL_OFF = "NEO-C-0009", Refused, "The change journal is off",
         "CONFIG SET journal-retention 1d enables it on all stores, from format level 6 on. It \
          records only later changes; see docs/changes.md.";

@@ -121,7 +121,7 @@ pub fn without_secret(mut error: clap::Error, line: &[OsString]) -> clap::Error 
     let has_login = |word: &str| word.split_once("://").is_some_and(|(_, it)| it.contains('@'));
     if error.use_stderr() && error.context().any(|(_, value)| has_login(&value.to_string())) {
         let message = "unexpected URL (not shown, because it may contain a password); \
-                       import takes it as --from URL\n";
+                       import takes it as --from URL, and export as --to URL\n";
         return clap::Error::raw(error.kind(), message);
     }
     hide_stray_argument(&mut error, line, &[FLAG]);

@@ -47,7 +47,11 @@ fn declare_below(command: Command, above: &str) -> Command {
         return command;
     }
     let prefix = joined("NEOCTL", &words);
-    let command = command.mut_args(|arg| with_variable(arg, &prefix));
+    let command = command.mut_args(|arg| match (words.as_str(), arg.get_long()) {
+        // The other options of an export say which server is changed, and how.
+        ("export", Some(name)) if name != "namespace" => arg,
+        _ => with_variable(arg, &prefix),
+    });
     command.mut_subcommands(|below| declare_below(below, &words))
 }
 

@@ -16,8 +16,8 @@
 //! The fence makes the source refuse writes. Without it, the paused ones would be acknowledged
 //! after the pause, and never reach the target.
 
-mod compare;
-mod digest;
+pub(crate) mod compare;
+pub(crate) mod digest;
 mod pages;
 mod source;
 mod watch;

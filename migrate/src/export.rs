@@ -74,14 +74,25 @@ impl Job<'_> {
         sink: &mut dyn Write,
         progress: &mut dyn Progress,
     ) -> Result<Written, MigrateError> {
+        self.write_as_of(None, sink, progress)
+    }
+
+    /// The same, with the keys that had not expired at `now_ms`, if that is given.
+    pub(crate) fn write_as_of(
+        &self,
+        now_ms: Option<u64>,
+        sink: &mut dyn Write,
+        progress: &mut dyn Progress,
+    ) -> Result<Written, MigrateError> {
         let mut sink = Metered { sink, status: Status::new(progress), bytes: 0 };
         let mut export = Export::new(&mut sink, self.databases.clone());
         for (source, slots) in self.parts {
-            let surveyed = export.survey(&Rows(source), *slots, source.read_at_ms);
+            let surveyed =
+                export.survey(&Rows(source), *slots, now_ms.unwrap_or(source.read_at_ms));
             surveyed.map_err(|error| self.failed(error))?;
         }
         for (source, slots) in self.parts {
-            let added = export.add(&Rows(source), *slots, source.read_at_ms);
+            let added = export.add(&Rows(source), *slots, now_ms.unwrap_or(source.read_at_ms));
             added.map_err(|error| self.failed(error))?;
         }
         for source in self.libraries {

@@ -15,11 +15,11 @@ pub(crate) mod checks;
 mod forms;
 mod history;
 mod link;
-mod record;
+pub(crate) mod record;
 mod replica;
 mod spans;
 mod spool;
-mod target;
+pub(crate) mod target;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
@@ -101,7 +101,7 @@ fn read_all(stores: &Stores) -> Result<Vec<Target<'_>>, MigrateError> {
 }
 
 /// The first master's positions go last, because they say how many others there are.
-fn remove_all(stores: &Stores) -> Result<(), MigrateError> {
+pub(crate) fn remove_all(stores: &Stores) -> Result<(), MigrateError> {
     read_all(stores)?.iter_mut().rev().try_for_each(Target::remove)
 }
 

@@ -14,10 +14,11 @@ use crate::live::Live;
 use crate::loader::{Counts, Loader, Output};
 use crate::options::Options;
 use crate::preflight::Preflight;
+use crate::redis::tls;
 use crate::sender::{Batch, Sender, Stores};
 use crate::status::{Progress, Status};
 use crate::target::Survey;
-use crate::url::Url;
+use crate::url::{Role, Url};
 
 /// Threads that send batches. A server does not read from a connection while that waits for the
 /// log, so one connection would leave it idle.
@@ -62,7 +63,15 @@ impl Job {
     ) -> Result<Job, MigrateError> {
         let (input, place) = match (url, &options.file) {
             (Some(url), _) => {
-                let live = Live::new(Url::parse(url)?, &options, password, timeout)?;
+                let tls = tls::Options {
+                    ca: options.from_ca.clone(),
+                    cert: options.from_cert.clone(),
+                    key: options.from_key.clone(),
+                    name: None,
+                    skips_hostname_check: options.from_skip_hostname_check,
+                };
+                let url = Url::parse(url, Role::SOURCE)?;
+                let live = Live::new((url, Role::SOURCE), tls, password, timeout)?;
                 let (database, address) = (live.url.database, live.url.address());
                 options.database = options.database.or(database);
                 (Input::Live(Box::new(live)), address)

@@ -4,6 +4,7 @@
 //! import   `file`, or `live` server ──► loader ──► sender ──► the Redis ports of the leaders
 //!          and then the server's writes, with `follow`, until the `cutover`; or those of an `aof`
 //! export   stored rows ──► neokv_commands::keyspace::export ──► file
+//!          or into a running server, and then the change feed, with `mirror`
 //! ```
 //!
 //! This crate is internal to `neoctl`: its API is hidden, and may change in any release. It prints
@@ -24,6 +25,7 @@
 //! | `preflight` | checks of both sides |
 //! | `cutover` | comparing both sides, and ending the import |
 //! | `import`, `export` | a whole import or export |
+//! | `mirror` | an export that follows the change feed, and its cut-over |
 
 mod aof;
 #[doc(hidden)]
@@ -44,6 +46,8 @@ pub mod listing;
 pub mod live;
 #[doc(hidden)]
 pub mod loader;
+#[doc(hidden)]
+pub mod mirror;
 #[doc(hidden)]
 pub mod options;
 #[doc(hidden)]

@@ -21,10 +21,9 @@ use neokv_resp::client::Value;
 use crate::error::{ErrorKind, MigrateError};
 use crate::loader::{Failure, Loader};
 use crate::now_ms;
-use crate::options::Options;
 use crate::redis::{self, Connection, Credentials, tls};
-use crate::sender::MIN_REPLY_TIMEOUT;
-use crate::url::Url;
+use crate::sender::{MIN_REPLY_TIMEOUT, Stores};
+use crate::url::{Role, Url};
 
 /// Where distributions keep the certificates of public CAs.
 const SYSTEM_CAS: [&str; 3] =
@@ -58,28 +57,28 @@ type SlotMap = BTreeSet<(i64, i64, String)>;
 impl Live {
     /// Reads the files that the options name.
     pub(crate) fn new(
-        url: Url,
-        options: &Options,
+        (url, Role { name, flag }): (Url, Role),
+        tls: tls::Options,
         password: impl FnOnce() -> Result<Option<String>, MigrateError>,
         timeout: Duration,
     ) -> Result<Live, MigrateError> {
-        if !url.is_tls && (options.from_ca.is_some() || options.from_cert.is_some()) {
+        if !url.is_tls && (tls.ca.is_some() || tls.cert.is_some()) {
             return Err(MigrateError::usage(
-                "certificates were given for a source without TLS",
+                format!("certificates were given for a {name} without TLS"),
                 "a redis:// URL does not use TLS",
                 "begin the URL with rediss://",
             ));
         }
         let system = || SYSTEM_CAS.into_iter().map(PathBuf::from).find(|file| file.exists());
-        let ca = match options.from_ca.clone().or_else(system) {
+        let ca = match tls.ca.clone().or_else(system) {
             _ if !url.is_tls => None,
             Some(ca) => Some(ca),
             None => {
                 let why = "this system has no CA certificates in the usual places";
                 return Err(MigrateError::usage(
-                    "cannot verify the source",
+                    format!("cannot verify the {name}"),
                     why,
-                    "add --from-ca FILE",
+                    format!("add {flag}-ca FILE"),
                 ));
             }
         };
@@ -94,15 +93,15 @@ impl Live {
                 (url.user.clone(), password.map(OsString::from_vec))
             }
         };
-        let tls = tls::Options {
-            ca,
-            cert: options.from_cert.clone(),
-            key: options.from_key.clone(),
-            name: None,
-            skips_hostname_check: options.from_skip_hostname_check,
-        };
-        let credentials = Credentials::of_user(user, password, &tls)?;
+        let credentials = Credentials::of_user(user, password, &tls::Options { ca, ..tls })?;
         Ok(Live { url, credentials, timeout: timeout.max(MIN_REPLY_TIMEOUT) })
+    }
+
+    /// The server as a NeoKV to write to, with these further stores.
+    pub(crate) fn stores(&self, mut addresses: Vec<String>) -> Stores {
+        addresses.retain(|address| *address != self.url.address());
+        addresses.push(self.url.address());
+        Stores::at(addresses, self.credentials.clone(), self.timeout)
     }
 
     /// Hands all keys to `loader`.
@@ -171,15 +170,19 @@ impl Live {
 
     fn slot_range(&self, range: &Value) -> Option<(i64, i64, String)> {
         let Value::Array(range) = range else { return None };
-        let [Value::Integer(first), Value::Integer(last), Value::Array(master), ..] =
-            range.as_slice()
-        else {
+        let [Value::Integer(first), Value::Integer(last), master, ..] = range.as_slice() else {
             return None;
         };
-        let [host, Value::Integer(port), ..] = master.as_slice() else { return None };
+        Some((*first, *last, self.node_address(master)?))
+    }
+
+    /// The address of a node in a reply to CLUSTER SLOTS.
+    pub(crate) fn node_address(&self, node: &Value) -> Option<String> {
+        let Value::Array(node) = node else { return None };
+        let [host, Value::Integer(port), ..] = node.as_slice() else { return None };
         // No name means the host that was asked.
         let host = host.as_text().filter(|host| !host.is_empty()).unwrap_or(&self.url.host);
-        Some((*first, *last, redis::with_brackets(&format!("{host}:{port}"))))
+        Some(redis::with_brackets(&format!("{host}:{port}")))
     }
 
     fn copy_server(&self, address: &str, loader: &mut Loader<'_, '_>) -> Result<(), MigrateError> {

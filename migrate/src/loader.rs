@@ -10,6 +10,8 @@
 //! The temporary name follows from the key, so a repeated import replaces what an interrupted one
 //! left. It also expires, in case the import is not repeated.
 
+mod size;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::sync::mpsc::SyncSender;
@@ -19,6 +21,7 @@ use neokv_inspect::show::{self, Size};
 use neokv_rdb::{Difference, DumpBuilder, Element, Item, KeyHead, Reader, Unsupported, ValueType};
 use sha2::{Digest as _, Sha256};
 
+pub(crate) use self::size::element_bytes;
 use crate::error::{ErrorKind, MigrateError};
 use crate::options::Options;
 use crate::sender::{Batch, Sender};
@@ -406,12 +409,7 @@ impl<'k> Value<'k> {
                 self.short = Some(part.to_vec());
                 return Ok(());
             }
-            Element::Bytes(bytes) | Element::Member(bytes) | Element::Scored(bytes, _) => {
-                bytes.len()
-            }
-            Element::Field(field, value) => field.len() + value.len(),
-            Element::Entry(_, words) => words.iter().map(|word| word.len() + 4).sum::<usize>(),
-            Element::Stream(_) | Element::Group(_) => 0,
+            _ => element_bytes(element),
         };
         if let Some(first) = self.short.take() {
             self.builder.push(Element::Bytes(&first))?;

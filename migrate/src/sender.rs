@@ -144,6 +144,16 @@ impl Stores {
         Ok(Stores { ports, credentials, timeout, routes, has_failed })
     }
 
+    /// Begins with at least one address, and learns the leaders from redirections.
+    pub(crate) fn at(
+        addresses: Vec<String>,
+        credentials: Credentials,
+        timeout: Duration,
+    ) -> Stores {
+        let routes = Mutex::new(Routes { addresses, leaders: vec![0; usize::from(SLOTS)] });
+        Stores { ports: Vec::new(), credentials, timeout, routes, has_failed: false.into() }
+    }
+
     /// Sends batches until their queue is closed, or any worker has failed. Returns the sum of
     /// [`Sender::send`].
     pub(crate) fn work(&self, batches: &Mutex<Receiver<Batch>>) -> Result<u64, MigrateError> {

@@ -59,6 +59,10 @@ impl<'s> Status<'s> {
         }
     }
 
+    pub(crate) fn has_line(&self) -> bool {
+        self.progress.has_line()
+    }
+
     pub(crate) fn note(&mut self, text: &str) {
         self.clear();
         self.progress.note(text);

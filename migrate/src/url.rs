@@ -1,8 +1,20 @@
-//! The URL of `import --from`. No error here contains any part of it.
+//! The URL of `import --from` or `export --to`. No error here contains any part of it.
 
 use crate::error::MigrateError;
 
 const DEFAULT_PORT: u16 = 6379;
+
+/// How errors name the server of a URL, and its options.
+#[derive(Clone, Copy)]
+pub(crate) struct Role {
+    pub name: &'static str,
+    pub flag: &'static str,
+}
+
+impl Role {
+    pub(crate) const SOURCE: Role = Role { name: "source", flag: "--from" };
+    pub(crate) const TARGET: Role = Role { name: "target", flag: "--to" };
+}
 
 /// What `redis[s]://[[USER:]PASSWORD@]HOST[:PORT][/DATABASE]` says.
 pub(crate) struct Url {
@@ -18,12 +30,12 @@ pub(crate) struct Url {
 }
 
 impl Url {
-    pub(crate) fn parse(text: &str) -> Result<Url, MigrateError> {
+    pub(crate) fn parse(text: &str, Role { flag, .. }: Role) -> Result<Url, MigrateError> {
         parts(text).ok_or_else(|| {
             MigrateError::usage(
-                "invalid --from (not shown, because it may contain a password)",
+                format!("invalid {flag} (not shown, because it may contain a password)"),
                 "the form is redis[s]://[[USER:]PASSWORD@]HOST[:PORT][/DATABASE]",
-                "write % in a password as %25, or use --from-password-file",
+                format!("write % in a password as %25, or use {flag}-password-file"),
             )
         })
     }
@@ -80,10 +92,10 @@ mod tests {
 
     #[test]
     fn every_part_is_optional_but_the_host() {
-        let url = Url::parse("rediss://ada:p%40s/s@w@[::1]:7000/3").unwrap();
+        let url = Url::parse("rediss://ada:p%40s/s@w@[::1]:7000/3", Role::SOURCE).unwrap();
         assert_eq!((url.is_tls, url.address(), url.database), (true, "[::1]:7000".into(), Some(3)));
         assert_eq!((url.user, url.password), (Some(b"ada".to_vec()), Some(b"p@s/s@w".to_vec())));
-        let url = Url::parse("redis://sesame@[::1]").unwrap();
+        let url = Url::parse("redis://sesame@[::1]", Role::SOURCE).unwrap();
         assert_eq!(url.address(), "[::1]:6379");
         assert_eq!((url.user, url.lone_word), (None, Some(b"sesame".to_vec())));
     }
@@ -91,7 +103,7 @@ mod tests {
     #[test]
     fn errors_do_not_show_the_password() {
         for text in ["sesame@db", "redis://a:sesame", "redis://sesame%@db", "redis://db?p=sesame"] {
-            let error = Url::parse(text).err().unwrap();
+            let error = Url::parse(text, Role::SOURCE).err().unwrap();
             assert!(!format!("{error:?}").contains("sesame"), "{text}");
         }
     }

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use neokv_migrate::options::Options;
+use neokv_migrate::redis::tls;
 
 use super::TEMPLATE;
 use crate::input::{self, SecretFile};
@@ -15,6 +16,9 @@ const LIVE: &str = "Copying a running server";
 
 /// Title of the options of `--follow` in help.
 const FOLLOW: &str = "Following a running server";
+
+/// Title of the options of `export --to` in help.
+const TO: &str = "Exporting into a running server";
 
 /// Commands that move keys in from Redis, or out to it.
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -26,11 +30,11 @@ Examples:
   neoctl import dump.rdb -w
   zstdcat dump.rdb.zst | neoctl import - -w")]
     Import(Box<Import>),
-    /// Export the keys of a namespace as an RDB file that Redis and Valkey load
+    /// Export the keys of a namespace as an RDB file, or into a running server
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
   neoctl export dump.rdb")]
-    Export(Export),
+    Export(Box<Export>),
     /// Create or replace the users of a Redis or Valkey ACL file
     #[command(help_template = TEMPLATE, before_help = "\
 Examples:
@@ -171,10 +175,81 @@ pub struct ImportUsers {
 pub struct Export {
     /// File to create or replace, or - for stdout
     #[arg(value_name = "FILE", value_parser = input::path())]
-    pub(crate) file: PathBuf,
+    #[arg(required_unless_present = "to", conflicts_with_all = NOT_FOR_FILES)]
+    pub(crate) file: Option<PathBuf>,
     /// Namespace id; a token does not select it [default: 0]
     #[arg(long, value_name = "ID")]
     pub(crate) namespace: Option<u32>,
+    /// Redis, Valkey or NeoKV to write to, as `redis://USER:PASSWORD@HOST:PORT`; rediss uses TLS
+    #[arg(long, value_name = "URL", value_parser = secret_url)]
+    #[arg(requires = "stage", help_heading = TO)]
+    pub(crate) to: Option<SecretUrl>,
+    /// File that contains the password of the target; overrides the one in the URL
+    #[arg(long, value_name = "FILE", value_parser = input::secret_file(), help_heading = TO)]
+    pub(crate) to_password_file: Option<SecretFile>,
+    /// CA certificates of the target (PEM) [default: those of the system]
+    #[arg(long, value_name = "FILE", value_parser = input::path(), help_heading = TO)]
+    pub(crate) to_ca: Option<PathBuf>,
+    /// Accept any certificate that --to-ca has signed, whichever host it names
+    #[arg(long, requires = "to_ca", help_heading = TO)]
+    pub(crate) to_skip_hostname_check: bool,
+    /// Client certificate, for a target that requires one (PEM)
+    #[arg(long, value_name = "FILE", value_parser = input::path())]
+    #[arg(requires = "to_key", help_heading = TO)]
+    pub(crate) to_cert: Option<PathBuf>,
+    /// Private key of that certificate (PEM)
+    #[arg(long, value_name = "FILE", value_parser = input::path())]
+    #[arg(requires = "to_cert", help_heading = TO)]
+    pub(crate) to_key: Option<PathBuf>,
+    /// Copy the keys, then keep applying their changes; resumes where an earlier run stopped
+    #[arg(long, group = "stage", requires = "to", help_heading = TO)]
+    pub(crate) follow: bool,
+    /// Delete the target's keys and functions, and copy the source from the start
+    #[arg(long, conflicts_with = "cut_over", help_heading = TO)]
+    pub(crate) full_copy: bool,
+    /// Compare both sides, wait until the source's writes stop, and end the export
+    #[arg(long, group = "stage", requires = "to", help_heading = TO)]
+    pub(crate) cut_over: bool,
+    /// Time without a write after which --cut-over ends the export
+    #[arg(long, default_value = "1s", value_name = "TIME")]
+    #[arg(value_parser = crate::cluster::duration, conflicts_with = "follow", help_heading = TO)]
+    pub(crate) quiet_period: Duration,
+    /// Maximum time for which --cut-over waits for the writes to stop, after its comparison
+    #[arg(long, default_value = "1m", value_name = "TIME")]
+    #[arg(value_parser = crate::cluster::duration, conflicts_with = "follow", help_heading = TO)]
+    pub(crate) max_wait: Duration,
+    /// Cut over with what the target has, because the source is lost
+    #[arg(long, conflicts_with = "follow", help_heading = TO)]
+    pub(crate) without_source: bool,
+}
+
+/// The options of an export into a server.
+const NOT_FOR_FILES: [&str; 12] = [
+    "to",
+    "to_password_file",
+    "to_ca",
+    "to_skip_hostname_check",
+    "to_cert",
+    "to_key",
+    "follow",
+    "full_copy",
+    "cut_over",
+    "quiet_period",
+    "max_wait",
+    "without_source",
+];
+
+impl Export {
+    /// The certificates for the target.
+    pub(crate) fn tls(&self) -> tls::Options {
+        tls::Options {
+            ca: self.to_ca.clone(),
+            cert: self.to_cert.clone(),
+            key: self.to_key.clone(),
+            name: None,
+            skips_hostname_check: self.to_skip_hostname_check,
+        }
+    }
 }
 
 /// A URL that may contain a password. It is parsed later, because clap's errors would quote it.

@@ -10,8 +10,9 @@ use neokv_meta::api::DescribeReply;
 use crate::cluster::Cluster;
 use crate::error::CliError;
 
-const NEXT: &str = "this is expected while neoctl import runs; if it has stopped, run it again, or \
-                    give it up with IMPORTMODE OFF in that namespace (docs/migrate.md)";
+const NEXT: &str = "this is expected while neoctl import runs, or an export into it; if that has \
+                    stopped, run it again, or give it up with IMPORTMODE OFF in that namespace \
+                    (docs/migrate.md)";
 
 /// Asks the meta servers.
 pub(super) fn of_cluster(cluster: &Cluster, known: Option<&DescribeReply>) -> Vec<Finding> {

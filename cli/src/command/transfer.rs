@@ -5,6 +5,7 @@
 mod cutover;
 mod export;
 mod import;
+mod mirror;
 mod preflight;
 mod users;
 
@@ -33,7 +34,10 @@ pub(super) fn run(
     match migration {
         Migration::Import(options) => import::run(args, options, environment),
         Migration::ImportUsers(options) => users::run(args, options, environment),
-        Migration::Export(options) => export::run(args, options, environment),
+        Migration::Export(options) => match &options.file {
+            Some(file) => export::run(args, options, file, environment),
+            None => mirror::run(args, options, environment),
+        },
     }
 }
 

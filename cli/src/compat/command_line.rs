@@ -265,7 +265,7 @@ impl Transfer {
     fn of(action: Action, _: &mut Carried) -> Transfer {
         match action {
             Action::Migration(Migration::Import(it)) => Transfer::Import(it),
-            Action::Migration(Migration::Export(it)) => Transfer::Export(it),
+            Action::Migration(Migration::Export(it)) => Transfer::Export(*it),
             other => Transfer::Later(Later(Box::new(other))),
         }
     }
@@ -273,7 +273,7 @@ impl Transfer {
     fn current(self, _: &Carried) -> Action {
         match self {
             Transfer::Import(it) => Action::Migration(Migration::Import(it)),
-            Transfer::Export(it) => Action::Migration(Migration::Export(it)),
+            Transfer::Export(it) => Action::Migration(Migration::Export(Box::new(it))),
             Transfer::Later(Later(action)) => *action,
         }
     }

@@ -16,7 +16,7 @@ use crate::options::Options;
 use crate::sender::{Batch, Sender};
 
 /// Maximum size of the values that are read at once, as MEMORY USAGE on the source estimates it.
-const DUMP_BYTES: u64 = 4 << 20;
+pub(crate) const DUMP_BYTES: u64 = 4 << 20;
 
 /// What expires within this time counts as expired: the two sides are not read at one instant, and
 /// have different clocks.
@@ -172,17 +172,21 @@ impl Sides<'_> {
 
 /// Keys and fields that expire by this time are not compared. Call it after both sides were read,
 /// however long that took.
-pub(super) fn horizon_ms() -> u64 {
+pub(crate) fn horizon_ms() -> u64 {
     now_ms().saturating_add(EXPIRY_MARGIN_MS)
 }
 
-pub(super) fn unsigned(reply: &Value) -> Option<u64> {
+pub(crate) fn unsigned(reply: &Value) -> Option<u64> {
     let Value::Integer(number) = reply else { return None };
     u64::try_from(*number).ok()
 }
 
-pub(super) fn items(reply: &Value) -> &[Value] {
+pub(crate) fn items(reply: &Value) -> &[Value] {
     if let Value::Array(items) = reply { items } else { &[] }
+}
+
+pub(crate) fn bytes(reply: &Value) -> Option<&[u8]> {
+    if let Value::Bulk(bytes) = reply { Some(bytes) } else { None }
 }
 
 /// The code of each library in a reply to FUNCTION LIST WITHCODE.

@@ -9,7 +9,7 @@ const HLL_REGISTERS: usize = 1 << 14;
 
 /// The type and the digest of a value. Hash fields that expire by `horizon_ms` are left out, and a
 /// hash that has no others is `None`.
-pub(super) fn of_payload(
+pub(crate) fn of_payload(
     payload: &[u8],
     limit: usize,
     horizon_ms: u64,

@@ -2,7 +2,7 @@
 
 use neokv_resp::client::Value;
 
-use super::compare::{Difference, Sides, horizon_ms, items, unsigned};
+use super::compare::{Difference, Sides, bytes, horizon_ms, items, unsigned};
 use super::source::Request;
 use crate::error::MigrateError;
 use crate::live::scan_page;
@@ -246,8 +246,4 @@ impl Pages<'_, '_> {
 
 fn only(replies: Vec<Value>) -> Value {
     replies.into_iter().next().unwrap_or(Value::Nil)
-}
-
-fn bytes(reply: &Value) -> Option<&[u8]> {
-    if let Value::Bulk(bytes) = reply { Some(bytes) } else { None }
 }

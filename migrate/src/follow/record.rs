@@ -17,7 +17,7 @@ pub(super) const LOADING: &str = "-";
 
 /// A place in the stream of a source, between two commands.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Mark {
+pub(crate) struct Mark {
     pub offset: u64,
     /// The database that the stream has selected there. A resumed stream does not repeat that.
     pub database: u64,
@@ -34,7 +34,7 @@ impl Mark {
 
 /// How far the writes of one source have been applied to a range of slots.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Record {
+pub(crate) struct Record {
     /// Differs for each run of the tool, so that a later run fences an earlier one.
     pub run: u64,
     /// The number of masters of the source.
@@ -82,7 +82,7 @@ impl fmt::Display for Record {
 }
 
 /// The position key of a source, for the range that begins at this slot.
-pub(super) fn key(slot: u16, source: usize) -> String {
+pub(crate) fn key(slot: u16, source: usize) -> String {
     static TAGS: std::sync::LazyLock<Vec<u32>> = std::sync::LazyLock::new(tags);
     let tag = TAGS.get(usize::from(slot)).copied().unwrap_or(0);
     format!("{KEY_PREFIX}{{{tag}}}:{source}")

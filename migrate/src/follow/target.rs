@@ -4,6 +4,7 @@
 //! first. It is cut whenever the target replies that its Region ends earlier, so the tool needs no
 //! map of the Regions, and follows their splits. Ranges are joined when a write spans them.
 
+mod advance;
 mod bookkeeping;
 
 use std::ops::Range;
@@ -27,13 +28,13 @@ pub(super) const ACROSS_REGIONS: &str = "are in different Regions of the target"
 
 /// A range of slots, with what its position key holds.
 #[derive(Clone)]
-pub(super) struct Part {
+pub(crate) struct Part {
     pub start: u16,
     pub record: Record,
 }
 
 /// A write of the source, ready to be sent.
-pub(super) struct Write {
+pub(crate) struct Write {
     pub name: &'static str,
     /// Its database, the number of its words, and those, in the buffer of its batch.
     pub bytes: Range<usize>,
@@ -51,7 +52,7 @@ pub(super) struct Write {
 
 impl Write {
     /// Encodes a command into the buffer of a batch. It has no position yet.
-    pub(super) fn new(
+    pub(crate) fn new(
         name: &'static str,
         (database, slots): (u64, [u16; 2]),
         call: Vec<Bytes>,
@@ -79,7 +80,7 @@ enum Outcome {
 }
 
 /// See the module.
-pub(super) struct Target<'a> {
+pub(crate) struct Target<'a> {
     pub sender: Sender<'a>,
     /// How long the target may be unavailable.
     patience: Duration,
@@ -90,6 +91,8 @@ pub(super) struct Target<'a> {
     pub parts: Vec<Part>,
     /// Whether the position was found removed, which is how an import is told to end.
     pub has_ended: bool,
+    /// Whether a position was found removed or changed.
+    pub is_fenced: bool,
 }
 
 /// Appends the words of a command without the header of their array, and returns where they are.
@@ -101,9 +104,9 @@ pub(super) fn encode_words(words: &[&[u8]], out: &mut BytesMut) -> Range<usize> 
 }
 
 impl<'a> Target<'a> {
-    pub(super) fn new(sender: Sender<'a>, patience: Duration, source: usize, place: &str) -> Self {
-        let place = place.to_owned();
-        Target { sender, patience, source, place, parts: Vec::new(), has_ended: false }
+    pub(crate) fn new(sender: Sender<'a>, patience: Duration, source: usize, place: &str) -> Self {
+        let (place, parts) = (place.to_owned(), Vec::new());
+        Target { sender, patience, source, place, parts, has_ended: false, is_fenced: false }
     }
 
     /// Runs a command on the leader of a slot. An error is a reply.
@@ -127,7 +130,7 @@ impl<'a> Target<'a> {
     }
 
     /// Reads the position keys, up to the first that is missing.
-    pub(super) fn read(&mut self) -> Result<(), MigrateError> {
+    pub(crate) fn read(&mut self) -> Result<(), MigrateError> {
         // A running import may join two ranges meanwhile, so a key must be missing twice.
         let mut missing = 0;
         loop {
@@ -155,7 +158,7 @@ impl<'a> Target<'a> {
     }
 
     /// Whether every slot has a position in the stream.
-    pub(super) fn is_loaded(&self) -> bool {
+    pub(crate) fn is_loaded(&self) -> bool {
         self.parts.last().is_some_and(|part| part.record.end == SLOTS)
             && !self.parts.iter().any(|part| part.record.is_loading())
     }
@@ -166,7 +169,7 @@ impl<'a> Target<'a> {
     }
 
     /// Deletes the position keys. The last goes first, so that the rest can still be found.
-    pub(super) fn remove(&mut self) -> Result<(), MigrateError> {
+    pub(crate) fn remove(&mut self) -> Result<(), MigrateError> {
         // A running import may cut a range meanwhile.
         loop {
             self.read()?;
@@ -191,7 +194,7 @@ impl<'a> Target<'a> {
     }
 
     /// Stores a first position for all slots.
-    pub(super) fn create(&mut self, record: Record) -> Result<(), MigrateError> {
+    pub(crate) fn create(&mut self, record: Record) -> Result<(), MigrateError> {
         let part = Part { start: 0, record };
         self.store(&part, "")?;
         self.parts = vec![part];
@@ -228,7 +231,7 @@ impl<'a> Target<'a> {
     }
 
     /// Changes every record, without any write. `change` may see a record twice.
-    pub(super) fn rewrite(&mut self, change: impl Fn(&mut Record)) -> Result<(), MigrateError> {
+    pub(crate) fn rewrite(&mut self, change: impl Fn(&mut Record)) -> Result<(), MigrateError> {
         loop {
             let plan = self.parts.iter().map(|part| {
                 let mut new = part.record.clone();
@@ -373,7 +376,7 @@ impl<'a> Target<'a> {
 
     /// Deletes a database's keys in these slots, in the ranges that are before `offset`. It moves
     /// no position, and can be repeated. Without `deletes`, it only tells whether there are any.
-    pub(super) fn flush(
+    pub(crate) fn flush(
         &mut self,
         (database, slots): (u64, Range<u16>),
         offset: u64,
@@ -426,6 +429,7 @@ impl<'a> Target<'a> {
                 ("another import has taken over its position", "run one import at a time")
             }
         };
+        self.is_fenced = true;
         let (what, place) = ("the import has been fenced", self.place.clone());
         Err(MigrateError::Failed { code: ErrorKind::Redis, what, place, why: why.to_owned(), hint })
     }

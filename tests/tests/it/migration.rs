@@ -6,6 +6,7 @@ mod cutover;
 mod fields;
 mod follow;
 mod json;
+mod mirror;
 mod sources;
 mod tls;
 mod users;

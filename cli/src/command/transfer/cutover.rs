@@ -38,11 +38,30 @@ struct CutOver {
 }
 
 #[derive(Serialize)]
-struct DifferingKey {
+pub(super) struct DifferingKey {
     /// Of the source.
     database: Number,
     key: UserBytes,
     difference: Difference,
+}
+
+impl DifferingKey {
+    pub(super) fn new(((database, name), difference): (Key, Difference)) -> DifferingKey {
+        DifferingKey { database: Number(database), key: UserBytes(name.into()), difference }
+    }
+
+    pub(super) fn list(differences: &[DifferingKey], page: &mut Page) {
+        for DifferingKey { database, key, difference } in differences {
+            let (key, how) = (escape::quoted(&key.0), difference.in_words());
+            page.verbatim(&match difference {
+                Difference::Library => format!("{key} {how}"),
+                _ => format!("key {key} of database {database} {how}"),
+            });
+        }
+        if differences.len() >= MAX_DIFFERENCES {
+            page.dim("The comparison stopped here, so more keys may differ.");
+        }
+    }
 }
 
 pub(super) fn run(
@@ -64,11 +83,6 @@ pub(super) fn run(
 }
 
 fn answer(job: &Job, outcome: Outcome) -> CutOver {
-    let differing = |((database, name), difference): (Key, Difference)| DifferingKey {
-        database: Number(database),
-        key: UserBytes(name.into()),
-        difference,
-    };
     let milliseconds = |time: Duration| Number(time.as_millis().try_into().unwrap_or(u64::MAX));
     CutOver {
         from: job.place.clone(),
@@ -80,7 +94,7 @@ fn answer(job: &Job, outcome: Outcome) -> CutOver {
         uncompared_ms: outcome.uncompared.map(milliseconds),
         source_refuses_writes: outcome.source_refuses_writes,
         undecided: Number(outcome.undecided as u64),
-        differences: outcome.differences.into_iter().map(differing).collect(),
+        differences: outcome.differences.into_iter().map(DifferingKey::new).collect(),
     }
 }
 
@@ -104,16 +118,7 @@ impl Answer for CutOver {
         }
         page.facts(&facts);
         page.blank();
-        for DifferingKey { database, key, difference } in &self.differences {
-            let (key, how) = (escape::quoted(&key.0), difference.in_words());
-            page.verbatim(&match difference {
-                Difference::Library => format!("{key} {how}"),
-                _ => format!("key {key} of database {database} {how}"),
-            });
-        }
-        if self.differences.len() >= MAX_DIFFERENCES {
-            page.dim("The comparison stopped here, so more keys may differ.");
-        }
+        DifferingKey::list(&self.differences, page);
         page.text(match (self.differences.is_empty(), self.dry_run, self.source_refuses_writes) {
             (false, ..) => "The two sides differ. Keep the application on the source.",
             (true, true, _) => "Dry run: no difference was found, and nothing was changed.",

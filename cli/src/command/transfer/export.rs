@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 
 use neokv_backup::create::read_catalog;
 use neokv_backup::cut::{self, Cut};
@@ -44,9 +45,10 @@ struct Exported {
 pub(super) fn run(
     args: &Globals,
     options: &args::Export,
+    file: &Path,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
-    let is_stdout = options.file.as_os_str() == "-" && !args.guard.dry_run;
+    let is_stdout = file.as_os_str() == "-" && !args.guard.dry_run;
     if is_stdout && environment.columns.is_some() {
         let hint = "name a file, or redirect stdout";
         return Err(CliError::usage("stdout is a terminal", "an RDB file is binary", hint));
@@ -56,7 +58,7 @@ pub(super) fn run(
     let (keyspace, databases) = (&cut.keyspace, databases(&cut, namespace)?);
     let catalog = read_catalog(&args.target, &cut)?;
     let libraries = Vec::from_iter(catalog.entries(namespace, LIBRARIES).map(|it| &it.1[..]));
-    let (file, place) = (&options.file, args.target.place());
+    let place = args.target.place();
     let written = keyspace.read(|parts| {
         let job = Job { file, place, parts, databases, libraries: &libraries };
         let progress = &mut Stderr::new(environment.stderr, environment.stderr_is_terminal);
@@ -89,7 +91,7 @@ pub(super) fn run(
 }
 
 /// The namespace to export. `import` takes it from the token, so a token here is likely meant to.
-fn namespace(
+pub(super) fn namespace(
     args: &Globals,
     options: &args::Export,
     cut: &Cut,
@@ -106,7 +108,7 @@ fn namespace(
 }
 
 /// The index by which clients know each stored database of a namespace.
-fn databases(cut: &Cut, namespace: u32) -> Result<BTreeMap<u32, u8>, CliError> {
+pub(super) fn databases(cut: &Cut, namespace: u32) -> Result<BTreeMap<u32, u8>, CliError> {
     let databases = Databases::in_order(cut.database_order);
     if let Some(cluster) = &cut.cluster {
         let ids = || cluster.namespaces.iter().map(|it| it.id);

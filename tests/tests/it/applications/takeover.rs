@@ -1,13 +1,14 @@
-//! A cluster takes over from a Redis while BullMQ works, and then loses its leader.
+//! A cluster takes over from a Redis while BullMQ works, and then loses its leader or hands back.
 
 use std::io;
 use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use neokv_tests::migration::Tool;
-use neokv_tests::process::Server;
+use neokv_tests::process::{Server, built_binary};
 
 use super::*;
+use crate::support::ask;
 
 /// A TCP load balancer with one server, so that the application can move without a restart.
 struct Balancer {
@@ -84,4 +85,55 @@ fn a_cluster_takes_over_from_redis_under_bullmq_and_finishes_every_job() {
     assert_eq!(cluster.call("ZCARD bull:jobs:failed"), "0");
     // The first job was finished on the source.
     assert_eq!(cluster.call("HGET bull:jobs:1 returnvalue"), r#""2""#);
+}
+
+#[test]
+fn bullmq_moves_in_from_redis_and_back_and_finishes_every_job() {
+    let cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+    assert_eq!(cluster.reply(0, "CONFIG SET journal-retention 1h"), "OK");
+    let redis = Server::redis(&["--repl-diskless-sync-delay", "0"]).unwrap();
+    let (address, mut client) = (format!("127.0.0.1:{}", redis.port()), redis.connect().unwrap());
+    let (balancer, url) = Balancer::start(address.clone());
+    let folder = Folder::new(url);
+    let work = || {
+        let before = folder.jobs("done").len();
+        wait_until("more jobs are done", || folder.jobs("done").len() >= before + JOBS);
+    };
+    let run_until = |words: &str, note: &str| {
+        let mut command = Command::new(built_binary("neoctl").unwrap());
+        command.args(["--meta", &cluster.meta_addresses(), "--timeout=60s", "-w"]);
+        command.args(words.split(' ')).arg(format!("redis://{address}"));
+        let mut tool = Tool::start(&mut command).unwrap();
+        wait_until(note, || tool.has_succeeded().unwrap() || tool.output().contains(note));
+        tool
+    };
+    BULLMQ.run(&folder, 0, || {
+        let mut import = run_until("import --follow --from", "following");
+        cluster
+            .neoctl(&format!("import --from=redis://{address} --cut-over --max-pause=60s"))
+            .unwrap();
+        balancer.lock().unwrap().switch_to(cluster.address(0).unwrap().to_string());
+        wait_until("the import ends", || import.has_succeeded().unwrap());
+        work();
+
+        assert_eq!(ask(&mut client, "CONFIG SET min-replicas-to-write 0"), "OK");
+        let mut export = run_until("export --follow --full-copy --to", "following");
+        work();
+        let mut cut_over = run_until("export --cut-over --quiet-period=3s --to", "waiting");
+        // While it is locked, the balancer serves no new connection.
+        let mut held = balancer.lock().unwrap();
+        held.switch_to(address.clone());
+        wait_until("the cut-over ends", || cut_over.has_succeeded().unwrap());
+        drop(held);
+        wait_until("the export ends", || export.has_succeeded().unwrap());
+        work();
+
+        let last: u64 = ask(&mut client, "GET bull:jobs:id").trim_matches('"').parse().unwrap();
+        wait_until("every job is completed", || {
+            let completed = ask(&mut client, "ZRANGE bull:jobs:completed 0 -1");
+            (1..=last).all(|id| completed.contains(&format!("\"{id}\"")))
+        });
+    });
+    assert_eq!(ask(&mut client, "ZCARD bull:jobs:failed"), "0");
+    assert_eq!(ask(&mut client, "HGET bull:jobs:1 returnvalue"), r#""2""#);
 }

@@ -15,7 +15,7 @@ use crate::support::{info, number};
 const BACKLOG: &[&str] = &["--repl-backlog-size", "256mb"];
 
 /// Writes that a source replicates in another form, or that are more than one write.
-const REWRITTEN: &[&str] = &[
+pub(super) const REWRITTEN: &[&str] = &[
     "INCRBYFLOAT float 1.5",
     "SETEX lease 9999 v",
     "SADD {s}a 1 2 3 4 5",
@@ -44,7 +44,7 @@ const REWRITTEN: &[&str] = &[
     "EXEC",
 ];
 
-fn url(source: &Server) -> String {
+pub(super) fn url(source: &Server) -> String {
     format!("redis://127.0.0.1:{}", source.port())
 }
 
@@ -70,7 +70,7 @@ fn catch_up(tool: &mut Tool, source: &Server) {
 }
 
 /// The message of a tool that must fail.
-fn failure(mut tool: Tool) -> String {
+pub(super) fn failure(mut tool: Tool) -> String {
     let mut outcome = Ok(false);
     until("the failure", || {
         outcome = tool.has_succeeded();
@@ -80,7 +80,7 @@ fn failure(mut tool: Tool) -> String {
 }
 
 /// A Redis that has loaded what `export` writes, without the position keys.
-fn copy_of(export: impl FnOnce(&str)) -> Server {
+pub(super) fn copy_of(export: impl FnOnce(&str)) -> Server {
     let dir = tempfile::tempdir().unwrap();
     export(dir.path().join("dump.rdb").to_str().unwrap());
     let strip = "EVAL \"for _, key in ipairs(redis.call('keys', 'neoctl:follow:*')) do \
@@ -88,7 +88,7 @@ fn copy_of(export: impl FnOnce(&str)) -> Server {
     redis_with(&["--dir", dir.path().to_str().unwrap()], &[&[strip]])
 }
 
-fn digest(redis: &Server) -> String {
+pub(super) fn digest(redis: &Server) -> String {
     ask(&mut redis.connect().unwrap(), "DEBUG DIGEST")
 }
 
@@ -102,7 +102,7 @@ fn assert_equal(target: &Server, source: &Server) {
 }
 
 /// Runs `during` while a client writes what must not be applied twice, to keys with these tags.
-fn under_load(source: &Server, tags: &[&str], during: impl FnOnce()) {
+pub(super) fn under_load(source: &Server, tags: &[&str], during: impl FnOnce()) {
     struct Stop<'a>(&'a AtomicBool);
     impl Drop for Stop<'_> {
         fn drop(&mut self) {

@@ -1,0 +1,226 @@
+//! `export --follow` and `export --cut-over`: the source for `neokv_migrate`, and the results.
+
+use std::time::Duration;
+
+use neokv_backup::cut::{self, Cut};
+use neokv_backup::error::BackupError;
+use neokv_backup::feed::{Clocks, Feed};
+use neokv_backup::target::Target;
+use neokv_encoding::catalog::Catalog;
+use neokv_encoding::journal::feed::FeedError;
+use neokv_encoding::journal::{self, Id};
+use neokv_migrate::error::MigrateError;
+use neokv_migrate::mirror::{self, Answered, Job, Origin, Quiet, Scope};
+use neokv_migrate::target::WritePermit;
+use serde::Serialize;
+
+use super::cutover::DifferingKey;
+use super::{Stderr, export};
+use crate::args::{Export, Globals};
+use crate::code::Exit;
+use crate::environment::Environment;
+use crate::error::CliError;
+use crate::guard::Plan;
+use crate::output::json::Number;
+use crate::output::table::Page;
+use crate::output::{Answer, print};
+use crate::server_catalog;
+
+/// What `--follow` has done before a cut-over stopped it.
+#[derive(Serialize)]
+struct Followed {
+    to: String,
+    namespace: u32,
+    dry_run: bool,
+    is_resumed: bool,
+    keys: Number,
+    effects: Number,
+}
+
+/// What the comparison found, and whether the application must now use the target.
+#[derive(Serialize)]
+struct CutOver {
+    to: String,
+    dry_run: bool,
+    is_cut_over: bool,
+    without_source: bool,
+    /// A command has failed inside EXEC, or the target has lost keys.
+    is_broken: bool,
+    /// Unless it is broken, the target has every change up to this ID.
+    position: String,
+    /// Null if nothing was compared.
+    keys: Option<Number>,
+    /// Keys of which only the type, the length and the deadline were compared.
+    large_keys: Number,
+    /// Keys that differed, but were being written.
+    undecided: Number,
+    differences: Vec<DifferingKey>,
+}
+
+pub(super) fn run(
+    args: &Globals,
+    options: &Export,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let url = options.to.as_ref().map_or("", |url| &url.0);
+    let file = options.to_password_file.as_ref();
+    let password = || Ok(file.map(|it| it.read("--to-password-file")).transpose()?);
+    let job = Job::new(url, options.tls(), password, args.target.cluster.timeout)?;
+    let (to, dry_run) = (job.place.clone(), args.guard.dry_run);
+    let plan = Plan::new(match (options.cut_over, options.full_copy) {
+        (true, _) => format!("end the export to {to}, and let its keys expire"),
+        (false, true) => format!("delete the keys and functions of {to}, and export to it"),
+        (false, false) => format!("write the keys of a namespace and their changes to {to}"),
+    });
+    let token = plan.allow(args.guard, environment)?;
+    let permit = token.as_ref().map(|it| it as &dyn WritePermit);
+    let source = (!options.without_source).then(|| Source::open(args, options, environment));
+    let mut source = source.transpose()?;
+    let progress = &mut Stderr::new(environment.stderr, environment.stderr_is_terminal);
+    if let Some(mut source) = source.take_if(|_| options.follow) {
+        let done = job.follow(&mut source, options.full_copy, permit, progress)?;
+        let (keys, effects) = (Number(done.keys), Number(done.effects));
+        let (namespace, is_resumed) = (source.scope.namespace, done.is_resumed);
+        let answer = Followed { to, namespace, dry_run, is_resumed, keys, effects };
+        return print(&answer, None, &args.output, environment);
+    }
+    let quiet = Quiet { period: options.quiet_period, max_wait: options.max_wait };
+    let origin = source.as_mut().map(|it| (it as &mut dyn Origin, quiet));
+    let outcome = job.cut_over(origin, permit, progress)?;
+    let keys = outcome.compared.as_ref().map(|it| Number(it.keys));
+    let compared = outcome.compared.unwrap_or_default();
+    let answer = CutOver {
+        to,
+        dry_run,
+        is_cut_over: outcome.is_cut_over,
+        without_source: options.without_source,
+        is_broken: outcome.is_broken,
+        position: outcome.position.to_string(),
+        keys,
+        large_keys: Number(compared.large_keys),
+        undecided: Number(compared.undecided),
+        differences: compared.differences.into_iter().map(DifferingKey::new).collect(),
+    };
+    print(&answer, None, &args.output, environment)
+}
+
+/// The server or cluster that the command line names.
+struct Source<'a> {
+    target: &'a dyn Target,
+    feed: Feed<'a>,
+    scope: Scope,
+}
+
+impl<'a> Source<'a> {
+    fn open(
+        args: &'a Globals,
+        options: &Export,
+        environment: &Environment<'_>,
+    ) -> Result<Source<'a>, CliError> {
+        let target = &args.target;
+        let feed = Feed::open(target)?;
+        // SWAPDB is refused while the journal is on, so the order of the databases holds.
+        let cut = Cut::take(target, cut::MAX_PAUSE)?;
+        let namespace = export::namespace(args, options, &cut, environment)?;
+        let identity = cut.keyspace.read(|parts| parts.first()?.0.identity);
+        let cluster = identity.map_or(0, |it| it.cluster_id);
+        let scope = Scope { cluster, namespace, databases: export::databases(&cut, namespace)? };
+        Ok(Source { target, feed, scope })
+    }
+}
+
+fn passed(error: BackupError) -> MigrateError {
+    CliError::from(error).into()
+}
+
+impl Origin for Source<'_> {
+    fn scope(&self) -> &Scope {
+        &self.scope
+    }
+
+    fn cut(&mut self) -> Answered<mirror::Cut> {
+        if let Err(refusal) = self.now()? {
+            return Ok(Err(refusal));
+        }
+        let cut = Cut::take(self.target, cut::MAX_PAUSE).map_err(passed)?;
+        let Some(clocks) = Clocks::of(&cut).map_err(passed)? else {
+            return Ok(Err(FeedError::Stalled("the journal is starting or stopping".into())));
+        };
+        let (keyspace, start) = (cut.keyspace, clocks.start());
+        Ok(Ok(mirror::Cut { keyspace, start, holds: Box::new(move |it| clocks.holds(it)) }))
+    }
+
+    fn now(&mut self) -> Answered<Id> {
+        self.feed.now(false).map_err(passed)
+    }
+
+    fn read(&mut self, after: Id, wait: Duration) -> Answered<journal::Page> {
+        Ok(self.feed.read(after, wait).map_err(passed)?.map(|(page, _)| page))
+    }
+
+    fn catalog(&mut self) -> Result<Catalog, MigrateError> {
+        if self.target.asks_cluster().map_err(passed)? {
+            return self.target.catalog(self.scope.cluster).map_err(passed);
+        }
+        let stopped = || CliError::local("read the catalog", "the server is not running");
+        Ok(server_catalog::ask(&self.target.session().map_err(passed)?.ok_or_else(stopped)?)?)
+    }
+}
+
+impl Answer for Followed {
+    const SCHEMA: &'static str = "export-follow";
+
+    fn page(&self, page: &mut Page) {
+        page.facts(&[
+            ("to", self.to.clone(), ""),
+            ("namespace", self.namespace.to_string(), ""),
+            ("keys", self.keys.to_string(), "copied"),
+            ("effects", self.effects.to_string(), "followed"),
+        ]);
+        if self.dry_run {
+            page.blank();
+            page.dim(match self.is_resumed {
+                true => "Dry run: the export would resume. Nothing was written.",
+                false => "Dry run: the export would begin with a copy. Nothing was written.",
+            });
+        }
+    }
+}
+
+impl Answer for CutOver {
+    const SCHEMA: &'static str = "export-cut-over";
+
+    fn page(&self, page: &mut Page) {
+        let remark = match self.is_broken {
+            true => "INCOMPLETE: a command has failed inside EXEC, or the target has lost keys",
+            false => "the target has all changes up to this ID",
+        };
+        let mut facts =
+            vec![("to", self.to.clone(), ""), ("position", self.position.clone(), remark)];
+        facts.extend(self.keys.map(|keys| ("keys", keys.to_string(), "compared")));
+        let limits = [
+            ("large", self.large_keys, "keys compared only by type, length and deadline"),
+            ("undecided", self.undecided, "keys were being written, and could not be compared"),
+        ];
+        let limits = limits.into_iter().filter(|(_, count, _)| count.0 > 0);
+        facts.extend(limits.map(|(name, count, remark)| (name, count.to_string(), remark)));
+        page.facts(&facts);
+        page.blank();
+        DifferingKey::list(&self.differences, page);
+        page.text(match (self.is_negative(), self.dry_run, self.without_source) {
+            (true, ..) => "The two sides differ. Keep the application on the source.",
+            (false, true, _) => "Dry run: nothing was changed.",
+            (false, false, true) => {
+                "The export has ended. The target may lack the changes after that position."
+            }
+            (false, false, false) => {
+                "The export has ended. Later writes to the source are not copied. Point the \
+                 application at the target."
+            }
+        });
+    }
+
+    fn is_negative(&self) -> bool {
+        !self.differences.is_empty()
+    }
+}

@@ -1,0 +1,115 @@
+//! `export --follow` and `export --cut-over`: keeping another server equal to one namespace.
+//!
+//! ```text
+//! origin ──► cut ──► RDB data ──► copy ──┬─► exporter ──► sink: MULTI and EXEC, or IMPORTAPPLY
+//!        └─► feed ───────────────────────┘
+//! ```
+//!
+//! The target has a position key ([`record`]) for each range of slots that it can change
+//! atomically. A write is sent only if it lies after that position, and moves it. So exporters need
+//! no lock: each skips what another has applied, and a cut-over is one more exporter.
+
+mod compare;
+mod copy;
+mod cutover;
+mod deadline;
+mod exporter;
+mod halt;
+mod imports;
+mod nodes;
+mod origin;
+mod record;
+mod sink;
+mod transactions;
+
+use std::time::Duration;
+
+pub use self::compare::Compared;
+pub use self::cutover::{CutOver, Quiet};
+use self::exporter::Exporter;
+pub use self::exporter::Followed;
+use self::imports::Imports;
+use self::nodes::Nodes;
+pub use self::origin::{Answered, Cut, Origin, Scope};
+use self::sink::{Sink, Target};
+use self::transactions::Transactions;
+use crate::error::MigrateError;
+use crate::live::Live;
+use crate::redis::tls;
+use crate::status::{Progress, Status};
+use crate::target::WritePermit;
+use crate::url::{Role, Url};
+
+/// The target of an export. Each method is a dry run unless it is given a permit.
+pub struct Job {
+    live: Live,
+    /// The target in words, without any password.
+    pub place: String,
+}
+
+impl Job {
+    /// Reads the URL and the certificates. `password` overrides the one in the URL.
+    pub fn new(
+        url: &str,
+        tls: tls::Options,
+        password: impl FnOnce() -> Result<Option<String>, MigrateError>,
+        timeout: Duration,
+    ) -> Result<Job, MigrateError> {
+        let url = Url::parse(url, Role::TARGET)?;
+        if url.database.is_some_and(|database| database != 0) {
+            let why = "each database is exported to the one with the same number";
+            return Err(MigrateError::usage(
+                "--to names a database",
+                why,
+                "remove it from the URL",
+            ));
+        }
+        let place = url.address();
+        Ok(Job { live: Live::new((url, Role::TARGET), tls, password, timeout)?, place })
+    }
+
+    /// Copies the source or resumes, and then applies its changes until a cut-over.
+    pub fn follow(
+        &self,
+        origin: &mut dyn Origin,
+        full_copy: bool,
+        permit: Option<&dyn WritePermit>,
+        progress: &mut dyn Progress,
+    ) -> Result<Followed, MigrateError> {
+        self.with_target(progress, |target| {
+            Exporter::new(origin, target).follow(full_copy, permit.is_none())
+        })
+    }
+
+    /// Compares both sides, waits until the source is quiet, and ends the export. Without a source
+    /// it only ends the export.
+    pub fn cut_over(
+        &self,
+        origin: Option<(&mut dyn Origin, Quiet)>,
+        permit: Option<&dyn WritePermit>,
+        progress: &mut dyn Progress,
+    ) -> Result<CutOver, MigrateError> {
+        self.with_target(progress, |mut target| match origin {
+            Some((origin, quiet)) => {
+                Exporter::new(origin, target).cut_over(quiet, permit.is_none())
+            }
+            None => target.cut_over_alone(permit.is_none()),
+        })
+    }
+
+    fn with_target<T>(
+        &self,
+        progress: &mut dyn Progress,
+        work: impl FnOnce(Target<'_>) -> halt::Result<T>,
+    ) -> Result<T, MigrateError> {
+        let nodes = Nodes::open(&self.live).map_err(|halt| halt.into_error(&self.place))?;
+        let stores = self.live.stores(nodes.members.iter().cloned().collect());
+        let sink: Box<dyn Sink> = match nodes.is_neokv {
+            true => Box::new(Imports::new(&stores, &self.place)),
+            false => Box::new(Transactions::default()),
+        };
+        let target =
+            Target { nodes, sink, status: Status::new(progress), patience: stores.timeout() };
+        work(target).map_err(|halt| halt.into_error(&self.place))
+    }
+}

@@ -1,0 +1,290 @@
+//! The masters of the target, and commands that no position guards.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::{Bytes, BytesMut};
+use neokv_encoding::slot::{SLOTS, slot_of};
+use neokv_resp::client::{Value, encode_command};
+
+use super::halt::{Halt, Result, failed};
+use crate::cutover::compare::items;
+use crate::fence;
+use crate::follow::KEY_PREFIX;
+use crate::listing::{SCAN_COUNT, databases_in};
+use crate::live::{Live, scan_page};
+use crate::redis::Connection;
+
+/// The codes of errors that a failover, a restart or a moving slot causes.
+const TEMPORARY: [&str; 11] = [
+    "MOVED",
+    "ASK",
+    "TRYAGAIN",
+    "CLUSTERDOWN",
+    "LOADING",
+    "BUSY",
+    "READONLY",
+    "MASTERDOWN",
+    "NOREPLICAS",
+    "THROTTLED",
+    "EXECABORT",
+];
+
+/// Redis 6 lacks PEXPIRETIME, functions and the counters of streams.
+const OLDEST_RELEASE: u32 = 7;
+
+/// A command, and the slot by which it is routed.
+pub(super) struct Request(u16, BytesMut);
+
+impl Request {
+    /// A command whose key follows its name, which may be two words.
+    pub(super) fn new(name: &str, key: &[u8], rest: &[&[u8]]) -> Request {
+        let words = name.split(' ').map(str::as_bytes).chain([key]).chain(rest.iter().copied());
+        let mut bytes = BytesMut::new();
+        encode_command(&words.collect::<Vec<_>>(), &mut bytes);
+        Request(slot_of(key), bytes)
+    }
+}
+
+/// Connections to the target. After any error they may have unread replies, until `reconnect`.
+pub(super) struct Nodes<'a> {
+    live: &'a Live,
+    pub place: String,
+    pub is_neokv: bool,
+    pub is_cluster: bool,
+    /// The masters.
+    addresses: Vec<String>,
+    /// All nodes of a cluster. A replica may be the only one that is left.
+    pub members: BTreeSet<String>,
+    /// For each slot, an index into `addresses`.
+    owners: Vec<usize>,
+    /// By master and number, each with the database that it has selected.
+    connections: BTreeMap<(usize, usize), (Connection, u64)>,
+    /// The databases that the target is known to have.
+    selectable: BTreeSet<u64>,
+}
+
+impl<'a> Nodes<'a> {
+    /// Connects, and refuses a server that cannot take an export.
+    pub(super) fn open(live: &'a Live) -> Result<Nodes<'a>> {
+        let mut nodes = Nodes {
+            live,
+            place: live.url.address(),
+            is_neokv: false,
+            is_cluster: false,
+            addresses: Vec::new(),
+            members: BTreeSet::new(),
+            owners: vec![0; SLOTS.into()],
+            connections: BTreeMap::new(),
+            selectable: BTreeSet::new(),
+        };
+        nodes.reconnect()?;
+        for (master, address) in nodes.addresses.clone().iter().enumerate() {
+            let info = nodes.call((master, 0), &["INFO"])?;
+            nodes.is_neokv = field(&info, "neokv_version").is_some();
+            nodes.is_cluster = field(&info, "cluster_enabled") == Some("1");
+            let version = field(&info, "redis_version").unwrap_or_default();
+            let major = version.split('.').next().and_then(|major| major.parse().ok());
+            let (why, hint) = if nodes.is_neokv {
+                continue;
+            } else if major < Some(OLDEST_RELEASE) {
+                (format!("its version is {version}"), "use Redis 7.0 or later, or Valkey")
+            } else if field(&info, "role") != Some("master") {
+                ("it is not a master".to_owned(), "name the master in --to")
+            } else if fence::is_set(live, address).is_ok_and(|is_set| is_set) {
+                let why = "it refuses writes since the cut-over of an import".to_owned();
+                (why, "once no client uses it, send it CONFIG SET min-replicas-to-write 0")
+            } else {
+                continue;
+            };
+            return Err(unfit(address, why, hint));
+        }
+        nodes.find_members().map(|()| nodes)
+    }
+
+    /// Closes all connections, and finds the masters again through any node that answers.
+    pub(super) fn reconnect(&mut self) -> Result<()> {
+        self.connections.clear();
+        self.selectable = [0].into();
+        let others = self.members.iter().filter(|address| **address != self.place);
+        let masters = others.fold(self.live.masters(), |found, address| {
+            found.or_else(|_| self.live.masters_of(address))
+        });
+        let masters = masters.map_err(|error| Halt::unavailable(&self.place, error.why()))?;
+        for (index, master) in masters.iter().enumerate() {
+            for slots in &master.slots {
+                let slots = usize::from(slots.start)..usize::from(slots.end);
+                self.owners.get_mut(slots).unwrap_or_default().fill(index);
+            }
+        }
+        self.addresses = masters.into_iter().map(|master| master.address).collect();
+        self.find_members()
+    }
+
+    /// Updates `members`. Redis lists a replica only once that has received a write.
+    pub(super) fn find_members(&mut self) -> Result<()> {
+        if self.is_cluster {
+            let ranges = self.call((0, 0), &["CLUSTER", "SLOTS"])?;
+            let nodes = items(&ranges).iter().flat_map(items);
+            self.members = nodes.filter_map(|node| self.live.node_address(node)).collect();
+        }
+        Ok(())
+    }
+
+    /// Fails if a master may evict keys: later writes would rebuild them from nothing.
+    pub(super) fn expect_no_eviction(&mut self) -> Result<()> {
+        if self.is_neokv {
+            return Ok(());
+        }
+        for (info, address) in self.on_each(&["INFO", "memory"])?.iter().zip(&self.addresses) {
+            let policy = field(info, "maxmemory_policy").unwrap_or("unknown");
+            if policy != "noeviction" {
+                let hint = "send it CONFIG SET maxmemory-policy noeviction; if it has evicted \
+                            exported keys, add --full-copy";
+                return Err(unfit(address, format!("its maxmemory-policy is {policy}"), hint));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the target is a NeoKV that removes expired keys by itself.
+    pub(super) fn lacks_import_mode(&mut self) -> Result<bool> {
+        Ok(self.is_neokv && self.call((0, 0), &["IMPORTMODE"])? == Value::Integer(0))
+    }
+
+    pub(super) fn owner(&self, slot: u16) -> usize {
+        self.owners.get(usize::from(slot)).copied().unwrap_or(0)
+    }
+
+    /// One of the connections to a master, in this database.
+    pub(super) fn connection(
+        &mut self,
+        (master, number): (usize, usize),
+        database: u64,
+    ) -> Result<&mut Connection> {
+        let address = self.addresses.get(master).unwrap_or(&self.place);
+        let (connection, selected) = match self.connections.entry((master, number)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(place) => {
+                let opened = self.live.connect(address);
+                place.insert((opened.map_err(|error| Halt::unavailable(address, error.why()))?, 0))
+            }
+        };
+        if *selected != database {
+            // After a failed SELECT, NeoKV refuses data commands until one succeeds.
+            *selected = u64::MAX;
+            let reply = connection.call(&["SELECT", &database.to_string()])?;
+            checked(address, reply, || format!("database {database}"))?;
+            *selected = database;
+        }
+        Ok(connection)
+    }
+
+    /// Fails if the target lacks a database. Inside a transaction, the commands after a failed
+    /// SELECT would run in another one.
+    pub(super) fn expect_database(&mut self, database: u64) -> Result<()> {
+        if !self.selectable.contains(&database) {
+            for master in 0..self.addresses.len() {
+                self.connection((master, 0), database)?;
+            }
+            self.selectable.insert(database);
+        }
+        Ok(())
+    }
+
+    /// Runs a command that must succeed.
+    pub(super) fn call(
+        &mut self,
+        (master, database): (usize, u64),
+        words: &[impl AsRef<[u8]>],
+    ) -> Result<Value> {
+        let reply = self.connection((master, 0), database)?.call(words)?;
+        let name = words.first().map(AsRef::as_ref).unwrap_or_default();
+        checked(&self.place, reply, || name.escape_ascii().to_string())
+    }
+
+    pub(super) fn on_each(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Vec<Value>> {
+        (0..self.addresses.len()).map(|master| self.call((master, 0), words)).collect()
+    }
+
+    /// Runs commands on the masters of their slots. The only error among the replies is WRONGTYPE.
+    pub(super) fn pipeline(
+        &mut self,
+        database: u64,
+        requests: impl IntoIterator<Item = Request>,
+    ) -> Result<Vec<Value>> {
+        let (mut masters, mut output) = (Vec::new(), BTreeMap::<usize, Vec<u8>>::new());
+        for Request(slot, bytes) in requests {
+            masters.push(self.owner(slot));
+            output.entry(self.owner(slot)).or_default().extend_from_slice(&bytes);
+        }
+        for (master, bytes) in output {
+            self.connection((master, 0), database)?.send_encoded(&bytes)?;
+        }
+        let reply = |master| match self.connection((master, 0), database)?.reply()? {
+            Value::Error(why) if why.starts_with("WRONGTYPE") => Ok(Value::Error(why)),
+            reply => checked(&self.place, reply, || format!("database {database}")),
+        };
+        masters.into_iter().map(reply).collect()
+    }
+
+    /// The databases that may have keys.
+    pub(super) fn databases(&mut self) -> Result<BTreeSet<u64>> {
+        Ok(self.on_each(&["INFO", "keyspace"])?.iter().flat_map(databases_in).chain([0]).collect())
+    }
+
+    /// Visits the keys of a database in pages, without the position keys.
+    pub(super) fn scan(
+        &mut self,
+        database: u64,
+        mut visit: impl FnMut(&mut Self, Vec<Bytes>) -> Result<()>,
+    ) -> Result<()> {
+        for master in 0..self.addresses.len() {
+            self.pages((master, database), &[b"SCAN"], |nodes, mut keys| {
+                keys.retain(|key| !key.starts_with(KEY_PREFIX.as_bytes()));
+                if keys.is_empty() { Ok(()) } else { visit(nodes, keys) }
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Visits the pages of a command that takes a cursor after these words.
+    pub(super) fn pages(
+        &mut self,
+        place: (usize, u64),
+        command: &[&[u8]],
+        mut visit: impl FnMut(&mut Self, Vec<Bytes>) -> Result<()>,
+    ) -> Result<()> {
+        let mut cursor = "0".to_owned();
+        loop {
+            let rest = [&cursor, "COUNT", SCAN_COUNT].map(str::as_bytes);
+            let page = scan_page(&self.call(place, &[command, &rest].concat())?);
+            let (next, words) =
+                page.ok_or_else(|| Halt::refused(&self.place, "unexpected reply to a scan"))?;
+            visit(self, words)?;
+            if next == "0" {
+                return Ok(());
+            }
+            cursor = next;
+        }
+    }
+}
+
+/// A reply, unless it is an error. `subject` says what was asked for.
+pub(super) fn checked(place: &str, reply: Value, subject: impl Fn() -> String) -> Result<Value> {
+    let Value::Error(why) = reply else { return Ok(reply) };
+    if why.split(' ').next().is_some_and(|code| TEMPORARY.contains(&code)) {
+        return Err(Halt::unavailable(place, why));
+    }
+    // An unknown command is repeated with its arguments.
+    let why = why.split(", with args").next().unwrap_or_default();
+    Err(Halt::refused(place, format!("{}: {why}", subject())))
+}
+
+fn field<'i>(info: &'i Value, name: &str) -> Option<&'i str> {
+    info.as_text()?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
+}
+
+pub(super) fn unfit(place: &str, why: impl ToString, hint: &'static str) -> Halt {
+    failed("the target cannot take an export", place, why, hint).into()
+}
