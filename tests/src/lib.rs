@@ -18,9 +18,9 @@
 //! | [`oracle`], [`ledger`] | what is done with one |
 //! | [`cluster`] | meta servers and stores, and faults |
 //! | [`slow_disk`] | a disk that takes time, or hangs |
-//! | [`mod@bench`] | how fast one or many are |
 //! | [`chaos`] | a cluster under load and faults |
 //! | [`migration`] | a move from Redis into a cluster, under load and faults |
+//! | [`mod@bench`] | how fast one or many are |
 //!
 //! The tests proper are in `tests/it`; each of these modules also has a program for long runs
 //! (`make oracle`, `make crash`, `make chaos`, `make migration`, `make bench`).

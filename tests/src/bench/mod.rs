@@ -32,6 +32,7 @@
 //! | [`disk`] | such a data set on a disk that takes time, beside Kvrocks |
 //! | [`collections`] | small collections, a script and BullMQ, beside Valkey and Kvrocks |
 //! | [`json`] | a path of JSON documents, beside Kvrocks |
+//! | [`journal`] | the change journal, its feed, and the tools that follow it |
 //! | [`cluster`] | a cluster beside etcd |
 //! | [`cost`] | instructions and other counts that repeat |
 
@@ -45,6 +46,7 @@ mod columns;
 pub mod cost;
 pub mod disk;
 pub mod figures;
+pub mod journal;
 pub mod json;
 pub mod larger;
 pub mod loading;

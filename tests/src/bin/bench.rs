@@ -23,7 +23,7 @@ use neokv_tests::bench::syscalls::HOW_TO_COUNT;
 use neokv_tests::bench::table;
 use neokv_tests::bench::throughput::Servers;
 use neokv_tests::bench::workloads::{WORKLOADS, Workload};
-use neokv_tests::bench::{collections, disk, json, loading, queues, ranks, tenants};
+use neokv_tests::bench::{collections, disk, journal, json, loading, queues, ranks, tenants};
 use neokv_tests::process::prefer_programs_in;
 
 const USAGE: &str = "\
@@ -127,6 +127,7 @@ fn tests() -> Vec<&'static str> {
     tests.extend(["applications", "single", "restart", "regions", "backup", "inserts", "samples"]);
     tests.extend(["queue", "drain", "waiters", "ranks", "load", "tenants", "collections"]);
     tests.extend(["disk", "disk-cluster", "json"]);
+    tests.extend(journal::tests());
     tests
 }
 
@@ -206,7 +207,7 @@ fn named_tests(neokv: &[&str], size: Size, options: &Options) -> io::Result<()> 
             "json" => json::measure(neokv, size, print)?,
             "tenants" => tenants::measure(neokv, size, print)?,
             "disk" | "disk-cluster" => disk::measure(neokv, plan, size, print)?,
-            _ => {}
+            name => journal::measure(name, neokv, size, print)?,
         }
     }
     Ok(())

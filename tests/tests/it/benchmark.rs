@@ -235,6 +235,17 @@ fn no_request_to_a_cluster_is_faster_than_its_round_trip() {
 }
 
 #[test]
+fn every_figure_of_the_journal_has_a_value_and_a_verdict() {
+    let text = bench(&["--only", "journal", "--rounds", "1", "--scale", "0.003"]);
+    assert_eq!(text.lines().count(), 11, "{text}");
+    for line in text.lines() {
+        let value = line.split_once(": ").unwrap().1.split(' ').next().unwrap();
+        assert!(value.parse::<f64>().unwrap().is_finite(), "{line}");
+        assert!(line.ends_with("reached") || line.ends_with("MISSED"), "{line}");
+    }
+}
+
+#[test]
 fn a_wrong_option_is_named() {
     for (arguments, error) in [
         ("--rtt fast", "invalid --rtt `fast`: expected a duration"),
