@@ -17,6 +17,7 @@ use neokv_encoding::{
     synced::SyncedNote,
     v1,
 };
+use sha2::{Digest as _, Sha256};
 
 fuzz_target!(|bytes: &[u8]| {
     if let Ok(metadata) = KeyRecord::decode(bytes) {
@@ -113,4 +114,8 @@ fn backup_files(bytes: &[u8]) {
     assert!(bytes.starts_with(&run));
     // No fuzzer finds a checksum, but `explain` runs the decoder of a data file without one.
     explain::backup_file(&[b"NEOKVROW\x01\x06subkey", bytes].concat());
+    let file = [b"NEOKVSEG\x01", &Sha256::digest(bytes)[..], bytes].concat();
+    if let Ok(segment) = backup::segment::Segment::from_file(&file) {
+        assert_eq!(backup::segment::Segment::from_file(&segment.clone().into_file()), Ok(segment));
+    }
 }
