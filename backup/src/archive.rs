@@ -210,13 +210,22 @@ impl Archive {
         self.last_after(base.journal, base.start).map_or(base.start, |last| last.end)
     }
 
+    /// Where a later generation takes over. After a clock rewind, the old one reaches beyond that.
+    pub(crate) fn superseded_at(&self, base: &Base) -> Option<Position> {
+        let later = self.bases.iter().filter(|it| it.id.number > base.id.number);
+        let others =
+            later.filter(|it| it.id.source == base.id.source && it.journal != base.journal);
+        others.map(|it| it.end).filter(|end| *end > base.end).min()
+    }
+
     /// By the names alone, oldest first.
     pub fn intervals(&self) -> Vec<Interval> {
         let mut seen = Vec::new();
         let intervals = self.bases.iter().filter_map(|base| {
             let last = self.last_after(base.journal, base.start).filter(|it| !seen.contains(it))?;
             seen.push(last);
-            let (from_ms, to_ms) = (ceil_ms(base.end), last.end.ms());
+            let end = self.superseded_at(base).map_or(last.end, |at| at.min(last.end));
+            let (from_ms, to_ms) = (ceil_ms(base.end), end.ms());
             (from_ms <= to_ms).then(|| Interval { base: base.id.clone(), from_ms, to_ms })
         });
         intervals.collect()

@@ -69,24 +69,19 @@ pub fn plan(
     progress: &mut dyn Progress,
 ) -> Result<(Backup, Option<Replay>), BackupError> {
     let mut archive = Archive::read(location)?;
-    archive.bases.retain(|it| it.id == newest || goal.with_older && it.id.source == newest.source);
+    archive.bases.retain(|it| it.id.source == newest.source);
     let Some(before) = goal.before.or_else(|| latest(&archive, &newest)) else {
         return Ok((Backup::read(location, newest)?, None));
     };
     let end = before.position.previous();
-    let is_of = |base: &&Base| [0, base.journal.generation].contains(&before.generation);
-    let earlier = || archive.bases.iter().rev().filter(is_of).filter(|base| base.end <= end);
-    let Some(base) = earlier().find(|base| archive.reach(base) >= end) else {
-        let gap = earlier().next().map(|base| gap_after(location, &archive, base)).transpose()?;
-        return Err(gap.flatten().unwrap_or_else(|| outside(location, &archive, before)));
-    };
+    let base = choose(location, &archive, (&newest, goal), before)?;
     let mut backup = Backup::read(location, base.id.clone())?;
     let manifest = &backup.manifest;
     let clocks = manifest.journal.as_ref().and_then(archive::clocks);
     // Whether a unit goes on shows in its earlier changes, so nothing after `end` is needed.
     let segments = archive.segments.iter().filter(|it| base.needs(it) && it.after < end);
     let mut replay = Replay {
-        base: clocks.ok_or_else(|| outside(location, &archive, before))?,
+        base: clocks.ok_or_else(|| outside(location, &archive, goal, before))?,
         end,
         cut: None,
         segments: segments.copied().collect(),
@@ -103,6 +98,34 @@ pub fn plan(
     let flushes = replay.survey(location, &mut backup, progress)?;
     replay.check(&flushes, goal.before.is_some() && !goal.at_cut)?;
     Ok((backup, Some(replay)))
+}
+
+/// The newest base that the goal allows, and whose changes lead up to `before`.
+fn choose<'a>(
+    location: &Location,
+    archive: &'a Archive,
+    (newest, goal): (&BackupId, Goal),
+    before: Id,
+) -> Result<&'a Base, BackupError> {
+    let end = before.position.previous();
+    let is_named = |base: &Base| !goal.with_older && base.id == *newest;
+    let is_of = |base: &&Base| match before.generation {
+        0 => is_named(base) || archive.superseded_at(base).is_none_or(|at| end <= at),
+        generation => generation == base.journal.generation,
+    };
+    let earlier = || archive.bases.iter().rev().filter(is_of).filter(|base| base.end <= end);
+    let allowed = || earlier().filter(|base| goal.with_older || is_named(base));
+    let covers = |base: &&Base| archive.reach(base) >= end;
+    if let Some(base) = allowed().find(covers) {
+        return Ok(base);
+    } else if let Some(other) = earlier().find(covers) {
+        let (code, what) = (ErrorKind::Missing, "that backup does not lead to that time");
+        let (place, hint) = (location.name.clone(), "pass that one to --backup");
+        let why = format!("the time is covered by backup {}", other.id);
+        return Err(BackupError::Failed { code, what, place, why, hint });
+    }
+    let gap = allowed().next().map(|base| gap_after(location, archive, base)).transpose()?;
+    Err(gap.flatten().unwrap_or_else(|| outside(location, archive, goal, before)))
 }
 
 /// The end of the last whole record after a backup, even beyond a gap, which must be reported.
@@ -124,7 +147,7 @@ fn gap_after(
     Ok(next.and_then(|next| archive::missing(location, reached, &next)))
 }
 
-fn outside(location: &Location, archive: &Archive, asked: Id) -> BackupError {
+fn outside(location: &Location, archive: &Archive, goal: Goal, asked: Id) -> BackupError {
     let utc = |ms| explain::utc(ms).unwrap_or_else(|| format!("{ms} ms"));
     let spans = archive.intervals().into_iter();
     let spans: Vec<_> =
@@ -139,7 +162,10 @@ fn outside(location: &Location, archive: &Archive, asked: Id) -> BackupError {
         format!("the change {asked} of {time} is from another journal")
     };
     let (code, what) = (ErrorKind::Missing, "the archive does not cover that time");
-    let hint = "choose a time from neoctl backup list LOCATION, or use --to latest";
+    let hint = match goal.before {
+        Some(_) => "choose a time from neoctl backup list LOCATION, or use --to latest",
+        None => "the newest changes follow a gap; choose a time from neoctl backup list LOCATION",
+    };
     BackupError::Failed { code, what, place: location.name.clone(), why, hint }
 }
 

@@ -5,7 +5,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, mpsc};
 use std::time::{Duration, SystemTime};
 
+use neokv_encoding::backup::segment::Segment;
 use neokv_encoding::explain::utc;
+use neokv_encoding::journal::{Change, Effect, EffectWriter, Id, Page, Position};
 use neokv_inspect::online::{Restore, Session};
 use neokv_redis::server::restore::RECORD_ARCHIVE;
 use neokv_resp::client::Value;
@@ -116,6 +118,25 @@ impl Place {
         let dir = path(self.folder.path(), "untouched");
         fails(&format!("--dir {dir} restore {} -w --to {to}", self.location), exit, words);
         assert!(!Path::new(&dir).exists());
+    }
+
+    /// Adds a segment that lasts `ms`, and begins with one change. Returns the time of its end.
+    fn append(&self, ms: u64, op: &str, key: &str, words: &[&str]) -> u64 {
+        let last = self.segments().pop().unwrap();
+        let Segment { mut head, page } =
+            Segment::from_file(&std::fs::read(&last).unwrap()).unwrap();
+        head.previous.clear();
+        let mut page = Page::empty(page.end, Position::before_ms(page.end.ms() + ms));
+        let mut writer = EffectWriter::default();
+        words.iter().fold(writer.begin(0, op, key.as_bytes()), EffectWriter::word).end_unit();
+        let effect = Effect::take(&mut writer.bytes().to_vec().into()).unwrap();
+        let position = Position { index: 1, ..Position::before_ms(page.after.ms() + 1) };
+        page.changes.push(Change { position, effect });
+        let generation = head.generation.try_into().unwrap();
+        let [after, end] = [page.after, page.end].map(|position| Id { generation, position });
+        let file = last.with_file_name(format!("{:08x}_{after}_{end}", head.source >> 32));
+        std::fs::write(file, Segment { head, page }.into_file()).unwrap();
+        end.position.ms()
     }
 
     fn segments(&self) -> Vec<PathBuf> {
@@ -316,6 +337,20 @@ fn changes_are_archived_during_a_base_and_a_signal_cancels_that() {
     until("segments are written", || files("journal") > 2 && files("locks") > 0);
     follower.stop();
     assert_eq!((files("manifests"), files("locks")), (0, 0));
+}
+
+#[test]
+fn a_generation_whose_clock_ran_ahead_ends_where_the_next_begins() {
+    let (place, (_server, mut client, dir)) = (Place::new(), source(&[]));
+    say(&mut client, JOURNAL_ON);
+    place.follow(&dir).stop();
+    let ahead = place.append(86_400_000, "del", "key", &[]);
+    check(&mut client, &[("CONFIG SET journal-retention 0", "OK"), (JOURNAL_ON, "OK")]);
+    run(&format!("{dir} backup create {}", place.location));
+    place.refuses(ahead, 1, "is not within");
+    let [from, to] = place.intervals()[0];
+    assert!(to < ahead);
+    place.refuses(format!("{from} --backup 2"), 1, "covered by backup ");
 }
 
 /// Records an archive that ended an hour ago, as a follower that died then would have.
