@@ -96,7 +96,14 @@ pub fn plan(
         replay.go_to_cut(location)?;
     }
     let flushes = replay.survey(location, &mut backup, progress)?;
-    replay.check(&flushes, goal.before.is_some() && !goal.at_cut)?;
+    replay.check(&flushes)?;
+    if goal.before.is_some() && !goal.at_cut {
+        replay.check_end(
+            location,
+            archive.segments.iter().filter(|it| base.needs(it)),
+            &flushes,
+        )?;
+    }
     Ok((backup, Some(replay)))
 }
 
@@ -278,8 +285,8 @@ impl Replay {
         Ok(flushes)
     }
 
-    /// Refuses changes that cannot be replayed, and an end that the user cannot have meant.
-    fn check(&mut self, flushes: &Flushes, is_exact: bool) -> Result<(), BackupError> {
+    /// Refuses changes that cannot be replayed, and notes a recent flush.
+    fn check(&mut self, flushes: &Flushes) -> Result<(), BackupError> {
         if let Some(wide) = self.namespaces.iter().find(|it| database_of(**it) >= DATABASES) {
             let why = format!("namespace {wide} has an id of 2^28 or more");
             let hint = "restore a backup without --to";
@@ -288,10 +295,29 @@ impl Replay {
         let newest = flushes.values().map(|flush| flush.first).max();
         let recent = newest.filter(|first| first.ms() + RECENT_FLUSH_MS > self.end.ms());
         self.recent_flush = recent.map(|first| self.id(first));
-        if let Some((next, effect)) = self.next.as_ref().filter(|_| is_exact)
-            && let Some(flush) = flushes.get(&in_database(effect.namespace(), 0))
-            && effect.flushed().is_some_and(|slots| flush.goes_on_with(next.position, slots))
-        {
+        Ok(())
+    }
+
+    /// Refuses an end inside a flush, whose rest may follow other changes or be in a later segment.
+    fn check_end<'a>(
+        &self,
+        location: &Location,
+        segments: impl Iterator<Item = &'a Name>,
+        flushes: &Flushes,
+    ) -> Result<(), BackupError> {
+        let until_ms = flushes.values().map(|flush| flush.last.ms() + ONE_FLUSH_MS).max();
+        let continued = |Change { position, effect }: &Change| {
+            let flush = flushes.get(&in_database(effect.namespace(), 0))?;
+            (*position > self.end && flush.goes_on_with(*position, effect.flushed()?))
+                .then_some(flush)
+        };
+        for name in segments.filter(|it| it.end > self.end && Some(it.after.ms()) <= until_ms) {
+            let changes = match name.read(location) {
+                // The times before a corrupt segment stay restorable.
+                Err(error) if error.is_bad_file() => continue,
+                read => read?.page.changes,
+            };
+            let Some(flush) = changes.iter().find_map(continued) else { continue };
             let first = self.id(flush.first);
             let why = format!("each Region flushes on its own, and the first did so at {first}");
             let hint = format!("to leave out the whole flush, use --to {first}");

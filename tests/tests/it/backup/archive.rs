@@ -353,6 +353,22 @@ fn a_generation_whose_clock_ran_ahead_ends_where_the_next_begins() {
     place.refuses(format!("{from} --backup 2"), 1, "covered by backup ");
 }
 
+#[test]
+fn half_a_flush_is_refused_across_other_changes_and_segments() {
+    let (place, (_server, mut client, dir)) = (Place::new(), source(&[]));
+    say(&mut client, JOURNAL_ON);
+    place.follow(&dir).stop();
+    let half = place.append(10, "flush", "", &["0", "8192"]);
+    place.append(10, "del", "key", &[]);
+    let gap = place.segments().pop().unwrap();
+    let whole = place.append(10, "flush", "", &["8192", "16384"]);
+    place.append(10, "flush", "", &["0", "8192"]);
+    place.refuses(half, 2, "in the middle of a flush");
+    place.refuses(format!("{whole} --dry-run"), 0, "is included");
+    std::fs::remove_file(gap).unwrap();
+    place.refuses("latest", 1, "follow a gap");
+}
+
 /// Records an archive that ended an hour ago, as a follower that died then would have.
 pub fn abandon_archive(server: &Server) {
     let (family, clock) = (RECORD_ARCHIVE.into(), between() - 3_600_000);
