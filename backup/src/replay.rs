@@ -5,10 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use neokv_encoding::backup::file::DataFile;
 use neokv_encoding::backup::proto::JournalSchema;
+use neokv_encoding::backup::rows;
 use neokv_encoding::backup::segment::Segment;
 use neokv_encoding::explain;
+use neokv_encoding::family::Family;
 use neokv_encoding::journal::{Change, Effect, EffectWriter, Id, Position};
+use neokv_encoding::key::SubkeyFamilyRef;
 use neokv_encoding::slot::SlotRange;
 use neokv_redis::namespace::{DATABASES, database_of, in_database};
 
@@ -50,6 +54,8 @@ pub struct Replay {
     indexes: Option<[u8; 16]>,
     /// The stored namespaces that they write to.
     pub(crate) namespaces: BTreeSet<u32>,
+    /// Where each stored namespace is first flushed.
+    first_flushes: BTreeMap<u32, Position>,
     /// Their number.
     pub count: u64,
     /// The last of them.
@@ -87,6 +93,7 @@ pub fn plan(
         segments: segments.copied().collect(),
         indexes: manifest.database_indexes().filter(|_| manifest.database_order != 0),
         namespaces: BTreeSet::new(),
+        first_flushes: BTreeMap::new(),
         count: 0,
         last: None,
         next: None,
@@ -245,6 +252,7 @@ impl Replay {
     ) -> Result<Flushes, BackupError> {
         let (mut namespaces, mut flushes) = (BTreeSet::new(), Flushes::new());
         let (mut count, mut last, mut next) = (0, None, None);
+        let mut first_flushes = BTreeMap::new();
         // The first change of a unit that has not ended, and the number of its changes.
         let mut open: Option<(Change, u64)> = None;
         let mut schema_at = self.base.end().position.timestamp;
@@ -264,6 +272,9 @@ impl Replay {
                 let (first, before) = open.take().unwrap_or_else(|| (change.clone(), 0));
                 let flushed = change.effect.flushed();
                 namespaces.extend(flushed.is_none().then(|| change.effect.namespace()));
+                if flushed.is_some() {
+                    first_flushes.entry(change.effect.namespace()).or_insert(first.position);
+                }
                 if change.effect.has_more() {
                     open = Some((first, before + 1));
                     continue;
@@ -281,7 +292,8 @@ impl Replay {
         }
         [self.last, self.next] =
             [last, next].map(|change| change.map(|it| (self.id(it.position), it.effect)));
-        (self.count, self.namespaces) = (count, namespaces);
+        first_flushes.retain(|_, first| *first <= self.end);
+        (self.count, self.namespaces, self.first_flushes) = (count, namespaces, first_flushes);
         Ok(flushes)
     }
 
@@ -322,6 +334,25 @@ impl Replay {
             let why = format!("each Region flushes on its own, and the first did so at {first}");
             let hint = format!("to leave out the whole flush, use --to {first}");
             return Err(BackupError::usage("that time is in the middle of a flush", why, hint));
+        }
+        Ok(())
+    }
+
+    /// Refuses a file of the base with a string of the older format that a flush may have deleted.
+    /// That depended on what else its Region held, which the journal does not say.
+    pub fn check_file(&self, file: &DataFile) -> Result<(), BackupError> {
+        if file.family != Family::Subkey || self.first_flushes.is_empty() {
+            return Ok(());
+        }
+        for row in rows::iter(&file.rows).flatten() {
+            if let Ok(SubkeyFamilyRef::V1String { namespace, .. }) =
+                SubkeyFamilyRef::decode(row.key)
+                && let Some(first) = self.first_flushes.get(&namespace)
+            {
+                let why = "they include a flush, and the backup has legacy (phase-1) strings";
+                let hint = format!("use --to {}, or a backup after that flush", self.id(*first));
+                return Err(BackupError::usage("the changes cannot be replayed", why, hint));
+            }
         }
         Ok(())
     }

@@ -110,7 +110,8 @@ pub(super) fn run(
     let mut bar = Bar::new(environment);
     // Everything is read twice, so that a corrupt backup leaves the target untouched.
     workers::for_each(&backup.files().collect::<Vec<_>>(), ("verifying", &mut bar), |(), job| {
-        backup.read_file(&location, job).map(drop)
+        let file = backup.read_file(&location, job)?;
+        replay.map_or(Ok(()), |replay| replay.check_file(&file))
     })?;
     let notes = if is_cluster {
         let meta = Writable(target.open_cluster()?, token);

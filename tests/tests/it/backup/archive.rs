@@ -7,7 +7,11 @@ use std::time::{Duration, SystemTime};
 
 use neokv_encoding::backup::segment::Segment;
 use neokv_encoding::explain::utc;
+use neokv_encoding::family::Family;
 use neokv_encoding::journal::{Change, Effect, EffectWriter, Id, Page, Position};
+use neokv_encoding::key::UserKey;
+use neokv_encoding::v1;
+use neokv_engine::{Durability, Engine};
 use neokv_inspect::online::{Restore, Session};
 use neokv_redis::server::restore::RECORD_ARCHIVE;
 use neokv_resp::client::Value;
@@ -367,6 +371,27 @@ fn half_a_flush_is_refused_across_other_changes_and_segments() {
     place.refuses(format!("{whole} --dry-run"), 0, "is included");
     std::fs::remove_file(gap).unwrap();
     place.refuses("latest", 1, "follow a gap");
+}
+
+#[test]
+fn a_flush_is_not_replayed_over_strings_of_the_older_format() {
+    let (place, (mut server, _, dir)) = (Place::new(), source(&[]));
+    server.kill().unwrap();
+    let engine = Engine::open(server.data(), &neokv_engine::Options::default()).unwrap();
+    let (mut batch, row) = (engine.batch(), UserKey::new(0, "old".into()).v1_string());
+    batch.put(Family::Subkey, &row, v1::encode_value(0, b"value"));
+    engine.write(batch, Durability::Buffered).unwrap();
+    engine.flush().unwrap();
+    drop(engine);
+    server.restart().unwrap();
+    let mut client = server.connect().unwrap();
+    say(&mut client, JOURNAL_ON);
+    let (follower, before) = (place.follow(&dir), between());
+    say(&mut client, "FLUSHALL");
+    follower.stop();
+    let flush = ids_of(&mut client, "flush", before).remove(0);
+    place.refuses("latest", 2, &format!("use --to {flush}"));
+    assert_eq!(reply(&place.restore(flush), "STRLEN old"), "5");
 }
 
 /// Records an archive that ended an hour ago, as a follower that died then would have.
