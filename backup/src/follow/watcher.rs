@@ -72,6 +72,7 @@ pub(super) struct State {
     cuts: Vec<Clocks>,
     schemas: Vec<JournalSchema>,
     recorded_ms: u64,
+    is_announced: bool,
     has_ended: bool,
 }
 
@@ -131,11 +132,27 @@ impl<'a> Run<'a> {
 
     /// Tells the source that time, and returns whether it was news.
     pub(super) fn record(&self) -> Result<bool, String> {
+        if self.restorable_ms().is_none() {
+            return self.announce().map(|()| false).map_err(line);
+        }
         let news = self.restorable_ms().filter(|ms| *ms != self.state().recorded_ms);
         let Some(ms) = news else { return Ok(false) };
         self.origin.record(self.source, ms).map_err(line)?;
         self.state().recorded_ms = ms;
         Ok(true)
+    }
+
+    /// Starts the lag of a source that has none, so that a first base which never comes is noticed.
+    fn announce(&self) -> Result<(), BackupError> {
+        let is_announced = self.state().is_announced;
+        if !is_announced
+            && self.origin.catalog(self.source, None)?.is_some_and(|it| it.archived_ms == 0)
+        {
+            let since_ms = self.state().archived.ms();
+            self.origin.record(self.source, since_ms)?;
+        }
+        self.state().is_announced = true;
+        Ok(())
     }
 }
 

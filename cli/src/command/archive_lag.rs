@@ -15,7 +15,7 @@ pub(super) fn of(catalog: &Catalog, now_ms: u64) -> Option<Finding> {
     let (end, lag_ms) = (catalog.archived_ms, now_ms.saturating_sub(catalog.archived_ms));
     (end != 0 && lag_ms > MAX_LAG_MS).then(|| {
         let (end, minutes) = (Timestamp(end).second(), lag_ms / 60_000);
-        let what = format!("changes are archived only up to {end}, {minutes} minutes ago");
+        let what = format!("the archive covers no time after {end}, {minutes} minutes ago");
         Severity::Warning.finding(what, NEXT)
     })
 }

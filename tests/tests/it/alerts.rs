@@ -123,10 +123,14 @@ impl Monitored {
     }
 
     fn abandon_archives(&mut self) {
-        abandon_archive(self.cluster.server(0).unwrap());
+        // A store's local socket is in its own network namespace.
+        let store = format!("{}:8110", self.cluster.address(0).unwrap().ip());
+        let (family, clock) = (RECORD_ARCHIVE.into(), (now() - 3600) * 1000);
+        let session = Session::remote(&store, None, PATIENCE).unwrap();
+        session.restore(Restore { family, clock, ..Restore::default() }).unwrap();
         abandon_archive(&self.standalone);
         self.prometheus.fires("NeoKVArchiveBehind", &["main", STANDALONE]);
-        self.cluster.wait_for_finding("archived only up to").unwrap();
+        self.cluster.wait_for_finding("archive covers no time after").unwrap();
         neoctl(&format!("--meta={} backup unfollow -w", self.cluster.meta_addresses()), &[]);
         neoctl(&format!("--dir={} backup unfollow -w", self.standalone.data().display()), &[]);
     }

@@ -341,6 +341,13 @@ fn changes_are_archived_during_a_base_and_a_signal_cancels_that() {
     until("segments are written", || files("journal") > 2 && files("locks") > 0);
     follower.stop();
     assert_eq!((files("manifests"), files("locks")), (0, 0));
+
+    // The lag counts from the first attempt, however often the follower is restarted.
+    let (restart, written) = (between(), files("journal"));
+    let follower = Running::start(neoctl(&line));
+    until("it has resumed", || files("journal") > written);
+    follower.stop();
+    assert!(run(&format!("{dir} backup unfollow -w"))["until"]["ms"].as_u64().unwrap() < restart);
 }
 
 #[test]
@@ -406,7 +413,7 @@ fn the_record_of_progress_outlives_the_follower_but_not_a_restore() {
     let (place, (server, mut client, dir)) = (Place::new(), source(&[]));
     let is_reported = |dir: &str| {
         let output = neoctl(&format!("{dir} doctor")).output().unwrap();
-        String::from_utf8_lossy(&output.stdout).contains("archived only up to")
+        String::from_utf8_lossy(&output.stdout).contains("archive covers no time after")
     };
     let unfollow = |dir: &str| run(&format!("{dir} backup unfollow -w"))["until"]["ms"].as_u64();
     say(&mut client, JOURNAL_ON);
