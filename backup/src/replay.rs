@@ -255,6 +255,7 @@ impl Replay {
         let mut first_flushes = BTreeMap::new();
         // The first change of a unit that has not ended, and the number of its changes.
         let mut open: Option<(Change, u64)> = None;
+        let imports: Vec<_> = manifest.catalog.iter().flat_map(|it| it.importing()).collect();
         let mut schema_at = self.base.end().position.timestamp;
         self.read(location, ("verifying changes", progress), |Segment { head, page }| {
             manifest.level = manifest.level.max(head.level);
@@ -289,6 +290,10 @@ impl Replay {
         }
         if let Some(catalog) = &mut manifest.catalog {
             catalog.oracle_ms = catalog.oracle_ms.max(self.end.ms() + 1);
+            // No change deletes the base's position keys, so the restore must still warn of them.
+            for namespace in imports {
+                catalog.set_importing(namespace, true);
+            }
         }
         [self.last, self.next] =
             [last, next].map(|change| change.map(|it| (self.id(it.position), it.effect)));

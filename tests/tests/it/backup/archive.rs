@@ -166,9 +166,10 @@ fn reply(server: &Server, line: &str) -> String {
 fn a_restore_stops_before_the_time_or_id_of_a_mistake() {
     let (place, (_server, mut client, dir)) = (Place::new(), source(&[]));
     fill(&mut client, 0);
-    check(&mut client, &[("SWAPDB 0 3", "OK"), (JOURNAL_ON, "OK")]);
+    check(&mut client, &[("SWAPDB 0 3", "OK"), (JOURNAL_ON, "OK"), ("IMPORTMODE ON", "OK")]);
     let follower = place.follow(&dir);
     for line in [
+        "IMPORTMODE OFF",
         "ACL SETUSER ada on >green",
         "LMOVE list moved LEFT RIGHT",
         "APPEND string more",
@@ -206,6 +207,7 @@ fn a_restore_stops_before_the_time_or_id_of_a_mistake() {
         place.refuses(format!("{to} --dry-run"), 0, &format!("up to {time} into"));
     }
     place.refuses(format!("{second} --dry-run"), 0, "first change left out: del \"list\"");
+    place.refuses("latest --dry-run", 0, "taken during an import");
     let latest = place.restore("latest");
     assert_eq!(digest(&mut latest.connect().unwrap()), digest(&mut client));
     assert!(reply(&latest, "AUTH ada green").starts_with("-WRONGPASS"));
