@@ -12,6 +12,8 @@ use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use neokv_commands::command::journal::Control;
+use neokv_commands::keyspace::journal;
 use neokv_encoding::backup::rows;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::Page;
@@ -32,6 +34,7 @@ use crate::command::{catalog, table};
 use crate::machine::{LogCommand, RedisMachine, Statement};
 use crate::schema::OPEN_NAMESPACE;
 use crate::server::Context;
+use crate::server::feed::leader;
 
 /// Changes nothing, and fails with [`CLUSTER_MODE`] unless clients can select databases 1 to 15.
 pub const CHECK_DATABASES: &str = "check-databases";
@@ -129,6 +132,11 @@ fn replay(
     };
     // Slots that look empty are skipped, so the rows must be the leader's from start to end.
     runtime.block_on(region.read_index(*epoch))?;
+    // A Region that got no rows still has its journal, which nothing trims during a restore.
+    let head = journal::head(&context.engine, *owned)?;
+    if head.is_on {
+        runtime.block_on(leader::propose(&region, head.generation, Control::Stop));
+    }
     let deadline = Some(Instant::now() + STEP_TIME);
     work(&mut Replayer { engine: &context.engine, slots, deadline, execute })?;
     runtime.block_on(region.read_index(*epoch))?;

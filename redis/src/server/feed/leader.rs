@@ -202,7 +202,7 @@ async fn advance(context: &Context, request: &AdvanceHeads) -> Option<Response> 
 }
 
 /// Proposes a command for the journal of a Region. The next heads show whether it took effect.
-pub(super) async fn propose(region: &Region<RedisMachine>, generation: u8, control: Control) {
+pub(crate) async fn propose(region: &Region<RedisMachine>, generation: u8, control: Control) {
     let args = control.words(generation);
     let is_active = region.config().level.get() >= level::JOURNAL;
     let Some((_, command)) = table::find(&args).ok().filter(|_| is_active) else { return };
