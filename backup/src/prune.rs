@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::archive::{Base, Name};
+use crate::archive::{Archive, Base, Name};
 use crate::catalog::{self, Backup, BackupId};
 use crate::error::{BackupError, ErrorKind};
 use crate::location::{DATA, JOURNAL, Location, MANIFESTS};
@@ -39,6 +39,15 @@ pub fn all_but(
         *count = count.saturating_add(1);
         *count > keep.newest && (keep.days == 0 || id.is_before(since_ms))
     });
+    if keep.days > 0 && !ids.is_empty() {
+        // The first hours of those days are restored from the last base before them.
+        let (archive, mut sources) = (Archive::read(location)?, HashSet::new());
+        for base in archive.bases.iter().rev().filter(|base| base.id.is_before(since_ms)) {
+            if sources.insert(&base.id.source) && archive.reach(base).ms() > since_ms {
+                ids.retain(|id| *id != base.id);
+            }
+        }
+    }
     ids.reverse();
     Ok(ids)
 }

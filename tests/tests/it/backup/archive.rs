@@ -403,6 +403,26 @@ fn a_flush_is_not_replayed_over_strings_of_the_older_format() {
     assert_eq!(reply(&place.restore(flush), "STRLEN old"), "5");
 }
 
+#[test]
+fn pruning_by_days_keeps_the_base_that_leads_into_them() {
+    let (place, (_server, mut client, dir)) = (Place::new(), source(&[]));
+    say(&mut client, JOURNAL_ON);
+    let (location, follower) = (&place.location, place.follow(&dir));
+    let create = || run(&format!("{dir} backup create {location}"));
+    create();
+    let time = place.catch_up();
+    follower.stop();
+    let old: Vec<_> = Path::new(location).join("manifests").read_dir().unwrap().flatten().collect();
+    for file in old {
+        let aged = file.file_name().to_str().unwrap().replacen("-20", "-19", 1);
+        std::fs::rename(file.path(), file.path().with_file_name(aged)).unwrap();
+    }
+    create();
+    let pruned = run(&format!("backup prune {location} --keep-days 7 -w --yes"));
+    assert_eq!(pruned["deleted"].as_array().unwrap().len(), 1);
+    place.refuses(format!("{time} --dry-run"), 0, "the restore stops at");
+}
+
 /// Records an archive that ended an hour ago, as a follower that died then would have.
 pub fn abandon_archive(server: &Server) {
     let (family, clock) = (RECORD_ARCHIVE.into(), between() - 3_600_000);
