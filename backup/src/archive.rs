@@ -183,8 +183,7 @@ impl Archive {
 
     /// Lists the segments, for a caller that reads the manifests itself.
     pub fn without_bases(location: &Location) -> Result<Archive, BackupError> {
-        let files = location.list(JOURNAL)?.into_iter();
-        let mut segments: Vec<Name> = files.filter_map(|file| Name::parse(&file.name)).collect();
+        let mut segments = location.list_as(JOURNAL, |file| Name::parse(&file.name))?;
         segments.sort_unstable();
         Ok(Archive { bases: Vec::new(), segments })
     }

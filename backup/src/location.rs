@@ -96,12 +96,21 @@ impl Location {
 
     /// The files directly in a folder, in no order.
     pub(crate) fn list(&self, folder: &str) -> Result<Vec<Object>, BackupError> {
+        self.list_as(folder, Some)
+    }
+
+    /// The same, holding in memory only what `keep` makes of each file.
+    pub(crate) fn list_as<T>(
+        &self,
+        folder: &str,
+        keep: impl Fn(Object) -> Option<T>,
+    ) -> Result<Vec<T>, BackupError> {
         let prefix = Path::from(folder);
         let objects = self.store.list(Some(&prefix)).try_filter_map(async |meta| {
             let name = meta.location.as_ref().strip_prefix(folder).map(|it| it.split_at(1).1);
             let (size, modified) = (meta.size, meta.last_modified.into());
             let name = name.filter(|name| !name.contains('/'));
-            Ok(name.map(|name| Object { name: name.into(), size, modified }))
+            Ok(name.and_then(|name| keep(Object { name: name.into(), size, modified })))
         });
         self.runtime.block_on(objects.try_collect()).map_err(|error| self.failed(folder, &error))
     }

@@ -88,8 +88,7 @@ fn sweep(
     folder: &str,
     is_unused: impl Fn(&str) -> bool,
 ) -> Result<u64, BackupError> {
-    let mut unused = location.list(folder)?;
-    unused.retain(|file| is_unused(&file.name));
+    let unused = location.list_as(folder, |file| is_unused(&file.name).then_some(file))?;
     for batch in unused.chunks(BATCH) {
         lock.delete(folder, &batch.iter().map(|file| file.name.clone()).collect::<Vec<_>>())?;
     }
