@@ -86,7 +86,8 @@ fn read(text: &str, now_ms: u64) -> Result<u64, Flaw> {
         now_ms
     } else if let Some(span) = lower.strip_suffix("ago").and_then(|it| text.get(..it.len())) {
         // "10M" would be months.
-        let span = Some(span.trim()).filter(|it| !it.ends_with('M')).ok_or(Flaw::Unknown)?;
+        let has_months = span.split(|it: char| !it.is_alphabetic()).any(|unit| unit == "M");
+        let span = (!has_months).then_some(span.trim()).ok_or(Flaw::Unknown)?;
         let span = humantime::parse_duration(&span.to_ascii_lowercase()).or(Err(Flaw::Unknown))?;
         let span = u64::try_from(span.as_millis()).ok();
         span.and_then(|span| now_ms.checked_sub(span)).ok_or(Flaw::Range)?
@@ -230,7 +231,7 @@ mod tests {
         }
         let impossible = ["2026-02-30T00:00Z", "Mon Dec 31 14:05:00 UTC 2026"];
         let partial = ["", "é:é", "14:05Z", "2026-12", "2026-12-31", "20261231", "10M ago"];
-        for text in impossible.into_iter().chain(partial) {
+        for text in impossible.into_iter().chain(partial).chain(["1M 2d ago", "1M2d ago"]) {
             assert_eq!(read(text, NOW), Err(Flaw::Unknown), "{text}");
         }
     }
