@@ -162,3 +162,23 @@ fn a_restore_into_other_regions_resumes_in_every_phase() {
     check(&mut client, &[("SELECT 5", "OK"), ("JSON.ARRLEN document", "2")]);
     cluster.compare_replicas().unwrap();
 }
+
+#[test]
+fn a_replay_onto_an_empty_base_is_not_journaled_again() {
+    let (place, (_server, mut client, dir)) = (Place::new(), source(&[]));
+    say(&mut client, JOURNAL_ON);
+    let follower = place.follow(&dir);
+    say(&mut client, "SET replayed 1");
+    follower.stop();
+    let cluster = Scenario::start(1, &ONE_ENDPOINT);
+    say(&mut connect(&cluster), JOURNAL_ON);
+    run(&on(&cluster, &format!("restore {} -w --timeout 30s --to latest", place.location)));
+    let mut client = connect(&cluster);
+    assert_eq!(ask(&mut client, "EXISTS replayed"), "1");
+    until("the journal starts again", || {
+        say(&mut client, "SET later 1");
+        let changes = ask(&mut client, "XREAD STREAMS __changes__ 0");
+        assert!(!changes.contains("replayed"), "{changes}");
+        changes.contains("later")
+    });
+}
