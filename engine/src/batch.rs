@@ -63,6 +63,8 @@ pub struct Batch<'a> {
     ranges: Vec<RangeDelete>,
     /// Number of range deletes at the savepoint.
     ranges_before: usize,
+    /// See [`Batch::discard`].
+    pub(crate) discarded: Vec<(Family, KeyRange)>,
 }
 
 impl Drop for Batch<'_> {
@@ -88,6 +90,7 @@ impl<'a> Batch<'a> {
             pending: table.begin(),
             ranges: Vec::new(),
             ranges_before: 0,
+            discarded: Vec::new(),
         }
     }
 
@@ -106,6 +109,15 @@ impl<'a> Batch<'a> {
     pub fn delete_range(&mut self, family: Family, start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) {
         let range = KeyRange::new(start.as_ref(), end.as_ref());
         self.ranges.push(RangeDelete { family, range, writes: self.pending.writes() });
+    }
+
+    /// Lets the store delete a range that this batch makes meaningless, once the batch is in
+    /// RocksDB. Unlike [`Batch::delete_range`] it holds up no write, but reads may go on seeing any
+    /// of the rows, and it may never happen. Nothing may write to the range again before a range
+    /// delete. A rollback does not undo it.
+    #[doc(hidden)]
+    pub fn discard(&mut self, family: Family, range: KeyRange) {
+        self.discarded.push((family, range));
     }
 
     /// Promises that no collection with one of these versions has rows yet, in the store or in the

@@ -9,12 +9,14 @@
 //! Two states have the same digest if they mean the same, whatever their stores have done in the
 //! background. So orphans do not count: compactions drop them on each store at another time
 //! ([`crate::orphans`]). The rule that says what an orphan is is that of the compaction filter.
+//! Trimmed records of the change journal do not count either.
 //!
 //! The number is a 128-bit XXH3: it finds mistakes, and is no defence against somebody who looks
 //! for two states with the same one.
 
 use neokv_encoding::family::Family;
-use neokv_encoding::journal;
+use neokv_encoding::journal::{self, Head, Position, RowKey};
+use neokv_encoding::slot::SLOTS;
 use self_cell::self_cell;
 use xxhash_rust::xxh3::Xxh3;
 
@@ -22,6 +24,7 @@ use crate::engine::Engine;
 use crate::error::Result;
 use crate::orphans::OrphanTest;
 use crate::range::KeyRange;
+use crate::read::Read;
 use crate::snapshot::Snapshot;
 use crate::transfer::Pace;
 
@@ -86,12 +89,18 @@ impl Digest {
         if family != Family::Expire || !journal::is_row(&range.start) {
             self.bytes(family.name().as_bytes());
         }
+        let horizon = horizon(snapshot, family, &range)?;
+        let is_trimmed = |key: &[u8]| {
+            horizon.is_some_and(
+                |it| matches!(RowKey::decode(key), Ok(RowKey::Record(last, _)) if last <= it),
+            )
+        };
         let mut orphans = OrphanTest::new(snapshot);
         let mut rows = snapshot.scan(family, range)?;
         let mut ahead = 0;
         while let Some((key, value)) = rows.next()? {
             ahead += (key.len() + value.len()) as u64;
-            if !orphans.is_orphan(family, key)? {
+            if !is_trimmed(key) && !orphans.is_orphan(family, key)? {
                 self.bytes(key);
                 self.bytes(value);
             }
@@ -112,6 +121,15 @@ impl Digest {
     pub fn finish(&self) -> u128 {
         self.0.digest128()
     }
+}
+
+/// The horizon of the Region whose journal this range belongs to, if it does.
+fn horizon(snapshot: &Snapshot<'_>, family: Family, range: &KeyRange) -> Result<Option<Position>> {
+    let prefix =
+        range.start.first_chunk().filter(|it| family == Family::Expire && journal::is_row(*it));
+    let Some(prefix) = prefix else { return Ok(None) };
+    let head = snapshot.get(family, &Head::key(u16::from_be_bytes(*prefix) % SLOTS))?;
+    Ok(head.and_then(|head| Head::decode(&head).ok()).map(|head| head.horizon))
 }
 
 impl std::fmt::Debug for Digest {

@@ -114,6 +114,8 @@ pub(crate) struct Inner {
     pub(crate) readers: Arc<Readers>,
     pub(crate) rows: RowTable,
     pub(crate) waiting: Waiting,
+    /// The ranges of [`Batch::discard`], each with a write that RocksDB must have first.
+    discarded: Mutex<Vec<(u64, (Family, KeyRange))>>,
     on_write_back: Mutex<Option<Box<dyn Fn() + Send>>>,
     pub(crate) orphans: Arc<OrphanControl>,
     pub(crate) health: Arc<HealthState>,
@@ -254,14 +256,19 @@ impl Engine {
     /// # Errors
     /// Nothing was changed: the disk is full, or RocksDB has failed. Where a batch deletes a range,
     /// all of them are written at once, and [`EngineError::action`] says whether to go on.
-    pub fn write_behind(&self, batches: Vec<Batch<'_>>) -> Result<()> {
+    pub fn write_behind(&self, mut batches: Vec<Batch<'_>>) -> Result<()> {
         if !batches.iter().all(Batch::can_wait) {
             return self.write_all(batches, Durability::Buffered);
         }
         self.wait_for_room()?;
         let rows = &self.0.rows;
+        let mut discarded = Vec::new();
+        batches.iter_mut().for_each(|batch| discarded.append(&mut batch.discarded));
         let mut pending: Vec<_> = batches.into_iter().map(Batch::into_pending).collect();
         rows.commit(&mut pending);
+        for range in discarded {
+            self.0.discarded.lock().push((rows.last_published(), range));
+        }
         Ok(())
     }
 
@@ -289,6 +296,8 @@ impl Engine {
         let Inner { rows, readers, waiting, .. } = &**self.0;
         let _waits = waiting.enter();
         let drain = |behind: &Behind<'_>| self.write_rows(behind);
+        // After this write, a discarded range may be in use again.
+        let write = || self.delete_discarded(u64::MAX).and_then(|()| write());
         rows.write_through(readers, changed, &mut batches, drain, write).inspect_err(|_| {
             batches.iter_mut().for_each(|pending| rows.abandon(pending));
         })
@@ -451,6 +460,7 @@ impl Parts {
             readers: self.readers,
             rows: RowTable::new(bounds),
             waiting: Waiting::default(),
+            discarded: Mutex::default(),
             on_write_back: Mutex::default(),
             orphans: self.orphans,
             health: self.health,

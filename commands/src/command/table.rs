@@ -136,6 +136,7 @@ pub(crate) fn spec_of_call(args: &Args) -> Option<&'static CommandSpec> {
 
 impl Command {
     /// Hands a call that has succeeded to the change journal. It fails if its effects are too long.
+    #[inline]
     pub(crate) fn record(
         &self,
         tx: &mut Tx<'_>,

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
-use neokv_engine::{Batch, Read};
+use neokv_engine::{Batch, KeyRange, Read};
 
 use crate::error::CommandError;
 
@@ -43,6 +43,9 @@ pub trait WriteBatch: Read {
     /// Removes the rows from `start` (included) to `end` (excluded). Later reads through the batch
     /// do not see it.
     fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]);
+    /// See [`Batch::discard`].
+    #[doc(hidden)]
+    fn discard(&mut self, _family: Family, _range: KeyRange) {}
     /// Marks the point to which [`WriteBatch::rollback`] returns; an earlier one is forgotten.
     fn savepoint(&mut self);
     /// Undoes everything since the savepoint.
@@ -90,6 +93,10 @@ impl WriteBatch for Batch<'_> {
 
     fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]) {
         Batch::delete_range(self, family, start, end);
+    }
+
+    fn discard(&mut self, family: Family, range: KeyRange) {
+        Batch::discard(self, family, range);
     }
 
     fn savepoint(&mut self) {

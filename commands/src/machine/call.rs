@@ -24,7 +24,7 @@ pub(super) struct Call<'a> {
 
 impl EntryContext {
     /// Runs a write, and undoes it if it fails.
-    #[inline]
+    #[inline(always)]
     pub(super) fn run_write(
         &self,
         batch: &mut dyn WriteBatch,
@@ -33,18 +33,23 @@ impl EntryContext {
         call: &Call<'_>,
     ) -> CommandResult {
         let is_recorded = recorder.is_some();
-        recorded(recorder, batch, |batch| {
-            let mut tx = self.tx(batch, slots, call.position, call.namespace);
-            tx.changes = changes.as_mut();
-            let mut result = (call.handler)(&mut tx, call.args);
-            if is_recorded {
-                result = call.command.record(&mut tx, call.args, result);
-            }
-            if result.as_ref().is_err_and(|error| !error.is_fault()) {
-                tx.rollback()?;
-            }
-            result
-        })
+        recorded(
+            recorder,
+            batch,
+            #[inline(always)]
+            |batch| {
+                let mut tx = self.tx(batch, slots, call.position, call.namespace);
+                tx.changes = changes.as_mut();
+                let mut result = (call.handler)(&mut tx, call.args);
+                if is_recorded {
+                    result = call.command.record(&mut tx, call.args, result);
+                }
+                if result.as_ref().is_err_and(|error| !error.is_fault()) {
+                    tx.rollback()?;
+                }
+                result
+            },
+        )
     }
 }
 

@@ -119,7 +119,7 @@ impl Decoded {
 }
 
 /// Takes the content of a length-delimited field that starts with this byte.
-#[inline]
+#[inline(always)]
 fn field<'a>(first: u8, from: &mut &'a [u8]) -> Option<&'a [u8]> {
     let mut rest = from.strip_prefix(&[first])?;
     let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;

@@ -59,7 +59,8 @@ pub const FEED_BUGS: &[Bug] = &[
         edits: &[[
             LEADER,
             "work(&snapshot, Led { region, descriptor, head, term })?",
-            "work(&engine.snapshot(), Led { region, descriptor, head, term })?",
+            "{ engine.drain()?;
+               work(&engine.snapshot(), Led { region, descriptor, head, term })? }",
         ]],
     },
     Bug {

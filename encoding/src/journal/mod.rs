@@ -8,6 +8,8 @@
 //!
 //! A Region writes its records under its first slot, their *lane*. A lane belongs to the Region
 //! that owns its slot, so splits and merges move no record.
+//!
+//! Rows up to their Region's horizon mean nothing. Each store deletes them in its own time.
 
 mod effect;
 pub mod feed;

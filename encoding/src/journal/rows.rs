@@ -1,5 +1,7 @@
 //! The two kinds of rows: a Region's head, and the pieces of its records.
 
+use std::cmp::Ordering;
+
 use super::effect::EffectWriter;
 use super::id::{Position, TIMESTAMP};
 use crate::error::DecodeError;
@@ -74,6 +76,16 @@ impl RowKey {
             ]
             .concat(),
         }
+    }
+
+    /// The key in a lane that divides the rows up to a cursor from those with later effects.
+    pub fn after(lane: u16, cursor: Position) -> Vec<u8> {
+        let index = match lane.cmp(&cursor.lane) {
+            Ordering::Less => u32::MAX,
+            Ordering::Equal => cursor.index + 1,
+            Ordering::Greater => 0,
+        };
+        RowKey::Record(Position { lane, index, ..cursor }, 0).encode()
     }
 
     /// Reads a key.

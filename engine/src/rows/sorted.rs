@@ -13,7 +13,7 @@ use super::shard::{Place, Shard};
 pub(crate) struct Behind<'a> {
     table: &'a RowTable,
     /// The last write that they show.
-    at: u64,
+    pub(crate) at: u64,
     rows: Vec<(Family, Place)>,
     /// Bytes of their keys and values.
     bytes: usize,

@@ -63,6 +63,10 @@ impl Checker<'_> {
             self.heads.insert(slot, head.as_ref().ok().copied());
             return Ok(head.map(drop)?);
         };
+        if matches!(self.heads.get(&owner), Some(Some(head)) if last <= head.horizon) {
+            // It was trimmed, and its neighbours may be deleted already.
+            return Ok(());
+        }
         self.piece(last, Piece::decode(value)?)?;
         let head = self.heads.get(&owner).ok_or("the Region of this journal record has no head")?;
         let is_known = head.is_none_or(|it| last <= it.newest && last.timestamp < it.clock);

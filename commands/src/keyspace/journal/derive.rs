@@ -26,8 +26,8 @@ const MISSING: DecodeError = DecodeError::Invalid { what: "list", why: "an eleme
 
 /// Adds the effects of a command on one key.
 pub(super) fn effects(key: &Key<'_>, command: &Written<'_>, out: &mut EffectWriter) -> Outcome {
-    let row = key.record()?;
-    let record = row.as_deref().map(KeyRecord::decode).transpose()?;
+    let row = if key.record.is_some() { None } else { key.read_record()? };
+    let record = key.record.or(row.as_deref()).map(KeyRecord::decode).transpose()?;
     let has_expired =
         key.before.is_some_and(|it| (1..=command.now_ms).contains(&it.deadlines.gone_ms()));
     if has_expired || key.before.is_some() && record.is_none() {

@@ -6,10 +6,10 @@
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::{Head, Position, RowKey, record_bounds};
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::Read;
+use neokv_engine::{KeyRange, Read};
 use neokv_raftstore::RegionEvent;
 
-use super::lanes::{Lanes, last_row, only};
+use super::lanes::{last_row, occupied, only};
 use crate::error::CommandError;
 use crate::keyspace::WriteBatch;
 
@@ -64,18 +64,22 @@ pub(crate) fn tick((batch, slots): Place<'_>, generation: u8, clock: u64) -> Out
     Ok(())
 }
 
-/// Deletes the records with a timestamp below `before`.
+/// Moves the horizon past the records with a timestamp below `before`. Whether this store still has
+/// rows from before the old horizon makes no difference.
 pub(crate) fn trim((batch, slots): Place<'_>, generation: u8, before: u64) -> Outcome {
     let mut head = head(batch.as_read(), slots)?;
     if head.generation != generation {
         return Ok(());
     }
-    for lane in Lanes::read(batch.as_read(), slots)?.numbers() {
+    let lanes = occupied(batch.as_read(), slots)?;
+    for lane in lanes.iter().copied() {
         let Some(last) = last_row(batch.as_read(), lane, before)? else { continue };
         // Not `before`: a reader that has seen this effect stays valid, however long it is idle.
         head.horizon = head.horizon.max(last.position);
-        let end = RowKey::Record(Position { timestamp: before, lane, index: 0 }, 0).encode();
-        batch.delete_range(Family::Expire, &record_bounds(only(lane)).0, &end);
+    }
+    for lane in lanes {
+        let trimmed = KeyRange::new(record_bounds(only(lane)).0, RowKey::after(lane, head.horizon));
+        batch.discard(Family::Expire, trimmed);
     }
     put(batch, slots, head);
     Ok(())
@@ -90,6 +94,7 @@ pub(crate) fn adapt(batch: &mut dyn WriteBatch, event: RegionEvent) -> Outcome {
             if head.generation != 0 {
                 // The child's lane has rows already if an earlier Region started at its slot.
                 let last = last_row(batch.as_read(), child.start, u64::MAX)?;
+                let last = last.filter(|row| row.position > head.horizon);
                 put(batch, child, Head { offset: last.map_or(0, |row| row.bytes.end), ..head });
             }
         }

@@ -7,7 +7,7 @@ use neokv_encoding::DecodeError;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::{Change, Effect, Page, Piece, Position, RowKey, record_bounds};
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::{Cursor, Direction, KeyRange, Read};
+use neokv_engine::{Cursor, Direction, KeyRange, Read, Snapshot};
 
 use crate::error::CommandError;
 
@@ -51,25 +51,35 @@ pub(super) fn last_row(
     edge(read, (record_bounds(only(lane)).0, end), Direction::Reverse)
 }
 
-/// The first and the last row of each lane of a Region that has any.
+/// The lanes of these slots that have rows, if only trimmed ones.
+pub(super) fn occupied(read: &dyn Read, mut slots: SlotRange) -> Result<Vec<u16>, CommandError> {
+    let mut lanes = Vec::new();
+    while slots.start < slots.end
+        && let Some(first) = edge(read, record_bounds(slots), Direction::Forward)?
+    {
+        lanes.push(first.position.lane);
+        slots.start = first.position.lane + 1;
+    }
+    Ok(lanes)
+}
+
+/// The first and the last row after the horizon, of each lane of a Region that has any.
 pub struct Lanes(Vec<(Row, Row)>);
 
 impl Lanes {
-    /// Finds them with two seeks each.
-    pub fn read(read: &dyn Read, mut slots: SlotRange) -> Result<Lanes, CommandError> {
+    /// Finds them with three seeks each.
+    pub fn read(
+        read: &dyn Read,
+        slots: SlotRange,
+        horizon: Position,
+    ) -> Result<Lanes, CommandError> {
         let mut lanes = Vec::new();
-        while slots.start < slots.end
-            && let Some(first) = edge(read, record_bounds(slots), Direction::Forward)?
-        {
-            let lane = first.position.lane;
-            lanes.push((first, last_row(read, lane, u64::MAX)?.ok_or(INCOMPLETE)?));
-            slots.start = lane + 1;
+        for lane in occupied(read, slots)? {
+            let kept = || (RowKey::after(lane, horizon), record_bounds(only(lane)).1);
+            let first = edge(read, kept(), Direction::Forward)?;
+            lanes.extend(first.zip(edge(read, kept(), Direction::Reverse)?));
         }
         Ok(Lanes(lanes))
-    }
-
-    pub(super) fn numbers(&self) -> impl Iterator<Item = u16> {
-        self.0.iter().map(|(first, _)| first.position.lane)
     }
 
     /// The bytes of all rows, before compression.
@@ -95,6 +105,7 @@ impl Lanes {
             for (first, last) in self.0.iter().filter(|(_, last)| last.position.timestamp >= middle)
             {
                 let dropped = last_row(read, first.position.lane, middle)?;
+                let dropped = dropped.filter(|row| row.position >= first.position);
                 let start = dropped.map_or(first.bytes.start, |row| row.bytes.end);
                 kept = kept.saturating_add(last.bytes.end.saturating_sub(start));
             }
@@ -106,13 +117,14 @@ impl Lanes {
 
 /// The changes of these lanes after one cursor and up to another, or as many as weigh `max_weight`.
 pub fn page(
-    read: &dyn Read,
+    snapshot: &Snapshot<'_>,
     lanes: SlotRange,
     (after, until): (Position, Position),
     max_weight: usize,
 ) -> Result<Page, CommandError> {
     let (start, end) = record_bounds(lanes);
-    let mut rows = read.cursor(Family::Expire, KeyRange::new(start, end), Direction::Forward)?;
+    // Past the block cache, from which a backlog would evict the keys.
+    let mut rows = snapshot.scan(Family::Expire, KeyRange::new(start, end))?;
     let mut page = Page::empty(after, until);
     let mut next = Some(lanes.start);
     while let Some(lane) = next.filter(|lane| *lane < lanes.end) {
@@ -131,12 +143,7 @@ fn read_lane(
     page: &mut Page,
     max_weight: usize,
 ) -> Result<Option<u16>, CommandError> {
-    let index = match lane.cmp(&page.after.lane) {
-        std::cmp::Ordering::Less => u32::MAX,
-        std::cmp::Ordering::Equal => page.after.index + 1,
-        std::cmp::Ordering::Greater => 0,
-    };
-    rows.seek(&RowKey::Record(Position { lane, index, ..page.after }, 0).encode())?;
+    rows.seek(&RowKey::after(lane, page.after))?;
     // The pieces of the effects from one position to another.
     let mut run: Option<(Position, Position, Vec<u8>)> = None;
     let mut weight = 0;

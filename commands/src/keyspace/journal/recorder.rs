@@ -77,7 +77,7 @@ fn metered(effects: &EffectWriter) -> u64 {
 }
 
 /// Runs one command on a batch: through the recorder, if there is one.
-#[inline]
+#[inline(always)]
 pub(crate) fn recorded<T>(
     recorder: &mut Option<Box<Recorder>>,
     batch: &mut dyn WriteBatch,
@@ -105,8 +105,8 @@ struct Recording<'a> {
 }
 
 impl Recording<'_> {
-    fn note(&mut self, family: Family, row: &[u8]) {
-        if let Err(error) = self.recorder.touched.note(self.batch.as_read(), family, row) {
+    fn note(&mut self, family: Family, row: &[u8], value: Option<&[u8]>) {
+        if let Err(error) = self.recorder.touched.note(self.batch.as_read(), family, row, value) {
             self.fault.get_or_insert(error);
         }
     }
@@ -114,17 +114,21 @@ impl Recording<'_> {
 
 impl WriteBatch for Recording<'_> {
     fn put(&mut self, family: Family, key: &[u8], value: Vec<u8>) {
-        self.note(family, key);
+        self.note(family, key, Some(&value));
         self.batch.put(family, key, value);
     }
 
     fn delete(&mut self, family: Family, key: &[u8]) {
-        self.note(family, key);
+        self.note(family, key, None);
         self.batch.delete(family, key);
     }
 
     fn delete_range(&mut self, family: Family, start: &[u8], end: &[u8]) {
         self.batch.delete_range(family, start, end);
+    }
+
+    fn discard(&mut self, family: Family, range: KeyRange) {
+        self.batch.discard(family, range);
     }
 
     fn savepoint(&mut self) {

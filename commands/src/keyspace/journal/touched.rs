@@ -22,6 +22,9 @@ const EFFECT_ELEMENTS: usize = 4096;
 /// Bytes of a key in family `metadata` before the user's key.
 const PREFIX: usize = 6;
 
+/// Copying a record of up to this many bytes is cheaper than reading it again.
+const SHORT_RECORD: usize = 256;
+
 /// The record of a key before the command, even if it had expired.
 #[derive(Clone, Copy)]
 pub(super) struct Before {
@@ -39,8 +42,10 @@ struct Rows {
 }
 
 struct Entry {
-    /// Its key in family `metadata`, within [`Touched::names`].
+    /// Its key in family `metadata`, within [`Touched::buffer`].
     name: Range<usize>,
+    /// Its new record there, if a short one was written.
+    record: Option<Range<usize>>,
     before: Option<Before>,
     versions: BTreeMap<u64, Rows>,
 }
@@ -48,7 +53,7 @@ struct Entry {
 /// The keys that one command has written, in order. A plain SET allocates nothing here.
 #[derive(Default)]
 pub(super) struct Touched {
-    names: Vec<u8>,
+    buffer: Vec<u8>,
     entries: Vec<Entry>,
     /// The indexes of all entries but the last.
     earlier: BTreeMap<Vec<u8>, usize>,
@@ -62,9 +67,16 @@ impl Touched {
         read: &dyn Read,
         family: Family,
         row: &[u8],
+        value: Option<&[u8]>,
     ) -> Result<(), CommandError> {
         match family {
-            Family::Metadata => self.entry(read, row).map(drop),
+            Family::Metadata => {
+                let start = self.buffer.len();
+                let short = value.filter(|value| value.len() <= SHORT_RECORD);
+                self.buffer.extend_from_slice(short.unwrap_or_default());
+                self.entry(read, row)?.record = short.map(|it| start..start + it.len());
+                Ok(())
+            }
             Family::Subkey => self.note_subkey(read, row),
             // The other families follow from those two.
             _ => Ok(()),
@@ -101,7 +113,7 @@ impl Touched {
     }
 
     fn entry(&mut self, read: &dyn Read, name: &[u8]) -> Result<&mut Entry, CommandError> {
-        let last = self.entries.last().and_then(|entry| self.names.get(entry.name.clone()));
+        let last = self.entries.last().and_then(|entry| self.buffer.get(entry.name.clone()));
         let count = self.entries.len();
         let known =
             if last == Some(name) { Some(count - 1) } else { self.earlier.get(name).copied() };
@@ -113,10 +125,11 @@ impl Touched {
                 deadlines: it.deadlines(),
                 header: if let KeyRecord::Parts(header) = it { Some(header) } else { None },
             });
-            let start = self.names.len();
-            self.names.extend_from_slice(name);
+            let start = self.buffer.len();
+            self.buffer.extend_from_slice(name);
             self.entries.push(Entry {
-                name: start..self.names.len(),
+                name: start..self.buffer.len(),
+                record: None,
                 before,
                 versions: BTreeMap::new(),
             });
@@ -133,15 +146,24 @@ impl Touched {
         read: &'a dyn Read,
     ) -> impl Iterator<Item = Result<Key<'a>, CommandError>> {
         self.entries.iter().map(move |entry| {
-            let row = self.names.get(entry.name.clone()).unwrap_or_default();
+            let row = self.buffer.get(entry.name.clone()).unwrap_or_default();
             let (_, namespace) = key::decode_metadata_prefix(row)?;
             let name = row.get(PREFIX..).unwrap_or_default();
-            Ok(Key { read, row, namespace, name, before: entry.before, versions: &entry.versions })
+            let record = entry.record.clone().and_then(|range| self.buffer.get(range));
+            Ok(Key {
+                read,
+                row,
+                record,
+                namespace,
+                name,
+                before: entry.before,
+                versions: &entry.versions,
+            })
         })
     }
 
     pub(super) fn clear(&mut self) {
-        self.names.clear();
+        self.buffer.clear();
         self.entries.clear();
         if !self.earlier.is_empty() {
             self.earlier.clear();
@@ -153,6 +175,8 @@ impl Touched {
 pub(super) struct Key<'a> {
     read: &'a dyn Read,
     row: &'a [u8],
+    /// Its record as it is now, unless that must be read.
+    pub(super) record: Option<&'a [u8]>,
     namespace: u32,
     pub(super) name: &'a [u8],
     pub(super) before: Option<Before>,
@@ -160,8 +184,7 @@ pub(super) struct Key<'a> {
 }
 
 impl<'a> Key<'a> {
-    /// Its record as it is now.
-    pub(super) fn record(&self) -> Result<Option<Slice<'a>>, CommandError> {
+    pub(super) fn read_record(&self) -> Result<Option<Slice<'a>>, CommandError> {
         Ok(self.read.get(Family::Metadata, self.row)?)
     }
 

@@ -22,7 +22,7 @@ fn head_of(bench: &Bench) -> Head {
 fn changes(bench: &Bench, mut cursor: Position, weight: usize) -> Vec<Change> {
     let mut all = Vec::new();
     while cursor < END {
-        let next = page(&bench.engine, SlotRange::ALL, (cursor, END), weight).unwrap();
+        let next = page(&bench.engine.snapshot(), SlotRange::ALL, (cursor, END), weight).unwrap();
         assert!(next.end > cursor);
         cursor = next.end;
         all.extend(next.changes);
@@ -47,6 +47,15 @@ fn check(bench: &mut Bench, script: &str) {
     for (line, expected) in script.lines().filter_map(|line| line.trim().split_once(" =>")) {
         assert_eq!(effects(bench, |bench| bench.run(line)), expected.trim(), "{line}");
     }
+}
+
+fn digest(bench: &Bench) -> u128 {
+    let mut digest = neokv_engine::Digest::default();
+    let pace = neokv_engine::transfer::Pace::new(None);
+    for range in RedisMachine::default().ranges(&bench.descriptor) {
+        digest.rows(&bench.engine.snapshot(), range, &pace, &|| true).unwrap();
+    }
+    digest.finish()
 }
 
 fn reshape(bench: &mut Bench, event: RegionEvent, slots: SlotRange) {
@@ -160,12 +169,17 @@ fn lanes_survive_a_split_and_a_merge_and_are_paged_and_trimmed_as_one() {
     for weight in [0, 100_000] {
         assert!(changes(&bench, Position::default(), weight) == all);
     }
-    let lanes = |bench: &Bench| Lanes::read(&bench.engine, SlotRange::ALL).unwrap();
+    let lanes =
+        |bench: &Bench| Lanes::read(&bench.engine, SlotRange::ALL, head_of(bench).horizon).unwrap();
     let before = lanes(&bench).start_of_last(&bench.engine, 1_000_000).unwrap();
     bench.run(&format!("journaltrim 8 {before}"));
     assert!(lanes(&bench).bytes() > 5_000_000, "a trim of another generation");
     bench.run(&format!("journaltrim 7 {before}"));
     assert!((600_000..=1_000_000).contains(&lanes(&bench).bytes()));
+    // The rows go with the next write-behind, which a consistency check must not notice.
+    let undeleted = digest(&bench);
+    bench.engine.drain().unwrap();
+    assert_eq!(digest(&bench), undeleted);
     let kept = changes(&bench, Position::default(), 0);
     assert!(all.ends_with(&kept));
     assert_eq!(head_of(&bench).horizon, all[119 - kept.len()].position);

@@ -77,7 +77,8 @@ impl Engine {
         // What a failure has left half done comes first: it is older.
         files::finish(self).inspect_err(note)?;
         if rows.bytes() > FEW_BYTES || rows.len() > FEW_ROWS || simulation::chooses(Place::Files) {
-            return files::write(self, rows).inspect_err(note);
+            files::write(self, rows).inspect_err(note)?;
+            return self.delete_discarded(rows.at);
         }
         let mut batch = self.log_batch();
         for family in rows.families() {
@@ -90,7 +91,19 @@ impl Engine {
                 Ok::<_, EngineError>(())
             })?;
         }
-        self.write_log(batch, Durability::Buffered)
+        self.write_log(batch, Durability::Buffered)?;
+        self.delete_discarded(rows.at)
+    }
+
+    /// Deletes the ranges that the writes up to this one have discarded. RocksDB must have those.
+    pub(super) fn delete_discarded(&self, written: u64) -> Result<()> {
+        let mut batch = self.log_batch();
+        for (_, (family, range)) in self.0.discarded.lock().extract_if(.., |it| it.0 <= written) {
+            // Past the row table, whose copies of these rows do no harm.
+            let handle = self.0.db.handle(family);
+            batch.raw.delete_range_cf(handle, &range.start[..], range.closed_end());
+        }
+        if batch.is_empty() { Ok(()) } else { self.write_log(batch, Durability::Buffered) }
     }
 }
 

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use neokv_commands::command::journal::Control;
 use neokv_commands::keyspace::journal::Lanes;
 use neokv_encoding::family::Family;
-use neokv_encoding::journal::{Position, head_bounds};
+use neokv_encoding::journal::head_bounds;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::{hlc, level};
 use neokv_engine::{Direction, KeyRange, Read};
@@ -24,7 +24,7 @@ use crate::identity;
 use crate::rpc::AdvanceHeads;
 use crate::server::Context;
 
-/// A trim forces write-behind, so it waits until it removes this fraction of the journal.
+/// A trim waits until it removes this fraction of the journal: each leaves a range tombstone.
 const STEPS: u64 = 8;
 
 /// Passes between two that trim for disk space, which takes a compaction to come back. As many
@@ -120,10 +120,10 @@ async fn maintain(context: &Context, needs_space: bool) -> Result<usize, Command
     let limits =
         Limits { retention_ms: feed.retention_ms(), max_bytes: feed.max_bytes(), needs_space };
     let mut all = read_led(context, context.store.regions(), move |read, led| {
-        if led.head.newest == Position::default() {
+        if led.head.newest <= led.head.horizon {
             return Ok((led, 0, None));
         }
-        let lanes = Lanes::read(read, led.descriptor.slots)?;
+        let lanes = Lanes::read(read, led.descriptor.slots, led.head.horizon)?;
         let trim = limits.first_kept(read, &lanes, led.region.now_ms())?;
         Ok((led, lanes.bytes(), trim.map(Control::Trim)))
     })

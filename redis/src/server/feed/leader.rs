@@ -14,7 +14,7 @@ use neokv_encoding::journal::{Head, Page, Position};
 use neokv_encoding::key::{self, RegionKind};
 use neokv_encoding::level;
 use neokv_encoding::region::Descriptor;
-use neokv_engine::{Read, simulation};
+use neokv_engine::{Read, Snapshot, simulation};
 use neokv_raftstore::{Region, delay_at};
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -52,7 +52,7 @@ pub(super) struct Led {
 pub(super) async fn read_led<T: Send + 'static>(
     context: &Context,
     regions: Vec<Replica>,
-    work: impl Fn(&dyn Read, Led) -> Result<T, CommandError> + Send + 'static,
+    work: impl Fn(&Snapshot<'_>, Led) -> Result<T, CommandError> + Send + 'static,
 ) -> Result<Vec<T>, CommandError> {
     let engine = context.engine.clone();
     let read = move || {
