@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use foldhash::fast::SeedableRandomState;
 use hashbrown::HashTable;
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::RowKey;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::Sight;
@@ -150,11 +151,13 @@ impl Shard {
         }
     }
 
-    /// Hides a clean row, and takes it out if a complete range has it in less memory.
+    /// Hides a clean row, and takes it out if a complete range has it in less memory. So goes a
+    /// record of the journal, which nothing looks up, and which would displace keys.
     pub(crate) fn release(&mut self, place: u32) {
+        let is_record = |key: &[u8]| matches!(RowKey::decode(key), Ok(RowKey::Record(..)));
         self.hide(place);
         if let Some(row) = self.rows.get_mut(place)
-            && row.is_copied()
+            && (row.is_copied() || row.family == Family::Expire && is_record(row.key()))
             && row.may_leave()
         {
             self.departed = self.departed.max(row.last_write());
