@@ -201,6 +201,23 @@ mod tests {
     use crate::options::Options;
 
     #[test]
+    fn a_discarded_range_is_deleted_before_it_is_used_again() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        let write = |fill: &dyn Fn(&mut crate::Batch<'_>)| {
+            let mut batch = engine.batch();
+            fill(&mut batch);
+            engine.write_behind(vec![batch]).unwrap();
+            engine.drain().unwrap();
+        };
+        // Without a dirty row there is no write-behind, so the deletion stays pending.
+        write(&|batch| batch.discard(Family::Expire, crate::KeyRange::new(b"a", b"z")));
+        write(&|batch| batch.delete_range(Family::Expire, b"a", b"z"));
+        write(&|batch| batch.put(Family::Expire, b"key", b"new"));
+        assert!(engine.get_behind(Family::Expire, b"key").unwrap().is_some());
+    }
+
+    #[test]
     fn a_panic_of_the_thread_fails_writers_instead_of_letting_them_wait() {
         let dir = tempfile::tempdir().unwrap();
         // A single row is more than may wait, and nothing takes it away.

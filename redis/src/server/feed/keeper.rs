@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use neokv_commands::command::journal::Control;
 use neokv_commands::keyspace::journal::Lanes;
 use neokv_encoding::family::Family;
-use neokv_encoding::journal::head_bounds;
+use neokv_encoding::journal::{Head, Position, head_bounds};
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::{hlc, level};
 use neokv_engine::{Direction, KeyRange, Read};
@@ -30,6 +30,10 @@ const STEPS: u64 = 8;
 /// Passes between two that trim for disk space, which takes a compaction to come back. As many
 /// go by between two looks for a journal that only other stores have enabled.
 const RARELY: u64 = 10;
+
+/// Passes between two that repeat the last trim. A replica can keep trimmed rows after a crash, a
+/// full disk, a snapshot or a merge, and its leader cannot tell.
+const REPEAT_EVERY: u64 = 600;
 
 /// What a Region may keep.
 #[derive(Clone, Copy)]
@@ -63,7 +67,9 @@ async fn keep(context: &Context) {
         // A restore expects its Regions to change by nothing else.
         if feed.is_reserved.load(Ordering::Relaxed) && !context.schema.is_loading() {
             start(context).await;
-            match maintain(context, is_rare && context.disk.refusing()).await {
+            let needs_space = is_rare && context.disk.refusing();
+            let must_repeat = needs_space || pass % REPEAT_EVERY == RARELY;
+            match maintain(context, needs_space, must_repeat).await {
                 Ok(regions) => pause_ms += 10 * regions as u64,
                 Err(error) => tracing::error!(%error, "failed to trim the change journal"),
             }
@@ -115,7 +121,11 @@ async fn start(context: &Context) {
 }
 
 /// Stops or trims the journals of the Regions that are led here, and returns how many there are.
-async fn maintain(context: &Context, needs_space: bool) -> Result<usize, CommandError> {
+async fn maintain(
+    context: &Context,
+    needs_space: bool,
+    must_repeat: bool,
+) -> Result<usize, CommandError> {
     let feed = context.services.feed();
     let limits =
         Limits { retention_ms: feed.retention_ms(), max_bytes: feed.max_bytes(), needs_space };
@@ -129,7 +139,8 @@ async fn maintain(context: &Context, needs_space: bool) -> Result<usize, Command
     })
     .await?;
     feed.bytes.store(all.iter().map(|(_, bytes, _)| bytes).sum(), Ordering::Relaxed);
-    all.retain(|(led, bytes, _)| led.head.is_on || *bytes > 0);
+    let may_have_rows = |head: Head| head.newest != Position::default();
+    all.retain(|(led, ..)| led.head.is_on || may_have_rows(led.head));
     // A new store that lacks the flag must not delete the journal of the Regions that it gets.
     let must_stop = !all.is_empty()
         && !feed.is_enabled()
@@ -138,7 +149,8 @@ async fn maintain(context: &Context, needs_space: bool) -> Result<usize, Command
         tracing::info!(regions = all.len(), "stopping the change journal, and deleting it");
     }
     let proposals = all.iter().filter_map(|(led, _, trim)| {
-        let control = if must_stop { Control::Stop } else { (*trim)? };
+        let repeated = (must_repeat && may_have_rows(led.head)).then_some(Control::Trim(0));
+        let control = if must_stop { Control::Stop } else { trim.or(repeated)? };
         Some(propose(&led.region, led.head.generation, control))
     });
     join_all(proposals).await;

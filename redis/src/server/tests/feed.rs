@@ -1,7 +1,10 @@
 //! XREAD on `__changes__`.
 
+use neokv_encoding::family::Family;
+use neokv_encoding::journal::record_bounds;
 use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
+use neokv_engine::{Direction, Durability, KeyRange, Read};
 use neokv_resp::client::Value;
 
 use super::setups::{standalone, until};
@@ -101,6 +104,35 @@ async fn a_trim_loses_only_the_cursors_that_are_behind() {
     let lost = format!("CHANGESLOST {} …", idle.cursor);
     client.check(&[(&slow.line(""), &lost), (&idle.line(""), "nil")]).await;
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn trimmed_rows_that_a_store_has_kept_go_without_another_write() {
+    let (node, port, _dir) = standalone(1, ON).await;
+    let (mut client, engine) = (Client::connect(port).await, node.context().engine.clone());
+    let record = || {
+        engine.drain().unwrap();
+        let (start, end) = record_bounds(SlotRange::ALL);
+        let rows = engine.cursor(Family::Expire, KeyRange::new(start, end), Direction::Forward);
+        rows.unwrap().next().unwrap().map(|(key, value)| (key.to_vec(), value.to_vec()))
+    };
+    client.check(&[("SET k v", "OK")]).await;
+    let (key, value) = record().unwrap();
+    client.check(&[("CONFIG SET journal-retention 1", "OK")]).await;
+    until(&mut client, FROM_START, |reply| reply == "nil").await;
+    // As if a crash had lost the deletion.
+    let mut batch = engine.log_batch();
+    batch.put(Family::Expire, &key, &value);
+    engine.write_log(batch, Durability::Buffered).unwrap();
+    let keeper = &node.context().services.feed().configured;
+    for _ in 0..10_000 {
+        if record().is_none() {
+            return node.stop().await;
+        }
+        keeper.notify_one();
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+    }
+    panic!("the row is still there");
 }
 
 #[tokio::test(flavor = "multi_thread")]
