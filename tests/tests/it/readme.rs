@@ -40,6 +40,16 @@ fn steps(section: &str) -> Vec<Step> {
     steps
 }
 
+/// A command for the cluster at this first port. In one pass: 27201 contains a port of the README.
+fn move_ports(command: &str, first: u16) -> String {
+    let words = command.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+    let moved = |word: &str| match word.parse().map(|port: u16| port.wrapping_sub(PORT)) {
+        Ok(place @ (0..=2 | 200..=202)) => (first + place).to_string(),
+        _ => word.to_owned(),
+    };
+    words.map(|word| moved(str::from_utf8(word).unwrap())).collect()
+}
+
 /// The cluster of `make cluster`. Its `neoctl` stops the processes, so it must be asked to.
 struct Running(Server);
 
@@ -78,12 +88,9 @@ fn a_cluster_does_what_the_readme_says() {
     // What a person sees, who has a terminal.
     let mut before = "redis-cli() { command redis-cli --no-raw \"$@\"; }\n".to_owned();
     for (command, expected) in steps {
-        let mut command = command
+        let command = move_ports(&command, port)
             .replace("$PWD/target/release", programs.parent().unwrap().to_str().unwrap())
             .replace("neokv-cluster", cluster.0.data().to_str().unwrap());
-        for place in [0, 1, 2, 200, 201, 202] {
-            command = command.replace(&(PORT + place).to_string(), &(port + place).to_string());
-        }
         if command.starts_with("export ") || command.starts_with("PATH=") {
             before += &format!("{command}\n");
             continue;
