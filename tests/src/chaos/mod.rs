@@ -140,7 +140,7 @@ pub struct Plan {
     pub reshapes: bool,
     /// The faults, in this order.
     pub faults: Vec<&'static str>,
-    /// Until when they come again and again; each comes once if this is zero.
+    /// Until when they come again and again; each comes once or twice if this is zero.
     pub time: Duration,
     /// Longest time for which a fault lasts after it has shown its effect.
     pub longest_wait: Duration,
@@ -306,7 +306,8 @@ fn find_faults(names: &[&str]) -> io::Result<Vec<&'static Fault>> {
     Ok(faults)
 }
 
-/// Each fault once if `time` is zero, and otherwise in turn until it is over.
+/// The faults in turn until `time` is over. If that is zero, each comes once, and a second time
+/// while too few splits and merges have met them: how many do is a matter of chance.
 fn strike_all(
     faults: &[&Fault],
     time: Duration,
@@ -315,11 +316,14 @@ fn strike_all(
 ) -> io::Result<Summary> {
     let (began, mut summary) = (Instant::now(), Summary::default());
     stage.watch_running()?;
-    let again = faults.iter().filter(|fault| fault.name != MIXED_RELEASES && !time.is_zero());
-    for fault in faults.iter().chain(again.cycle()) {
+    let again = faults.iter().filter(|fault| fault.name != MIXED_RELEASES);
+    for (done, fault) in (1..).zip(faults.iter().chain(again.cycle())) {
         strike(fault, stage, &mut summary, tell)
             .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", fault.name)))?;
-        if !time.is_zero() && began.elapsed() >= time {
+        let rounds = if stage.reshaper.has_done_enough() { 1 } else { 2 };
+        let is_over =
+            if time.is_zero() { done >= rounds * faults.len() } else { began.elapsed() >= time };
+        if is_over {
             break;
         }
     }

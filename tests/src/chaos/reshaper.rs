@@ -67,6 +67,12 @@ impl Reshaper {
         (self.splits.load(Ordering::SeqCst), self.merges.load(Ordering::SeqCst))
     }
 
+    /// Whether three splits and three merges were seen, or none is wanted.
+    pub(super) fn has_done_enough(&self) -> bool {
+        let (splits, merges) = self.counts();
+        self.regions == 0 || splits.min(merges) > 2
+    }
+
     fn work(&self, mut random: Rng) {
         let mut known: Option<BTreeSet<u64>> = None;
         while self.regions > 0 && !self.is_stopped.load(Ordering::SeqCst) {

@@ -17,7 +17,7 @@ use rustix::process::Signal;
 
 use crate::length::short_or_long;
 
-/// Each of these faults once, overlapped by others, with this round trip between the servers.
+/// Each of these faults, overlapped by others, with this round trip between the servers.
 fn survive(seed: u64, faults: Vec<&'static str>, rtt: Duration, stores: &[&str]) {
     let kept = tempfile::tempdir().unwrap();
     let plan = Plan {
@@ -41,7 +41,7 @@ fn survive(seed: u64, faults: Vec<&'static str>, rtt: Duration, stores: &[&str])
         let _ = kept.keep();
         panic!("{error}");
     });
-    assert_eq!(summary.faults as usize, plan.faults.len(), "{summary}");
+    assert!(summary.faults as usize >= plan.faults.len(), "{summary}");
     assert!(summary.answered > 200, "{summary}");
     assert_eq!(summary.applications.iter().filter(|it| it.completed > 0).count(), 4, "{summary}");
     assert!(plan.faults.len() == 1 || summary.splits.min(summary.merges) > 2, "{summary}");
