@@ -60,6 +60,10 @@ impl<'t> Feed<'t> {
         let is_reused = self.session.is_some();
         let session = match self.session.take().map_or_else(|| self.connect(), Ok) {
             Ok(session) => session,
+            // Only a cluster has a store to name.
+            Err(error) if self.known.is_none() => {
+                return Ok(Err(FeedError::Stalled(error.why())));
+            }
             Err(error) => return Ok(Err(FeedError::Stalled(error.in_one_line()))),
         };
         match question(&session) {
