@@ -162,7 +162,7 @@ pub struct Config {
     )]
     pub labels: Vec<String>,
 
-    /// On-disk format level of a new cluster. 4 lets stores of the previous release join. For a
+    /// On-disk format level of a new cluster. 6 lets stores of the previous release join. For a
     /// running cluster, use `neoctl meta level`
     #[arg(
         long,

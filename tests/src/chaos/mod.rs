@@ -67,7 +67,7 @@
 //! # The previous release
 //!
 //! `mixed-releases` runs once, before the other faults, and starts the cluster on the previous
-//! release, 0.1.3. It upgrades the meta servers and then the stores, rolls one of each back and
+//! release, 0.1.4. It upgrades the meta servers and then the stores, rolls one of each back and
 //! forward again, raises the format level, and checks that the old binaries are then rejected.
 //!
 //! `make previous-release` builds the old binaries from git history, once per machine, and `make

@@ -12,7 +12,7 @@ use super::sandbox;
 use crate::process::{Server, built_binary};
 
 /// Where `dev/scripts/previous-release` puts its programs, below the home directory.
-const PREVIOUS: &str = ".cache/neokv/releases/0903af1";
+const PREVIOUS: &str = ".cache/neokv/releases/d9b886b";
 
 /// A member of a cluster, by its number in the order of first starts, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub enum Release {
 
 impl Release {
     /// The highest format level of the previous release.
-    pub const PREVIOUS_LEVEL: u32 = 5;
+    pub const PREVIOUS_LEVEL: u32 = 6;
 
     /// The folder with the programs of the previous release, if `make previous-release` has run.
     pub fn previous_folder() -> Option<PathBuf> {
