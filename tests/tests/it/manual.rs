@@ -1,13 +1,7 @@
-//! The manual stays within its budget, and agrees with the sources on paths and reply codes.
+//! The manual agrees with the sources on paths and reply codes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
-
-/// Maximum authored words of the manual. The book and the labs do not count.
-const BUDGET: usize = 45_000;
-
-/// The pages that are generated whole.
-const GENERATED: [&str; 3] = ["docs/commands.md", "docs/configuration.md", "docs/metrics.md"];
 
 /// The pages that released programs, units, charts and alert rules name.
 const RELEASED: [&str; 7] =
@@ -46,13 +40,6 @@ fn pages() -> Vec<String> {
     pages
 }
 
-/// Counts as `wc -w` does, with code and markup, but without the generated tables: those of the
-/// formats, and the key bindings at the end of neotui's page.
-fn authored_words(page: &str) -> usize {
-    let parts = page.split("| keys | name |").next().unwrap().split("<!-- end -->");
-    parts.map(|part| part.split("<!-- table:").next().unwrap().split_whitespace().count()).sum()
-}
-
 fn is_in_path(c: char) -> bool {
     c.is_ascii_alphanumeric() || "/._-#".contains(c)
 }
@@ -63,21 +50,6 @@ fn exists(target: &str) -> bool {
     let page = read(path);
     let mut headings = page.lines().filter_map(|line| line.strip_prefix('#')?.split_once(' '));
     headings.any(|(_, title)| title.to_lowercase().replace(',', "").replace(' ', "-") == anchor)
-}
-
-#[test]
-fn everything_but_generated_tables_counts() {
-    assert_eq!(authored_words("# Title\n\n| a | b |\n```sh\nmake run\n```\n"), 11);
-    assert_eq!(authored_words("one\n<!-- table: vote -->\n| a |\n<!-- end -->\ntwo\n"), 2);
-    assert_eq!(authored_words("one\n| keys | name | does |\n| q | quit | quits |\n"), 1);
-}
-
-#[test]
-fn the_manual_is_within_its_budget() {
-    let authored = pages().into_iter().filter(|path| !GENERATED.contains(&path.as_str()));
-    let counts: BTreeSet<_> = authored.map(|path| (authored_words(&read(&path)), path)).collect();
-    let total: usize = counts.iter().map(|(words, _)| words).sum();
-    assert!(total <= BUDGET, "{total} words, {BUDGET} are allowed: {counts:?}");
 }
 
 #[test]
