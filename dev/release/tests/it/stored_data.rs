@@ -6,11 +6,14 @@
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
+use std::time::UNIX_EPOCH;
 
 use neokv_resp::client::Value as Reply;
 use neokv_tests::cluster::client::{Client, Outcome};
+use neokv_tests::cluster::machine::Machine;
 use neokv_tests::cluster::sandbox;
 use neokv_tests::process::{Server, built_binary};
 use serde_json::{Value, json};
@@ -59,6 +62,7 @@ fn read_key(call: &mut impl FnMut(&[&str]) -> Reply, key: &str) -> Value {
     };
     let value = match kind.as_str() {
         "string" => json!(texts(&["GET", key])[0]),
+        "ReJSON-RL" => json!(texts(&["JSON.GET", key])[0]),
         "list" => json!(texts(&["LRANGE", key, "0", "-1"])),
         "zset" => json!(texts(&["ZRANGE", key, "0", "-1", "WITHSCORES"])),
         "set" => {
@@ -136,18 +140,59 @@ fn a_backup_of_format_5_restores_whole() {
     check_backup("format-5-0903af1-backup");
 }
 
+#[test]
+fn a_standalone_directory_of_format_6_opens_whole() {
+    if sandbox::test("stored_data::a_standalone_directory_of_format_6_opens_whole") {
+        let (dir, expected) = unpack("format-6-d9b886b-standalone");
+        let (data, program) = (dir.path().join("data"), built_binary("neokv").unwrap());
+        let start = || start_within_retention(program, &["--port=0"], &data);
+        check_server(&data, &expected, start);
+    }
+}
+
+#[test]
+fn a_backup_of_format_6_restores_whole() {
+    check_backup("format-6-d9b886b-backup");
+}
+
+#[test]
+fn an_archive_of_format_6_restores_whole() {
+    check_restore("format-6-d9b886b-archive", &["archive", "--to", "latest"]);
+}
+
+/// Starts a server at a date when the journals of the samples are not yet trimmed.
+fn start_within_retention(program: PathBuf, words: &[&str], data: &Path) -> Server {
+    /// The start of 2027, in milliseconds since 1970.
+    const DATE_MS: i64 = 1_798_761_600_000;
+    static MACHINE: LazyLock<Machine> = LazyLock::new(|| {
+        let now_ms = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+        Machine::new("samples").inspect(|it| it.set_clock(DATE_MS - now_ms).unwrap()).unwrap()
+    });
+    let variables = MACHINE.environment();
+    let variables = variables.each_ref().map(|(name, value)| (*name, value.as_os_str()));
+    Server::member(vec![program.into()], &variables, words, Some(data)).unwrap()
+}
+
 fn check_backup(sample: &str) {
+    check_restore(sample, &["backup"]);
+}
+
+fn check_restore(sample: &str, words: &[&str]) {
     let (dir, expected) = unpack(sample);
     let mut neoctl = Command::new(built_binary("neoctl").unwrap());
-    neoctl.args(["--dir", "data", "restore", "backup", "-w"]).current_dir(&dir);
+    neoctl.args(["--dir", "data", "restore", "-w"]).args(words).current_dir(&dir);
     let output = neoctl.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     check_standalone(&dir.path().join("data"), &expected);
 }
 
 fn check_standalone(data: &Path, expected: &Value) {
+    check_server(data, expected, || Server::neokv_in(data, &[]).unwrap());
+}
+
+fn check_server(data: &Path, expected: &Value, start: impl FnOnce() -> Server) {
     check_files(data, expected);
-    let mut server = Server::neokv_in(data, &[]).unwrap();
+    let mut server = start();
     // The second round reads what this release has made of the directory.
     for _ in 0..2 {
         let mut connection = server.connect().unwrap();
@@ -179,6 +224,13 @@ fn a_cluster_of_format_5_opens_whole() {
     }
 }
 
+#[test]
+fn a_cluster_of_format_6_opens_whole() {
+    if sandbox::test("stored_data::a_cluster_of_format_6_opens_whole") {
+        check_cluster("format-6-d9b886b-cluster");
+    }
+}
+
 /// The directories name the ports that the cluster had, so it needs a network of its own.
 fn check_cluster(sample: &str) {
     let (dir, expected) = unpack(sample);
@@ -186,9 +238,9 @@ fn check_cluster(sample: &str) {
     for (name, line) in expected["commands"].as_object().unwrap() {
         let words = line.as_array().unwrap().iter().map(|word| word.as_str().unwrap());
         let words: Vec<&str> = words.filter(|word| *word != "--dir" && word != name).collect();
-        let program = vec![built_binary(words[0]).unwrap().into()];
+        let program = built_binary(words[0]).unwrap();
         let data = dir.path().join(name);
-        servers.push(Server::member(program, &[], &words[1..], Some(&data)).unwrap());
+        servers.push(start_within_retention(program, &words[1..], &data));
     }
     let stores = &mut servers[1..];
     let addresses = stores.iter().map(|it| SocketAddr::from((Ipv4Addr::LOCALHOST, it.port())));
@@ -223,9 +275,12 @@ fn check_cluster(sample: &str) {
 /// Unlike the tests above, this one needs no namespaces.
 #[test]
 fn every_directory_of_a_released_cluster_is_consistent() {
-    for sample in
-        ["format-2-bd4e984-cluster", "format-4-668cd97-cluster", "format-5-0903af1-cluster"]
-    {
+    for sample in [
+        "format-2-bd4e984-cluster",
+        "format-4-668cd97-cluster",
+        "format-5-0903af1-cluster",
+        "format-6-d9b886b-cluster",
+    ] {
         let (dir, _) = unpack(sample);
         for server in ["meta-1", "store-1", "store-2", "store-3"] {
             inspect(&dir.path().join(server), &["verify"]);
