@@ -19,14 +19,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         message.name = Some("Manifest".into());
     }
     let mut config = prost_build::Config::new();
-    for name in ["Cut", "Clock", "Segment", "Schema"] {
+    for name in ["Cut", "Clock", "Segment", "Schema", "Watch"] {
         config.message_attribute(format!(".neokv.backup.Journal{name}"), "#[doc(hidden)]");
+    }
+    for name in ["catalog", "journal", "last_records", "feed_id", "origin"] {
+        config.field_attribute(format!(".neokv.backup.Manifest.{name}"), "#[doc(hidden)]");
     }
     config
         .bytes(["."])
         .message_attribute(".neokv.backup.Manifest", "#[non_exhaustive]")
-        .field_attribute(".neokv.backup.Manifest.catalog", "#[doc(hidden)]")
-        .field_attribute(".neokv.backup.Manifest.journal", "#[doc(hidden)]")
         .extern_path(".neokv.catalog.Catalog", "crate::catalog::Catalog")
         .compile_fds(files)?;
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("messages.rs"), table)?;

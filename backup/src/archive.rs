@@ -3,23 +3,17 @@
 //! There is no index: a segment's name holds its range. Segments may overlap, because an upload can
 //! arrive after its writer was killed, or two followers may run.
 
-use std::fmt;
+use std::collections::BTreeMap;
 
 use neokv_encoding::backup::proto::{JournalClock, JournalCut};
-use neokv_encoding::backup::segment::Segment;
-use neokv_encoding::journal::{Id, Position};
+use neokv_encoding::journal::Position;
 
-use crate::catalog::{self, Backup, BackupId};
-use crate::error::{BackupError, ErrorKind};
+use crate::catalog::{self, Age, Backup, BackupId};
+use crate::checkpoint::Checkpoint;
+use crate::error::BackupError;
 use crate::feed::Clocks;
 use crate::location::{JOURNAL, Location};
-use crate::progress::Progress;
-
-/// The largest segment that is read. Its last effect may have 1 GiB.
-const MAX_SEGMENT_BYTES: u64 = 2 << 30;
-
-const AVOID: &str = "copy the file back, or choose a time before it or after a later backup; see \
-                     neoctl backup list LOCATION";
+use crate::segment::{Journal, Name, Tip};
 
 impl From<&Clocks> for JournalCut {
     fn from(cut: &Clocks) -> JournalCut {
@@ -33,97 +27,12 @@ impl From<&Clocks> for JournalCut {
 pub(crate) fn clocks(cut: &JournalCut) -> Option<Clocks> {
     let regions = cut.clocks.iter().map(|it| Some((it.start.try_into().ok()?, it.clock)));
     let generation = cut.generation.try_into().ok()?;
-    Some(Clocks { generation, regions: regions.collect::<Option<_>>()? })
+    Some(Clocks { generation, regions: regions.collect::<Option<_>>()?, newest: Vec::new() })
 }
 
 /// The first millisecond that begins at or after a cursor.
 pub(crate) fn ceil_ms(cursor: Position) -> u64 {
     cursor.ms() + u64::from(Position::before_ms(cursor.ms()) < cursor)
-}
-
-/// One generation of one source's journal. Only its own positions can be compared.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Journal {
-    /// The high half of the source's id, as in the id of a backup.
-    source: u64,
-    pub(crate) generation: u8,
-}
-
-impl Journal {
-    pub(crate) fn new(source: u64, generation: u8) -> Journal {
-        Journal { source: source >> 32, generation }
-    }
-
-    pub(crate) fn id(self, position: Position) -> Id {
-        Id { generation: self.generation, position }
-    }
-}
-
-/// The name of a segment: `SOURCE_AFTER_END`, with both cursors as change IDs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Name {
-    pub(crate) journal: Journal,
-    pub(crate) after: Position,
-    pub(crate) end: Position,
-}
-
-impl Name {
-    pub(crate) fn parse(text: &str) -> Option<Name> {
-        let (source, range) = text.split_once('_')?;
-        let (after, end) = range.split_once('_')?;
-        let (after, end): (Id, Id) = (after.parse().ok()?, end.parse().ok()?);
-        let source = u32::from_str_radix(source, 16).ok()?.into();
-        let journal = Journal { source, generation: after.generation };
-        let name = Name { journal, after: after.position, end: end.position };
-        (name.after < name.end && name.to_string() == text).then_some(name)
-    }
-
-    pub(crate) fn path(self) -> String {
-        format!("{JOURNAL}/{self}")
-    }
-
-    /// Reads and checks the segment.
-    pub(crate) fn read(self, location: &Location) -> Result<Segment, BackupError> {
-        let bytes = location.get(&self.path(), MAX_SEGMENT_BYTES)?;
-        let bytes = bytes.map_err(|why| self.corrupt(location, why))?;
-        let segment = Segment::from_file(&bytes).map_err(|error| {
-            let newer = catalog::newer(location, &self.path(), &error);
-            newer.unwrap_or_else(|| self.corrupt(location, error))
-        })?;
-        let Segment { head, page } = &segment;
-        let journal = Journal::new(head.source, head.generation.try_into().unwrap_or(0));
-        match (Name { journal, after: page.after, end: page.end }) {
-            found if found == self => Ok(segment),
-            found => Err(self.corrupt(location, format!("it holds the segment {found}"))),
-        }
-    }
-
-    fn corrupt(self, location: &Location, why: impl ToString) -> BackupError {
-        let (code, what) = (ErrorKind::BadBackup, "a segment of the archive is corrupt or missing");
-        let (place, why) = (location.place(&self.path()), why.to_string());
-        BackupError::Failed { code, what, place, why, hint: AVOID }
-    }
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Name { journal, after, end } = *self;
-        write!(f, "{:08x}_{}_{}", journal.source, journal.id(after), journal.id(end))
-    }
-}
-
-/// The error for a gap from `reached` to a segment; `None` if it was never archived.
-pub(crate) fn missing(
-    location: &Location,
-    reached: Position,
-    next: &Segment,
-) -> Option<BackupError> {
-    let name = Name::parse(&next.head.previous)?;
-    let mut why = String::from("the file is missing");
-    if reached < name.after {
-        why += &format!(", and so are the changes before it from {} on", name.journal.id(reached));
-    }
-    Some(name.corrupt(location, why))
 }
 
 /// A backup that was taken while the journal was on.
@@ -135,13 +44,26 @@ pub(crate) struct Base {
     pub(crate) start: Position,
     /// The cursor after the last change that it may hold.
     pub(crate) end: Position,
+    pub(crate) clocks: Clocks,
+    /// Its start, with the evidence of its history.
+    pub(crate) checkpoint: Checkpoint,
+    age: Age,
 }
 
 impl Base {
-    pub(crate) fn of(Backup { id, manifest }: &Backup) -> Option<Base> {
+    pub(crate) fn of(backup: &Backup) -> Option<Base> {
+        let Backup { id, manifest } = backup;
         let cut = clocks(manifest.journal.as_ref()?)?;
-        let journal = Journal::new(manifest.source, cut.generation);
-        Some(Base { id: id.clone(), journal, start: cut.start().position, end: cut.end().position })
+        let journal = Journal { history: id.history, generation: cut.generation };
+        Some(Base {
+            id: id.clone(),
+            journal,
+            start: cut.start().position,
+            end: cut.end().position,
+            checkpoint: Checkpoint::stored(cut.start(), &manifest.last_records),
+            clocks: cut,
+            age: backup.age(),
+        })
     }
 
     /// Whether a restore from it can need a segment.
@@ -161,11 +83,17 @@ pub struct Interval {
 }
 
 /// What a location lists.
+#[derive(Default)]
 pub struct Archive {
-    /// Oldest first.
+    /// Those of each history are oldest first.
     pub(crate) bases: Vec<Base>,
     /// Sorted.
     pub(crate) segments: Vec<Name>,
+    /// The bytes of their files, in the same order.
+    sizes: Vec<u64>,
+    pub(crate) tips: Vec<Tip>,
+    /// The newest backup of each history, which need not be a base.
+    pub(crate) newest: BTreeMap<u32, (Age, BackupId)>,
 }
 
 impl Archive {
@@ -183,14 +111,46 @@ impl Archive {
 
     /// Lists the segments, for a caller that reads the manifests itself.
     pub fn without_bases(location: &Location) -> Result<Archive, BackupError> {
-        let mut segments = location.list_as(JOURNAL, |file| Name::parse(&file.name))?;
-        segments.sort_unstable();
-        Ok(Archive { bases: Vec::new(), segments })
+        // The tips first: each is written after its segment, which the listing must then have.
+        let tips = Tip::all(location)?;
+        let mut files = location.list_as(JOURNAL, |it| Some((Name::parse(&it.name)?, it.size)))?;
+        files.sort_unstable();
+        let (segments, sizes) = files.into_iter().unzip();
+        Ok(Archive { segments, sizes, tips, ..Archive::default() })
     }
 
-    /// Adds the next backup, if it is a base.
+    /// Adds the next backup.
     pub fn add(&mut self, backup: &Backup) {
-        self.bases.extend(Base::of(backup));
+        let (history, age) = (backup.id.history, backup.age());
+        if self.newest.get(&history).is_none_or(|(newest, _)| *newest <= age) {
+            self.newest.insert(history, (age, backup.id.clone()));
+        }
+        if let Some(base) = Base::of(backup) {
+            let newer = self.bases.iter().position(|it| it.id.history == history && it.age > age);
+            self.bases.insert(newer.unwrap_or(self.bases.len()), base);
+        }
+    }
+
+    /// The segments, each with the bytes of its file.
+    pub(crate) fn files(&self) -> impl Iterator<Item = (Name, u64)> {
+        self.segments.iter().copied().zip(self.sizes.iter().copied())
+    }
+
+    /// Only the segments that end after a cursor.
+    pub(crate) fn beyond(&self, journal: Journal, cursor: Position) -> Archive {
+        let files = self.files().filter(|(it, _)| it.journal == journal && it.end > cursor);
+        let (segments, sizes) = files.unzip();
+        Archive { segments, sizes, ..Archive::default() }
+    }
+
+    /// The segments that are listed, and the newest ones even if they are lost.
+    pub(crate) fn written(&self) -> impl Iterator<Item = &Name> {
+        self.segments.iter().chain(self.tips.iter().map(|tip| &tip.newest))
+    }
+
+    /// The tip, if the newest segment of its history is of this journal.
+    pub(crate) fn tip(&self, journal: Journal) -> Option<&Tip> {
+        self.tips.iter().find(|tip| tip.newest.journal == journal)
     }
 
     /// The last segment that follows a cursor without a gap.
@@ -211,9 +171,9 @@ impl Archive {
 
     /// Where a later generation takes over. After a clock rewind, the old one reaches beyond that.
     pub(crate) fn superseded_at(&self, base: &Base) -> Option<Position> {
-        let later = self.bases.iter().filter(|it| it.id.number > base.id.number);
+        let later = self.bases.iter().filter(|it| it.age > base.age);
         let others =
-            later.filter(|it| it.id.source == base.id.source && it.journal != base.journal);
+            later.filter(|it| it.id.history == base.id.history && it.journal != base.journal);
         others.map(|it| it.end).filter(|end| *end > base.end).min()
     }
 
@@ -229,35 +189,6 @@ impl Archive {
         });
         intervals.collect()
     }
-
-    /// Reads the segments after a backup, or `with_older` after any backup of its source. Returns
-    /// their number, and an error for each that is corrupt or missing.
-    pub fn verify(
-        &self,
-        location: &Location,
-        (id, with_older): (&BackupId, bool),
-        progress: &mut dyn Progress,
-    ) -> Result<(usize, Vec<BackupError>), BackupError> {
-        let is_asked = |it: &&Base| it.id == *id || with_older && it.id.source == id.source;
-        let bases: Vec<&Base> = self.bases.iter().filter(is_asked).collect();
-        let start = |name| bases.iter().filter(|it| it.needs(name)).map(|it| it.start).min();
-        let needed: Vec<_> = self.segments.iter().filter_map(|it| Some((it, start(it)?))).collect();
-        let (mut problems, mut last, mut bytes) = (Vec::new(), None, 0);
-        for (done, (name, start)) in (0..).zip(&needed) {
-            let same = last.filter(|(journal, _)| *journal == name.journal);
-            let reached = same.map_or(*start, |(_, end)| end);
-            match name.read(location) {
-                Ok(segment) if reached < name.after => {
-                    problems.extend(missing(location, reached, &segment));
-                }
-                Err(error) if error.is_bad_file() => problems.push(error),
-                read => bytes += read?.page.weight() as u64,
-            }
-            last = Some((name.journal, reached.max(name.end)));
-            progress.show("verifying changes", (done, needed.len() as u64), bytes);
-        }
-        Ok((needed.len(), problems))
-    }
 }
 
 #[cfg(test)]
@@ -266,7 +197,7 @@ mod tests {
 
     fn name(generation: u8, after: u64, end: u64) -> Name {
         let [after, end] = [after, end].map(Position::before_ms);
-        Name { journal: Journal::new(0xab << 32, generation), after, end }
+        Name { journal: Journal { history: 0xab, generation }, after, end }
     }
 
     #[test]
@@ -284,9 +215,17 @@ mod tests {
         let segments = ranges.map(|(generation, after, end)| name(generation, after, end)).into();
         let bases = [(5, 11), (12, 13), (22, 22), (55, 56), (70, 70)].map(|(start, end)| {
             let Name { journal, after, end } = name(1, start, end);
-            Base { id: BackupId::parse("1-x-000000ab").unwrap(), journal, start: after, end }
+            Base {
+                id: BackupId::parse("1-x-000000ab").unwrap(),
+                journal,
+                start: after,
+                end,
+                clocks: Clocks::default(),
+                checkpoint: Checkpoint::default(),
+                age: Age::default(),
+            }
         });
-        let intervals = Archive { bases: bases.into(), segments }.intervals();
+        let intervals = Archive { bases: bases.into(), segments, ..Archive::default() }.intervals();
         let found: Vec<_> = intervals.iter().map(|it| (it.from_ms, it.to_ms)).collect();
         assert_eq!(found, [(13, 40), (56, 60)]);
     }

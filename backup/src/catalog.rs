@@ -16,22 +16,22 @@ use crate::location::{DATA, Location, MANIFESTS};
 /// The largest manifest that is read. It lists about five million files.
 const MAX_MANIFEST_BYTES: u64 = 256 << 20;
 
-/// The name of a backup, such as `7-20261226T020000Z-3fa1c2d9`. Backups are ordered by the number,
-/// so a wrong clock cannot make a new one look old.
+/// The name of a backup, such as `7-20261226T020000Z-3fa1c2d9`. The number counts backups as they
+/// finish. Which has the newer data follows from their [`Age`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct BackupId {
     pub(crate) number: u64,
     time: String,
-    /// The first digits of the id of the cluster or standalone server.
-    pub(crate) source: String,
+    /// Tells servers apart, and diverged copies of one.
+    pub(crate) history: u32,
 }
 
 impl BackupId {
     /// The id that follows those of a location.
-    pub(crate) fn after(known: &[BackupId], manifest: &Manifest) -> BackupId {
+    pub(crate) fn after(known: &[BackupId], manifest: &Manifest, history: u32) -> BackupId {
         let number = known.last().map_or(1, |last| last.number.saturating_add(1));
         let time = BackupId::time_of(manifest.time_ms);
-        BackupId { number, time, source: BackupId::source_of(manifest.source) }
+        BackupId { number, time, history }
     }
 
     /// These texts sort as the times do.
@@ -47,18 +47,15 @@ impl BackupId {
         self.time < BackupId::time_of(time_ms)
     }
 
-    pub(crate) fn source_of(cluster_id: u64) -> String {
-        format!("{:08x}", cluster_id >> 32)
-    }
-
     pub(crate) fn parse(name: &str) -> Option<BackupId> {
         let (number, rest) = name.split_once('-')?;
-        let (time, source) = rest.split_once('-')?;
-        let id =
-            BackupId { number: number.parse().ok()?, time: time.into(), source: source.into() };
-        let is_plain = time.bytes().all(|it| it.is_ascii_alphanumeric())
-            && source.len() == 8
-            && source.bytes().all(|it| it.is_ascii_hexdigit());
+        let (time, history) = rest.split_once('-')?;
+        let id = BackupId {
+            number: number.parse().ok()?,
+            time: time.into(),
+            history: u32::from_str_radix(history, 16).ok()?,
+        };
+        let is_plain = time.bytes().all(|it| it.is_ascii_alphanumeric());
         (is_plain && id.to_string() == name).then_some(id)
     }
 
@@ -69,8 +66,31 @@ impl BackupId {
 
 impl fmt::Display for BackupId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}-{}", self.number, self.time, self.source)
+        write!(f, "{}-{}-{:08x}", self.number, self.time, self.history)
     }
+}
+
+/// The history of a cluster or server that has never forked: the high half of its id.
+pub(crate) fn first_history(source: u64) -> u32 {
+    let [a, b, c, d, ..] = source.to_be_bytes();
+    u32::from_be_bytes([a, b, c, d])
+}
+
+/// Orders the backups of one history by their cuts, whenever they finished. The newer is greater.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Age {
+    /// The result of [`writes`].
+    pub(crate) writes: u128,
+    /// The lowest journal clock, which also moves without writes.
+    journal: Option<u64>,
+    catalog_version: u64,
+    number: u64,
+}
+
+/// The sum of all slots' clocks. Every write raises it, and no split, merge or rewind lowers it.
+pub(crate) fn writes(manifest: &Manifest) -> u128 {
+    let of = |it: &BackupRegion| u128::from(it.clock) * u128::from(it.end.saturating_sub(it.start));
+    manifest.regions.iter().map(of).sum()
 }
 
 /// A backup whose manifest was read.
@@ -90,6 +110,16 @@ impl Backup {
             Ok(manifest) => Ok(Backup { id, manifest }),
             Err(error) => Err(newer(location, &path, &error)
                 .unwrap_or_else(|| corrupt(location, &path, error.to_string()))),
+        }
+    }
+
+    pub(crate) fn age(&self) -> Age {
+        let Manifest { journal, catalog, .. } = &self.manifest;
+        Age {
+            writes: writes(&self.manifest),
+            journal: journal.iter().flat_map(|cut| &cut.clocks).map(|it| it.clock).min(),
+            catalog_version: catalog.as_ref().map_or(0, |catalog| catalog.version),
+            number: self.id.number,
         }
     }
 
@@ -174,7 +204,7 @@ pub(crate) fn data_path(file: &BackupFile) -> String {
     format!("{DATA}/{}", data_name(file))
 }
 
-/// The backups of a location, oldest first.
+/// The backups of a location, by their numbers.
 pub fn ids(location: &Location) -> Result<Vec<BackupId>, BackupError> {
     let manifests = location.list(MANIFESTS)?;
     let mut ids: Vec<_> = manifests.iter().filter_map(|it| BackupId::parse(&it.name)).collect();
@@ -182,11 +212,26 @@ pub fn ids(location: &Location) -> Result<Vec<BackupId>, BackupError> {
     Ok(ids)
 }
 
-/// The newest backup of each cluster or standalone server, newest first. There is at least one.
+/// The backups of a location, with those of each history oldest first. One whose manifest is
+/// corrupt stays where its number puts it, so that it is not silently passed over.
+pub(crate) fn by_age(location: &Location) -> Result<Vec<BackupId>, BackupError> {
+    let mut sorted: Vec<(BackupId, Option<Age>)> = Vec::new();
+    for id in ids(location)? {
+        let age = match Backup::read(location, id.clone()) {
+            Err(error) if error.is_bad_file() => None,
+            read => Some(read?.age()),
+        };
+        let newer = sorted.iter().position(|it| it.0.history == id.history && it.1 > age);
+        sorted.insert(age.and(newer).unwrap_or(sorted.len()), (id, age));
+    }
+    Ok(sorted.into_iter().map(|(id, _)| id).collect())
+}
+
+/// The newest backup of each history, newest first. There is at least one.
 pub fn newest_of_each(location: &Location) -> Result<Vec<BackupId>, BackupError> {
-    let (mut ids, mut sources) = (ids(location)?, HashSet::new());
+    let (mut ids, mut seen) = (by_age(location)?, HashSet::new());
     ids.reverse();
-    ids.retain(|id| sources.insert(id.source.clone()));
+    ids.retain(|id| seen.insert(id.history));
     if ids.is_empty() { Err(missing(location, None)) } else { Ok(ids) }
 }
 
@@ -196,9 +241,10 @@ pub fn choose(location: &Location, asked: Option<&str>) -> Result<BackupId, Back
         return match &newest_of_each(location)?[..] {
             [only] => Ok(only.clone()),
             several => {
-                let ids: Vec<String> = several.iter().map(BackupId::to_string).collect();
+                let ids: Vec<String> = several.iter().map(|id| with_origin(location, id)).collect();
                 let why = format!(
-                    "the location holds backups of {} servers or clusters; their newest are {}",
+                    "the location holds backups of {} servers or clusters, counting diverged \
+                     copies of one; their newest are {}",
                     ids.len(),
                     ids.join(", ")
                 );
@@ -219,7 +265,31 @@ pub fn choose(location: &Location, asked: Option<&str>) -> Result<BackupId, Back
     }
 }
 
-fn missing(location: &Location, newest: Option<&BackupId>) -> BackupError {
+/// An id, and where its backup was taken if that is known.
+fn with_origin(location: &Location, id: &BackupId) -> String {
+    match Backup::read(location, id.clone()).map(|backup| backup.manifest.origin) {
+        Ok(origin) if !origin.is_empty() => format!("{id} (from {})", origin.escape_debug()),
+        _ => id.to_string(),
+    }
+}
+
+/// Says so if the backup before this one came from elsewhere. Without a journal, nothing else tells
+/// a clone from its original.
+pub fn origin_warning(location: &Location, backup: &Backup) -> Option<String> {
+    let is_earlier = |id: &BackupId| id.history == backup.id.history && *id < backup.id;
+    let earlier =
+        Backup::read(location, ids(location).ok()?.into_iter().rfind(is_earlier)?).ok()?;
+    let [this, that] = [backup, &earlier].map(|it| it.manifest.origin.escape_debug().to_string());
+    (this != that && !this.is_empty() && !that.is_empty()).then(|| {
+        format!(
+            "backup {} is from {this}, but the one before it from {that}; check that it is not \
+             of a clone",
+            backup.id
+        )
+    })
+}
+
+pub(crate) fn missing(location: &Location, newest: Option<&BackupId>) -> BackupError {
     let why = match newest {
         Some(newest) => format!("no backup has that id or number; the newest is {newest}"),
         None => "the location holds no complete backup".into(),
@@ -255,11 +325,10 @@ mod tests {
         let at = |time_ms| {
             let mut manifest = Manifest::default();
             manifest.time_ms = time_ms;
-            manifest.source = 0xab << 32;
             manifest
         };
         let ninth = BackupId::parse("9-20231114T221320Z-000000ab").unwrap();
-        let next = BackupId::after(std::slice::from_ref(&ninth), &at(1_600_000_000_000));
+        let next = BackupId::after(std::slice::from_ref(&ninth), &at(1_600_000_000_000), 0xab);
         assert_eq!(next.to_string(), "10-20200913T122640Z-000000ab");
         assert!(ninth < next);
         for other in ["notes.txt", "09-x-000000ab", "9-x-000000ab.bak", "9-x-000000ab copy"] {

@@ -1,7 +1,7 @@
 //! Makes a backup: takes a cut, copies the Regions that have changed, and writes the manifest.
 
-use std::collections::BTreeSet;
 use std::num::NonZeroU64;
+use std::path::Path;
 use std::time::Duration;
 
 use neokv_encoding::backup::file::DataFile;
@@ -19,14 +19,18 @@ use neokv_engine::transfer::Pace;
 use neokv_inspect::key_list::Part;
 use neokv_inspect::{InspectError, Source};
 
+use crate::archive::Archive;
 use crate::boundary::ends_file;
 use crate::catalog::{self, Backup, BackupId};
 use crate::cut::Cut;
 use crate::error::{BackupError, ErrorKind};
-use crate::feed::{Clocks, Feed};
+use crate::feed::Feed;
+use crate::history::{self, Fork};
 use crate::location::{Location, MANIFESTS};
 use crate::lock::Lock;
 use crate::progress::{self, Progress};
+use crate::segment::Journal;
+use crate::snapshot::Snapshot;
 use crate::target::Target;
 use crate::upload::Uploader;
 
@@ -59,8 +63,8 @@ pub struct Created {
     pub written: u64,
     /// An upper bound of how long writes were paused.
     pub paused: Duration,
-    /// Without meta servers: the namespaces on which the stores disagreed.
-    pub disputed: BTreeSet<u32>,
+    /// What the operator should know about it.
+    pub notes: Vec<String>,
 }
 
 /// Backs up the cluster or standalone server that `target` names.
@@ -76,27 +80,41 @@ pub fn create(
     let pace = Pace::new(options.rate);
     let mut copier = Copier { uploader, pace, earlier: Vec::new(), unchanged: 0, read: 0 };
     let mut attempt = 1;
-    let (manifest, paused, catalog, cached) = loop {
+    let mut notes = Vec::new();
+    let (manifest, catalog, history, snapshot) = loop {
         progress.say("taking a consistent snapshot");
-        // With an idle Region's old journal clock, a replay would begin long before the backup.
-        let _only_with_a_journal = Feed::open(target).and_then(|mut feed| feed.now(true));
-        let cut = Cut::take_or_fall_back(target, options.max_pause, options.fallback)?;
-        let catalog = read_catalog(target, &cut)?;
-        match copier.copy(target, location, &cut, progress) {
+        let archive = Archive::read(location)?;
+        let first = || Cut::take_or_fall_back(target, options.max_pause, options.fallback);
+        let snapshot = Snapshot::take_with(target, options.max_pause, first)?;
+        let catalog = read_catalog(target, &snapshot.cut)?;
+        let outline = snapshot.cut.keyspace.read(|parts| outline(target, &snapshot, parts));
+        let (history, fork) =
+            choose_history(target, (location, &archive), (&snapshot, &outline), &catalog)?;
+        if copier.earlier.is_empty() || fork.is_some() {
+            copier.earlier = last_regions(location, &archive, (outline.source, history));
+        }
+        notes.extend(fork);
+        match copier.copy(target, outline, &snapshot.cut, progress) {
             // The snapshot was lost with its store. The next cut finds another leader.
             Err(BackupError::Inspect(InspectError::Server { .. }))
-                if attempt < ATTEMPTS && cut.cluster.is_some() =>
+                if attempt < ATTEMPTS && snapshot.cut.cluster.is_some() =>
             {
                 attempt += 1;
             }
-            copied => break (copied?, cut.paused, catalog, cut.cached),
+            copied => break (copied?, catalog, history, snapshot),
         }
     };
+    notes.extend(snapshot.warning().map(String::from));
+    let Cut { keyspace, paused, cached, .. } = snapshot.cut;
+    // The stores need not keep their snapshots during the last uploads.
+    drop(keyspace);
+    for id in cached.iter().flat_map(|cached| &cached.disputed) {
+        notes.push(format!("the stores disagree on namespace {id}; check it after a restore"));
+    }
     copier.uploader.finish()?;
-    let backup = commit(location, (manifest, catalog), progress)?;
+    let backup = commit(location, (manifest, catalog, history), progress)?;
     let (unchanged, written) = (copier.unchanged, copier.uploader.written);
-    let disputed = cached.map(|cached| cached.disputed).unwrap_or_default();
-    Ok(Created { backup, unchanged, written, paused, disputed })
+    Ok(Created { backup, unchanged, written, paused, notes })
 }
 
 /// The catalog of the cluster, or of the standalone server.
@@ -114,23 +132,48 @@ pub fn read_catalog(target: &dyn Target, cut: &Cut) -> Result<Catalog, BackupErr
     }
 }
 
-/// A restored copy has no backup and no archive of its own yet.
-pub(crate) fn without_records(mut catalog: Catalog) -> Catalog {
-    (catalog.last_backup_ms, catalog.archived_ms) = (0, 0);
-    catalog
+/// The history under which a snapshot is filed, and a note if that is a new one.
+///
+/// `archive` is what the location held before the snapshot, so the snapshot must not be behind it.
+fn choose_history(
+    target: &dyn Target,
+    (location, archive): (&Location, &Archive),
+    (snapshot, manifest): (&Snapshot, &Manifest),
+    catalog: &Catalog,
+) -> Result<(u32, Option<String>), BackupError> {
+    let history = history::of(manifest.source, catalog);
+    let newest = archive.newest.get(&history);
+    let mut has_forked = newest.is_some_and(|(age, _)| age.writes > catalog::writes(manifest));
+    if let Some(clocks) = &snapshot.clocks {
+        let (journal, end) = (Journal { history, generation: clocks.generation }, clocks.end());
+        has_forked |= archive.written().any(|it| it.journal == journal && it.end > end.position);
+        // A backup must not depend on the feed. A restore compares it with the segments again.
+        if !has_forked
+            && snapshot.cut.cached.is_none()
+            && let Ok(mut feed) = Feed::open(target)
+        {
+            has_forked = history::has_forked(&mut feed, (location, archive), journal)? == Ok(true);
+        }
+    }
+    if !has_forked {
+        return Ok((history, None));
+    }
+    // A stopped server cannot store its history, and gets another one next time.
+    let Fork { history, message, .. } = history::begin(target, manifest.source, history);
+    Ok((history, Some(message)))
 }
 
 /// Writes the manifest, if all its files are there.
 fn commit(
     location: &Location,
-    (mut manifest, catalog): (Manifest, Catalog),
+    (mut manifest, catalog, history): (Manifest, Catalog, u32),
     progress: &mut dyn Progress,
 ) -> Result<Backup, BackupError> {
     // The first lock may have expired while this process was suspended, and let a prune in.
     let lock = Lock::shared(location, progress)?;
-    let id = BackupId::after(&catalog::ids(location)?, &manifest);
+    let id = BackupId::after(&catalog::ids(location)?, &manifest, history);
     let has_catalog = manifest.level >= LEVEL || !catalog.is_empty();
-    manifest.catalog = has_catalog.then(|| without_records(catalog));
+    manifest.catalog = has_catalog.then(|| catalog.for_backup());
     let backup = Backup { id, manifest };
     missing_file(location, &backup)?.map_or(Ok(()), Err)?;
     location.put(&backup.id.path(), backup.manifest.to_file())?;
@@ -174,22 +217,16 @@ impl Copier<'_> {
     fn copy(
         &mut self,
         target: &dyn Target,
-        location: &Location,
+        mut manifest: Manifest,
         cut: &Cut,
         progress: &mut dyn Progress,
     ) -> Result<Manifest, BackupError> {
-        let clocks = Clocks::of(cut)?;
         cut.keyspace.read(|parts| {
-            let mut manifest = outline(cut, parts);
-            manifest.journal = clocks.as_ref().map(JournalCut::from);
             if let Some(cached) = &cut.cached {
                 manifest.namespaces.clone_from(&cached.namespaces);
             } else if let Some(known) = &cut.cluster {
                 // After the cut, so that every namespace that has rows in it is found.
                 manifest.namespaces = namespaces(target, known.leader)?;
-            }
-            if self.earlier.is_empty() {
-                self.earlier = last_regions(location, manifest.source)?;
             }
             self.unchanged = 0;
             for (region, (source, _)) in manifest.regions.iter_mut().zip(parts) {
@@ -269,7 +306,8 @@ impl Copier<'_> {
 }
 
 /// The manifest of a cut, without files and namespaces.
-fn outline(cut: &Cut, parts: &[Part<'_>]) -> Manifest {
+fn outline(target: &dyn Target, snapshot: &Snapshot, parts: &[Part<'_>]) -> Manifest {
+    let Snapshot { cut, clocks, feed_id } = snapshot;
     let identities = || parts.iter().filter_map(|(source, _)| source.identity);
     let region = |(source, slots): &Part<'_>| {
         let records = source.region_of(slots.start);
@@ -288,16 +326,33 @@ fn outline(cut: &Cut, parts: &[Part<'_>]) -> Manifest {
     manifest.regions = parts.iter().map(region).collect();
     manifest.cluster = cut.cluster.as_ref().and_then(|known| known.cluster.clone());
     manifest.database_order = cut.database_order;
+    manifest.journal = clocks.as_ref().map(JournalCut::from);
+    manifest.last_records = clocks.iter().flat_map(|it| it.checkpoint().ids()).collect();
+    manifest.feed_id = feed_id.iter().map(ToString::to_string).collect();
+    manifest.origin = origin(target, cut);
     manifest
 }
 
-/// The Regions in the newest backup of a source.
-fn last_regions(location: &Location, source: u64) -> Result<Vec<BackupRegion>, BackupError> {
-    let name = BackupId::source_of(source);
-    let last = catalog::ids(location)?.into_iter().rfind(|id| id.source == name);
+/// Where a cut was taken, in words that tell a clone from its original.
+fn origin(target: &dyn Target, cut: &Cut) -> String {
+    let is_local = cut.cluster.is_none() && target.dir() == Path::new(&target.place());
+    let Some(dir) = target.dir().canonicalize().ok().filter(|_| is_local) else {
+        return target.place();
+    };
+    format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), dir.display())
+}
+
+/// The Regions in the newest backup of a source's history.
+fn last_regions(
+    location: &Location,
+    archive: &Archive,
+    (source, history): (u64, u32),
+) -> Vec<BackupRegion> {
     // One that cannot be read only means that everything is copied.
-    let last = last.and_then(|id| Backup::read(location, id).ok()).map(|backup| backup.manifest);
-    Ok(last.filter(|last| last.source == source).map(|last| last.regions).unwrap_or_default())
+    let last =
+        archive.newest.get(&history).and_then(|(_, id)| Backup::read(location, id.clone()).ok());
+    let last = last.map(|backup| backup.manifest).filter(|last| last.source == source);
+    last.map(|last| last.regions).unwrap_or_default()
 }
 
 /// The meta leader's own records. Unlike its description of the cluster, they have token hashes.

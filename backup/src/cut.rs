@@ -46,6 +46,20 @@ pub struct Cut {
     pub(crate) cached: Option<Cached>,
 }
 
+/// How long one attempt pauses writes.
+#[derive(Clone, Copy)]
+struct Pause {
+    max: Duration,
+    /// The time that it waits after the snapshots.
+    extra: Duration,
+}
+
+impl Pause {
+    fn at_most(max: Duration) -> Pause {
+        Pause { max, extra: Duration::ZERO }
+    }
+}
+
 /// Why an attempt has failed.
 enum Failure {
     Retry(String),
@@ -67,6 +81,30 @@ impl Cut {
     /// Takes a cut of the cluster or standalone server that `target` names.
     pub fn take(target: &dyn Target, max_pause: Duration) -> Result<Cut, BackupError> {
         Cut::take_as_it_is(target, max_pause)?.unless_restoring(target)
+    }
+
+    /// Makes one attempt in which writes stay paused for `extra` after the snapshots, also on a
+    /// standalone server.
+    pub(crate) fn take_slowly(
+        target: &dyn Target,
+        max_pause: Duration,
+        extra: Duration,
+    ) -> Result<Cut, BackupError> {
+        let pause = Pause { max: max_pause, extra };
+        let attempt = || {
+            if target.asks_cluster()? {
+                return of_cluster(target, pause);
+            }
+            let Some(session) = target.session()? else { return Ok(of_standalone(target)?) };
+            // Only a journal needs this, and SWAPDB is refused while that is on.
+            let database_order = database_order(target, &session)?;
+            Ok(Cut { database_order, ..of_sessions(target, &[(0, session)].into(), pause)? })
+        };
+        match attempt() {
+            Ok(cut) => cut.unless_restoring(target),
+            Err(Failure::Fatal(error)) => Err(error),
+            Err(Failure::Retry(why)) => Err(no_cut(target, why, "run the command again")),
+        }
     }
 
     /// As [`Cut::take`], through the stores at these addresses if no meta server answers.
@@ -117,7 +155,7 @@ impl Cut {
         if !target.asks_cluster()? {
             return of_standalone(target);
         }
-        retry(target, || of_cluster(target, max_pause))
+        retry(target, || of_cluster(target, Pause::at_most(max_pause)))
     }
 }
 
@@ -208,7 +246,7 @@ fn check_problems(target: &dyn Target, source: &Source) -> Result<(), BackupErro
 }
 
 /// One attempt.
-fn of_cluster(target: &dyn Target, max_pause: Duration) -> Result<Cut, Failure> {
+fn of_cluster(target: &dyn Target, pause: Pause) -> Result<Cut, Failure> {
     let known = target.describe()?;
     let leaders: BTreeSet<u64> = target::regions(&known).filter_map(|(_, store)| store).collect();
     let mut sessions = BTreeMap::new();
@@ -217,14 +255,14 @@ fn of_cluster(target: &dyn Target, max_pause: Duration) -> Result<Cut, Failure> 
         database_order(target, &session)?;
         sessions.insert(store, session);
     }
-    Ok(Cut { cluster: Some(known), ..of_sessions(target, &sessions, max_pause)? })
+    Ok(Cut { cluster: Some(known), ..of_sessions(target, &sessions, pause)? })
 }
 
 /// One attempt without the meta servers.
 fn of_stores(target: &dyn Target, max_pause: Duration, given: &[String]) -> Result<Cut, Failure> {
     let stores = Stores::find(target, given)?;
     let attempt = || {
-        let cut = of_sessions(target, &stores.sessions, max_pause)?;
+        let cut = of_sessions(target, &stores.sessions, Pause::at_most(max_pause))?;
         let (known, cached) = stores.read()?;
         Ok(Cut { cluster: Some(known), cached: Some(cached), ..cut })
     };
@@ -238,14 +276,15 @@ fn of_stores(target: &dyn Target, max_pause: Duration, given: &[String]) -> Resu
 fn of_sessions(
     target: &dyn Target,
     sessions: &BTreeMap<u64, Session>,
-    max_pause: Duration,
+    pause: Pause,
 ) -> Result<Cut, Failure> {
     // This wakes hibernating Regions, which would take too long during the pause.
     on_all(sessions, Session::confirm)?;
     let (began, time_ms) = (Instant::now(), now_ms());
-    on_all(sessions, |session| session.pause_writes(max_pause))?;
+    on_all(sessions, |session| session.pause_writes(pause.max))?;
+    std::thread::sleep(pause.extra);
     let confirmed = on_all(sessions, Session::confirm)?;
-    let paused = began.elapsed().min(max_pause);
+    let paused = began.elapsed().min(pause.max);
 
     let (mut sources, mut parts) = (BTreeMap::new(), Vec::new());
     for ((store, session), regions) in sessions.iter().zip(confirmed) {

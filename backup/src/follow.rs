@@ -1,9 +1,10 @@
 //! Archives the change journal, and takes a base backup whenever none leads up to it.
 //!
 //! The location is the only state: each *run* begins with its listing. One thread turns the feed
-//! into segments, and never waits for the meta servers. A second takes the base meanwhile, because
-//! that may take longer than the journal is kept. A third is the [`watcher`].
+//! into segments, and never waits for the meta servers. A second takes the [`base`] meanwhile,
+//! because that may take longer than the journal is kept. A third is the [`watcher`].
 
+mod base;
 mod watcher;
 
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,24 +16,22 @@ use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::journal::{Id, Page, Position};
 use neokv_inspect::Source;
 
-use self::watcher::{NAP, Run, Watcher};
+use self::watcher::{NAP, Run, Watcher, flatten, line};
 pub use self::watcher::{Options, Origin};
-use crate::archive::{Archive, Base, Journal, Name};
-use crate::create;
-use crate::error::{BackupError, ErrorKind};
+use crate::archive::Archive;
+use crate::checkpoint::Checkpoint;
+use crate::error::BackupError;
 use crate::feed::Feed;
 use crate::location::Location;
-use crate::progress::Progress;
+use crate::segment::{Journal, Name, Tip};
 use crate::target::Target;
+use crate::{catalog, history};
 
 /// A segment is written once its changes take this much memory.
 const SEGMENT_BYTES: usize = 16 << 20;
 
 /// The pause before a run or a read is tried again.
 const RETRY: Duration = Duration::from_millis(500);
-
-/// The first and the longest pause before a base is tried again.
-const BASE_RETRY: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(900)];
 
 /// How long it goes on to catch up after it was told to stop.
 const DRAIN: Duration = Duration::from_secs(5);
@@ -61,25 +60,34 @@ pub fn follow(
         let hint = "enable it with CONFIG SET journal-retention 1d, which needs format level 6";
         return Err(BackupError::usage("the change journal is off", why, hint));
     }
-    let done = Followed::default();
+    let (done, source) = (Followed::default(), (target, origin));
     let mut follower = Follower { location, feed, stop, log, done, is_waiting: false };
-    while !stop.load(Ordering::Relaxed) {
-        match identify(target, &mut follower.feed) {
-            Ok((source, level, [oldest, now])) => {
-                let journal = Journal::new(source, now.generation);
-                let run = Run::new((target, origin), location, options, (source, journal));
-                follower.run(&run, level, [oldest.position, now.position])?;
-            }
-            Err(why) => follower.wait(&why),
+    loop {
+        // A signal between two runs, or a gap that the last one has found, needs one more.
+        let is_last = stop.load(Ordering::Relaxed);
+        if follower.attempt(source, options)? || is_last {
+            return Ok(follower.done);
         }
     }
-    Ok(follower.done)
 }
 
-/// The source's id and format level, and the oldest and the newest cursor of its journal.
-fn identify(target: &dyn Target, feed: &mut Feed<'_>) -> Result<(u64, u32, [Id; 2]), String> {
-    let now = watcher::flatten(feed.now(true))?;
-    let oldest = watcher::flatten(feed.oldest())?;
+/// The source as a run finds it.
+struct Identity {
+    source: u64,
+    level: u32,
+    journal: Journal,
+    /// The oldest and the newest cursor.
+    oldest: Position,
+    now: Id,
+}
+
+/// Does not advance the journal, which would hide that an idle copy is behind its archive.
+fn identify(
+    (target, origin): (&dyn Target, &dyn Origin),
+    feed: &mut Feed<'_>,
+) -> Result<Identity, String> {
+    let now = flatten(feed.end())?;
+    let oldest = flatten(feed.oldest())?;
     let read = || -> Result<_, BackupError> {
         if target.asks_cluster()? {
             return Ok(target.describe()?.cluster.map(|it| (it.id, it.level)));
@@ -87,10 +95,11 @@ fn identify(target: &dyn Target, feed: &mut Feed<'_>) -> Result<(u64, u32, [Id; 
         let source = target.session()?.map(|it| Source::online(&it, 0)).transpose()?;
         Ok(source.and_then(|it| it.identity).map(|it| (it.cluster_id, it.format_version)))
     };
-    let found = read().map_err(|error| error.in_one_line())?;
-    let found = found.filter(|_| oldest.generation == now.generation);
+    let found = read().map_err(line)?.filter(|_| oldest.generation == now.generation);
     let (source, level) = found.ok_or("the server or its journal is restarting")?;
-    Ok((source, level, [oldest, now]))
+    let catalog = origin.catalog(source, None).map_err(line)?.unwrap_or_default();
+    let journal = Journal { history: history::of(source, &catalog), generation: now.generation };
+    Ok(Identity { source, level, journal, oldest: oldest.position, now })
 }
 
 struct Follower<'a> {
@@ -109,54 +118,132 @@ struct Open {
     ahead: Archive,
     level: u32,
     previous: Option<Name>,
+    /// The tip as this run has last read or written it.
+    tip: Option<Tip>,
+    /// Where the page begins.
+    start: Checkpoint,
     page: Page,
     weight: usize,
     since: Instant,
+    /// Whether the source was found to contradict the archive.
+    has_forked: bool,
 }
 
 impl Follower<'_> {
-    /// Archives until it is stopped, or the listing must be read again.
-    fn run(
+    /// Makes a run if the source continues its history. Returns whether the follower has finished.
+    fn attempt(
+        &mut self,
+        source: (&dyn Target, &dyn Origin),
+        options: Options<'_>,
+    ) -> Result<bool, BackupError> {
+        // Also before the listing, which is too costly to repeat while the source is down.
+        if let Err(why) = identify(source, &mut self.feed) {
+            self.wait(&why);
+            return Ok(self.stop.load(Ordering::Relaxed));
+        }
+        let last_backup = catalog::ids(self.location)?.last().map_or(0, |id| id.number);
+        let listed = Archive::read(self.location)?;
+        let Ok(found) = identify(source, &mut self.feed) else { return Ok(false) };
+        let run = Run::new(source, self.location, options, (found.source, found.journal));
+        match history::has_forked(&mut self.feed, (self.location, &listed), found.journal)? {
+            Ok(false) => {
+                let mut open = self.resume(&run, &found, listed)?;
+                return self.run(&run, &mut open, last_backup);
+            }
+            Ok(true) => self.fork(&run),
+            Err(why) => self.wait(&why.to_string()),
+        }
+        Ok(false)
+    }
+
+    /// Chooses the base and the first cursor of a run.
+    fn resume(
         &mut self,
         run: &Run<'_>,
-        level: u32,
-        [oldest, now]: [Position; 2],
-    ) -> Result<(), BackupError> {
-        let mut ahead = Archive::read(self.location)?;
+        found: &Identity,
+        listed: Archive,
+    ) -> Result<Open, BackupError> {
         // The earliest end that the journal still has, so that a gap is filled if it can be.
-        let bases = ahead.bases.iter().rev().filter(|base| base.journal == run.journal);
-        let ends = bases.map(|base| (ahead.reach(base), base)).filter(|(end, _)| *end >= oldest);
-        let (cursor, base) = ends.min_by_key(|(end, _)| *end).unzip();
-        let (cursor, base) = (cursor.unwrap_or(now), base.cloned());
-        let previous = base.as_ref().and_then(|base| ahead.last_after(run.journal, base.start));
-        ahead.segments.retain(|it| it.journal == run.journal && it.end > cursor);
-        ahead.segments.shrink_to_fit();
-        let (id, needs_base) = (run.journal.id(cursor), base.is_none());
+        let bases = listed.bases.iter().filter(|base| base.journal == run.journal);
+        let ends = bases.map(|base| (listed.reach(base), base)).filter(|it| it.0 >= found.oldest);
+        let base = ends.min_by_key(|(end, _)| *end).map(|(_, base)| base.clone());
+        let previous = base.as_ref().and_then(|base| listed.last_after(run.journal, base.start));
+        let start = match (previous, &base) {
+            (Some(previous), _) => previous.checkpoint(self.location)?,
+            (None, Some(base)) => base.checkpoint.clone(),
+            (None, None) => Checkpoint::at(found.now),
+        };
+        let id = start.cursor;
         (self.log)(&match &base {
             Some(base) => format!("archiving after {id}, on top of backup {}", base.id),
             None => format!("archiving after {id}, and taking a base backup"),
         });
         run.state().base = base;
-        run.state().archived = cursor;
-        let page = Page::empty(cursor, cursor);
-        let mut open = Open { ahead, level, previous, page, weight: 0, since: Instant::now() };
+        run.state().archived = id.position;
+        self.feed.resume(start.clone());
+        let tip = listed.tips.iter().find(|it| it.newest.journal.history == run.journal.history);
+        Ok(Open {
+            ahead: listed.beyond(run.journal, id.position),
+            level: found.level,
+            previous,
+            tip: tip.cloned(),
+            start,
+            page: Page::empty(id.position, id.position),
+            weight: 0,
+            since: Instant::now(),
+            has_forked: false,
+        })
+    }
+
+    /// Archives until it is stopped, or the listing must be read again. Returns whether the
+    /// follower has finished.
+    fn run(
+        &mut self,
+        run: &Run<'_>,
+        open: &mut Open,
+        last_backup: u64,
+    ) -> Result<bool, BackupError> {
+        let cursor = open.page.after;
         std::thread::scope(|scope| {
             scope.spawn(|| Watcher::watch(run));
-            let base = needs_base.then(|| scope.spawn(|| take_base(run, cursor)));
-            let archived = self.archive(run, &mut open);
+            let base = scope.spawn(|| base::maintain(run, cursor, last_backup));
+            let archived = self.archive(run, open);
             run.end();
-            let taken = base.map_or(Ok(Ok(())), |thread| thread.join());
-            archived.and(taken.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            archived.and(base.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
         })?;
-        if self.stop.load(Ordering::Relaxed) {
-            self.drain(run, &mut open)?;
-        }
-        self.done.until_ms = run.restorable_ms();
-        if let Err(why) = run.record() {
-            run.say(format!("failed to record the progress: {why}"));
+        let is_stopped = self.stop.load(Ordering::Relaxed);
+        if is_stopped && !open.has_forked {
+            self.drain(run, open)?;
         }
         self.relay(run);
-        Ok(())
+        self.done.until_ms = None;
+        if open.has_forked {
+            self.fork(run);
+        } else if base::has_gap(run)? {
+            (self.log)(
+                "segments are missing from the location; archiving them again, or taking a new \
+                 base backup if the journal no longer has them",
+            );
+            return Ok(false);
+        } else {
+            self.done.until_ms = run.restorable_ms();
+            if let Err(why) = run.record() {
+                (self.log)(&format!("failed to record the progress: {why}"));
+            }
+        }
+        Ok(is_stopped)
+    }
+
+    /// Gives the source a new history, for which the next run takes a base.
+    fn fork(&mut self, run: &Run<'_>) {
+        let fork = history::begin(run.target, run.source, run.journal.history);
+        match fork.recorded {
+            Ok(()) => (self.log)(&fork.message),
+            Err(error) => self.wait(&format!(
+                "it contradicts the archive, and failed to begin a new history: {}",
+                line(error)
+            )),
+        }
     }
 
     fn archive(&mut self, run: &Run<'_>, open: &mut Open) -> Result<(), BackupError> {
@@ -190,6 +277,7 @@ impl Follower<'_> {
                 if std::mem::take(&mut self.is_waiting) {
                     (self.log)("the change feed is available again");
                 }
+                run.state().observe(resolved.position.timestamp);
                 open.weight += page.weight();
                 open.page.end = page.end;
                 open.page.changes.extend(page.changes);
@@ -199,6 +287,11 @@ impl Follower<'_> {
                     // Fewer and larger pages cost the stores less.
                     std::thread::sleep(NAP);
                 }
+            }
+            Err(refusal) if self.feed.seen().is_disowned_by(&refusal) => {
+                open.has_forked = true;
+                run.end();
+                return Ok(false);
             }
             Err(FeedError::Lost(_)) => {
                 (self.log)(&format!(
@@ -217,15 +310,26 @@ impl Follower<'_> {
         let name = Name { journal: run.journal, after: open.page.after, end: open.page.end };
         if name.after == name.end {
             return Ok(());
+        } else if !self.agrees_with_tip(run, open)? {
+            run.end();
+            return Ok(());
         }
+        // Once a gap is filled, the run goes on after the segments that follow it.
         let last = open.ahead.last_after(run.journal, name.end).unwrap_or(name);
+        if last != name {
+            self.feed.resume(last.checkpoint(self.location)?);
+        }
+        let start = std::mem::replace(&mut open.start, self.feed.seen().clone());
+        assert_eq!(open.start.cursor.position, last.end, "the evidence is of another cursor");
         let page = std::mem::replace(&mut open.page, Page::empty(last.end, last.end));
         (open.weight, open.since) = (0, Instant::now());
         let head = JournalSegment {
             source: run.source,
+            history: run.journal.history,
             generation: run.journal.generation.into(),
             level: open.level,
             previous: open.previous.replace(last).map(|it| it.to_string()).unwrap_or_default(),
+            last_records: start.ids(),
             ..run.take_marks(name.end)
         };
         self.done.segments += 1;
@@ -233,7 +337,31 @@ impl Follower<'_> {
         self.location.put(&name.path(), Segment { head, page }.into_file())?;
         tracing::debug!("wrote {}", name.path());
         run.state().archived = last.end;
+        let is_behind = |tip: &Tip| tip.newest.journal != run.journal || tip.newest.end < last.end;
+        if open.tip.as_ref().is_none_or(is_behind) {
+            let tip = open.tip.insert(Tip { newest: last, end: open.start.clone() });
+            tip.write(self.location, open.level)?;
+        }
         Ok(())
+    }
+
+    /// Whether another archiver that has moved the tip, if any, is known to follow the same source.
+    fn agrees_with_tip(&mut self, run: &Run<'_>, open: &mut Open) -> Result<bool, BackupError> {
+        let found = Tip::read(self.location, run.journal.history)?;
+        let is_foreign = match found.as_ref().filter(|_| found != open.tip) {
+            None => Ok(false),
+            Some(tip) if tip.newest.journal == run.journal => self.feed.disowns(&tip.end)?,
+            // Two generations of one source cannot cover the same time.
+            Some(tip) => match self.feed.oldest()? {
+                Ok(oldest) if oldest.generation != run.journal.generation => return Ok(false),
+                oldest => oldest.map(|oldest| tip.newest.end > oldest.position),
+            },
+        };
+        open.has_forked |= is_foreign == Ok(true);
+        if is_foreign == Ok(false) {
+            open.tip = found;
+        }
+        Ok(is_foreign == Ok(false))
     }
 
     fn wait(&mut self, why: &str) {
@@ -246,48 +374,5 @@ impl Follower<'_> {
     fn relay(&mut self, run: &Run<'_>) {
         let lines = std::mem::take(&mut run.state().lines);
         lines.iter().for_each(|line| (self.log)(line));
-    }
-}
-
-/// Tries until there is a base from which the changes after `cursor` go on, or the run ends.
-fn take_base(mut run: &Run<'_>, cursor: Position) -> Result<(), BackupError> {
-    let [mut pause, max_pause] = BASE_RETRY;
-    while !run.has_ended() {
-        let why = match create::create(run.target, run.location, run.options.base, &mut run) {
-            Ok(created) => match Base::of(&created.backup) {
-                Some(base) if base.journal == run.journal && base.start >= cursor => {
-                    run.say(format!("created the base backup {}", base.id));
-                    run.state().base = Some(base);
-                    break;
-                }
-                _ => "the journal was restarted meanwhile".into(),
-            },
-            Err(_) if run.has_ended() => break,
-            Err(
-                error @ (BackupError::Usage { .. }
-                | BackupError::Failed { code: ErrorKind::Location, .. }),
-            ) => {
-                run.end();
-                return Err(error);
-            }
-            Err(error) => error.in_one_line(),
-        };
-        run.say(format!("failed to take a base backup, and trying again in {pause:?}: {why}"));
-        run.sleep(pause);
-        pause = max_pause.min(pause * 2);
-    }
-    Ok(())
-}
-
-/// A service has no progress bar.
-impl Progress for &Run<'_> {
-    fn show(&mut self, _: &str, _: (u64, u64), _: u64) {}
-
-    fn say(&mut self, activity: &str) {
-        tracing::debug!("{activity}");
-    }
-
-    fn is_cancelled(&self) -> bool {
-        self.has_ended()
     }
 }

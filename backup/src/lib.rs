@@ -4,6 +4,7 @@
 //! LOCATION/manifests/7-20261226T020000Z-3fa1c2d9   one for each backup, written last
 //! LOCATION/data/SHA-256                            rows; shared between backups
 //! LOCATION/journal/3fa1c2d9_AFTER_END              the changes between two IDs
+//! LOCATION/tips/3fa1c2d9                           names the newest of those
 //! LOCATION/locks/create-…, prune-…                 only while such a command runs
 //! ```
 //!
@@ -15,11 +16,15 @@
 //! | `error` | why work has failed |
 //! | `progress`, `target` | what the caller provides |
 //! | `cut` | the whole keyspace at one instant |
-//! | `feed` | the changes since a cut |
+//! | `checkpoint`, `feed` | the changes since a cut |
+//! | `snapshot` | a cut that one ID of the feed continues |
 //! | `s3` | retries, timeouts and certificates for a bucket |
 //! | `location` | a directory or a bucket |
 //! | `catalog` | which backups a location holds, and reading them |
+//! | `segment`, `fetch` | the files of archived changes, and reading them |
 //! | `archive` | which changes it holds, and to which times they lead |
+//! | `history` | keeps diverged copies of one server apart |
+//! | `chain`, `verify` | whether the archived changes fit together |
 //! | `replay` | the changes from a backup up to a time |
 //! | `lock` | keeps `prune` from deleting what a running `create` needs |
 //! | `boundary` | where data files end, so that backups share most of them |
@@ -36,6 +41,8 @@ pub mod archive;
 mod boundary;
 #[doc(hidden)]
 pub mod catalog;
+mod chain;
+mod checkpoint;
 #[doc(hidden)]
 pub mod cluster;
 #[doc(hidden)]
@@ -46,8 +53,10 @@ pub mod cut;
 pub mod error;
 #[doc(hidden)]
 pub mod feed;
+mod fetch;
 #[doc(hidden)]
 pub mod follow;
+mod history;
 #[doc(hidden)]
 pub mod location;
 mod lock;
@@ -61,11 +70,15 @@ pub mod prune;
 pub mod replay;
 mod retry;
 mod s3;
+mod segment;
+#[doc(hidden)]
+pub mod snapshot;
 #[doc(hidden)]
 pub mod standalone;
 #[doc(hidden)]
 pub mod target;
 mod upload;
+mod verify;
 #[doc(hidden)]
 pub mod workers;
 

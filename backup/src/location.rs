@@ -30,6 +30,9 @@ pub(crate) const DATA: &str = "data";
 /// The folder of the segments, which earlier releases ignore.
 pub(crate) const JOURNAL: &str = "journal";
 
+/// The folder with the end of each history's archive.
+pub(crate) const TIPS: &str = "tips";
+
 /// One file in a folder of a location.
 #[derive(Clone, Debug)]
 pub(crate) struct Object {
@@ -44,7 +47,7 @@ pub(crate) struct Object {
 pub enum Access {
     Existing,
     Create,
-    /// Also creates the folder of the segments.
+    /// Also creates the folders of the archive.
     Archive,
 }
 
@@ -83,6 +86,11 @@ impl Location {
             None => bucket(text)?,
         };
         Ok(Location { name: text.into(), store, dir, runtime })
+    }
+
+    /// Whether reading a file is a download.
+    pub(crate) fn is_remote(&self) -> bool {
+        self.dir.is_none()
     }
 
     /// A file or folder in it, as messages name it.
@@ -223,9 +231,8 @@ fn directory(dir: &std::path::Path, access: Access) -> Result<Arc<dyn ObjectStor
                 format!("it is in the data directory {store}, and would be lost with it").into()
             );
         }
-        for folder in
-            [DATA, MANIFESTS].into_iter().chain((access == Access::Archive).then_some(JOURNAL))
-        {
+        let of_archive = [JOURNAL, TIPS].into_iter().filter(|_| access == Access::Archive);
+        for folder in [DATA, MANIFESTS].into_iter().chain(of_archive) {
             // A backup holds every key of every namespace.
             DirBuilder::new().recursive(true).mode(0o700).create(dir.join(folder))?;
         }

@@ -80,7 +80,7 @@ impl Contents {
 /// What the meta servers call a restore. Only a run with the same name may resume it.
 pub(crate) fn name(Backup { id, .. }: &Backup, replay: Option<&Replay>) -> String {
     // The backup's whole id would not fit beside the goal.
-    replay.map_or(id.to_string(), |it| format!("{}-{} {}", id.number, id.source, it.options()))
+    replay.map_or(id.to_string(), |it| format!("{}-{:08x} {}", id.number, id.history, it.options()))
 }
 
 /// Refuses a cluster that cannot take the backup. If it is being loaded, returns how many phases

@@ -2,11 +2,12 @@
 
 use std::collections::{HashMap, HashSet};
 
-use crate::archive::{Archive, Base, Name};
+use crate::archive::{Archive, Base};
 use crate::catalog::{self, Backup, BackupId};
 use crate::error::{BackupError, ErrorKind};
-use crate::location::{DATA, JOURNAL, Location, MANIFESTS};
+use crate::location::{DATA, JOURNAL, Location, MANIFESTS, TIPS};
 use crate::lock::Lock;
+use crate::segment::{Name, Tip};
 use crate::target::WritePermit;
 
 /// Files that are deleted at once.
@@ -17,7 +18,7 @@ const DAY_MS: u64 = 86_400_000;
 /// Which backups stay. Either rule is enough to keep one.
 #[derive(Clone, Copy)]
 pub struct Retention {
-    /// This many of each cluster or standalone server.
+    /// This many of each history.
     pub newest: u32,
     /// All of this many days, so that a burst of backups does not displace them.
     pub days: u32,
@@ -31,11 +32,13 @@ pub fn all_but(
 ) -> Result<Vec<BackupId>, BackupError> {
     let since_ms = now_ms.saturating_sub(u64::from(keep.days) * DAY_MS);
     // Without any manifest, this is a wrong path or a partial copy, and every file looks unused.
-    catalog::newest_of_each(location)?;
-    let (mut ids, mut seen) = (catalog::ids(location)?, HashMap::<String, u32>::new());
+    let (mut ids, mut seen) = (catalog::by_age(location)?, HashMap::<u32, u32>::new());
+    if ids.is_empty() {
+        return Err(catalog::missing(location, None));
+    }
     ids.reverse();
     ids.retain(|id| {
-        let count = seen.entry(id.source.clone()).or_default();
+        let count = seen.entry(id.history).or_default();
         *count = count.saturating_add(1);
         *count > keep.newest && (keep.days == 0 || id.is_before(since_ms))
     });
@@ -43,7 +46,7 @@ pub fn all_but(
         // The first hours of those days are restored from the last base before them.
         let (archive, mut sources) = (Archive::read(location)?, HashSet::new());
         for base in archive.bases.iter().rev().filter(|base| base.id.is_before(since_ms)) {
-            if sources.insert(&base.id.source) && archive.reach(base).ms() > since_ms {
+            if sources.insert(base.id.history) && archive.reach(base).ms() > since_ms {
                 ids.retain(|id| *id != base.id);
             }
         }
@@ -76,6 +79,9 @@ pub fn prune(
 
     // A follower holds no lock. A base that it takes later begins after all of these.
     let is_unused = |name: Name| !bases.iter().any(|base| base.needs(&name));
+    let tips = Tip::all(location)?.into_iter().filter(|tip| is_unused(tip.newest));
+    let tips: Vec<_> = tips.map(|tip| format!("{:08x}", tip.newest.journal.history)).collect();
+    sweep(location, &lock, TIPS, |name| tips.iter().any(|tip| tip == name))?;
     let changes = sweep(location, &lock, JOURNAL, |name| Name::parse(name).is_some_and(is_unused))?;
     location.tidy(JOURNAL, |name| Name::parse(name).is_some_and(is_unused))?;
     Ok(data.saturating_add(changes))

@@ -2,29 +2,39 @@
 //!
 //! A restore stops *before* its goal, so the time or the ID of a mistake leaves that mistake out.
 
+mod choice;
+mod warnings;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use neokv_encoding::backup::file::DataFile;
-use neokv_encoding::backup::proto::JournalSchema;
 use neokv_encoding::backup::rows;
 use neokv_encoding::backup::segment::Segment;
-use neokv_encoding::explain;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::{Change, Effect, EffectWriter, Id, Position};
 use neokv_encoding::key::SubkeyFamilyRef;
 use neokv_encoding::slot::SlotRange;
 use neokv_redis::namespace::{DATABASES, database_of, in_database};
 
-use crate::archive::{self, Archive, Base, Name};
+pub use self::choice::Goal;
+use self::choice::{check_latest, choose, latest};
+use self::warnings::Evidence;
+use crate::archive::{self, Archive, Base};
 use crate::catalog::{Backup, BackupId};
-use crate::error::{BackupError, ErrorKind};
+use crate::chain::{self, Chain};
+use crate::error::BackupError;
 use crate::feed::Clocks;
+use crate::fetch::Fetcher;
 use crate::location::Location;
 use crate::progress::Progress;
+use crate::segment::Name;
 
 /// Changes are applied in batches that take about this much memory.
 const BATCH_BYTES: usize = 16 << 20;
+
+/// How many segments after the goal are searched for the next catalog.
+const SEGMENTS_AFTER_END: usize = 4;
 
 /// Flushes of several Regions within this time may be one command.
 const ONE_FLUSH_MS: u64 = 1000;
@@ -32,24 +42,15 @@ const ONE_FLUSH_MS: u64 = 1000;
 /// A flush so shortly before the goal is probably what the user wants to undo.
 const RECENT_FLUSH_MS: u64 = 60_000;
 
-/// Where a restore stops.
-#[derive(Clone, Copy)]
-pub struct Goal {
-    /// The first change that is left out; `None` for the end of the archive.
-    pub before: Option<Id>,
-    /// Whether it goes back from there to the last cut.
-    pub at_cut: bool,
-    /// Whether an older backup of the same source may be the base.
-    pub with_older: bool,
-}
-
 /// The changes to replay. All their segments have been read and checked once.
 pub struct Replay {
-    base: Clocks,
+    base: Base,
     /// The cursor after the last change.
     end: Position,
     cut: Option<Clocks>,
-    segments: Vec<Name>,
+    /// Each with the size of its file.
+    segments: Vec<(Name, u64)>,
+    fetcher: Fetcher,
     /// After SWAPDB, the index of each stored database.
     indexes: Option<[u8; 16]>,
     /// The stored namespaces that they write to.
@@ -64,6 +65,8 @@ pub struct Replay {
     pub next: Option<(Id, Effect)>,
     /// A flush among them that is shortly before their end.
     pub recent_flush: Option<Id>,
+    /// How the result may differ from the source at that time.
+    pub warnings: Vec<String>,
 }
 
 /// Chooses a base that is not newer than `newest`, and gives it the catalog as of the goal. There
@@ -75,22 +78,27 @@ pub fn plan(
     progress: &mut dyn Progress,
 ) -> Result<(Backup, Option<Replay>), BackupError> {
     let mut archive = Archive::read(location)?;
-    archive.bases.retain(|it| it.id.source == newest.source);
+    archive.bases.retain(|it| it.id.history == newest.history);
     let Some(before) = goal.before.or_else(|| latest(&archive, &newest)) else {
-        return Ok((Backup::read(location, newest)?, None));
+        let backup = Backup::read(location, newest)?;
+        check_latest(location, &archive, &backup, backup.manifest.time_ms)?;
+        return Ok((backup, None));
     };
     let end = before.position.previous();
     let base = choose(location, &archive, (&newest, goal), before)?;
     let mut backup = Backup::read(location, base.id.clone())?;
+    if goal.before.is_none() {
+        check_latest(location, &archive, &backup, end.ms())?;
+    }
     let manifest = &backup.manifest;
-    let clocks = manifest.journal.as_ref().and_then(archive::clocks);
     // Whether a unit goes on shows in its earlier changes, so nothing after `end` is needed.
-    let segments = archive.segments.iter().filter(|it| base.needs(it) && it.after < end);
+    let segments = archive.files().filter(|(it, _)| base.needs(it) && it.after < end);
     let mut replay = Replay {
-        base: clocks.ok_or_else(|| outside(location, &archive, goal, before))?,
+        base: base.clone(),
         end,
         cut: None,
-        segments: segments.copied().collect(),
+        segments: segments.collect(),
+        fetcher: Fetcher::keeping(location),
         indexes: manifest.database_indexes().filter(|_| manifest.database_order != 0),
         namespaces: BTreeSet::new(),
         first_flushes: BTreeMap::new(),
@@ -98,11 +106,23 @@ pub fn plan(
         last: None,
         next: None,
         recent_flush: None,
+        warnings: Vec::new(),
     };
     if goal.at_cut {
         replay.go_to_cut(location)?;
     }
-    let flushes = replay.survey(location, &mut backup, progress)?;
+    let mut evidence = Evidence::new(base, replay.end.timestamp);
+    let flushes = replay.survey(location, &mut backup, &mut evidence, progress)?;
+    // A catalog that changed just before the end was archived after it.
+    let later = archive.segments.iter().filter(|it| base.needs(it) && it.after >= replay.end);
+    for name in later.take(SEGMENTS_AFTER_END) {
+        if evidence.is_open()
+            && let Ok(segment) = replay.fetcher.read(location, *name)
+        {
+            evidence.look_ahead(&segment.head, &backup.manifest);
+        }
+    }
+    replay.warnings = evidence.warnings(&archive, base);
     replay.check(&flushes)?;
     if goal.before.is_some() && !goal.at_cut {
         replay.check_end(
@@ -112,75 +132,6 @@ pub fn plan(
         )?;
     }
     Ok((backup, Some(replay)))
-}
-
-/// The newest base that the goal allows, and whose changes lead up to `before`.
-fn choose<'a>(
-    location: &Location,
-    archive: &'a Archive,
-    (newest, goal): (&BackupId, Goal),
-    before: Id,
-) -> Result<&'a Base, BackupError> {
-    let end = before.position.previous();
-    let is_named = |base: &Base| !goal.with_older && base.id == *newest;
-    let is_of = |base: &&Base| match before.generation {
-        0 => is_named(base) || archive.superseded_at(base).is_none_or(|at| end <= at),
-        generation => generation == base.journal.generation,
-    };
-    let earlier = || archive.bases.iter().rev().filter(is_of).filter(|base| base.end <= end);
-    let allowed = || earlier().filter(|base| goal.with_older || is_named(base));
-    let covers = |base: &&Base| archive.reach(base) >= end;
-    if let Some(base) = allowed().find(covers) {
-        return Ok(base);
-    } else if let Some(other) = earlier().find(covers) {
-        let (code, what) = (ErrorKind::Missing, "that backup does not lead to that time");
-        let (place, hint) = (location.name.clone(), "pass that one to --backup");
-        let why = format!("the time is covered by backup {}", other.id);
-        return Err(BackupError::Failed { code, what, place, why, hint });
-    }
-    let gap = allowed().next().map(|base| gap_after(location, archive, base)).transpose()?;
-    Err(gap.flatten().unwrap_or_else(|| outside(location, archive, goal, before)))
-}
-
-/// The end of the last whole record after a backup, even beyond a gap, which must be reported.
-fn latest(archive: &Archive, backup: &BackupId) -> Option<Id> {
-    let base = archive.bases.iter().find(|base| base.id == *backup)?;
-    let end = archive.segments.iter().filter(|it| base.needs(it)).map(|it| it.end).max()?;
-    (end >= base.end).then(|| base.journal.id(Position::before(end.timestamp)))
-}
-
-/// An error that names the segment which is missing where the changes after a base end.
-fn gap_after(
-    location: &Location,
-    archive: &Archive,
-    base: &Base,
-) -> Result<Option<BackupError>, BackupError> {
-    let reached = archive.reach(base);
-    let next = archive.segments.iter().find(|it| base.needs(it) && it.after > reached);
-    let next = next.map(|name| name.read(location)).transpose()?;
-    Ok(next.and_then(|next| archive::missing(location, reached, &next)))
-}
-
-fn outside(location: &Location, archive: &Archive, goal: Goal, asked: Id) -> BackupError {
-    let utc = |ms| explain::utc(ms).unwrap_or_else(|| format!("{ms} ms"));
-    let spans = archive.intervals().into_iter();
-    let spans: Vec<_> =
-        spans.map(|it| format!("{} to {}", utc(it.from_ms), utc(it.to_ms))).collect();
-    let is_known = |base: &Base| [0, base.journal.generation].contains(&asked.generation);
-    let time = utc(asked.position.ms());
-    let why = if spans.is_empty() {
-        format!("no archived changes lead to {time}; neoctl backup follow archives them")
-    } else if archive.bases.iter().any(is_known) {
-        format!("{time} is not within {}", spans.join(", or "))
-    } else {
-        format!("the change {asked} of {time} is from another journal")
-    };
-    let (code, what) = (ErrorKind::Missing, "the archive does not cover that time");
-    let hint = match goal.before {
-        Some(_) => "choose a time from neoctl backup list LOCATION, or use --to latest",
-        None => "the newest changes follow a gap; choose a time from neoctl backup list LOCATION",
-    };
-    BackupError::Failed { code, what, place: location.name.clone(), why, hint }
 }
 
 /// The flushes of one namespace that may belong to its last FLUSHDB or FLUSHALL.
@@ -220,15 +171,15 @@ impl Replay {
     }
 
     fn id(&self, position: Position) -> Id {
-        Id { generation: self.base.generation, position }
+        self.base.journal.id(position)
     }
 
     /// Moves the end back to the first millisecond for which the last cut is chosen.
     fn go_to_cut(&mut self, location: &Location) -> Result<(), BackupError> {
-        let base_end = self.base.end().position;
-        let mut found = (archive::ceil_ms(base_end), self.base.clone());
-        for name in self.segments.iter().rev() {
-            let head = name.read(location)?.head;
+        let base_end = self.base.end;
+        let mut found = (archive::ceil_ms(base_end), self.base.clocks.clone());
+        for (name, _) in self.segments.iter().rev() {
+            let head = self.fetcher.read(location, *name)?.head;
             // A cut that overlaps the base may be the earlier of the two.
             let cuts = head.cuts.iter().filter_map(archive::clocks);
             let cuts = cuts.filter(|cut| cut.start().position >= base_end);
@@ -239,7 +190,7 @@ impl Replay {
             }
         }
         (self.end, self.cut) = (Position::before_ms(found.0), Some(found.1));
-        self.segments.retain(|it| it.after < self.end);
+        self.segments.retain(|(it, _)| it.after < self.end);
         Ok(())
     }
 
@@ -248,6 +199,7 @@ impl Replay {
         &mut self,
         location: &Location,
         Backup { manifest, .. }: &mut Backup,
+        evidence: &mut Evidence,
         progress: &mut dyn Progress,
     ) -> Result<Flushes, BackupError> {
         let (mut namespaces, mut flushes) = (BTreeSet::new(), Flushes::new());
@@ -256,15 +208,9 @@ impl Replay {
         // The first change of a unit that has not ended, and the number of its changes.
         let mut open: Option<(Change, u64)> = None;
         let imports: Vec<_> = manifest.catalog.iter().flat_map(|it| it.importing()).collect();
-        let mut schema_at = self.base.end().position.timestamp;
         self.read(location, ("verifying changes", progress), |Segment { head, page }| {
             manifest.level = manifest.level.max(head.level);
-            for JournalSchema { timestamp, catalog, cluster, namespaces } in head.schemas {
-                if schema_at < timestamp && timestamp <= self.end.timestamp {
-                    (schema_at, manifest.catalog) = (timestamp, catalog);
-                    (manifest.cluster, manifest.namespaces) = (cluster, namespaces);
-                }
-            }
+            evidence.add(&head, manifest);
             for change in page.changes {
                 if !self.includes(change.position) {
                     next.get_or_insert(change);
@@ -329,7 +275,7 @@ impl Replay {
                 .then_some(flush)
         };
         for name in segments.filter(|it| it.end > self.end && Some(it.after.ms()) <= until_ms) {
-            let changes = match name.read(location) {
+            let changes = match self.fetcher.read(location, *name) {
                 // The times before a corrupt segment stay restorable.
                 Err(error) if error.is_bad_file() => continue,
                 read => read?.page.changes,
@@ -397,20 +343,25 @@ impl Replay {
         (activity, progress): (&str, &mut dyn Progress),
         mut each: impl FnMut(Segment) -> Result<(), BackupError>,
     ) -> Result<(), BackupError> {
-        let (mut cursor, mut bytes) = (self.base.start().position, 0);
-        for (done, name) in (0..).zip(&self.segments) {
+        let (mut cursor, mut bytes) = (self.base.start, 0);
+        let (mut chain, mut done) = (Chain::default(), 0);
+        self.fetcher.for_each(location, &self.segments, |name, segment| {
             progress.show(activity, (done, self.segments.len() as u64), bytes);
-            let mut segment = name.read(location)?;
+            done += 1;
+            let mut segment = segment?;
+            chain::check_base(location, &self.base, (name, &segment))?;
+            if let Some(at) = chain.add(&segment).filter(|at| *at <= self.end) {
+                return Err(chain::forked_at(location, name, at));
+            }
             let changes = &mut segment.page.changes;
-            changes.retain(|it| it.position > cursor && !self.base.holds(it.position));
+            changes.retain(|it| it.position > cursor && !self.base.clocks.holds(it.position));
             if let Some(indexes) = self.indexes {
                 changes.iter_mut().try_for_each(|it| renumber(&mut it.effect, indexes))?;
             }
             cursor = cursor.max(name.end);
             bytes += segment.page.weight() as u64;
-            each(segment)?;
-        }
-        Ok(())
+            each(segment)
+        })
     }
 }
 

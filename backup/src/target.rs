@@ -42,6 +42,8 @@ pub trait Target: Sync {
     fn describe(&self) -> Result<DescribeReply, BackupError>;
     /// The catalog of the cluster with this id.
     fn catalog(&self, cluster: u64) -> Result<Catalog, BackupError>;
+    /// Sets [`Catalog::history`] on the cluster or server with the id `source`.
+    fn record_history(&self, source: u64, history: u32) -> Result<(), BackupError>;
     /// The status of every meta server.
     fn meta_statuses(&self) -> Result<Vec<MetaStatus>, BackupError>;
 }

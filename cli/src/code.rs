@@ -130,7 +130,8 @@ codes! {
          records only later changes; see docs/changes.md.";
     CHANGES_LOST = "NEO-C-0010", NotUnderstood, "The journal no longer has the requested changes",
         "Redis clients get CHANGESLOST for this. The changes were trimmed by journal-retention or \
-         journal-size, or the journal has restarted since the ID was given out.";
+         journal-size, the journal has restarted since the ID was given out, or that is from \
+         another copy of the data.";
     FEED_STALLED = "NEO-C-0011", NoAnswer, "The change feed is stalled",
         "The feed orders the changes of all Regions, so one without a quorum or with a long script \
          holds it up. neoctl doctor names the Region. It is safe to run the command again.";

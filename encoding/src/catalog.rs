@@ -16,6 +16,7 @@ use prost::Message;
 
 use crate::audit::{Record, Trail};
 use crate::error::DecodeError;
+use crate::journal::Id;
 use crate::level;
 use crate::meta::Name;
 use crate::meta::proto::{self, record::Kind};
@@ -54,6 +55,12 @@ pub const USERS: &str = "user";
 
 /// A namespace's section of function libraries.
 pub const LIBRARIES: &str = "library";
+
+/// The entry of [`Catalog::history`].
+const HISTORY: &str = "backup/history";
+
+/// How the entries of [`Catalog::feed_start`] begin. The id of a namespace follows.
+const FEED_START: &str = "feed-start/";
 
 /// The entry of [`Catalog::has_split_request`].
 const SPLIT_REQUEST: &str = "scheduler/split";
@@ -185,6 +192,39 @@ impl Catalog {
     #[doc(hidden)]
     pub fn request_splits(&mut self) {
         self.global.insert(SPLIT_REQUEST.into(), "on".into());
+    }
+
+    /// The id under which backups are filed since the data was found to have forked.
+    #[doc(hidden)]
+    pub fn history(&self) -> Option<u32> {
+        u32::from_str_radix(str::from_utf8(self.global.get(HISTORY)?).ok()?, 16).ok()
+    }
+
+    /// Sets [`Catalog::history`].
+    #[doc(hidden)]
+    pub fn set_history(&mut self, history: u32) {
+        self.global.insert(HISTORY.into(), format!("{history:08x}").into());
+    }
+
+    /// The oldest cursor of the change feed for a namespace whose id another tenant had before.
+    #[doc(hidden)]
+    pub fn feed_start(&self, namespace: u32) -> Option<Id> {
+        str::from_utf8(self.global.get(&format!("{FEED_START}{namespace}"))?).ok()?.parse().ok()
+    }
+
+    /// Sets [`Catalog::feed_start`]. The entry outlives its namespace.
+    #[doc(hidden)]
+    pub fn set_feed_start(&mut self, namespace: u32, start: Id) {
+        self.global.insert(format!("{FEED_START}{namespace}"), start.to_string().into());
+    }
+
+    /// Leaves out what it says about backups and the journal, which a restored copy does not share.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_backup(mut self) -> Catalog {
+        (self.last_backup_ms, self.archived_ms) = (0, 0);
+        self.global.retain(|name, _| name != HISTORY && !name.starts_with(FEED_START));
+        self
     }
 
     /// The namespaces that have entries.

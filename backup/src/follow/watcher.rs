@@ -5,17 +5,19 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use neokv_encoding::backup::proto::{JournalCut, JournalSchema, JournalSegment};
+use neokv_encoding::backup::proto::{JournalCut, JournalSchema, JournalSegment, JournalWatch};
 use neokv_encoding::catalog::Catalog;
+use neokv_encoding::hlc;
 use neokv_encoding::journal::Position;
 
-use crate::archive::{Base, Journal};
+use crate::archive::Base;
 use crate::cut::Cut;
 use crate::error::BackupError;
 use crate::feed::{Answered, Clocks, Feed};
 use crate::location::Location;
+use crate::segment::Journal;
 use crate::target::Target;
-use crate::{catalog, create};
+use crate::{create, history, now_ms};
 
 /// The longest sleep between two looks at whether the run has ended.
 pub(super) const NAP: Duration = Duration::from_millis(50);
@@ -71,9 +73,28 @@ pub(super) struct State {
     pub(super) lines: Vec<String>,
     cuts: Vec<Clocks>,
     schemas: Vec<JournalSchema>,
+    /// The last one is of the current catalog.
+    watches: Vec<JournalWatch>,
+    /// A recent timestamp of the journal, and when it was learned.
+    clock: Option<(u64, Instant)>,
     recorded_ms: u64,
     is_announced: bool,
     has_ended: bool,
+}
+
+impl State {
+    /// An estimate of the journal's present timestamp, which costs no tick.
+    fn now(&self) -> Option<u64> {
+        let (timestamp, at) = self.clock?;
+        Some(timestamp.saturating_add(hlc::from_ms(at.elapsed().as_millis().try_into().ok()?)))
+    }
+
+    /// Corrects that estimate if the feed has got further.
+    pub(super) fn observe(&mut self, timestamp: u64) {
+        if self.now().is_some_and(|now| now < timestamp) {
+            self.clock = Some((timestamp, Instant::now()));
+        }
+    }
 }
 
 impl<'a> Run<'a> {
@@ -117,11 +138,23 @@ impl<'a> Run<'a> {
 
     /// Those up to a cursor. A later one must wait, or a restore from a later base would miss it.
     pub(super) fn take_marks(&self, end: Position) -> JournalSegment {
-        let State { cuts, schemas, .. } = &mut *self.state();
+        let mut state = self.state();
+        let (source_ms, archiver_ms) = (state.now().map_or(0, hlc::ms), now_ms());
+        let State { cuts, schemas, watches: all, .. } = &mut *state;
+        let watches: Vec<_> = all.iter().filter(|it| it.since <= end.timestamp).copied().collect();
+        // The last of them may go on in the next segment.
+        all.drain(..watches.len().saturating_sub(1));
         let cuts = cuts.extract_if(.., |cut| cut.end().position <= end);
         let cuts = cuts.map(|cut| JournalCut::from(&cut)).collect();
         let schemas = schemas.extract_if(.., |it| it.timestamp <= end.timestamp).collect();
-        JournalSegment { cuts, schemas, ..JournalSegment::default() }
+        JournalSegment {
+            cuts,
+            schemas,
+            watches,
+            source_ms,
+            archiver_ms,
+            ..JournalSegment::default()
+        }
     }
 
     /// The latest time that can be restored.
@@ -148,7 +181,7 @@ impl<'a> Run<'a> {
         if !is_announced
             && self.origin.catalog(self.source, None)?.is_some_and(|it| it.archived_ms == 0)
         {
-            let since_ms = self.state().archived.ms();
+            let since_ms = self.state().now().map_or_else(now_ms, hlc::ms);
             self.origin.record(self.source, since_ms)?;
         }
         self.state().is_announced = true;
@@ -156,7 +189,7 @@ impl<'a> Run<'a> {
     }
 }
 
-fn line(error: BackupError) -> String {
+pub(super) fn line(error: BackupError) -> String {
     error.in_one_line()
 }
 
@@ -189,7 +222,6 @@ impl<'a> Watcher<'a> {
             if ticked.elapsed() >= TICK_INTERVAL.min(run.options.cut_interval) {
                 ticked = Instant::now();
                 watcher.attempt("advance the journal", Watcher::tick);
-                watcher.attempt("list the backups", |it| it.check_base());
             }
             if cut.elapsed() >= run.options.cut_interval {
                 cut = Instant::now();
@@ -226,31 +258,51 @@ impl<'a> Watcher<'a> {
         let feed = self.feed.insert(feed);
         // A store ends a session that was silent for a minute. The second call has a new one.
         let now = flatten(feed.now(true)).or_else(|_| flatten(feed.now(true)))?;
-        let is_ours = now.generation == self.run.journal.generation;
-        is_ours.then_some(now.position).ok_or_else(|| "the journal was restarted".into())
+        if now.generation != self.run.journal.generation {
+            return Err("the journal was restarted".into());
+        }
+        self.run.state().clock = Some((now.position.timestamp, Instant::now()));
+        Ok(now.position)
     }
 
-    /// A change of a namespace or of the cluster's settings shows in the audit trail.
+    /// Archives the catalog if it has changed, and otherwise notes that it has not.
     fn poll(&mut self) -> Result<(), String> {
-        let Run { target, origin, source, .. } = *self.run;
+        let Run { origin, source, journal, .. } = *self.run;
+        let asked_at = self.run.state().now();
         let version = self.known.as_ref().map(|known| known.version);
-        let Some(new) = origin.catalog(source, version).map_err(line)? else { return Ok(()) };
-        if !self.known.as_ref().is_some_and(|it| it.has_same_entries(&new) && it.trail == new.trail)
-        {
-            let catalog = Some(create::without_records(new.clone()));
-            let mut schema = JournalSchema { catalog, ..JournalSchema::default() };
-            if target.asks_cluster().map_err(line)? {
-                let known = target.describe().map_err(line)?;
-                schema.namespaces = create::namespaces(target, known.leader).map_err(line)?;
-                schema.cluster = known.cluster;
+        if let Some(new) = origin.catalog(source, version).map_err(line)? {
+            if history::of(source, &new) != journal.history {
+                self.run.end();
+                return Ok(());
             }
-            // Stamped last, so that a restore to before a mistaken change never has it.
-            schema.timestamp = self.tick()?.timestamp;
-            let schemas = &mut self.run.state().schemas;
-            schemas.truncate(MAX_SCHEMAS - 1);
-            schemas.push(schema);
+            // A change of a namespace or of the cluster's settings shows in the audit trail.
+            let is_same = |old: &Catalog| old.has_same_entries(&new) && old.trail == new.trail;
+            if !self.known.as_ref().is_some_and(is_same) {
+                self.add_schema(new.clone())?;
+            }
+            self.known = Some(new);
         }
-        self.known = Some(new);
+        if let Some((watch, asked_at)) = self.run.state().watches.last_mut().zip(asked_at) {
+            watch.until = watch.until.max(asked_at);
+        }
+        Ok(())
+    }
+
+    fn add_schema(&mut self, catalog: Catalog) -> Result<(), String> {
+        let (target, catalog) = (self.run.target, Some(catalog.for_backup()));
+        let mut schema = JournalSchema { catalog, ..JournalSchema::default() };
+        if target.asks_cluster().map_err(line)? {
+            let known = target.describe().map_err(line)?;
+            schema.namespaces = create::namespaces(target, known.leader).map_err(line)?;
+            schema.cluster = known.cluster;
+        }
+        // Stamped last, so that a restore to before a mistaken change never has it.
+        schema.timestamp = self.tick()?.timestamp;
+        let State { schemas, watches, .. } = &mut *self.run.state();
+        watches.truncate(MAX_SCHEMAS);
+        watches.push(JournalWatch { since: schema.timestamp, until: schema.timestamp });
+        schemas.truncate(MAX_SCHEMAS - 1);
+        schemas.push(schema);
         Ok(())
     }
 
@@ -262,15 +314,6 @@ impl<'a> Watcher<'a> {
         let cuts = &mut self.run.state().cuts;
         cuts.truncate(MAX_CUTS - 1);
         cuts.extend(clocks);
-        Ok(())
-    }
-
-    /// Ends the run if its base was pruned. The next one finds a later base, or takes one.
-    fn check_base(&self) -> Result<(), String> {
-        let Some(base) = self.run.state().base.clone() else { return Ok(()) };
-        if !catalog::ids(self.run.location).map_err(line)?.contains(&base.id) {
-            self.run.end();
-        }
         Ok(())
     }
 }

@@ -62,6 +62,9 @@ pub(super) struct BackupView {
     pub(super) keys: Number,
     /// Of its data files, including those that it shares with other backups.
     bytes: Number,
+    /// The ID after which its source's change feed has exactly what it lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    feed_id: Option<String>,
     /// What it lacks, because no meta server answered when it was taken.
     #[serde(skip_serializing_if = "Option::is_none")]
     lacks: Option<&'static str>,
@@ -85,6 +88,7 @@ impl From<&Backup> for BackupView {
             regions: manifest.regions.len(),
             keys: Number(backup.keys()),
             bytes: Number(backup.size()),
+            feed_id: Some(manifest.feed_id.clone()).filter(|id| !id.is_empty()),
             lacks: backup.is_from_stores().then_some(LACKS),
             warning: backup.warning(),
         }
@@ -221,11 +225,12 @@ impl Answer for Created {
     fn page(&self, page: &mut Page) {
         page.text(&format!("Created backup {}.", self.backup.id));
         let regions = format!("{} ({} unchanged)", self.backup.regions, self.unchanged_regions);
-        let more = [
+        let mut more = vec![
             ("written", Size(self.written_bytes.0).to_string(), ""),
             ("Regions", regions, ""),
             ("writes paused", format!("{} ms", self.paused_ms), ""),
         ];
+        more.extend(self.backup.feed_id.clone().map(|id| ("feed ID", id, "")));
         self.backup.page(&more, page);
     }
 }
@@ -250,10 +255,8 @@ fn run_create(
     let rate = NonZeroU64::new(*rate_limit);
     let options = create::Options { is_full: *full, rate, max_pause: *max_pause, fallback };
     let created = create::create(&args.target, &location, options, &mut Bar::new(environment))?;
-    for id in &created.disputed {
-        environment
-            .note(&format!("the stores disagree on namespace {id}; check it after a restore"));
-    }
+    let origin = catalog::origin_warning(&location, &created.backup);
+    created.notes.iter().chain(&origin).for_each(|note| environment.note(note));
     if asked.verify {
         let id = created.backup.id.clone();
         let verified = verify_one(&location, id, &mut Bar::new(environment))?;

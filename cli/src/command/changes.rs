@@ -80,7 +80,7 @@ fn stream(
     let mut changes = Vec::new();
     loop {
         if header.is_some() || !changes.is_empty() {
-            let cursor = scan.cursor.to_string();
+            let cursor = scan.next_id().to_string();
             let batch = Batch { changes, cursor, is_first: header.is_some(), full: options.full };
             stream.print(&batch, header.take(), environment)?;
         }

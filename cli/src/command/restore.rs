@@ -44,6 +44,9 @@ struct Replayed {
     changes: Number,
     /// The ID of the last one.
     last: Option<String>,
+    /// How the result may differ from the source at that time.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 impl Answer for Restored {
@@ -84,9 +87,8 @@ pub(super) fn run(
         replay_notes(replay).iter().for_each(|note| environment.note(note));
     }
     // Before the plan, so that a dry run tells too.
-    let warning = backup.warning();
-    for note in warning.into_iter().chain(backup.manifest.catalog.iter_mut().flat_map(end_imports))
-    {
+    let warnings = backup.warning().into_iter().chain(catalog::origin_warning(&location, &backup));
+    for note in warnings.chain(backup.manifest.catalog.iter_mut().flat_map(end_imports)) {
         environment.note(&note);
     }
     let contents = Contents::read((&location, &backup), replay, &mut Bar::new(environment))?;
@@ -99,6 +101,7 @@ pub(super) fn run(
         to: Timestamp(it.time_ms()),
         changes: Number(it.count),
         last: it.last.as_ref().map(|(id, _)| id.to_string()),
+        warnings: it.warnings.clone(),
     });
     let more = replayed.as_ref().map(|it| format!(" and its changes up to {}", it.to));
     let more = more.unwrap_or_default();
@@ -157,7 +160,7 @@ fn replay_notes(replay: Option<&Replay>) -> Vec<String> {
             format!("the flush at {} is included; to leave it out, pass that ID to --to", at(&id))
         }),
     ];
-    notes.into_iter().flatten().collect()
+    notes.into_iter().flatten().chain(replay.warnings.iter().cloned()).collect()
 }
 
 /// Turns import mode off, since no import follows into the copy. Returns a note for each namespace.

@@ -202,7 +202,8 @@ impl StateMachine for RedisMachine {
             }
         };
         if let Some(recorder) = &mut recorder {
-            recorder.finish(&mut cx.batch, hlc::ms(base));
+            let seed = (level >= level::JOURNAL_HISTORY).then_some(seed);
+            recorder.finish(&mut cx.batch, hlc::ms(base), seed);
         }
         Ok(outcomes)
     }

@@ -64,6 +64,11 @@ pub const FEED_BUGS: &[Bug] = &[
         ]],
     },
     Bug {
+        name: "feed: a cursor is not checked against the history",
+        seeds: (10, ""),
+        edits: &[[LEADER, "journal::has_record(read, after)?", "true"]],
+    },
+    Bug {
         name: "feed: a short page keeps its bound",
         seeds: (10, ""),
         edits: &[[

@@ -8,6 +8,7 @@ use super::rows;
 #[expect(deprecated, reason = "their released paths")]
 pub use crate::compat::manifest::{decode, encode};
 use crate::error::DecodeError;
+use crate::journal::Id;
 use crate::layout::{self, Field, Reader, Result, Trace, evidence, show};
 use crate::slot::{SLOTS, SlotRange};
 use crate::{hlc, level};
@@ -89,6 +90,7 @@ fn check(manifest: &Manifest) -> Result<()> {
     const COVERAGE: &str = "they must cover every slot exactly once, in order";
     check_level(manifest.level)?;
     manifest.journal.iter().try_for_each(check_cut)?;
+    check_ids(&manifest.last_records)?;
     let is_permutation = manifest.database_indexes().is_some();
     require(is_permutation, "database order", "it must name each database once")?;
     let mut covered = 0;
@@ -116,6 +118,10 @@ pub(super) fn check_cut(JournalCut { generation, clocks }: &JournalCut) -> Resul
         && clocks.is_sorted_by(|left, right| left.start < right.start)
         && clocks.iter().all(|it| it.start < SLOTS.into() && hlc::era(it.clock) == 0);
     require(is_valid, "journal clocks", "they must be in range, and in slot order from slot 0")
+}
+
+pub(super) fn check_ids(ids: &[String]) -> Result<()> {
+    ids.iter().try_for_each(|id| id.parse::<Id>().map(drop))
 }
 
 pub(super) fn require(holds: bool, what: &'static str, why: &'static str) -> Result<()> {

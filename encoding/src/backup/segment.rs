@@ -5,7 +5,9 @@ use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
 use super::file::decompress;
-use super::manifest::{CHECKSUM, SUM_BYTES, VERSION_FIELD, check_cut, check_level, require};
+use super::manifest::{
+    CHECKSUM, SUM_BYTES, VERSION_FIELD, check_cut, check_ids, check_level, require,
+};
 use super::proto::JournalSegment;
 use crate::error::DecodeError;
 use crate::journal::Page;
@@ -59,6 +61,7 @@ pub(crate) fn read<T: Trace>(r: &mut Reader<'_, T>) -> Result<Segment> {
     let mut head = JournalSegment::decode(message).map_err(corrupt)?;
     check_level(head.level)?;
     head.cuts.iter().try_for_each(check_cut)?;
+    check_ids(&head.last_records)?;
     let length = usize::try_from(std::mem::take(&mut head.page_length)).unwrap_or(usize::MAX);
     let page = decompress(&std::mem::take(&mut head.page), length, "changes")?;
     Ok(Segment { head, page: Page::decode(Bytes::from(page))? })

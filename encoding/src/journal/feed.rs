@@ -17,7 +17,7 @@ pub enum FeedError {
     /// Changes after the cursor are gone. It holds the oldest valid cursor.
     #[error(
         "CHANGESLOST {0} is the oldest valid ID; the journal was trimmed or restarted after the \
-         given one"
+         given one, or that is from another copy of the data"
     )]
     Lost(Id),
     /// A Region holds the feed up, for this reason. A later attempt may succeed.
@@ -34,6 +34,12 @@ pub struct FeedRequest {
     /// How long a read waits for a change, in milliseconds. The store waits a second at most.
     #[prost(uint32, tag = "4")]
     pub wait_ms: u32,
+    /// IDs of records that the reader has seen. A read is refused unless the journal has them too.
+    #[prost(string, repeated, tag = "5")]
+    pub seen: Vec<String>,
+    /// Whether [`Ask::Now`] answers as `$` does, with a cursor that names the newest record.
+    #[prost(bool, tag = "6")]
+    pub is_anchored: bool,
 }
 
 /// What a [`FeedRequest`] asks for.

@@ -49,6 +49,25 @@ impl Position {
         Position { index: self.index.saturating_sub(1), ..self }
     }
 
+    /// The first effect of its record, by which records are compared. Index 0 stays.
+    #[must_use]
+    pub fn record(self) -> Position {
+        Position { index: self.index.min(1), ..self }
+    }
+
+    /// The place just after the last effect of its record. Index 0 stays.
+    #[must_use]
+    pub fn after_record(self) -> Position {
+        Position { index: if self.index == 0 { 0 } else { Position::MAX_INDEX }, ..self }
+    }
+
+    /// An equivalent cursor that names a record, given the last effect up to this one. A server can
+    /// check that its own history has that record, which it cannot do for a mere time.
+    #[must_use]
+    pub fn anchored_to(self, last: Position) -> Position {
+        self.min(last.after_record())
+    }
+
     /// Its milliseconds since 1970.
     pub fn ms(self) -> u64 {
         self.timestamp >> hlc::COUNTER_BITS

@@ -151,6 +151,14 @@ impl Head {
         layout::decode(bytes, "journal head", read_head)
     }
 
+    /// Moves the clock to a random counter for the next record, from format level 7 on. Two copies
+    /// of a server that write in the same millisecond then give their records different IDs.
+    pub fn scatter(&mut self, now_ms: u64, seed: u64) {
+        let now = hlc::from_ms(now_ms);
+        // The steps leave room for about 100 records before the clock runs ahead of the time.
+        self.clock = if self.clock <= now { now + seed % 32_768 } else { self.clock + seed % 1024 };
+    }
+
     /// Makes the record of an entry of this millisecond, and hands its rows to `put`.
     ///
     /// # Panics

@@ -17,11 +17,14 @@ type Answered<T> = Result<Result<T, FeedError>, InspectError>;
 impl Session {
     /// The changes after a cursor, and the feed's resolved timestamp, whose generation is the
     /// page's. Without any, it waits for `wait` or a second, and the page is empty.
+    /// The cursor is lost unless the journal has the records that the reader has `seen`.
     ///
     /// # Errors
     /// There is no answer.
-    pub fn changes(&self, after: Id, wait: Duration) -> Answered<(Page, Id)> {
-        let (outcome, reply) = self.ask_feed(Ask::After(after.to_string()), wait)?;
+    pub fn changes(&self, after: Id, seen: Vec<String>, wait: Duration) -> Answered<(Page, Id)> {
+        let wait_ms = wait.min(self.timeout / 2).as_millis().try_into().unwrap_or(u32::MAX);
+        let request = FeedRequest { wait_ms, seen, ..request(Ask::After(after.to_string())) };
+        let (outcome, reply) = self.ask_feed(&request)?;
         match outcome {
             Ok(id) => Ok(Ok((Page::decode(reply.page).map_err(|why| self.garbled(&why))?, id))),
             Err(error) => Ok(Err(error)),
@@ -34,7 +37,15 @@ impl Session {
     /// # Errors
     /// There is no answer.
     pub fn journal_now(&self, follows_time: bool) -> Answered<Id> {
-        Ok(self.ask_feed(Ask::Now(follows_time), Duration::ZERO)?.0)
+        Ok(self.ask_feed(&request(Ask::Now(follows_time)))?.0)
+    }
+
+    /// As [`Session::journal_now`], but the cursor names the newest record, as `$` does.
+    ///
+    /// # Errors
+    /// There is no answer.
+    pub fn journal_end(&self) -> Answered<Id> {
+        Ok(self.ask_feed(&FeedRequest { is_anchored: true, ..request(Ask::Now(false)) })?.0)
     }
 
     /// The oldest valid cursor, and the state of this store. It changes nothing.
@@ -42,17 +53,14 @@ impl Session {
     /// # Errors
     /// There is no answer.
     pub fn journal_status(&self) -> Result<(Result<Id, FeedError>, Report), InspectError> {
-        self.ask_feed(Ask::Oldest(()), Duration::ZERO).map(|(oldest, reply)| (oldest, reply.report))
+        self.ask_feed(&request(Ask::Oldest(()))).map(|(oldest, reply)| (oldest, reply.report))
     }
 
     fn ask_feed(
         &self,
-        ask: Ask,
-        wait: Duration,
+        request: &FeedRequest,
     ) -> Result<(Result<Id, FeedError>, FeedReply), InspectError> {
-        let wait_ms = wait.min(self.timeout / 2).as_millis().try_into().unwrap_or(u32::MAX);
-        let request = FeedRequest { ask: Some(ask), wait_ms }.encode_to_vec();
-        let answer = self.ask(Kind::Journal(request.into()));
+        let answer = self.ask(Kind::Journal(request.encode_to_vec().into()));
         let answer = answer.map_err(|error| error.of("the change journal", &self.place))?;
         let reply = FeedReply::decode(answer.run).map_err(|why| self.garbled(&why))?;
         Ok((reply.outcome().map_err(|why| self.garbled(&why))?, reply))
@@ -61,4 +69,8 @@ impl Session {
     fn garbled(&self, why: &dyn std::error::Error) -> InspectError {
         ReadError::Server(why.to_string()).of("the change journal", &self.place)
     }
+}
+
+fn request(ask: Ask) -> FeedRequest {
+    FeedRequest { ask: Some(ask), ..FeedRequest::default() }
 }

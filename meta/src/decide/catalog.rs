@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use neokv_encoding::audit::Record;
 use neokv_encoding::catalog::{Catalog, LEVEL, RECORD};
+use neokv_encoding::journal::Id;
 use neokv_encoding::level;
 use neokv_encoding::meta::Name;
 use neokv_encoding::meta::proto::{self, record::Kind};
@@ -94,6 +95,27 @@ pub(super) fn remove_namespace(draft: &mut Draft<'_>, id: u32) -> Result<(), Ref
         catalog.version = catalog.version.saturating_add(1);
         draft.put(RECORD, catalog.to_record());
     }
+    Ok(())
+}
+
+/// Hides the changes of a removed namespace from the next tenant with its id.
+///
+/// The meta servers do not know the journal, so they go by time. `neoctl namespace put` replaces
+/// that by the exact cursor.
+///
+/// # Errors
+///
+/// The record is corrupt.
+pub(crate) fn close_feed(draft: &mut Draft<'_>, id: u32, now_ms: u64) -> Result<(), Refusal> {
+    /// Covers the heartbeat that tells the stores, and twice the default `--max-clock-offset`.
+    const MARGIN_MS: u64 = 15_000;
+    if id == 0 || levels::active(draft.records()) < level::JOURNAL {
+        return Ok(());
+    }
+    let mut catalog = Catalog::from_record(draft.outcome(RECORD)).map_err(|it| it.to_string())?;
+    catalog.set_feed_start(id, Id::before_ms(now_ms.saturating_add(MARGIN_MS)));
+    catalog.version = catalog.version.saturating_add(1);
+    draft.put(RECORD, catalog.to_record());
     Ok(())
 }
 

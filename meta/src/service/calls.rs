@@ -309,7 +309,10 @@ impl MetaService {
             }
             Change::Restore(asked) => restore::advance(draft, asked),
             Change::EndRestore(ended) => restore::end(draft, ended),
-            Change::RemoveNamespace(id) => namespaces::remove(draft, *id),
+            Change::RemoveNamespace(id) => {
+                namespaces::remove(draft, *id)?;
+                catalog::close_feed(draft, *id, self.registry.now_ms())
+            }
             Change::CancelOperator(region) => match operators::end(draft, *region)? {
                 true => Ok(()),
                 false => Err(format!("Region {region} has no operator")),

@@ -46,6 +46,8 @@ pub(crate) struct Frontier {
     pub(crate) resolved: u64,
     /// The highest clock. Every known effect is below it.
     pub(crate) highest: u64,
+    /// The last known effect, or the horizon if there is none after that.
+    pub(crate) newest: Position,
 }
 
 impl Frontier {
@@ -96,6 +98,7 @@ impl Status {
             horizon: heads().map(|head| head.horizon).max()?,
             resolved: heads().map(|head| head.clock).min()?,
             highest: heads().map(|head| head.clock).max()?,
+            newest: heads().map(|head| head.newest.max(head.horizon)).max()?,
         })
     }
 

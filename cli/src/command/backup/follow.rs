@@ -9,12 +9,13 @@ use neokv_backup::error::BackupError;
 use neokv_backup::follow::{self, Origin};
 use neokv_backup::location::{Access, Location};
 use neokv_encoding::catalog::Catalog;
-use neokv_inspect::online::{Restore, Session};
+use neokv_inspect::online::Restore;
 use neokv_redis::server::restore::RECORD_ARCHIVE;
 use serde::Serialize;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 
+use super::target::running;
 use crate::args::{FollowJournal, Globals};
 use crate::cluster::Cluster;
 use crate::code::Exit;
@@ -25,7 +26,7 @@ use crate::output::json::{Number, Timestamp};
 use crate::output::table::Page;
 use crate::output::{Answer, print};
 use crate::server_catalog;
-use crate::target::{About, Target};
+use crate::target::Target;
 
 /// What a follower has done before it was stopped.
 #[derive(Debug, Serialize)]
@@ -132,17 +133,12 @@ impl Keeper<'_> {
     }
 }
 
-fn session(target: &Target) -> Result<Session, CliError> {
-    let why = || format!("no server is running at {}", target.place());
-    target.session(About::Store)?.ok_or_else(|| CliError::local("reach the server", why()))
-}
-
 impl Origin for Keeper<'_> {
     fn catalog(&self, source: u64, known: Option<u64>) -> Result<Option<Catalog>, BackupError> {
         Ok(match self {
             Keeper::Cluster(cluster) => cluster.newer_catalog(source, known)?,
             Keeper::Server(target) => {
-                Some(server_catalog::ask(&session(target)?)?).filter(|it| Some(it.version) != known)
+                Some(server_catalog::ask(&running(target)?)?).filter(|it| Some(it.version) != known)
             }
         })
     }
@@ -152,7 +148,7 @@ impl Origin for Keeper<'_> {
             Keeper::Cluster(cluster) => Ok(cluster.record(source, |it| it.archived_ms = clock)?),
             Keeper::Server(target) => {
                 let family = RECORD_ARCHIVE.into();
-                Ok(session(target)?.restore(Restore { family, clock, ..Restore::default() })?)
+                Ok(running(target)?.restore(Restore { family, clock, ..Restore::default() })?)
             }
         }
     }

@@ -7,11 +7,13 @@ use neokv_backup::error::BackupError;
 use neokv_backup::target::{MetaStatus, MetaWriter};
 use neokv_encoding::catalog::Catalog;
 use neokv_inspect::Source;
-use neokv_inspect::online::Session;
+use neokv_inspect::online::{Restore, Session};
 use neokv_meta::api::DescribeReply;
 use neokv_meta::api::change_request::Change;
+use neokv_redis::server::restore::RECORD_HISTORY;
 
 use crate::cluster::Cluster;
+use crate::error::CliError;
 use crate::guard::WriteToken;
 use crate::target::{About, Target};
 use crate::{replay, server_catalog};
@@ -61,9 +63,23 @@ impl neokv_backup::target::Target for Target {
         Ok(self.open_cluster()?.catalog(cluster)?)
     }
 
+    fn record_history(&self, source: u64, history: u32) -> Result<(), BackupError> {
+        if Target::asks_cluster(self)? {
+            return Ok(self.open_cluster()?.record(source, |it| it.set_history(history))?);
+        }
+        let (family, clock) = (RECORD_HISTORY.into(), history.into());
+        Ok(running(self)?.restore(Restore { family, clock, ..Restore::default() })?)
+    }
+
     fn meta_statuses(&self) -> Result<Vec<MetaStatus>, BackupError> {
         Ok(self.open_cluster()?.all_statuses())
     }
+}
+
+/// A session with a standalone server that must be running.
+pub(super) fn running(target: &Target) -> Result<Session, CliError> {
+    let why = || format!("no server is running at {}", target.place());
+    target.session(About::Store)?.ok_or_else(|| CliError::local("reach the server", why()))
 }
 
 /// A cluster that may be changed.

@@ -96,7 +96,7 @@ impl Serialize for Document<'_, '_> {
         fields.serialize_field("changes", &Each(self))?;
         let scan = self.scan.borrow();
         fields.serialize_field("more", &scan.has_more())?;
-        fields.serialize_field("cursor", &scan.cursor.to_string())?;
+        fields.serialize_field("cursor", &scan.next_id().to_string())?;
         fields.end()
     }
 }

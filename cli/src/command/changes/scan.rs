@@ -98,11 +98,13 @@ pub(super) struct Scan<'a> {
     query: Query<'a>,
     databases: Databases,
     /// Everything up to here has been returned or filtered out.
-    pub(super) cursor: Id,
+    cursor: Id,
     /// `None` while following.
     end: Option<Position>,
     /// How many more changes the limit allows.
     left: usize,
+    /// The last change up to the cursor, if that is known.
+    last: Option<Position>,
     /// The ID of the first change that was returned.
     pub(super) first: Option<String>,
 }
@@ -127,17 +129,25 @@ impl<'a> Scan<'a> {
         let cursor = match (after, query.since_ms) {
             (Some(id), _) => id,
             (None, Some(ms)) if is_kept(&ms) => Id { position: Position::before_ms(ms), ..now },
-            (None, None) if follow => now,
+            (None, None) if follow => insist(target, || feed.end())?,
             (None, _) => Id::OLDEST,
         };
         // A cursor that is past the end is never sent, so no server would refuse it.
-        if ![0, now.generation].contains(&cursor.generation) {
+        let is_ahead = after.is_some_and(|id| id.generation != 0 && id.position > now.position);
+        if is_ahead || ![0, now.generation].contains(&cursor.generation) {
             return Err(refused(target, FeedError::Lost(Id { position: oldest, ..now })));
         }
         let until = query.until_ms.map(|ms| Position::before_ms(ms.saturating_add(1)));
         let end = (!follow).then(|| until.map_or(now.position, |it| it.min(now.position)));
         let left = limit(most.unwrap_or(if follow { 0 } else { DEFAULT_LIMIT }));
-        Ok(Scan { feed, target, query, databases, cursor, end, left, first: None })
+        let last = Some(cursor.position).filter(|it| cursor.generation != 0 && it.index != 0);
+        Ok(Scan { feed, target, query, databases, cursor, end, left, last, first: None })
+    }
+
+    /// The ID to go on from. It names a record, so that a copy without that record refuses it.
+    pub(super) fn next_id(&self) -> Id {
+        let Id { generation, position } = self.cursor;
+        Id { generation, position: self.last.map_or(position, |last| position.anchored_to(last)) }
     }
 
     /// Whether a part of the selected time has not been read.
@@ -159,6 +169,8 @@ impl<'a> Scan<'a> {
         if let Some(unlisted) = selected.next() {
             self.cursor.position = unlisted.position.previous();
         }
+        let passed = page.changes.iter().rfind(|it| it.position <= self.cursor.position);
+        self.last = passed.map(|change| change.position).or(self.last);
         self.left -= rows.len();
         self.first = self.first.take().or_else(|| rows.first().map(|row| row.id.clone()));
         Ok(Some(rows))
@@ -187,7 +199,7 @@ impl<'a> Scan<'a> {
             None if self.query.ops.is_empty() => "no matching changes".into(),
             None => "no matching changes; --op names effects, such as set for INCR".into(),
         };
-        let resume = format!("stopped at --limit; continue with --after {}", self.cursor);
+        let resume = format!("stopped at --limit; continue with --after {}", self.next_id());
         self.has_more().then_some(resume).into_iter().chain([outcome]).collect()
     }
 }
@@ -212,7 +224,8 @@ fn refused(target: &Target, error: FeedError) -> CliError {
             &Code::CHANGES_LOST,
             "the journal no longer has the requested changes",
             format!(
-                "it was trimmed or restarted; the oldest valid ID is {oldest} ({})",
+                "it was trimmed, restarted or replaced by a copy; the oldest valid ID is \
+                 {oldest} ({})",
                 Timestamp(oldest.position.ms())
             ),
             "start at a later time with --since, or at the oldest change with --after 0",

@@ -275,6 +275,7 @@ pub(crate) fn run_namespace(
                 return Ok(Exit::Ok);
             };
             let (change, changed) = namespaces::put(&known, put, environment)?;
+            namespaces::prepare_reuse((&args.target, &cluster), &known, put.put.id, environment)?;
             cluster.change(change, token)?;
             print(&changed, Some(&header), &args.output, environment)
         }

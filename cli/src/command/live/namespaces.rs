@@ -2,6 +2,10 @@
 //!
 //! A token never leaves this process: the meta servers and the stores get its SHA-256 sum.
 
+use neokv_backup::feed::Feed;
+use neokv_encoding::journal::Id;
+use neokv_encoding::journal::feed::FeedError;
+use neokv_encoding::level::JOURNAL;
 use neokv_encoding::meta::proto;
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{DescribeReply, DescribedNamespace, PutNamespace};
@@ -10,12 +14,14 @@ use sha2::{Digest as _, Sha256};
 
 use super::missing;
 use crate::args::PutArgs;
+use crate::cluster::Cluster;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::input::check_variable;
 use crate::output::Answer;
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
+use crate::target::Target;
 
 /// The environment variable that a token may be given by.
 const TOKEN: &str = "NEOKV_TOKEN";
@@ -132,6 +138,32 @@ pub(super) fn put(
     };
     let put = PutNamespace { id: put.id, namespace: Some(namespace) };
     Ok((Change::PutNamespace(put), changed))
+}
+
+/// If an id was another tenant's, lets the change feed of the new one begin exactly now.
+pub(super) fn prepare_reuse(
+    (target, meta): (&Target, &Cluster),
+    known: &DescribeReply,
+    id: u32,
+    environment: &mut Environment<'_>,
+) -> Result<(), CliError> {
+    let is_new = known.namespaces.iter().all(|namespace| namespace.id != id);
+    let Some(cluster) = known.cluster.as_ref().filter(|it| is_new && it.level >= JOURNAL) else {
+        return Ok(());
+    };
+    if meta.catalog(cluster.id)?.feed_start(id).is_none() {
+        return Ok(());
+    }
+    environment.note(&format!(
+        "namespace {id} has existed before; its clients will see any keys that were left in it"
+    ));
+    let start = match Feed::open(target).and_then(|mut feed| feed.now(false)) {
+        Ok(Ok(now)) => now,
+        Ok(Err(FeedError::Off)) => Id::OLDEST,
+        // The start that the removal has set stays in force.
+        _ => return Ok(()),
+    };
+    meta.record(cluster.id, |catalog| catalog.set_feed_start(id, start))
 }
 
 /// The token: from `--token-file`, else from the environment, else from standard input.

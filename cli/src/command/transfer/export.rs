@@ -6,6 +6,7 @@ use std::path::Path;
 
 use neokv_backup::create::read_catalog;
 use neokv_backup::cut::{self, Cut};
+use neokv_backup::snapshot::Snapshot;
 use neokv_encoding::catalog::LIBRARIES;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::decode_slot_stats;
@@ -38,6 +39,9 @@ struct Exported {
     /// Function libraries.
     libraries: Number,
     bytes: Number,
+    /// The ID after which the change feed has exactly what the file lacks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    feed_id: Option<String>,
     #[serde(skip)]
     is_for_valkey: bool,
 }
@@ -53,7 +57,9 @@ pub(super) fn run(
         let hint = "name a file, or redirect stdout";
         return Err(CliError::usage("stdout is a terminal", "an RDB file is binary", hint));
     }
-    let cut = Cut::take(&args.target, cut::MAX_PAUSE)?;
+    let snapshot = Snapshot::take(&args.target, cut::MAX_PAUSE)?;
+    snapshot.warning().into_iter().for_each(|warning| environment.note(warning));
+    let Snapshot { cut, feed_id, .. } = snapshot;
     let namespace = namespace(args, options, &cut, environment)?;
     let (keyspace, databases) = (&cut.keyspace, databases(&cut, namespace)?);
     let catalog = read_catalog(&args.target, &cut)?;
@@ -78,11 +84,13 @@ pub(super) fn run(
         expired: Number(written.expired),
         libraries: Number(libraries.len() as u64),
         bytes: Number(written.bytes),
+        feed_id: feed_id.map(|id| id.to_string()),
         is_for_valkey: written.has_field_expiry,
     };
     if is_stdout {
         let (keys, size) = (exported.keys, Size(exported.bytes.0));
-        environment.note(&format!("exported {keys} keys, {size}"));
+        let id = feed_id.map(|id| format!(", up to feed ID {id}")).unwrap_or_default();
+        environment.note(&format!("exported {keys} keys, {size}{id}"));
         return Ok(Exit::Ok);
     }
     // The servers need not keep their snapshots while somebody reads in a pager.
@@ -145,14 +153,16 @@ impl Answer for Exported {
             true => "RDB version 80, for field expiry; Redis does not load it",
             false => "RDB version 10",
         };
-        page.facts(&[
+        let mut facts = vec![
             ("file", self.file.clone(), ""),
             ("namespace", self.namespace.to_string(), ""),
             ("size", Size(self.bytes.0).to_string(), version),
             ("keys", self.keys.to_string(), ""),
             ("expired", self.expired.to_string(), "left out"),
             ("libraries", self.libraries.to_string(), "of functions"),
-        ]);
+        ];
+        facts.extend(self.feed_id.clone().map(|id| ("feed ID", id, "")));
+        page.facts(&facts);
         if self.dry_run {
             page.blank();
             page.dim("Dry run: the file was not written.");

@@ -51,6 +51,12 @@ pub(super) fn last_row(
     edge(read, (record_bounds(only(lane)).0, end), Direction::Reverse)
 }
 
+/// Whether the lane of a position has a record with its timestamp.
+pub fn has_record(read: &dyn Read, position: Position) -> Result<bool, CommandError> {
+    let last = last_row(read, position.lane, position.timestamp.saturating_add(1))?;
+    Ok(last.is_some_and(|row| row.position.timestamp == position.timestamp))
+}
+
 /// The lanes of these slots that have rows, if only trimmed ones.
 pub(super) fn occupied(read: &dyn Read, mut slots: SlotRange) -> Result<Vec<u16>, CommandError> {
     let mut lanes = Vec::new();

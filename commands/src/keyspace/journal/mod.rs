@@ -14,6 +14,6 @@ mod touched;
 
 pub use self::heads::head;
 pub(crate) use self::heads::{adapt, start, stop, tick, trim};
-pub use self::lanes::{Lanes, page};
+pub use self::lanes::{Lanes, has_record, page};
 pub(crate) use self::recorder::{POSITION_PREFIX, Recorder, recorded};
 pub use super::write_batch::Rule;

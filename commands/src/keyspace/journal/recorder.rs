@@ -62,9 +62,12 @@ impl Recorder {
         self.ends.push(self.count());
     }
 
-    /// Writes the record, unless the entry has changed nothing.
-    pub(crate) fn finish(&mut self, batch: &mut dyn WriteBatch, now_ms: u64) {
+    /// Writes the record, unless the entry has changed nothing. A seed varies its timestamp.
+    pub(crate) fn finish(&mut self, batch: &mut dyn WriteBatch, now_ms: u64, seed: Option<u64>) {
         if self.count() > 0 {
+            if let Some(seed) = seed {
+                self.head.scatter(now_ms, seed);
+            }
             let put = |key: Vec<u8>, value| batch.put(Family::Expire, &key, value);
             self.head.append((self.slots.start, now_ms), &self.effects, put);
             heads::put(batch, self.slots, self.head);

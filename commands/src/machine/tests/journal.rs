@@ -146,7 +146,20 @@ fn each_request_of_an_evaluated_entry_is_a_unit_and_a_tick_does_not_void_it() {
     let found = effects(&mut bench, |it| it.apply_entry(&payload.unwrap()));
     assert_eq!(found, "set a 1; set b 1, sadd c x; set d 1, sadd e x;");
     assert_eq!(bench.clock, projection.unwrap().clock);
-    assert_eq!(head_of(&bench).newest.timestamp, later);
+    assert_eq!(head_of(&bench).newest.ms(), hlc::ms(later));
+}
+
+#[test]
+fn the_seed_varies_the_timestamp_of_a_record_from_level_7_on() {
+    for (level, counters) in [(6, [0, 1]), (7, [7232, 7297])] {
+        let (mut bench, now) = (journaled(), hlc::from_ms(START_MS + 5));
+        let stamp = Stamp { hlc: now, seed: 40_000 };
+        let entry = RedisMachine::default().encode_at(level, stamp, &[client("INCR n")]);
+        for counter in counters {
+            bench.apply_entry(&entry).unwrap();
+            assert_eq!(head_of(&bench).newest.timestamp, now + counter);
+        }
+    }
 }
 
 #[test]

@@ -2,8 +2,8 @@
 //!
 //! A request names a column family and carries rows of it. In place of the family it may name one
 //! of the steps that come before the rows: [`CHECK_DATABASES`] or [`CLEAR`], or after them:
-//! [`REPLAY`] or [`FORGET`]. `neoctl backup` sends [`RECORD_BACKUP`] and [`RECORD_ARCHIVE`] in the
-//! same way.
+//! [`REPLAY`] or [`FORGET`]. `neoctl backup` sends [`RECORD_BACKUP`], [`RECORD_ARCHIVE`] and
+//! [`RECORD_HISTORY`] in the same way.
 
 mod offline;
 mod replayer;
@@ -15,6 +15,7 @@ use bytes::Bytes;
 use neokv_commands::command::journal::Control;
 use neokv_commands::keyspace::journal;
 use neokv_encoding::backup::rows;
+use neokv_encoding::catalog::Catalog;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::Page;
 use neokv_encoding::key::{self, RegionKind};
@@ -53,6 +54,10 @@ pub const RECORD_BACKUP: &str = "record-backup";
 #[doc(hidden)]
 pub const RECORD_ARCHIVE: &str = "record-archive";
 
+/// Records that backups are filed under the history in `clock` from now on.
+#[doc(hidden)]
+pub const RECORD_HISTORY: &str = "record-history";
+
 /// Applies the [`Page`] in `rows` to the slots in `clock`, which are all in one Region.
 #[doc(hidden)]
 pub const REPLAY: &str = "replay";
@@ -79,8 +84,13 @@ pub(crate) fn handle(context: &Context, request: Restore) -> Result<(), Failure>
     let Restore { backup, family, rows, clock } = request;
     if family == CHECK_DATABASES {
         return if context.cluster_mode { Err(CLUSTER_MODE.into()) } else { Ok(()) };
-    } else if family == RECORD_BACKUP || family == RECORD_ARCHIVE {
-        return record(context, family == RECORD_BACKUP, clock);
+    } else if family == RECORD_BACKUP {
+        return record(context, move |catalog| catalog.last_backup_ms = clock);
+    } else if family == RECORD_ARCHIVE {
+        return record(context, move |catalog| catalog.archived_ms = clock);
+    } else if family == RECORD_HISTORY {
+        let history = u32::try_from(clock).map_err(|_| "invalid id of a history")?;
+        return record(context, move |catalog| catalog.set_history(history));
     } else if backup.is_empty() || backup != context.schema.restoring() {
         return Err(format!("this store is not restoring backup {backup:?}").into());
     } else if context.store.config().level.get() < level::RESTORE {
@@ -143,10 +153,12 @@ fn replay(
     Ok(())
 }
 
-fn record(context: &Context, is_backup: bool, time_ms: u64) -> Result<(), Failure> {
+fn record(
+    context: &Context,
+    set: impl Fn(&mut Catalog) + Copy + Send + Sync + 'static,
+) -> Result<(), Failure> {
     let recording = catalog::changing(context, move |catalog| {
-        let field = if is_backup { &mut catalog.last_backup_ms } else { &mut catalog.archived_ms };
-        *field = time_ms;
+        set(catalog);
         Ok(())
     });
     Ok(context.store.runtime().block_on(recording)?)

@@ -7,6 +7,7 @@ use neokv_encoding::journal::feed::STREAM;
 use neokv_encoding::journal::{Change, Effect, Id, Page, Position};
 use neokv_resp::Reply;
 
+use crate::acl::Denial;
 use crate::command::{CommandSpec, table};
 use crate::databases::Databases;
 use crate::session::Session;
@@ -21,6 +22,8 @@ static DUMP: LazyLock<&CommandSpec> = LazyLock::new(|| table::spec_named(b"dump"
 pub(super) struct Entries {
     /// Everything up to here has been scanned.
     pub(super) cursor: Id,
+    /// The last change that was scanned, or else where the scan began.
+    last: Position,
     count: u64,
     /// Each with whether its unit may have more that the client can see.
     visible: Vec<(Change, bool)>,
@@ -37,9 +40,10 @@ pub(super) struct Entries {
 
 impl Entries {
     pub(super) fn new(cursor: Id, count: u64) -> Entries {
-        let is_in_unit = cursor.position.index != 0;
+        let is_in_unit = cursor.position != cursor.position.after_record();
         Entries {
             cursor,
+            last: cursor.position,
             count,
             visible: Vec::new(),
             is_in_unit,
@@ -76,6 +80,7 @@ impl Entries {
             // A unit lies within one record and one namespace.
             self.is_in_unit &= own.1 && position.previous() == self.cursor.position;
             self.cursor.position = *position;
+            self.last = *position;
             self.scanned += change.weight();
             if own.1 && may_see(session, effect, databases) {
                 self.visible.push((change.clone(), effect.has_more()));
@@ -104,15 +109,22 @@ impl Entries {
             entry(Id { position: *position, ..self.cursor }, fields(effect, databases), *has_more)
         });
         let progress = match self.has_visible() {
-            true => self.hidden_end.map(|position| (Id { position, ..self.cursor }, false)),
-            false => Some((self.cursor, self.is_in_unit)),
+            true => self.hidden_end.map(|position| (position, false)),
+            false => Some((self.cursor.position.anchored_to(self.last), self.is_in_unit)),
         };
-        let progress =
-            progress.map(|(id, more)| entry(id, vec![text("op"), text("progress")], more));
+        let progress = progress.map(|(position, more)| {
+            entry(Id { position, ..self.cursor }, vec![text("op"), text("progress")], more)
+        });
         let entries =
             progress.into_iter().chain(entries).take(self.count.try_into().unwrap_or(usize::MAX));
         Reply::Keyed(vec![(text(STREAM), Reply::Array(entries.collect()))])
     }
+}
+
+/// Whether the client may run DUMP at all. Otherwise its feed would look idle for ever.
+pub(super) fn may_dump(session: &Session) -> bool {
+    let call = [Bytes::from_static(b"dump"), Bytes::new()];
+    session.user().is_none_or(|user| user.permissions.check(*DUMP, &call) != Err(Denial::Command))
 }
 
 /// A flush concerns every client of its database, and names no key.

@@ -20,6 +20,7 @@ use tokio::sync::watch;
 use super::leader::{propose, read_led};
 use super::stores::{self, Survey, survey};
 use crate::error::CommandError;
+use crate::feed::Status;
 use crate::identity;
 use crate::rpc::AdvanceHeads;
 use crate::server::Context;
@@ -58,6 +59,7 @@ async fn keep(context: &Context) {
     if feed.is_enabled() && !context.has_journal() {
         tracing::warn!("--journal-retention has no effect below format level {}", level::JOURNAL);
     }
+    let mut is_suspect = context.settings.config.trust_directory;
     for pass in 0u64.. {
         let is_rare = pass.is_multiple_of(RARELY);
         if is_rare && !feed.is_reserved.load(Ordering::Relaxed) {
@@ -66,6 +68,7 @@ async fn keep(context: &Context) {
         let mut pause_ms = 1000;
         // A restore expects its Regions to change by nothing else.
         if feed.is_reserved.load(Ordering::Relaxed) && !context.schema.is_loading() {
+            is_suspect = is_suspect && !restart(context).await;
             start(context).await;
             let needs_space = is_rare && context.disk.refusing();
             let must_repeat = needs_space || pass % REPEAT_EVERY == RARELY;
@@ -74,6 +77,8 @@ async fn keep(context: &Context) {
                 Err(error) => tracing::error!(%error, "failed to trim the change journal"),
             }
         }
+        // A journal that is enabled after this start has lost nothing.
+        is_suspect &= feed.is_reserved.load(Ordering::Relaxed);
         let pause = Duration::from_millis(pause_ms);
         let _next_pass = tokio::time::timeout(pause, feed.configured.notified()).await;
     }
@@ -92,7 +97,6 @@ async fn has_heads(context: &Context) -> bool {
 
 /// Starts a generation, if that is needed and this store leads slot 0.
 async fn start(context: &Context) {
-    let feed = context.services.feed();
     let is_first = context.store.region_of_slot(0).is_some_and(|region| region.is_serving());
     let closed = async |how| {
         let status = survey(context, how).await;
@@ -103,6 +107,22 @@ async fn start(context: &Context) {
     }
     // The head of a deposed leader must not cost a sound journal its history.
     let Some(status) = closed(Survey::Linearizable).await else { return };
+    start_generation(context, status).await;
+}
+
+/// Replaces the generation after a start with `--trust-directory`, and returns whether it is over.
+///
+/// Only some Regions may have lost records, which a cursor that names another's does not reveal.
+async fn restart(context: &Context) -> bool {
+    let status = survey(context, Survey::Linearizable).await;
+    let Some(old) = status.frontier else { return status.gap().is_none() };
+    start_generation(context, status).await;
+    let status = survey(context, Survey::Linearizable).await;
+    status.parts.iter().any(|part| part.head.generation != old.generation)
+}
+
+/// Has every Region begin a generation that none of them has.
+async fn start_generation(context: &Context, status: Status) {
     let used = || status.parts.iter().map(|part| part.head.generation);
     // A restored store has no heads. A random start makes its predecessor's cursors stand out.
     let [random, ..] = identity::random().to_be_bytes();
@@ -117,7 +137,7 @@ async fn start(context: &Context) {
     };
     stores::advance(context, status.parts, request).await;
     // A subscription has all clocks raised to the latest start, which is the oldest cursor.
-    drop(feed.subscribe());
+    drop(context.services.feed().subscribe());
 }
 
 /// Stops or trims the journals of the Regions that are led here, and returns how many there are.

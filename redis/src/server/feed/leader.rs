@@ -162,7 +162,12 @@ async fn page(context: &Context, request: ReadPage) -> Result<Option<Response>, 
     let Page { after, end, .. } = Page::decode(request.range)?;
     let Some(lanes) = request.lanes.and_then(|lanes| lanes.range()) else { return Ok(None) };
     let max_weight = usize::try_from(request.max_weight.min(MAX_WEIGHT)).unwrap_or(0);
-    let region = context.store.region(request.region).into_iter().collect();
+    let region = match context.store.region(request.region) {
+        // A deposed leader must not deny a record that its successor has written.
+        Some(region) if request.is_probe => confirmed(region).await,
+        region => region,
+    };
+    let region = region.into_iter().collect();
     delay_at(simulation::Place::Permitted).await;
     let pages = read_led(context, region, move |read, Led { descriptor, head, .. }| {
         let has_lanes = descriptor.slots.start <= lanes.start && lanes.end <= descriptor.slots.end;
@@ -170,11 +175,14 @@ async fn page(context: &Context, request: ReadPage) -> Result<Option<Response>, 
         // The reader learns the reason from the next heads.
         if !has_lanes || !is_current || after < head.horizon {
             return Ok(None);
+        } else if request.is_probe {
+            return Ok(Some(Response::ack(journal::has_record(read, after)?)));
         }
         let until = end.min(Position::before(head.clock));
-        Ok(Some(journal::page(read, lanes, (after, until), max_weight)?.encode().into()))
+        let bytes = journal::page(read, lanes, (after, until), max_weight)?.encode().into();
+        Ok(Some(Response::Data(Data { bytes })))
     });
-    Ok(pages.await?.pop().flatten().map(|bytes| Response::Data(Data { bytes })))
+    Ok(pages.await?.pop().flatten())
 }
 
 async fn advance(context: &Context, request: &AdvanceHeads) -> Option<Response> {

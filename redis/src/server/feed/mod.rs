@@ -13,12 +13,14 @@
 //! | [`keeper`] | starts, stops and trims the journal |
 //! | [`fetcher`] | merges the pages of all Regions |
 //! | [`poller`] | follows the heads while there are readers, and asks for ticks |
+//! | [`history`] | checks that a cursor is not from another copy of the data |
 //! | [`reader`] | turns a cursor into the next page |
 //! | [`entries`], [`xread`] | a client's view of it |
 //! | [`tools`] | the view of `neoctl`, over all namespaces |
 
 mod entries;
 mod fetcher;
+mod history;
 pub(crate) mod keeper;
 pub(super) mod leader;
 pub(crate) mod poller;

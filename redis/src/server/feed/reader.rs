@@ -11,8 +11,8 @@ use neokv_encoding::journal::{Id, Page, Position};
 use neokv_encoding::{hlc, level};
 use tokio::time::sleep;
 
-use super::fetcher;
 use super::stores::{Survey, survey};
+use super::{fetcher, history};
 use crate::feed::{Frontier, Status, Subscription};
 use crate::server::Context;
 
@@ -25,6 +25,18 @@ pub(super) struct Reader<'c> {
     subscription: Subscription,
     /// What has held it up last, if the status does not tell.
     obstacle: Option<String>,
+    /// What its caller has seen before, until the journal is known to have that too.
+    unverified: Vec<Position>,
+    /// It reads nothing before this cursor, as if that was trimmed.
+    pub(super) start: Id,
+}
+
+/// The present in the feed.
+pub(super) struct Now {
+    /// The time that all Regions have reached.
+    pub(super) cursor: Id,
+    /// A cursor with the same promises that names the newest record.
+    pub(super) anchored: Id,
 }
 
 impl<'c> Reader<'c> {
@@ -32,7 +44,21 @@ impl<'c> Reader<'c> {
         if context.level() < level::JOURNAL {
             return Err(FeedError::Off);
         }
-        Ok(Reader { context, subscription: context.services.feed().subscribe(), obstacle: None })
+        Ok(Reader {
+            context,
+            subscription: context.services.feed().subscribe(),
+            obstacle: None,
+            unverified: Vec::new(),
+            start: Id::OLDEST,
+        })
+    }
+
+    /// Makes the next [`Reader::page`] fail if this ID is from another copy of the data.
+    pub(super) fn require(&mut self, seen: Id) {
+        // A time, or a place between two records, fits any history.
+        if seen.generation != 0 && seen.position.index != 0 {
+            self.unverified.push(seen.position);
+        }
     }
 
     pub(super) fn status(&self) -> Arc<Status> {
@@ -67,9 +93,11 @@ impl<'c> Reader<'c> {
 
     /// A cursor after every write that was acknowledged before this call, and before every write
     /// that is sent after it. If it `follows_time`, it moves on in an idle cluster too.
-    pub(super) async fn now(&mut self, follows_time: bool) -> Result<Id, FeedError> {
+    pub(super) async fn now(&mut self, follows_time: bool) -> Result<Now, FeedError> {
         let (frontier, now_ms) = self.survey(Survey::Linearizable).await?;
         let clock = frontier.highest.max(if follows_time { hlc::from_ms(now_ms) } else { 0 });
+        let oldest = self.oldest(frontier);
+        let clock = clock.max(oldest.timestamp);
         let feed = self.context.services.feed();
         {
             let mut awaited = feed.awaited.lock();
@@ -81,7 +109,7 @@ impl<'c> Reader<'c> {
         while self.check(&mut cursor).await?.resolved < clock {
             self.changed().await;
         }
-        Ok(cursor)
+        Ok(Now { cursor, anchored: frontier.id(frontier.newest.after_record().max(oldest)) })
     }
 
     /// Returns when the feed has moved since the last [`Reader::page`].
@@ -95,12 +123,9 @@ impl<'c> Reader<'c> {
             let status = Arc::clone(&self.subscription.borrow_and_update());
             let is_of = |it: &Frontier| [0, it.generation].contains(&cursor.generation);
             if let Some(frontier) = status.frontier.filter(is_of) {
-                *cursor = frontier.id(if *cursor == Id::OLDEST {
-                    frontier.horizon
-                } else {
-                    cursor.position
-                });
-                let is_kept = cursor.position >= frontier.horizon;
+                let oldest = self.oldest(frontier);
+                *cursor = frontier.id(if *cursor == Id::OLDEST { oldest } else { cursor.position });
+                let is_kept = cursor.position >= oldest;
                 return if is_kept { Ok(frontier) } else { Err(self.lost(frontier)) };
             }
             // Another store may have given out the cursor before this one heard of its generation.
@@ -115,9 +140,15 @@ impl<'c> Reader<'c> {
         }
     }
 
+    /// The oldest valid cursor.
+    fn oldest(&self, frontier: Frontier) -> Position {
+        let applies = [0, frontier.generation].contains(&self.start.generation);
+        if applies { frontier.horizon.max(self.start.position) } else { frontier.horizon }
+    }
+
     fn lost(&self, frontier: Frontier) -> FeedError {
         self.context.services.feed().lost_reads.fetch_add(1, Ordering::Relaxed);
-        FeedError::Lost(frontier.id(frontier.horizon))
+        FeedError::Lost(frontier.id(self.oldest(frontier)))
     }
 
     /// A page that goes on from the cursor; `None` if that is at the resolved timestamp. The cursor
@@ -128,7 +159,10 @@ impl<'c> Reader<'c> {
             // `0` stands for the horizon, which may move before the page is read.
             let mut after = *cursor;
             let frontier = self.check(&mut after).await?;
-            if after.position >= Position::before(frontier.resolved) {
+            if !self.unverified.is_empty() {
+                self.verify(frontier).await?;
+                continue;
+            } else if after.position >= Position::before(frontier.resolved) {
                 *cursor = after;
                 return Ok(None);
             }
@@ -145,6 +179,17 @@ impl<'c> Reader<'c> {
                 Err(why) => self.pause(why).await,
             }
         }
+    }
+
+    /// Makes one attempt to find the records that the caller has seen.
+    async fn verify(&mut self, frontier: Frontier) -> Result<(), FeedError> {
+        let (status, seen) = (self.status(), self.unverified.clone());
+        match history::has_records(self.context, &status, frontier.generation, seen).await {
+            Ok(true) => (self.unverified, self.obstacle) = (Vec::new(), None),
+            Ok(false) => return Err(self.lost(frontier)),
+            Err(why) => self.pause(why).await,
+        }
+        Ok(())
     }
 
     /// Waits before a Region is asked again.

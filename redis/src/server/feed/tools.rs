@@ -21,19 +21,21 @@ type Outcome = Result<(Id, Bytes), FeedError>;
 
 /// Answers a tool, and blocks meanwhile. `None` if the request is malformed.
 pub(in crate::server) fn answer(context: &Context, request: &[u8]) -> Option<Vec<u8>> {
-    let FeedRequest { ask, wait_ms } = FeedRequest::decode(request).ok()?;
+    let FeedRequest { ask, wait_ms, seen, is_anchored } = FeedRequest::decode(request).ok()?;
+    let seen: Vec<Id> = seen.iter().map(|id| id.parse().ok()).collect::<Option<_>>()?;
     let wait = Duration::from_millis(wait_ms.into()).min(WAIT);
     let runtime = context.store.runtime();
     let outcome = match ask? {
-        Ask::After(cursor) => runtime.block_on(read(context, cursor.parse().ok()?, wait)),
-        Ask::Now(follows_time) => runtime.block_on(now(context, follows_time)),
+        Ask::After(cursor) => runtime.block_on(read(context, cursor.parse().ok()?, &seen, wait)),
+        Ask::Now(follows_time) => runtime.block_on(now(context, follows_time, is_anchored)),
         Ask::Oldest(()) => runtime.block_on(oldest(context)),
     };
     Some(FeedReply::new(outcome, context.services.feed().report()).encode_to_vec())
 }
 
-async fn read(context: &Context, mut cursor: Id, wait: Duration) -> Outcome {
+async fn read(context: &Context, mut cursor: Id, seen: &[Id], wait: Duration) -> Outcome {
     let mut reader = Reader::new(context)?;
+    seen.iter().chain([&cursor]).for_each(|id| reader.require(*id));
     let began = Instant::now();
     let page = loop {
         let page = timeout_at(began + PATIENCE, reader.page(&mut cursor)).await;
@@ -52,10 +54,10 @@ async fn read(context: &Context, mut cursor: Id, wait: Duration) -> Outcome {
     Ok((Id { position, ..cursor }, page.encode().into()))
 }
 
-async fn now(context: &Context, follows_time: bool) -> Outcome {
+async fn now(context: &Context, follows_time: bool, is_anchored: bool) -> Outcome {
     let mut reader = Reader::new(context)?;
-    let cursor = timeout(PATIENCE, reader.now(follows_time)).await;
-    Ok((cursor.map_err(|_| reader.stalled())??, Bytes::new()))
+    let now = timeout(PATIENCE, reader.now(follows_time)).await.map_err(|_| reader.stalled())??;
+    Ok((if is_anchored { now.anchored } else { now.cursor }, Bytes::new()))
 }
 
 /// Takes no subscription, which would cause ticks.

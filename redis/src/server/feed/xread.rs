@@ -10,7 +10,7 @@ use neokv_encoding::journal::{Id, Position};
 use neokv_resp::Reply;
 use tokio::time::{Instant, timeout_at};
 
-use super::entries::Entries;
+use super::entries::{Entries, may_dump};
 use super::reader::Reader;
 use super::stores::Survey;
 use crate::clients::Unblock;
@@ -36,6 +36,9 @@ const FOREVER: Duration = Duration::from_secs(1 << 30);
 
 const INVALID_ID: &str = "ERR Invalid stream ID for __changes__: use the ID of an entry, \
                           milliseconds since 1970, 0 for the oldest change, or $";
+
+const NEEDS_DUMP: &str = "NOPERM __changes__ shows the keys that a user may DUMP, and this user may \
+                          not run 'dump'; add +dump to its rules";
 
 struct Request {
     count: u64,
@@ -75,6 +78,9 @@ pub(in crate::server) async fn run(
     };
     let Writer { context, link, session, .. } = writer;
     let outcome = loop {
+        if !may_dump(session) {
+            break Ok(Reply::error(NEEDS_DUMP));
+        }
         let ended = {
             let mut collecting = pin!(collect(context, session, &mut request));
             match (&mut collecting).now_or_never() {
@@ -136,12 +142,16 @@ async fn collect(
     request: &mut Request,
 ) -> Result<Entries, FeedError> {
     let mut reader = Reader::new(context)?;
+    reader.start = start_of_tenant(context, session)?;
     let give_up =
         request.deadline.unwrap_or_else(Instant::now) + PATIENCE + reader.status().tick_interval();
     let after = match request.after {
         Some(after) => after,
-        None => timeout_at(give_up, reader.now(false)).await.map_err(|_| reader.stalled())??,
+        None => {
+            timeout_at(give_up, reader.now(false)).await.map_err(|_| reader.stalled())??.anchored
+        }
     };
+    reader.require(after);
     let entries = Entries::new(*request.after.insert(after), request.count);
     let mut scan = Scan { context, session, reader, entries };
     let outcome = match request.deadline {
@@ -154,6 +164,17 @@ async fn collect(
         Ok(outcome) => outcome.map(|()| scan.entries),
         Err(_) => Err(scan.reader.stalled()),
     }
+}
+
+/// The cursor after the changes of any earlier tenant with this client's namespace id.
+fn start_of_tenant(context: &Context, session: &Session) -> Result<Id, FeedError> {
+    let start = context.schema.catalog().current().feed_start(session.namespace());
+    let start = start.unwrap_or(Id::OLDEST);
+    // Before that time, `$` would have to skip writes that come after it.
+    if start.generation == 0 && context.store.config().clock.now_ms() < start.position.ms() {
+        return Err(FeedError::Stalled("another tenant had this namespace ID a moment ago".into()));
+    }
+    Ok(start)
 }
 
 struct Scan<'a> {

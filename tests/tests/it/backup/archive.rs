@@ -60,23 +60,29 @@ pub(super) fn between() -> u64 {
 
 /// The IDs of the changes with this op after a time.
 pub(super) fn ids_of(client: &mut Connection, op: &str, since: u64) -> Vec<String> {
+    let entries = entries_after(client, &format!("{since}-0")).into_iter();
+    entries.filter(|(_, words)| words.iter().any(|word| word == op)).map(|(id, _)| id).collect()
+}
+
+/// The ID and the words of every entry of the feed after a cursor.
+pub(super) fn entries_after(client: &mut Connection, cursor: &str) -> Vec<(String, Vec<String>)> {
     fn items(value: &Value) -> &[Value] {
         if let Value::Array(items) = value { items } else { &[] }
     }
-    let (mut cursor, mut ids) = (format!("{since}-0"), Vec::new());
+    let (mut cursor, mut entries) = (cursor.to_owned(), Vec::new());
     while let [stream] = items(&say(client, &format!("XREAD STREAMS __changes__ {cursor}"))) {
         for entry in items(&items(stream)[1]).iter().map(items) {
             cursor = text(&entry[0]).into();
-            let is_it = items(&entry[1]).iter().any(|word| word.as_text() == Some(op));
-            ids.extend(is_it.then(|| cursor.clone()));
+            let words = items(&entry[1]).iter().map(|word| word.as_text().unwrap_or("?").into());
+            entries.push((cursor.clone(), words.collect()));
         }
     }
-    ids
+    entries
 }
 
 /// A location in a temporary folder, and the directories that are restored from it.
 pub(super) struct Place {
-    folder: TempDir,
+    pub(super) folder: TempDir,
     pub(super) location: String,
 }
 
@@ -93,10 +99,28 @@ impl Place {
         follower
     }
 
-    fn intervals(&self) -> Vec<[u64; 2]> {
+    /// The answer of `backup list`, whatever its exit code.
+    pub(super) fn list(&self) -> serde_json::Value {
         let output = neoctl(&format!("backup list {} -o json", self.location)).output().unwrap();
         let list: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-        let all = list["answer"]["intervals"].as_array().into_iter().flatten();
+        list["answer"].clone()
+    }
+
+    /// The id of the last backup of each history, in the order in which they began.
+    pub(super) fn histories(&self) -> Vec<String> {
+        let (list, mut last) = (self.list(), Vec::<String>::new());
+        for id in list["rows"].as_array().into_iter().flatten().flat_map(|it| it["id"].as_str()) {
+            match last.iter_mut().find(|it| it.ends_with(&id[id.len() - 8..])) {
+                Some(earlier) => *earlier = id.into(),
+                None => last.push(id.into()),
+            }
+        }
+        last
+    }
+
+    pub(super) fn intervals(&self) -> Vec<[u64; 2]> {
+        let list = self.list();
+        let all = list["intervals"].as_array().into_iter().flatten();
         all.map(|it| ["from", "to"].map(|end| it[end]["ms"].as_u64().unwrap())).collect()
     }
 
@@ -130,6 +154,7 @@ impl Place {
         let Segment { mut head, page } =
             Segment::from_file(&std::fs::read(&last).unwrap()).unwrap();
         head.previous.clear();
+        head.last_records.clear();
         let mut page = Page::empty(page.end, Position::before_ms(page.end.ms() + ms));
         let mut writer = EffectWriter::default();
         words.iter().fold(writer.begin(0, op, key.as_bytes()), EffectWriter::word).end_unit();
@@ -143,7 +168,7 @@ impl Place {
         end.position.ms()
     }
 
-    fn segments(&self) -> Vec<PathBuf> {
+    pub(super) fn segments(&self) -> Vec<PathBuf> {
         let files = Path::new(&self.location).join("journal").read_dir().unwrap();
         let mut files: Vec<_> = files.map(|file| file.unwrap().path()).collect();
         files.sort();
@@ -158,7 +183,7 @@ pub(super) fn source(options: &[&str]) -> (Server, Connection, String) {
     (server, client, dir)
 }
 
-fn reply(server: &Server, line: &str) -> String {
+pub(super) fn reply(server: &Server, line: &str) -> String {
     ask(&mut server.connect().unwrap(), line)
 }
 
@@ -363,6 +388,7 @@ fn a_generation_whose_clock_ran_ahead_ends_where_the_next_begins() {
     place.refuses(ahead, 1, "is not within");
     let [from, to] = place.intervals()[0];
     assert!(to < ahead);
+    place.refuses(format!("{from} --dry-run"), 0, "clock was at least 23h 59m");
     place.refuses(format!("{from} --backup 2"), 1, "covered by backup ");
 }
 

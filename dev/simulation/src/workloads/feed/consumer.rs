@@ -4,6 +4,7 @@ use std::sync::OnceLock;
 
 use neokv_encoding::journal::Id;
 use neokv_encoding::journal::feed::{FeedError, STREAM};
+use neokv_encoding::slot::SLOTS;
 use neokv_resp::client::Value;
 
 use super::check::{Entry, Read};
@@ -93,6 +94,24 @@ impl<'a> Consumer<'a> {
                 cursor = self.read(&options, Some(cursor)).await?.unwrap_or(cursor);
             }
             cursors.push(cursor);
+            self.read_foreign(cursor).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads after a record that only another copy of the data has, which must be refused.
+    async fn read_foreign(&mut self, mut cursor: Id) -> Checked {
+        if cursor.generation == 0 || self.session.rng.u8(..4) != 0 {
+            return Ok(());
+        }
+        // No key of the workloads is in the last slot, so no record is in its lane.
+        (cursor.position.lane, cursor.position.index) = (SLOTS - 1, 1);
+        let request = Request::plain(format!("XREAD COUNT 1 STREAMS {STREAM} {cursor}"));
+        let call = self.session.call_on(self.host, request).await;
+        match call.value() {
+            None => self.crash(),
+            Some(Value::Error(_)) => {}
+            Some(_) => return violation("a cursor of another history is accepted", [&call]),
         }
         Ok(())
     }

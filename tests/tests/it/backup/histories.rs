@@ -1,0 +1,216 @@
+//! Copies of one server that are put back or run beside it, and backups that finish out of order.
+
+use std::path::Path;
+use std::process::Command;
+
+use neokv_tests::process::Server;
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use super::archive::{JOURNAL_ON, OFTEN, Place, Running, entries_after, reply, source};
+use super::{fails, fill, neoctl, run, say};
+use crate::support::{ask, until};
+
+const JOBS: &str = "LRANGE jobs 0 -1";
+
+/// Copies what is in one folder into another.
+fn copy_into(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").arg(from.join(".")).arg(to).status().unwrap().success());
+}
+
+/// Kills a server, copies its directory, and starts it again.
+pub(super) fn copy_of(server: &mut Server) -> TempDir {
+    let copy = tempfile::tempdir().unwrap();
+    server.kill().unwrap();
+    copy_into(server.data(), copy.path());
+    server.restart().unwrap();
+    copy
+}
+
+/// Restarts a server on the files of a copy.
+pub(super) fn put_back(server: &mut Server, copy: &TempDir) {
+    server.kill().unwrap();
+    std::fs::remove_dir_all(server.data()).unwrap();
+    copy_into(copy.path(), server.data());
+    server.restart().unwrap();
+}
+
+pub(super) fn dir_of(server: &Server) -> String {
+    format!("--dir {}", server.data().display())
+}
+
+/// The list `jobs` at the end of each history, sorted.
+fn latest_jobs(place: &Place) -> Vec<String> {
+    let restore = |id| reply(&place.restore(format!("latest --backup {id}")), JOBS);
+    let mut all: Vec<String> = place.histories().iter().map(restore).collect();
+    all.iter_mut().for_each(|jobs| jobs.retain(char::is_alphabetic));
+    all.sort();
+    all
+}
+
+/// A server with a journal and the jobs `a b c`, and a copy of it.
+fn with_copy(options: &[&str]) -> (Place, Server, TempDir) {
+    let (place, (mut server, mut client, dir)) = (Place::new(), source(options));
+    say(&mut client, JOURNAL_ON);
+    run(&format!("{dir} backup create {}", place.location));
+    say(&mut client, "RPUSH jobs a b c");
+    let copy = copy_of(&mut server);
+    (place, server, copy)
+}
+
+#[test]
+fn a_copy_that_is_put_back_begins_a_new_history() {
+    for (keeps_running, regions) in [(true, "--initial-regions=3"), (false, "--initial-regions=1")]
+    {
+        let (place, mut server, copy) = with_copy(&[regions]);
+        let follower = place.follow(&dir_of(&server));
+        reply(&server, "FLUSHALL");
+        place.catch_up();
+        let follower = keeps_running.then_some(follower);
+        put_back(&mut server, &copy);
+        reply(&server, "RPUSH jobs d");
+        let follower = follower.unwrap_or_else(|| place.follow(&dir_of(&server)));
+        place.catch_up();
+        reply(&server, "RPUSH jobs e");
+        follower.stop();
+        assert_eq!(latest_jobs(&place), ["", "abcde"]);
+        place.refuses("latest", 2, "diverged copies");
+
+        // Each is kept by itself, and the server stays in the new one.
+        run(&format!("{} backup create {}", dir_of(&server), place.location));
+        run(&format!("backup prune {} --keep 1 -w --yes", place.location));
+        run(&format!("backup verify {}", place.location));
+        assert_eq!(latest_jobs(&place), ["", "abcde"]);
+    }
+}
+
+#[test]
+fn a_cursor_is_lost_with_the_records_before_it() {
+    let (_place, mut server, copy) = with_copy(&["--initial-regions=3"]);
+    let last_id = |server: &Server, cursor| {
+        entries_after(&mut server.connect().unwrap(), cursor).pop().unwrap().0
+    };
+    let shared = [last_id(&server, "0"), last_id(&server, "$")];
+    reply(&server, "ACL SETUSER blind on nopass +xread +dump %R~__changes__");
+    reply(&server, "DEL jobs");
+    let mut blind = server.connect().unwrap();
+    say(&mut blind, "AUTH blind any");
+    let progress = entries_after(&mut blind, "0").pop().unwrap().0;
+    let of_tool = run(&format!("{} changes", dir_of(&server)))["cursor"].as_str().unwrap().into();
+    let lost = [last_id(&server, "0"), last_id(&server, "$"), progress, of_tool];
+
+    put_back(&mut server, &copy);
+    let mut client = server.connect().unwrap();
+    // Whether or not the copy has passed the cursor's time.
+    for line in ["PING", "RPUSH jobs d"] {
+        say(&mut client, line);
+        for id in &lost {
+            let refusal = ask(&mut client, &format!("XREAD STREAMS __changes__ {id}"));
+            assert!(refusal.starts_with("-CHANGESLOST"), "{id}: {refusal}");
+            fails(&format!("{} changes --after {id}", dir_of(&server)), 5, "replaced by a copy");
+        }
+    }
+    for id in &shared {
+        let entries = entries_after(&mut client, id).into_iter().map(|it| it.1.join(" "));
+        assert_eq!(Vec::from_iter(entries), ["db 0 key jobs op rpush 1 d"]);
+    }
+}
+
+#[test]
+fn a_clone_that_archives_to_the_same_location_is_kept_apart() {
+    let (place, server, copy) = with_copy(&[]);
+    let first = place.follow(&dir_of(&server));
+    let clone = Server::neokv_in(copy.path(), &[]).unwrap();
+    let line = format!("{} backup follow {} {OFTEN}", dir_of(&clone), place.location);
+    let second = Running::start(neoctl(&line));
+    until("the clone has a history", || place.histories().len() == 2);
+    for (server, job) in [(&server, "p"), (&clone, "x"), (&server, "q")] {
+        reply(server, &format!("RPUSH jobs {job}"));
+    }
+    [first, second].into_iter().for_each(Running::stop);
+    assert_eq!(latest_jobs(&place), ["abcpq", "abcx"]);
+    place.refuses("latest", 2, copy.path().to_str().unwrap());
+}
+
+#[test]
+fn two_archivers_of_one_server_share_its_history() {
+    let (place, server, _) = with_copy(&["--initial-regions=3"]);
+    let followers = [(); 2].map(|()| place.follow(&dir_of(&server)));
+    for job in ["d", "e", "f"] {
+        reply(&server, &format!("RPUSH jobs {job}"));
+        place.catch_up();
+    }
+    followers.into_iter().for_each(Running::stop);
+    assert_eq!(latest_jobs(&place), ["abcdef"]);
+    run(&format!("backup verify {}", place.location));
+}
+
+#[test]
+fn a_backup_of_a_clone_is_not_joined_to_the_archive() {
+    for is_running in [true, false] {
+        let (place, server, copy) = with_copy(&[]);
+        let clone = Server::neokv_in(copy.path(), &[]).unwrap();
+        reply(&clone, "RPUSH jobs x");
+        reply(&server, "RPUSH jobs p");
+        place.follow(&dir_of(&server)).stop();
+        let create = format!("{} backup create {}", dir_of(&clone), place.location);
+        let _clone = is_running.then_some(clone);
+        run(&create);
+        assert_eq!(latest_jobs(&place), ["abcp", "abcx"]);
+    }
+}
+
+#[test]
+fn without_a_journal_the_place_of_a_clone_is_pointed_out() {
+    let (place, (mut server, _, dir)) = (Place::new(), source(&[]));
+    run(&format!("{dir} backup create {}", place.location));
+    let copy = copy_of(&mut server);
+    fails(&format!("--dir {} backup create {}", copy.path().display(), place.location), 0, "clone");
+    place.refuses("latest --dry-run", 0, "not of a clone");
+}
+
+#[test]
+fn files_of_two_histories_that_were_copied_together_are_refused() {
+    let (ours, server, copy) = with_copy(&[]);
+    let (theirs, clone) = (Place::new(), Server::neokv_in(copy.path(), &[]).unwrap());
+    copy_into(ours.location.as_ref(), theirs.location.as_ref());
+    reply(&clone, "RPUSH jobs x");
+    theirs.follow(&dir_of(&clone)).stop();
+    run(&format!("{} backup create {}", dir_of(&clone), theirs.location));
+    reply(&server, "RPUSH jobs p");
+    ours.follow(&dir_of(&server)).stop();
+    for (folders, other) in
+        [(&["journal"][..], "the segments"), (&["manifests", "data"], "backup 2")]
+    {
+        let mixed = Place::new();
+        copy_into(ours.location.as_ref(), mixed.location.as_ref());
+        for folder in folders {
+            let [from, to] = [&theirs, &mixed].map(|it| Path::new(&it.location).join(folder));
+            copy_into(&from, &to);
+        }
+        mixed.refuses("latest", 5, &format!("another history than {other}"));
+        fails(&format!("backup verify {}", mixed.location), 5, "another history");
+    }
+}
+
+#[test]
+fn a_slow_backup_from_before_the_journal_is_not_the_newest() {
+    let (place, (_server, mut client, dir)) = (Place::new(), source(&[]));
+    let location = &place.location;
+    fill(&mut client, 6);
+    let create = format!("{dir} backup create {location} --rate-limit 2mb --timeout 60s");
+    let mut slow = Running::start(neoctl(&create));
+    let data = Path::new(location).join("data");
+    until("it has its cut", || data.read_dir().is_ok_and(|files| files.count() > 0));
+    kill_process(Pid::from_child(&slow.0), Signal::STOP).unwrap();
+    say(&mut client, JOURNAL_ON);
+    say(&mut client, "RPUSH jobs a");
+    let follower = place.follow(&dir);
+    kill_process(Pid::from_child(&slow.0), Signal::CONT).unwrap();
+    assert!(slow.0.wait().unwrap().success());
+    say(&mut client, "RPUSH jobs b");
+    follower.stop();
+    assert_eq!(reply(&place.restore("latest"), "LLEN jobs"), "2");
+    run(&format!("backup prune {location} --keep 1 -w --yes"));
+    assert_eq!(latest_jobs(&place), ["ab"]);
+}
