@@ -47,6 +47,8 @@ pub(crate) struct Base {
     pub(crate) clocks: Clocks,
     /// Its start, with the evidence of its history.
     pub(crate) checkpoint: Checkpoint,
+    /// Where it was taken; empty if that is unknown.
+    pub(crate) origin: String,
     age: Age,
 }
 
@@ -62,6 +64,7 @@ impl Base {
             end: cut.end().position,
             checkpoint: Checkpoint::stored(cut.start(), &manifest.last_records),
             clocks: cut,
+            origin: manifest.origin.clone(),
             age: backup.age(),
         })
     }
@@ -222,6 +225,7 @@ mod tests {
                 end,
                 clocks: Clocks::default(),
                 checkpoint: Checkpoint::default(),
+                origin: String::new(),
                 age: Age::default(),
             }
         });

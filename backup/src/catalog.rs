@@ -79,18 +79,21 @@ pub(crate) fn first_history(source: u64) -> u32 {
 /// Orders the backups of one history by their cuts, whenever they finished. The newer is greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Age {
-    /// The result of [`writes`].
-    pub(crate) writes: u128,
+    /// The sum of all slots' clocks. Writes raise it, and no split, merge or rewind lowers it.
+    writes: u128,
     /// The lowest journal clock, which also moves without writes.
     journal: Option<u64>,
     catalog_version: u64,
     number: u64,
 }
 
-/// The sum of all slots' clocks. Every write raises it, and no split, merge or rewind lowers it.
-pub(crate) fn writes(manifest: &Manifest) -> u128 {
-    let of = |it: &BackupRegion| u128::from(it.clock) * u128::from(it.end.saturating_sub(it.start));
-    manifest.regions.iter().map(of).sum()
+impl Age {
+    pub(crate) fn new(manifest: &Manifest, catalog_version: u64, number: u64) -> Age {
+        let slots = |region: &BackupRegion| u128::from(region.end.saturating_sub(region.start));
+        let writes = manifest.regions.iter().map(|it| u128::from(it.clock) * slots(it)).sum();
+        let journal = manifest.journal.iter().flat_map(|cut| &cut.clocks).map(|it| it.clock).min();
+        Age { writes, journal, catalog_version, number }
+    }
 }
 
 /// A backup whose manifest was read.
@@ -114,13 +117,8 @@ impl Backup {
     }
 
     pub(crate) fn age(&self) -> Age {
-        let Manifest { journal, catalog, .. } = &self.manifest;
-        Age {
-            writes: writes(&self.manifest),
-            journal: journal.iter().flat_map(|cut| &cut.clocks).map(|it| it.clock).min(),
-            catalog_version: catalog.as_ref().map_or(0, |catalog| catalog.version),
-            number: self.id.number,
-        }
+        let version = self.manifest.catalog.as_ref().map_or(0, |catalog| catalog.version);
+        Age::new(&self.manifest, version, self.id.number)
     }
 
     /// Every data file, with its Region.
@@ -273,20 +271,18 @@ fn with_origin(location: &Location, id: &BackupId) -> String {
     }
 }
 
-/// Says so if the backup before this one came from elsewhere. Without a journal, nothing else tells
-/// a clone from its original.
+/// Says so if another backup of the same history came from elsewhere. Without a journal, nothing
+/// else tells a clone from its original.
 pub fn origin_warning(location: &Location, backup: &Backup) -> Option<String> {
-    let is_earlier = |id: &BackupId| id.history == backup.id.history && *id < backup.id;
-    let earlier =
-        Backup::read(location, ids(location).ok()?.into_iter().rfind(is_earlier)?).ok()?;
-    let [this, that] = [backup, &earlier].map(|it| it.manifest.origin.escape_debug().to_string());
-    (this != that && !this.is_empty() && !that.is_empty()).then(|| {
-        format!(
-            "backup {} is from {this}, but the one before it from {that}; check that it is not \
-             of a clone",
-            backup.id
-        )
-    })
+    let own = Some(&backup.manifest.origin).filter(|origin| !origin.is_empty())?;
+    let ids = ids(location).ok()?.into_iter().rev().filter(|id| id.history == backup.id.history);
+    let mut others = ids.flat_map(|id| Backup::read(location, id));
+    let other = others.find(|it| !it.manifest.origin.is_empty() && it.manifest.origin != *own)?;
+    let [this, that] = [backup, &other].map(|it| it.manifest.origin.escape_debug());
+    Some(format!(
+        "backup {} is from {this}, but {} from {that}; check that one is not of a clone",
+        backup.id, other.id
+    ))
 }
 
 pub(crate) fn missing(location: &Location, newest: Option<&BackupId>) -> BackupError {

@@ -1,7 +1,6 @@
 //! Makes a backup: takes a cut, copies the Regions that have changed, and writes the manifest.
 
 use std::num::NonZeroU64;
-use std::path::Path;
 use std::time::Duration;
 
 use neokv_encoding::backup::file::DataFile;
@@ -21,7 +20,7 @@ use neokv_inspect::{InspectError, Source};
 
 use crate::archive::Archive;
 use crate::boundary::ends_file;
-use crate::catalog::{self, Backup, BackupId};
+use crate::catalog::{self, Age, Backup, BackupId};
 use crate::cut::Cut;
 use crate::error::{BackupError, ErrorKind};
 use crate::feed::Feed;
@@ -142,24 +141,32 @@ fn choose_history(
     catalog: &Catalog,
 ) -> Result<(u32, Option<String>), BackupError> {
     let history = history::of(manifest.source, catalog);
-    let newest = archive.newest.get(&history);
-    let mut has_forked = newest.is_some_and(|(age, _)| age.writes > catalog::writes(manifest));
+    // The stores' copies of the catalog may lag without any fork.
+    let version = if snapshot.cut.cached.is_some() { u64::MAX } else { catalog.version };
+    let age = Age::new(manifest, version, u64::MAX);
+    let mut has_forked = archive.newest.get(&history).is_some_and(|(newest, _)| *newest > age);
+    let mut compared = None;
     if let Some(clocks) = &snapshot.clocks {
         let (journal, end) = (Journal { history, generation: clocks.generation }, clocks.end());
         has_forked |= archive.written().any(|it| it.journal == journal && it.end > end.position);
-        // A backup must not depend on the feed. A restore compares it with the segments again.
-        if !has_forked
-            && snapshot.cut.cached.is_none()
+        // A backup must not depend on the feed, which a stopped server does not have.
+        if snapshot.cut.cached.is_none()
             && let Ok(mut feed) = Feed::open(target)
+            && let Ok(contradicts) = history::has_forked(&mut feed, (location, archive), journal)?
         {
-            has_forked = history::has_forked(&mut feed, (location, archive), journal)? == Ok(true);
+            has_forked |= contradicts;
+            compared = Some(journal.generation);
         }
     }
-    if !has_forked {
+    if !has_forked && !history::is_stranger(target, archive, history, compared) {
         return Ok((history, None));
     }
-    // A stopped server cannot store its history, and gets another one next time.
-    let Fork { history, message, .. } = history::begin(target, manifest.source, history);
+    let Fork { history, mut message, recorded } = history::begin(target, manifest.source, history);
+    if let Err(error) = recorded {
+        let why = error.why();
+        message +=
+            &format!("; failed to tell the server, so its next backup begins another: {why}");
+    }
     Ok((history, Some(message)))
 }
 
@@ -329,17 +336,8 @@ fn outline(target: &dyn Target, snapshot: &Snapshot, parts: &[Part<'_>]) -> Mani
     manifest.journal = clocks.as_ref().map(JournalCut::from);
     manifest.last_records = clocks.iter().flat_map(|it| it.checkpoint().ids()).collect();
     manifest.feed_id = feed_id.iter().map(ToString::to_string).collect();
-    manifest.origin = origin(target, cut);
+    manifest.origin = history::origin(target);
     manifest
-}
-
-/// Where a cut was taken, in words that tell a clone from its original.
-fn origin(target: &dyn Target, cut: &Cut) -> String {
-    let is_local = cut.cluster.is_none() && target.dir() == Path::new(&target.place());
-    let Some(dir) = target.dir().canonicalize().ok().filter(|_| is_local) else {
-        return target.place();
-    };
-    format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), dir.display())
 }
 
 /// The Regions in the newest backup of a source's history.

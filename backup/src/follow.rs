@@ -20,7 +20,7 @@ use self::watcher::{NAP, Run, Watcher, flatten, line};
 pub use self::watcher::{Options, Origin};
 use crate::archive::Archive;
 use crate::checkpoint::Checkpoint;
-use crate::error::BackupError;
+use crate::error::{BackupError, ErrorKind};
 use crate::feed::Feed;
 use crate::location::Location;
 use crate::segment::{Journal, Name, Tip};
@@ -47,7 +47,7 @@ pub struct Followed {
     pub until_ms: Option<u64>,
 }
 
-/// Archives until `stop` is set. Once it has started, only a failure of the location ends it.
+/// Archives until `stop` is set. An outage of the source does not end it.
 pub fn follow(
     (target, origin): (&dyn Target, &dyn Origin),
     location: &Location,
@@ -145,12 +145,13 @@ impl Follower<'_> {
         let listed = Archive::read(self.location)?;
         let Ok(found) = identify(source, &mut self.feed) else { return Ok(false) };
         let run = Run::new(source, self.location, options, (found.source, found.journal));
+        let Journal { history, generation } = found.journal;
         match history::has_forked(&mut self.feed, (self.location, &listed), found.journal)? {
-            Ok(false) => {
+            Ok(false) if !history::is_stranger(source.0, &listed, history, Some(generation)) => {
                 let mut open = self.resume(&run, &found, listed)?;
                 return self.run(&run, &mut open, last_backup);
             }
-            Ok(true) => self.fork(&run),
+            Ok(_) => self.fork(&run)?,
             Err(why) => self.wait(&why.to_string()),
         }
         Ok(false)
@@ -218,7 +219,7 @@ impl Follower<'_> {
         self.relay(run);
         self.done.until_ms = None;
         if open.has_forked {
-            self.fork(run);
+            self.fork(run)?;
         } else if base::has_gap(run)? {
             (self.log)(
                 "segments are missing from the location; archiving them again, or taking a new \
@@ -235,15 +236,17 @@ impl Follower<'_> {
     }
 
     /// Gives the source a new history, for which the next run takes a base.
-    fn fork(&mut self, run: &Run<'_>) {
+    fn fork(&mut self, run: &Run<'_>) -> Result<(), BackupError> {
         let fork = history::begin(run.target, run.source, run.journal.history);
-        match fork.recorded {
-            Ok(()) => (self.log)(&fork.message),
-            Err(error) => self.wait(&format!(
-                "it contradicts the archive, and failed to begin a new history: {}",
-                line(error)
-            )),
-        }
+        fork.recorded.map_err(|error| BackupError::Failed {
+            code: ErrorKind::Unfinished,
+            what: "the server does not continue this archive, and failed to begin a new history",
+            place: run.target.place(),
+            why: error.why(),
+            hint: "run the command again, with a server of this release or another location",
+        })?;
+        (self.log)(&fork.message);
+        Ok(())
     }
 
     fn archive(&mut self, run: &Run<'_>, open: &mut Open) -> Result<(), BackupError> {

@@ -5,9 +5,11 @@
 //! holds of its history has *forked*. It gets a new history in its catalog, and the location treats
 //! it as another server from then on. Nobody needs to know which of two copies is the original.
 
+use std::path::Path;
+
 use neokv_encoding::catalog::Catalog;
 
-use crate::archive::Archive;
+use crate::archive::{Archive, Base};
 use crate::catalog;
 use crate::error::BackupError;
 use crate::feed::{Answered, Feed};
@@ -18,6 +20,31 @@ use crate::target::Target;
 /// The history of the cluster or server with this id and catalog.
 pub(crate) fn of(source: u64, catalog: &Catalog) -> u32 {
     catalog.history().unwrap_or_else(|| catalog::first_history(source))
+}
+
+/// Where a target is, in words that tell a clone from its original.
+pub(crate) fn origin(target: &dyn Target) -> String {
+    let is_local = target.dir() == Path::new(&target.place());
+    let Some(dir) = target.dir().canonicalize().ok().filter(|_| is_local) else {
+        return target.place();
+    };
+    format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), dir.display())
+}
+
+/// Whether a server must count as a clone for lack of proof: all bases of its history are from
+/// elsewhere, and none is of the `generation` in which its records can be compared.
+pub(crate) fn is_stranger(
+    target: &dyn Target,
+    archive: &Archive,
+    history: u32,
+    generation: Option<u8>,
+) -> bool {
+    let (own, bases) = (origin(target), archive.bases.iter());
+    let mut bases = bases.filter(|base| base.id.history == history).peekable();
+    let may_be_ours = |base: &Base| {
+        Some(base.journal.generation) == generation || base.origin.is_empty() || base.origin == own
+    };
+    bases.peek().is_some() && !bases.any(may_be_ours)
 }
 
 /// Whether a server's journal contradicts the newest files of its history.

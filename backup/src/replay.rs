@@ -108,21 +108,17 @@ pub fn plan(
         recent_flush: None,
         warnings: Vec::new(),
     };
+    replay.check_id((location, &archive), before)?;
     if goal.at_cut {
         replay.go_to_cut(location)?;
     }
     let mut evidence = Evidence::new(base, replay.end.timestamp);
     let flushes = replay.survey(location, &mut backup, &mut evidence, progress)?;
-    // A catalog that changed just before the end was archived after it.
-    let later = archive.segments.iter().filter(|it| base.needs(it) && it.after >= replay.end);
-    for name in later.take(SEGMENTS_AFTER_END) {
-        if evidence.is_open()
-            && let Ok(segment) = replay.fetcher.read(location, *name)
-        {
-            evidence.look_ahead(&segment.head, &backup.manifest);
-        }
-    }
+    replay.look_ahead((location, &archive), &backup, &mut evidence);
     replay.warnings = evidence.warnings(&archive, base);
+    if goal.before.is_none() {
+        replay.warnings.extend(warnings::of_later_backup(&archive, base, end));
+    }
     replay.check(&flushes)?;
     if goal.before.is_some() && !goal.at_cut {
         replay.check_end(
@@ -172,6 +168,45 @@ impl Replay {
 
     fn id(&self, position: Position) -> Id {
         self.base.journal.id(position)
+    }
+
+    /// Refuses an ID whose record is not in this history, which would only stand for its time.
+    fn check_id(
+        &self,
+        (location, archive): (&Location, &Archive),
+        id: Id,
+    ) -> Result<(), BackupError> {
+        let record = id.position.record();
+        let covers = |it: &&Name| self.base.needs(it) && it.after < record && record <= it.end;
+        if id.generation != 0
+            && record.index != 0
+            && let Some(name) = archive.segments.iter().find(covers)
+            && let Ok(segment) = self.fetcher.read(location, *name)
+            && segment.page.changes.iter().all(|change| change.position != record)
+        {
+            let why = format!("the changes after backup {} do not include {id}", self.base.id);
+            let hint = "check the ID, or pass a backup of its history to --backup";
+            return Err(BackupError::usage("that ID is from another history", why, hint));
+        }
+        Ok(())
+    }
+
+    /// Looks for a catalog that changed just before the end, and was archived after it.
+    fn look_ahead(
+        &self,
+        (location, archive): (&Location, &Archive),
+        backup: &Backup,
+        evidence: &mut Evidence,
+    ) {
+        let later =
+            archive.segments.iter().filter(|it| self.base.needs(it) && it.after >= self.end);
+        for name in later.take(SEGMENTS_AFTER_END) {
+            if evidence.is_open()
+                && let Ok(segment) = self.fetcher.read(location, *name)
+            {
+                evidence.look_ahead(&segment.head, &backup.manifest);
+            }
+        }
     }
 
     /// Moves the end back to the first millisecond for which the last cut is chosen.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use neokv_encoding::backup::proto::{JournalSchema, JournalSegment, Manifest};
 use neokv_encoding::hlc;
+use neokv_encoding::journal::Position;
 
 use super::choice::utc;
 use crate::archive::{Archive, Base};
@@ -125,6 +126,14 @@ fn of_future(archive: &Archive, base: &Base) -> Option<String> {
             seconds(ahead_ms)
         )
     })
+}
+
+/// Reports that the changes after an older backup end before their history does.
+pub(super) fn of_later_backup(archive: &Archive, base: &Base, end: Position) -> Option<String> {
+    let (_, newest) = archive.newest.get(&base.id.history)?;
+    let is_reached = |it: &Base| it.id == *newest && it.journal == base.journal && it.end <= end;
+    (!archive.bases.iter().any(is_reached))
+        .then(|| format!("this is not the latest state of its source: backup {newest} is newer"))
 }
 
 fn seconds(ms: u64) -> humantime::FormattedDuration {

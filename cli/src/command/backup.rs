@@ -405,6 +405,10 @@ fn run_prune(
         }
         id => vec![catalog::choose(&location, id)?],
     };
+    let last = doomed.last().and_then(|id| Backup::read(&location, id.clone()).ok());
+    if let Some(warning) = last.and_then(|backup| catalog::origin_warning(&location, &backup)) {
+        environment.note(&warning);
+    }
     let deleted: Vec<String> = doomed.iter().map(ToString::to_string).collect();
     let plan = match &deleted[..] {
         [] => Plan::new("delete no backup, only the files that none needs".into()),

@@ -339,6 +339,7 @@ fn a_new_generation_gets_a_new_base_and_pruning_keeps_what_a_base_needs() {
     say(&mut client, "RPUSH list 3");
     let second = place.catch_up();
     assert_eq!(place.intervals().len(), 2);
+    place.refuses("latest --backup 1 --dry-run", 0, "not the latest state");
     place.refuses(in_gap, 1, ", or ");
     assert_eq!([first, second].map(|to| reply(&place.restore(to), "LLEN list")), ["1", "3"]);
     run(&format!("backup verify {location}"));

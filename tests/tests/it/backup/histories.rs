@@ -130,6 +130,8 @@ fn a_clone_that_archives_to_the_same_location_is_kept_apart() {
     [first, second].into_iter().for_each(Running::stop);
     assert_eq!(latest_jobs(&place), ["abcpq", "abcx"]);
     place.refuses("latest", 2, copy.path().to_str().unwrap());
+    let (id, _) = entries_after(&mut clone.connect().unwrap(), "0").pop().unwrap();
+    place.refuses(format!("{id} --backup 1"), 2, "from another history");
 }
 
 #[test]
@@ -158,6 +160,36 @@ fn a_backup_of_a_clone_is_not_joined_to_the_archive() {
         run(&create);
         assert_eq!(latest_jobs(&place), ["abcp", "abcx"]);
     }
+}
+
+#[test]
+fn a_clone_whose_records_cannot_be_compared_is_kept_apart_too() {
+    for is_restarted in [true, false] {
+        let (place, server, copy) = with_copy(&[]);
+        reply(&server, "RPUSH jobs p");
+        place.follow(&dir_of(&server)).stop();
+        let mut clone = Server::neokv_in(copy.path(), &[]).unwrap();
+        reply(&clone, "RPUSH jobs x");
+        if is_restarted {
+            reply(&clone, "CONFIG SET journal-retention 0");
+            reply(&clone, JOURNAL_ON);
+            place.follow(&dir_of(&clone)).stop();
+        } else {
+            clone.kill().unwrap();
+            run(&format!("{} backup create {}", dir_of(&clone), place.location));
+        }
+        assert_eq!(latest_jobs(&place), ["abcp", "abcx"]);
+    }
+}
+
+#[test]
+fn a_copy_that_lacks_only_users_begins_a_new_history() {
+    let (place, (mut server, _, dir)) = (Place::new(), source(&[]));
+    let (copy, create) = (copy_of(&mut server), format!("{dir} backup create {}", place.location));
+    reply(&server, "ACL SETUSER ada");
+    run(&create);
+    put_back(&mut server, &copy);
+    fails(&create, 0, "begins history");
 }
 
 #[test]
