@@ -169,6 +169,14 @@ impl CommandError {
         CommandError::Unsupported(text.into())
     }
 
+    /// The refusal of a command or option that the active format level lacks.
+    pub(crate) fn below_level(name: &str, needed: u32, active: u32) -> CommandError {
+        CommandError::unsupported(format!(
+            "ERR '{name}' needs format level {needed}, and the active level is {active}; finish \
+             the upgrade with neoctl meta level"
+        ))
+    }
+
     /// Whether Redis could not give this error. No script expects it, so it ends the script and
     /// discards its writes.
     #[doc(hidden)]

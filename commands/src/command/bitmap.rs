@@ -63,9 +63,16 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Bitmap, level: APPLICATIONS;
         ],
         history: &[("7.0.0", "The range can be given in bits.")];
     "bitop", -4, Write(combine::bitop), [Write DenyOom], "2.6.0", "O(N) for N bytes in the sources",
-        "Store the AND, OR or XOR of several strings, or the NOT of one.",
+        "Combine several strings bit by bit, or invert one, and store the result.",
         keys: &[at(2, &[Ow, Update]), from(3, &[Ro, Access])],
-        arguments: &[string("operation"), key("destkey", 0), key("key", 1).multiple()],
+        arguments: &[
+            one_of("operation", &[
+                token("AND"), token("OR"), token("XOR"), token("NOT"),
+                token("DIFF").since("8.2.0"), token("DIFF1").since("8.2.0"),
+                token("ANDOR").since("8.2.0"), token("ONE").since("8.2.0")
+            ]),
+            key("destkey", 0), key("key", 1).multiple()
+        ],
         +events: |it| it.each_stored('$', "set");
     "bitfield", -2, Write(field::bitfield), [Write DenyOom], "3.2.0", "O(1) per operation",
         "Read, write and increment integers of any width at bit offsets of a string.",

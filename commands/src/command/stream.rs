@@ -10,13 +10,16 @@
 //! | --- | --- |
 //! | `parse` | ids and ranges in arguments |
 //! | `open_stream`, `open_group` | the rows, and the counts that must agree with them |
-//! | `write` | XADD, XTRIM, XDEL, XSETID |
+//! | `write` | XADD, XTRIM, XSETID |
+//! | `delete` | XDEL, XDELEX, XACKDEL |
+//! | `policy` | KEEPREF, DELREF and ACKED |
 //! | `read` | XLEN, XRANGE, XREVRANGE, XREAD, XREADGROUP |
 //! | `groups` | XGROUP |
 //! | `pending` | XACK, XPENDING, XCLAIM, XAUTOCLAIM |
 //! | `info` | XINFO |
 //! | `imported` | what only the commands of an import may do |
 
+mod delete;
 mod groups;
 mod imported;
 mod info;
@@ -24,15 +27,17 @@ mod open_group;
 mod open_stream;
 mod parse;
 mod pending;
+mod policy;
 mod read;
 mod write;
 
+use neokv_encoding::level;
 use neokv_resp::Reply;
 
 #[doc(hidden)]
 pub use self::read::single_xread;
 #[doc(hidden)]
-pub use self::read::{Awaited, awaited};
+pub use self::read::{Awaited, awaited, until_claimable};
 use super::declare::words::{block, integer, named_token, one_of, string, token};
 use super::declare::{Argument, specs, words};
 use super::{Args, CommandResult, CommandSpec, args, table};
@@ -49,6 +54,9 @@ const TRIM: Argument = block(
         integer("count").after("LIMIT").optional().since("6.2.0"),
     ],
 );
+const POLICY: Argument =
+    one_of("policy", &[token("KEEPREF"), token("DELREF"), token("ACKED")]).optional();
+const IDS: Argument = block("ids", &[integer("numids"), string("id").multiple()]).after("IDS");
 const COUNT: Argument = integer("count").after("COUNT").optional();
 const BLOCK: Argument = integer("milliseconds").after("BLOCK").optional();
 const STREAMS: Argument =
@@ -63,28 +71,45 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         "Append an entry to a stream, optionally trimming it; returns the entry's id.",
         keys: &[one(&[Rw, Update]).note("Trimming may remove existing entries.")],
         arguments: &[
-            KEY, token("NOMKSTREAM").optional().since("6.2.0"), TRIM.optional(),
+            KEY, token("NOMKSTREAM").optional().since("6.2.0"), POLICY.since("8.2.0"),
+            TRIM.optional(),
             one_of("id_or_auto", &[named_token("auto_id", "*"), string("id")]),
             block("field_value", &[string("field"), string("value")]).multiple()
         ],
         history: &[
             ("6.2.0", "Accepts `NOMKSTREAM`, `MINID` and `LIMIT`."),
             ("7.0.0", "Generates the sequence number of an id written as `<ms>-*`."),
+            ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
         ],
         tips: &["nondeterministic_output"],
         +events: write::xadd_events;
     "xtrim", -4, Write(write::xtrim), [Write], "5.0.0", "O(N) for N entries trimmed",
         "Remove a stream's oldest entries, down to a length or up to an id.",
         keys: &[one(&[Rw, Delete])],
-        arguments: &[KEY, TRIM],
-        history: &[("6.2.0", "Accepts `MINID` and `LIMIT`.")],
+        arguments: &[KEY, TRIM, POLICY.since("8.2.0")],
+        history: &[
+            ("6.2.0", "Accepts `MINID` and `LIMIT`."),
+            ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
+        ],
         tips: &["nondeterministic_output"],
         +events: |it| it.if_counted('t', "xtrim");
-    "xdel", -3, Write(write::xdel), [Write Fast], "5.0.0", "O(1) per id",
+    "xdel", -3, Write(delete::xdel), [Write Fast], "5.0.0", "O(1) per id",
         "Delete stream entries by id; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("id").multiple()],
         +events: |it| it.if_counted('t', "xdel");
+    "xdelex", -5, Write(delete::xdelex), [Write Fast], "8.2.0", "O(1) per id and group",
+        "Delete stream entries by id, with a policy for the groups that still need them.",
+        level: level::REDIS_8,
+        keys: &[one(&[Rw, Delete])],
+        arguments: &[KEY, POLICY, IDS],
+        +events: |it| it.when(it.has_shrunk(), 't', "xdel");
+    "xackdel", -6, Write(delete::xackdel), [Write Fast], "8.2.0", "O(1) per id and group",
+        "Acknowledge a group's pending entries, and delete them as XDELEX does.",
+        level: level::REDIS_8,
+        keys: &[one(&[Rw, Update, Delete])],
+        arguments: &[KEY, string("group"), POLICY, IDS],
+        +events: |it| it.when(it.has_shrunk(), 't', "xdel");
     "xsetid", -3, Write(write::xsetid), [Write DenyOom Fast], "5.0.0", "O(1)",
         "Overwrite a stream's last id and, optionally, its counters.",
         keys: &[one(&[Rw, Update])],
@@ -119,14 +144,15 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         history: &[("7.4.0", "The id `+` asks for the last entry.")],
         +roles: &[ReadsFeed];
     "xreadgroup", -7, Write(read::xreadgroup), [Write Blocking], "5.0.0",
-        "O(M) for M entries returned",
+        "O(M) for M entries returned; CLAIM adds O(N) for N pending entries",
         "Deliver new entries to a group's consumer, or repeat those it has not acknowledged.",
         blocks: Some(read::XREADGROUP_BLOCKS),
         answers: Stored,
         keys: &[streams(4, &[Ro, Access])],
         arguments: &[
             block("group_consumer", &[string("group"), string("consumer")]).after("GROUP"),
-            COUNT, BLOCK, token("NOACK").optional(), STREAMS
+            COUNT, BLOCK, integer("min-idle-time").after("CLAIM").optional().since("8.4.0"),
+            token("NOACK").optional(), STREAMS
         ],
         +events: |it| it.each_created('t', "xgroup-createconsumer"),
         +has_part: read::has_reader;

@@ -15,14 +15,17 @@
 //! * APPEND of nothing creates the key, SETRANGE of nothing does not.
 //! * A SET or GETEX to an instant that has passed leaves no key.
 //!
-//! `SET … IFEQ` and DELIFEQ, which compare before they write, are those of Valkey 9.
+//! `SET … IFEQ` and DELIFEQ, which compare before they write, are those of Valkey 9. The other
+//! comparisons are those of Redis 8.
 
+pub(super) mod compare;
 pub(super) mod multi_set;
 
 use bytes::Bytes;
 use neokv_encoding::level;
 use neokv_resp::Reply;
 
+use self::compare::Comparison;
 use super::args::ExpiryUnit;
 use super::declare::KeyFlag::{self, Access, Ow, Rw, Update};
 use super::declare::{Events, specs};
@@ -53,7 +56,10 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
         arguments: &[
             KEY, string("value"),
             one_of("condition", &[
-                token("NX"), token("XX"), string("comparison-value").after("IFEQ").since("8.1.0")
+                token("NX"), token("XX"), string("comparison-value").after("IFEQ").since("8.1.0"),
+                string("other-value").after("IFNE").since("8.4.0"),
+                string("digest").after("IFDEQ").since("8.4.0"),
+                string("other-digest").after("IFDNE").since("8.4.0")
             ]).optional().since("2.6.12"),
             token("GET").optional().since("6.2.0"),
             one_of("expiration", &[
@@ -70,6 +76,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
             ("6.2.0", "Takes an absolute expiry (`EXAT`, `PXAT`), and `GET` for the old value."),
             ("7.0.0", "`GET` no longer conflicts with `NX`."),
             ("8.1.0", "Can depend on the current value with `IFEQ`, as in Valkey."),
+            ("8.4.0", "Also compares with `IFNE`, `IFDEQ` and `IFDNE`."),
         ],
         +events: |it| set_events(it, set_options(it.args).expiry.is_some()),
         +key_flags: set_key_flags,
@@ -225,7 +232,7 @@ fn getrange(view: &View<'_>, args: &Args) -> CommandResult {
 struct SetOptions<'a> {
     only_absent: bool,
     only_present: bool,
-    only_equal: Option<&'a Bytes>,
+    comparison: Option<(Comparison, &'a Bytes)>,
     get: bool,
     keep: bool,
     persist: bool,
@@ -248,8 +255,11 @@ impl<'a> SetOptions<'a> {
                 parsed.only_absent = true;
             } else if set && args::is(option, "XX") && !parsed.only_absent {
                 parsed.only_present = true;
-            } else if set && args::is(option, "IFEQ") && parsed.only_equal.is_none() {
-                parsed.only_equal = Some(args::get(options, at)?);
+            } else if set
+                && parsed.comparison.is_none()
+                && let Some(comparison) = Comparison::parse(option)
+            {
+                parsed.comparison = Some((comparison, args::get(options, at)?));
                 at += 1;
             } else if set && args::is(option, "GET") {
                 parsed.get = true;
@@ -261,7 +271,7 @@ impl<'a> SetOptions<'a> {
                 return Err(CommandError::Syntax);
             }
         }
-        if parsed.only_equal.is_some() && (parsed.only_absent || parsed.only_present) {
+        if parsed.comparison.is_some() && (parsed.only_absent || parsed.only_present) {
             return Err(CommandError::Syntax);
         }
         Ok(parsed)
@@ -280,20 +290,21 @@ fn set(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         return Ok(Reply::Ok);
     }
     let options = SetOptions::parse(args::rest(args, 3), true)?;
-    if options.only_equal.is_some() && tx.level() < level::APPLICATIONS {
+    options.comparison.map_or(Ok(()), |(comparison, _)| comparison.check_level(tx))?;
+    if options.comparison.is_some() && tx.level() < level::APPLICATIONS {
         // A replica may still run a release that does not know the option.
         return Err(CommandError::Syntax);
     }
     let expire_ms = options.instant(tx.now_ms(), "set")?;
-    let has_condition = options.only_absent || options.only_present || options.only_equal.is_some();
+    let has_condition = options.only_absent || options.only_present || options.comparison.is_some();
     if !(options.get || options.keep || has_condition) {
         store(tx, key, value, expire_ms.unwrap_or(0))?;
         return Ok(Reply::Ok);
     }
     let old = if options.get { tx.view().string(key)?.map(|(value, _)| value) } else { None };
     let header = tx.view().type_and_expiry(key)?;
-    let refused = match options.only_equal {
-        Some(expected) => !holds(&tx.view(), key, expected)?,
+    let refused = match options.comparison {
+        Some((comparison, operand)) => !comparison.is_met(&tx.view(), key, operand)?,
         None if header.is_some() => options.only_absent,
         None => options.only_present,
     };
@@ -318,10 +329,16 @@ fn set_events(it: &mut Events<'_>, expires: bool) {
     it.when(expires && !it.changed.is_empty() && it.exists(&it.key), 'g', "expire");
 }
 
-/// SET reads its key only with GET.
+/// SET returns the old value only with GET, and otherwise reads it only to compare it.
 fn set_key_flags(args: &Args) -> &'static [KeyFlag] {
     let has_get = args::rest(args, 3).iter().any(|word| args::is(word, "GET"));
-    if has_get { &[Rw, Access, Update] } else { &[Ow, Update] }
+    if has_get {
+        &[Rw, Access, Update]
+    } else if set_options(args).comparison.is_some() {
+        &[Rw, Update]
+    } else {
+        &[Ow, Update]
+    }
 }
 
 fn set_overwrites(args: &Args) -> bool {

@@ -36,6 +36,7 @@ tables![
     super::scan::SPECS,
     super::server::SPECS,
     super::string::SPECS,
+    super::string::compare::SPECS,
     super::string::multi_set::SPECS,
     super::numeric::SPECS,
     super::hash::SPECS,

@@ -1,7 +1,8 @@
 //! Turning the forms in which Redis and Valkey replicate writes into those that NeoKV applies.
 //!
 //! A source replicates only the writes that had an effect, so a condition on a whole command has
-//! held and can be dropped.
+//! held and can be dropped. Commands of format level 7 are translated too, because the target may
+//! be at a lower one.
 
 use bytes::Bytes;
 
@@ -30,7 +31,10 @@ pub(super) fn translate(mut words: Vec<Bytes>) -> Form {
         "PFDEBUG",
     ];
     let lacking = match one_of(words.first(), &NAMES) {
-        Some("SET") => drop_comparison(&mut words),
+        Some("SET") => {
+            drop_comparison(&mut words);
+            None
+        }
         Some("XADD" | "XTRIM") => drop_stream_options(&mut words),
         Some("HSETEX") => put_fields_last(&mut words, 2),
         Some("HPEXPIREAT") => put_fields_last(&mut words, 1),
@@ -39,7 +43,7 @@ pub(super) fn translate(mut words: Vec<Bytes>) -> Form {
         }
         Some(name) => {
             words = replacement(name, &words).unwrap_or(words);
-            Some(name)
+            (name == "XNACK").then_some(name)
         }
         None => None,
     };
@@ -83,17 +87,15 @@ fn remove(words: &mut Vec<Bytes>, at: usize, count: usize) {
 }
 
 /// SET. The operand is missing if it was "get", because sources strip that word.
-fn drop_comparison(words: &mut Vec<Bytes>) -> Option<&'static str> {
-    let at = find(words, 3, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"])?;
-    let is_lacking = one_of(words.get(at), &["IFEQ"]).is_none();
-    remove(words, at, 2);
-    is_lacking.then_some("SET with IFNE, IFDEQ or IFDNE")
+fn drop_comparison(words: &mut Vec<Bytes>) {
+    if let Some(at) = find(words, 3, &["IFEQ", "IFNE", "IFDEQ", "IFDNE"]) {
+        remove(words, at, 2);
+    }
 }
 
 /// XADD and XTRIM. A source makes a trim with `~` exact, but leaves its LIMIT for replicas to
 /// ignore.
 fn drop_stream_options(words: &mut Vec<Bytes>) -> Option<&'static str> {
-    const POLICY: &str = "XADD or XTRIM with KEEPREF, DELREF or ACKED";
     const IDMP: &str = "XADD with IDMP or IDMPAUTO";
     const OPTIONS: [&str; 9] = [
         "MAXLEN",
@@ -112,8 +114,7 @@ fn drop_stream_options(words: &mut Vec<Bytes>) -> Option<&'static str> {
             "MAXLEN" | "MINID" if one_of(words.get(at + 1), &["=", "~"]).is_some() => (3, 0, None),
             "MAXLEN" | "MINID" => (2, 0, None),
             "LIMIT" => (0, 2, None),
-            "KEEPREF" => (0, 1, Some(POLICY)),
-            "DELREF" | "ACKED" => (1, 0, Some(POLICY)),
+            "KEEPREF" => (0, 1, None),
             "IDMP" => (0, 3, Some(IDMP)),
             "IDMPAUTO" => (0, 2, Some(IDMP)),
             _ => (1, 0, None),
@@ -132,7 +133,7 @@ fn put_fields_last(words: &mut [Bytes], width: usize) -> Option<&'static str> {
     (options > 0).then_some("options after the FIELDS of a hash command")
 }
 
-/// What stands for a command that NeoKV lacks. Only IMPORTAPPLY takes these forms of XDEL and
+/// What stands for a command that level 6 lacks. Only IMPORTAPPLY takes these forms of XDEL and
 /// XCLAIM.
 fn replacement(name: &str, words: &[Bytes]) -> Option<Vec<Bytes>> {
     let key = words.get(1)?.clone();

@@ -18,9 +18,9 @@ const FOREIGN: &str = "bgrewriteaof bgsave clusterscan commandlog debug failover
     cluster|slot-stats cluster|syncslots memory|doctor memory|malloc-stats memory|purge \
     memory|stats script|debug script|show \
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget \
-    armset arnext arop arring arscan arseek arset cluster|migration delex digest hotkeys increx \
+    armset arnext arop arring arscan arseek arset cluster|migration hotkeys increx \
     trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem \
-    vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack stralgo post host:";
+    vsetattr vsim xcfgset xidmprecord xnack stralgo post host:";
 
 /// The categories of Redis 8 and its modules that have no command here.
 const FOREIGN_CATEGORIES: &str = "@array @bloom @cms @cuckoo @search @tdigest @timeseries @topk";

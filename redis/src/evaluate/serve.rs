@@ -7,6 +7,7 @@ use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use neokv_commands::command::stream::until_claimable;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::KeyType;
 use neokv_resp::Reply;
@@ -58,7 +59,13 @@ impl Run<'_> {
             Some(statement) => self.command(&statement)?,
             None => Reply::NilArray,
         };
-        if !waiter.takes {
+        state.due_in = match is_nothing(&reply) && is_consumer(&waiter) {
+            true => until_claimable(&self.draft.view(waiter.namespace), &state.args)?,
+            false => None,
+        };
+        // A consumer that polls in vain would otherwise log each time that it was seen.
+        let has_polled = waiter.is_resumed && state.due_in.is_some();
+        if !waiter.takes || has_polled {
             self.rollback(before);
         }
         if is_nothing(&reply) {

@@ -8,6 +8,8 @@
 //! Only a waiter that is not claimed can be cancelled. So an element is never both popped for a
 //! client and refused by its timeout.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use neokv_engine::simulation;
 use neokv_resp::Reply;
@@ -51,6 +53,8 @@ pub(super) struct State {
     pub(super) args: Vec<Bytes>,
     /// The Region in whose queues it stands or has stood.
     pub(super) parked_in: Option<u64>,
+    /// How long after it was parked it may find data without a write.
+    pub(super) due_in: Option<Duration>,
 }
 
 #[derive(Debug)]
@@ -71,7 +75,8 @@ impl Waiter {
         is_resumed: bool,
     ) -> Waiter {
         let Statement { namespace, command, args } = statement;
-        let state = Mutex::new(State { phase: Phase::Submitted, args, parked_in: None });
+        let state =
+            Mutex::new(State { phase: Phase::Submitted, args, parked_in: None, due_in: None });
         let changed = Notify::new();
         Waiter { id, arrived, takes, is_resumed, namespace, command, state, changed }
     }
@@ -89,6 +94,11 @@ impl Waiter {
     /// Whether an evaluation has found nothing for it.
     pub fn has_parked(&self) -> bool {
         self.lock().parked_in.is_some()
+    }
+
+    /// How long after it was parked it must run again, as XREADGROUP with CLAIM must.
+    pub(crate) fn due_in(&self) -> Option<Duration> {
+        self.lock().due_in
     }
 
     /// Always false: the store passes on a wake-up that is not used.

@@ -194,7 +194,7 @@ fn the_slow_log_hides_the_arguments_that_a_user_may_not_see() {
 #[test]
 fn rules_may_name_what_only_redis_8_has() {
     let server = neokv(&[]);
-    let rules = "+@json -@search +@array +JSON.GET -ft.config|set +vadd -delex +hotkeys|get +ping";
+    let rules = "+@json -@search +@array +JSON.GET -ft.config|set +vadd -xnack +hotkeys|get +ping";
     let mut client = user(&server, &format!("~* {rules}"));
     check(&mut client, &[("PING", "PONG")]);
     assert!(ask(&mut client, "GET k").starts_with("-NOPERM"));

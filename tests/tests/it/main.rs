@@ -88,6 +88,8 @@ mod readme;
 #[cfg(test)]
 mod real_timers;
 #[cfg(test)]
+mod redis_8;
+#[cfg(test)]
 mod refusals;
 #[cfg(test)]
 mod replicas;

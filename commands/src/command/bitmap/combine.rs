@@ -4,7 +4,7 @@
 use std::ops::{ControlFlow, Range};
 
 use bytes::Bytes;
-use neokv_encoding::chunk;
+use neokv_encoding::{chunk, level};
 use neokv_resp::Reply;
 
 use crate::command::{Args, CommandResult, args};
@@ -24,51 +24,113 @@ enum Operation {
     Or,
     Xor,
     Not,
+    /// The bits of the first source that no other one has.
+    Diff,
+    /// The bits of the other sources that the first one lacks.
+    Diff1,
+    /// The bits of the first source that another one has too.
+    AndOr,
+    /// The bits that exactly one source has.
+    One,
 }
 
+/// Each operation with its name and its format level.
+const OPERATIONS: [(Operation, &str, u32); 8] = [
+    (Operation::And, "AND", level::BASE),
+    (Operation::Or, "OR", level::BASE),
+    (Operation::Xor, "XOR", level::BASE),
+    (Operation::Not, "NOT", level::BASE),
+    (Operation::Diff, "DIFF", level::REDIS_8),
+    (Operation::Diff1, "DIFF1", level::REDIS_8),
+    (Operation::AndOr, "ANDOR", level::REDIS_8),
+    (Operation::One, "ONE", level::REDIS_8),
+];
+
 impl Operation {
-    fn parse(word: &[u8]) -> Result<Operation, CommandError> {
-        let all = [("AND", Self::And), ("OR", Self::Or), ("XOR", Self::Xor), ("NOT", Self::Not)];
-        let found = all.into_iter().find(|(name, _)| args::is(word, name));
-        found.map(|(_, operation)| operation).ok_or(CommandError::Syntax)
+    /// Reads an operation, and checks that it takes this many sources.
+    fn parse(tx: &Tx<'_>, word: &[u8], sources: usize) -> Result<Operation, CommandError> {
+        let found = OPERATIONS.into_iter().find(|(_, name, _)| args::is(word, name));
+        let (operation, name, level) = found.ok_or(CommandError::Syntax)?;
+        tx.check_option(name, level)?;
+        let needed = match operation {
+            Self::Not if sources != 1 => "a single source key",
+            Self::Diff | Self::Diff1 | Self::AndOr if sources < 2 => "at least two source keys",
+            _ => return Ok(operation),
+        };
+        Err(CommandError::custom(format!("ERR BITOP {name} must be called with {needed}.")))
     }
 
-    /// The chunks to which the first source is applied: NOT is an XOR with ones.
-    fn initial(self, window: Range<u64>) -> Chunks {
-        if self != Operation::Not {
-            return Chunks::new();
-        }
-        chunk::pieces(window).map(|piece| (piece.number, vec![u8::MAX; piece.len])).collect()
-    }
-
-    /// Applies the chunks of a source to the result so far.
-    fn apply(self, result: &mut Chunks, source: Chunks) {
-        if self == Operation::And {
-            result.retain(|number, _| source.contains_key(number));
-        }
-        for (number, part) in source {
-            let row = result.entry(number).or_default();
-            let length = match self {
-                Operation::And => row.len().min(part.len()),
-                _ => row.len().max(part.len()),
-            };
-            row.resize(length, 0);
-            let pairs = row.iter_mut().zip(part);
+    /// Computes one window of the result from that window of each source.
+    fn combine(
+        self,
+        window: Range<u64>,
+        mut sources: impl Iterator<Item = Result<Chunks, CommandError>>,
+    ) -> Result<Chunks, CommandError> {
+        let mut result = sources.next().transpose()?.unwrap_or_default();
+        // The union of the sources after the first; for ONE, the bits that were set twice.
+        let mut mask = Chunks::new();
+        for source in sources {
+            let mut source = source?;
             match self {
-                Operation::And => pairs.for_each(|(byte, other)| *byte &= other),
-                Operation::Or => pairs.for_each(|(byte, other)| *byte |= other),
-                Operation::Xor | Operation::Not => pairs.for_each(|(byte, other)| *byte ^= other),
+                Self::And => intersect(&mut result, &source),
+                Self::Or => merge(&mut result, &source, |a, b| a | b),
+                Self::Xor | Self::Not => merge(&mut result, &source, |a, b| a ^ b),
+                Self::Diff | Self::Diff1 | Self::AndOr => merge(&mut mask, &source, |a, b| a | b),
+                Self::One => {
+                    merge(&mut result, &source, |a, b| a ^ b);
+                    // A bit of this source that the XOR has cleared was set before.
+                    subtract(&mut source, &result);
+                    merge(&mut mask, &source, |a, b| a | b);
+                }
             }
         }
+        match self {
+            Self::And | Self::Or | Self::Xor => {}
+            Self::Not => {
+                let ones = chunk::pieces(window).map(|it| (it.number, vec![u8::MAX; it.len]));
+                merge(&mut result, &ones.collect(), |a, b| a ^ b);
+            }
+            Self::Diff | Self::One => subtract(&mut result, &mask),
+            Self::Diff1 => {
+                subtract(&mut mask, &result);
+                result = mask;
+            }
+            Self::AndOr => intersect(&mut result, &mask),
+        }
+        Ok(result)
+    }
+}
+
+/// Applies OR or XOR, which change nothing where `other` has no bytes.
+fn merge(chunks: &mut Chunks, other: &Chunks, operator: impl Fn(u8, u8) -> u8) {
+    for (number, part) in other {
+        let row = chunks.entry(*number).or_default();
+        row.resize(row.len().max(part.len()), 0);
+        row.iter_mut().zip(part).for_each(|(byte, other)| *byte = operator(*byte, *other));
+    }
+}
+
+/// Clears the bits that `other` lacks.
+fn intersect(chunks: &mut Chunks, other: &Chunks) {
+    chunks.retain(|number, row| {
+        let Some(part) = other.get(number) else { return false };
+        row.truncate(part.len());
+        row.iter_mut().zip(part).for_each(|(byte, other)| *byte &= other);
+        true
+    });
+}
+
+/// Clears the bits that `other` has.
+fn subtract(chunks: &mut Chunks, other: &Chunks) {
+    for (number, row) in chunks {
+        let Some(part) = other.get(number) else { continue };
+        row.iter_mut().zip(part).for_each(|(byte, other)| *byte &= !other);
     }
 }
 
 pub(super) fn bitop(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    let operation = Operation::parse(args::get(args, 1)?)?;
     let (destination, sources) = (args::get(args, 2)?, args::rest(args, 3));
-    if operation == Operation::Not && sources.len() != 1 {
-        return Err(CommandError::custom("ERR BITOP NOT must be called with a single source key."));
-    }
+    let operation = Operation::parse(tx, args::get(args, 1)?, sources.len())?;
     let mut total = 0;
     for key in sources {
         total = total.max(tx.view().string_length(key)?.unwrap_or(0));
@@ -79,16 +141,8 @@ pub(super) fn bitop(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     }
     let mut budget = ReplyLimit::new(MAX_READ_BYTES);
     tx.build_string(destination, total, |view, window| {
-        let mut result = operation.initial(window.clone());
-        for (position, key) in sources.iter().enumerate() {
-            let source = read(view, key, window.clone(), &mut budget)?;
-            if position == 0 && operation != Operation::Not {
-                result = source;
-            } else {
-                operation.apply(&mut result, source);
-            }
-        }
-        Ok(result)
+        let chunks = sources.iter().map(|key| read(view, key, window.clone(), &mut budget));
+        operation.combine(window.clone(), chunks)
     })?;
     Ok(Reply::count(total))
 }

@@ -205,6 +205,11 @@ impl Events<'_> {
         stream_length(&self.view, &self.key) > self.before.length
     }
 
+    /// Whether the stream of a stream command is shorter than before.
+    pub(crate) fn has_shrunk(&self) -> bool {
+        stream_length(&self.view, &self.key) < self.before.length
+    }
+
     fn was(&self, key: &UserKey) -> Presence {
         self.before.presence.get(&key.key).copied().unwrap_or(Presence::Absent)
     }

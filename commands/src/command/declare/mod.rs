@@ -281,11 +281,7 @@ impl Command {
         if self.level <= active {
             return Ok(());
         }
-        Err(CommandError::unsupported(format!(
-            "ERR '{}' needs format level {}, and the active level is {active}; finish the upgrade \
-             with neoctl meta level",
-            self.name, self.level
-        )))
+        Err(CommandError::below_level(self.name, self.level, active))
     }
 
     /// Whether the command has the property `flag`.

@@ -3,7 +3,7 @@
 //! A pending entry has two rows, one by group and one by consumer, and is counted by both. Only
 //! [`OpenGroup::assign`] and [`OpenGroup::release`] change them, which keeps all four in step.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BinaryHeap};
 
 use bytes::Bytes;
 use neokv_encoding::key::prefix_end;
@@ -175,6 +175,36 @@ impl<'a> OpenGroup<'a> {
             Some(_) => visit(id, self.pending(view, id)?.ok_or(INCONSISTENT)?),
             None => visit(id, Pending::decode(value)?),
         })
+    }
+
+    /// The delivery times and ids of the `count` entries that have been idle longest, in that
+    /// order. It omits those that were deleted, or have been idle for less than `min_idle_ms`.
+    ///
+    /// Rows are sorted by id, so it scans them all, and keeps the best so far in a heap.
+    pub fn longest_idle(
+        &self,
+        view: &View<'_>,
+        stream: &OpenStream,
+        min_idle_ms: u64,
+        count: u64,
+    ) -> Result<Vec<(u64, Id)>, CommandError> {
+        let (mut best, mut limit) = (BinaryHeap::new(), view.reply_limit());
+        self.each_pending(view, None, stream.state.first..=Id::MAX, |id, pending| {
+            let (rank, is_full) = ((pending.delivered_ms, id), best.len() as u64 >= count);
+            if view.now_ms().saturating_sub(pending.delivered_ms) >= min_idle_ms
+                && (!is_full || best.peek().is_some_and(|worst| rank < *worst))
+                && stream.has_entry(view, id)?
+            {
+                best.push(rank);
+                if is_full {
+                    best.pop();
+                } else {
+                    limit.add(0)?;
+                }
+            }
+            Ok(true)
+        })?;
+        Ok(best.into_sorted_vec())
     }
 
     /// The first pending id in this direction.

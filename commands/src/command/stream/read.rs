@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::level;
 use neokv_encoding::metadata::KeyType;
 use neokv_encoding::stream::{Id, Pending};
 use neokv_engine::Direction;
@@ -17,6 +18,9 @@ use crate::command::{Args, CommandResult};
 use crate::error::CommandError;
 use crate::keyspace::{ReplyLimit, Tx, View};
 use crate::number;
+
+/// The minimum time between two scans of the pending entries by a blocked XREADGROUP with CLAIM.
+const MIN_CLAIM_POLL_MS: u64 = 100;
 
 pub(super) const XREAD_BLOCKS: Blocks = Blocks {
     resolve: Some(resolve),
@@ -67,6 +71,8 @@ struct Request<'a> {
     /// Group and consumer.
     reader: Option<(&'a Bytes, &'a Bytes)>,
     no_ack: bool,
+    /// With CLAIM, the idle time from which pending entries are taken.
+    min_idle_ms: Option<u64>,
     keys: &'a Args,
     ids: &'a Args,
 }
@@ -95,6 +101,11 @@ impl<'a> Request<'a> {
                 [name, group, consumer, rest @ ..] if is(name, "GROUP") => {
                     only_in_group("GROUP")?;
                     request.reader = Some((group, consumer));
+                    rest
+                }
+                [name, ms, rest @ ..] if is(name, "CLAIM") => {
+                    only_in_group("CLAIM")?;
+                    request.min_idle_ms = Some(min_idle_ms(ms)?);
                     rest
                 }
                 [name, rest @ ..] if is(name, "NOACK") => {
@@ -129,6 +140,11 @@ fn timeout(arg: &[u8]) -> Result<Duration, CommandError> {
     let ms = parse::integer_or(arg, "ERR timeout is not an integer or out of range")?;
     let ms = u64::try_from(ms).map_err(|_| refusal("ERR timeout is negative"))?;
     Ok(Duration::from_millis(ms))
+}
+
+fn min_idle_ms(arg: &[u8]) -> Result<u64, CommandError> {
+    let ms = parse::integer_or(arg, "ERR min-idle-time is not an integer or out of range")?;
+    u64::try_from(ms).map_err(|_| refusal("ERR min-idle-time must be a positive integer"))
 }
 
 /// The id after which XREAD reads a stream.
@@ -177,6 +193,27 @@ pub fn awaited(args: &Args) -> Awaited<'_> {
     request.reader.map_or_else(|| Awaited::After(ids.collect()), |(name, _)| Awaited::Group(name))
 }
 
+/// How long until an XREADGROUP that has found nothing may find an entry to claim; `None` without
+/// CLAIM. No write announces that, so the command must then run again.
+#[doc(hidden)]
+pub fn until_claimable(view: &View<'_>, args: &Args) -> Result<Option<Duration>, CommandError> {
+    let request = Request::parse(args, true)?;
+    let Some((min_idle_ms, (name, _))) = request.min_idle_ms.zip(request.reader) else {
+        return Ok(None);
+    };
+    // An entry that another consumer gets from now on is not due any sooner.
+    let mut wait_ms = min_idle_ms;
+    for key in request.keys {
+        let Some(stream) = OpenStream::find(view, key)? else { continue };
+        let Some(group) = OpenGroup::find(view, &stream, name)? else { continue };
+        if let Some((delivered_ms, _)) = group.longest_idle(view, &stream, 0, 1)?.pop() {
+            let due_ms = delivered_ms.saturating_add(min_idle_ms);
+            wait_ms = wait_ms.min(due_ms.saturating_sub(view.now_ms()));
+        }
+    }
+    Ok(Some(Duration::from_millis(wait_ms.max(MIN_CLAIM_POLL_MS))))
+}
+
 pub(super) fn xread(view: &View<'_>, args: &Args) -> CommandResult {
     let request = Request::parse(args, false)?;
     let (mut served, mut limit) = (Vec::new(), view.reply_limit());
@@ -200,6 +237,9 @@ pub(super) fn xreadgroup(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     tx.spare_watches();
     tx.spare_waiters();
     let request = Request::parse(args, true)?;
+    if request.min_idle_ms.is_some() {
+        tx.check_option("CLAIM", level::REDIS_8)?;
+    }
     let (name, consumer) =
         request.reader.ok_or(refusal("ERR Missing GROUP option for XREADGROUP"))?;
     let mut positions = Vec::new();
@@ -260,19 +300,57 @@ struct Delivery<'a> {
 }
 
 impl Delivery<'_> {
-    /// Delivers entries that the group has not read.
+    /// With CLAIM, transfers the idle entries to the consumer. They stay pending despite NOACK.
+    fn claim(
+        &mut self,
+        tx: &mut Tx<'_>,
+        stream: &OpenStream,
+        group: &mut OpenGroup<'_>,
+    ) -> Result<Vec<Reply>, CommandError> {
+        let mut entries = Vec::new();
+        let Some(min_idle_ms) = self.request.min_idle_ms else { return Ok(entries) };
+        for (_, id) in group.longest_idle(&tx.view(), stream, min_idle_ms, self.request.count)? {
+            let old = group.pending(&tx.view(), id)?.ok_or(INCONSISTENT)?;
+            let fields = stream.entry(&tx.view(), id)?.ok_or(INCONSISTENT)?;
+            let idle_ms = tx.now_ms().saturating_sub(old.delivered_ms);
+            entries.push(self.reply(id, &fields, [idle_ms, old.deliveries])?);
+            let new = Pending {
+                delivered_ms: tx.now_ms(),
+                deliveries: one_more_delivery(tx, old.deliveries),
+                consumer: self.consumer.to_vec(),
+            };
+            group.assign(tx, id, Some(&old), &new)?;
+            group.touch(&tx.view(), self.consumer, true)?;
+        }
+        Ok(entries)
+    }
+
+    /// An entry as the client gets it. CLAIM adds its `history`: the idle time, and the number of
+    /// earlier deliveries.
+    fn reply(&mut self, id: Id, fields: &[u8], history: [u64; 2]) -> CommandResult {
+        let mut reply = entry_reply(id, fields, &mut self.limit)?;
+        if let (Reply::Array(parts), Some(_)) = (&mut reply, self.request.min_idle_ms) {
+            for number in history {
+                self.limit.add(0)?;
+                parts.push(Reply::Integer(number.cast_signed()));
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Delivers the entries that it can claim, and then those that the group has not read.
     fn advance(
         &mut self,
         tx: &mut Tx<'_>,
         stream: &OpenStream,
         group: &mut OpenGroup<'_>,
     ) -> Result<Vec<Reply>, CommandError> {
-        let (mut ids, mut entries) = (Vec::new(), Vec::new());
+        let (mut ids, mut entries) = (Vec::new(), self.claim(tx, stream, group)?);
         let unread = parse::after(group.row.last_delivered);
-        let extent = (self.request.count, Direction::Forward);
+        let extent = (self.request.count - entries.len() as u64, Direction::Forward);
         stream.each_entry(&tx.view(), unread, extent, |id, fields| {
             ids.push(id);
-            entries.push(entry_reply(id, fields, &mut self.limit)?);
+            entries.push(self.reply(id, fields, [0, 0])?);
             Ok(())
         })?;
         let new =

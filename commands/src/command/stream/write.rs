@@ -1,13 +1,13 @@
-//! Adding and removing entries: XADD, XTRIM, XDEL and XSETID.
+//! Adding and trimming entries: XADD, XTRIM and XSETID.
 
 use neokv_encoding::level;
 use neokv_encoding::stream::{self, Id, Subkey};
 use neokv_engine::Direction;
 use neokv_resp::Reply;
 
-use super::imported::Policy;
 use super::open_stream::{OpenStream, id_reply};
 use super::parse::{self, refusal};
+use super::policy::Policy;
 use crate::command::args::{self, is};
 use crate::command::declare::Events;
 use crate::command::{Args, CommandResult};
@@ -61,6 +61,13 @@ impl Options {
                 }
                 [name, rest @ ..] if tx.takes_import_forms() && Policy::parse(name).is_some() => {
                     options.policy = Policy::parse(name);
+                    rest
+                }
+                [name, rest @ ..]
+                    if let (None, Some(policy)) = (options.policy, Policy::parse(name)) =>
+                {
+                    tx.check_option(policy.name(), level::REDIS_8)?;
+                    options.policy = Some(policy);
                     rest
                 }
                 _ => return Ok((options, words)),
@@ -183,12 +190,18 @@ pub(super) fn xtrim(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 /// Removes entries from the front, a batch at a time; returns how many.
 fn trim(tx: &mut Tx<'_>, stream: &mut OpenStream, options: &Options) -> Result<u64, CommandError> {
     let Some(keep) = options.keep else { return Ok(0) };
-    match (options.policy, keep) {
-        (Some(policy), Keep::Newest(length)) => return policy.trim(tx, stream, (length, None)),
-        (Some(policy), Keep::From(id)) => return policy.trim(tx, stream, (0, Some(id))),
-        (None, _) => {}
-    }
     let limit = parse::unlimited_if_zero(options.limit.unwrap_or(DEFAULT_LIMIT));
+    // An import's trim with a policy is always exact, because the source has chosen its extent.
+    let is_import = tx.takes_import_forms();
+    if let Some(policy) = options.policy.filter(|it| *it != Policy::KeepRef || is_import) {
+        // As in Redis, `~` brings only the limit here, and no batches.
+        let is_limited = options.is_approximate && !is_import;
+        let least = if is_limited { stream.length().saturating_sub(limit) } else { 0 };
+        return match keep {
+            Keep::Newest(length) => policy.trim(tx, stream, (length.max(least), None)),
+            Keep::From(id) => policy.trim(tx, stream, (least, Some(id))),
+        };
+    }
     let mut removed = 0;
     loop {
         let batch = stream.length().min(BATCH);
@@ -213,32 +226,6 @@ fn trim(tx: &mut Tx<'_>, stream: &mut OpenStream, options: &Options) -> Result<u
         stream.state.first = ids.get(going).copied().unwrap_or_default();
         removed += going as u64;
     }
-}
-
-pub(super) fn xdel(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    tx.spare_waiters();
-    let Some(mut stream) = OpenStream::find(&tx.view(), args::get(args, 1)?)? else {
-        return Ok(Reply::Integer(0));
-    };
-    let (mut deleted, mut has_lost_first) = (0, false);
-    let ids = match Policy::parse(args::get(args, 2)?).filter(|_| tx.takes_import_forms()) {
-        Some(policy) => policy.deleted(tx, &stream, args::rest(args, 3))?,
-        None => parse::ids(args::rest(args, 2))?,
-    };
-    for id in ids {
-        if stream.has_entry(&tx.view(), id)? {
-            stream.remove(tx, id)?;
-            stream.state.max_deleted = stream.state.max_deleted.max(id);
-            has_lost_first |= id == stream.state.first;
-            deleted += 1;
-        }
-    }
-    if has_lost_first {
-        let first = stream.edge(&tx.view(), 1, Direction::Forward)?.pop();
-        stream.state.first = first.unwrap_or_default();
-    }
-    stream.save(tx)?;
-    Ok(Reply::count(deleted))
 }
 
 pub(super) fn xsetid(tx: &mut Tx<'_>, args: &Args) -> CommandResult {

@@ -43,7 +43,7 @@ fn parse(args: &Args) -> Result<(&Args, SetOptions<'_>), CommandError> {
     let indexes = pair_indexes(args)?;
     let pairs = args.get(indexes.clone()).ok_or(CommandError::Syntax)?;
     let options = SetOptions::parse(args::rest(args, indexes.end), true)?;
-    if options.get || options.only_equal.is_some() {
+    if options.get || options.comparison.is_some() {
         return Err(CommandError::Syntax);
     }
     Ok((pairs, options))

@@ -33,6 +33,11 @@ impl Tx<'_> {
         self.spares_watches = true;
     }
 
+    /// Ends [`Tx::spare_watches`] for the writes that follow.
+    pub(crate) fn break_watches(&mut self) {
+        self.spares_watches = false;
+    }
+
     /// Keeps the command's writes from waking the waiters of their keys, because they can end no
     /// wait. Otherwise each XACK would cost a look at every consumer group that has waiters.
     pub(crate) fn spare_waiters(&mut self) {

@@ -4,6 +4,7 @@ use neokv_encoding::level;
 use neokv_raftstore::SplitMix64;
 
 use super::Tx;
+use crate::error::CommandError;
 
 impl Tx<'_> {
     /// Begins the next command, in this stored namespace. It has a version of its own, and sees
@@ -26,6 +27,20 @@ impl Tx<'_> {
     /// Whether the command may have a form that only an import sends.
     pub(crate) fn takes_import_forms(&self) -> bool {
         self.ignores_expiry && self.level >= level::IMPORT_FORMS
+    }
+
+    /// Refuses an option below its format level. A replica that does not know it fails too, and
+    /// the text of an error is not part of the state.
+    ///
+    /// An import gets a syntax error, on which `neoctl` copies the result from the source.
+    pub(crate) fn check_option(&self, name: &str, needed: u32) -> Result<(), CommandError> {
+        if self.level >= needed {
+            Ok(())
+        } else if self.ignores_expiry {
+            Err(CommandError::Syntax)
+        } else {
+            Err(CommandError::below_level(name, needed, self.level))
+        }
     }
 
     /// Whether a deadline that a command sets deletes its key or field at once.

@@ -71,6 +71,12 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "`SET key value IFEQ old`, `DELIFEQ` and `MSETEX` work as in Valkey 9.1.",
     ),
     (
+        "set delex digest",
+        "`IFNE`, `IFDEQ`, `IFDNE`, `DELEX` and `DIGEST` work as in Redis 8.8, from format level 7 \
+         on. As in Valkey, `SET` refuses a comparison beside another one, `NX` or `XX`.",
+    ),
+    ("bitop", "`DIFF`, `DIFF1`, `ANDOR` and `ONE` work as in Redis 8.8, from format level 7 on."),
+    (
         "json.get json.set",
         "Redis 7.0 has no JSON commands. These follow Redis 8: see [JSON](json.md) for paths, \
          limits and differences.",
@@ -138,6 +144,19 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "xadd xtrim",
         "`~` removes 100 entries at a time, counted from the first entry, so it may keep a \
          different number than Redis. `stream-node-max-entries` has no effect.",
+    ),
+    (
+        "xadd xtrim xdelex xackdel",
+        "`KEEPREF`, `DELREF`, `ACKED`, `XDELEX` and `XACKDEL` work as in Redis 8.8, from format \
+         level 7 on. With `DELREF` or `ACKED`, `~` trims exactly, up to `LIMIT` entries. If an \
+         `ACKED` trim leaves a gap, a `max-deleted-entry-id` of `0-0` becomes `0-1`. Each such \
+         trim examines the pending entries that it skips.",
+    ),
+    (
+        "xreadgroup",
+        "`CLAIM` works as in Redis 8.8, from format level 7 on. Entries that were delivered in the \
+         same millisecond are claimed in the order of their ids. Each call scans all pending \
+         entries of the group, so prefer `XAUTOCLAIM` if there are many thousands.",
     ),
     ("xsetid", "Refuses an id below that of a deleted entry, as Redis 7.2 does."),
     (

@@ -157,7 +157,7 @@ async fn wait_for_data(
                 continue;
             }
             Attempt::Ready => {
-                blocked.is_waiting = false;
+                (blocked.is_waiting, blocked.has_waited) = (false, true);
                 continue;
             }
             Attempt::Interrupted(interrupt) => interrupt,

@@ -110,17 +110,22 @@ async fn parked<I>(
     until: Option<Instant>,
     interrupt: impl Future<Output = I>,
 ) -> Attempt<I> {
-    let timeout = async {
-        match until {
-            Some(until) => tokio::time::sleep_until(until).await,
-            None => std::future::pending().await,
-        }
-    };
+    let due = waiter.due_in().and_then(|wait| Instant::now().checked_add(wait));
     tokio::select! {
         biased;
         () = waiter.ended() => Attempt::Retry,
         interrupt = pin!(interrupt) => Attempt::Interrupted(interrupt),
-        () = timeout => Attempt::TimedOut,
+        // If both have passed, the earlier one decides.
+        () = sleep_until(due), if until.is_none() || due < until => Attempt::Ready,
+        () = sleep_until(until) => Attempt::TimedOut,
+    }
+}
+
+/// Sleeps until an instant, or forever.
+async fn sleep_until(instant: Option<Instant>) {
+    match instant {
+        Some(instant) => tokio::time::sleep_until(instant).await,
+        None => std::future::pending().await,
     }
 }
 

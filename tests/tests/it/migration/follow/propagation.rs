@@ -155,9 +155,10 @@ fn every_write_with_valkey() {
 fn every_write_with_redis_8() {
     let notes =
         every_write_is_followed(&redis_8(&[]), &[cases::REDIS_7, cases::NEWER, cases::REDIS_8]);
-    // Four of BITOP, and two of AGGREGATE COUNT.
-    assert_eq!(notes.matches("copying the result").count(), 6, "{notes}");
-    assert_eq!(notes.matches("ran XACKDEL, which NeoKV refuses from clients").count(), 1);
+    // Two of AGGREGATE COUNT.
+    assert_eq!(notes.matches("copying the result").count(), 2, "{notes}");
+    assert_eq!(notes.matches("ran XNACK, which NeoKV refuses from clients").count(), 1);
+    assert!(!["DELEX", "XACKDEL", "IFNE", "DELREF"].iter().any(|it| notes.contains(it)), "{notes}");
 }
 
 #[test]
