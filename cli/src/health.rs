@@ -1,7 +1,9 @@
-//! The one verdict that `neoctl status`, neotui and the web console show.
+//! The health rules, and the one verdict that `status`, `doctor`, neotui and the web console show.
 //!
 //! It is [`Level::Healthy`] only if every server answers and is ready, and every slot has a Region
 //! with a leader and all its replicas.
+
+pub(crate) mod meta;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,10 +16,11 @@ use serde::Serialize;
 
 use crate::survey::{Region, SourceKind, Survey};
 
-const DOCTOR: &str = "run neoctl doctor";
-const START: &str = "start it, or repair the network to it";
-const RECOVER: &str = "start or reconnect their stores; if those are lost for good, follow \
-                       docs/recovery.md";
+/// The problem of a survey that the meta servers have not answered as a group.
+pub(crate) const NO_META_QUORUM: &str = "the meta servers have no quorum, or do not answer";
+
+const CHECK_NETWORK: &str = "check the network between the stores";
+const START_STORES: &str = "retry in a few seconds; if this lasts, start the stores that are down";
 
 /// From the best to the worst.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -47,6 +50,12 @@ pub struct Finding {
     pub what: String,
     /// What to do.
     pub next: String,
+    /// Whether commands fail or data is at risk now. Otherwise it is a warning.
+    #[serde(skip)]
+    pub is_error: bool,
+    /// Measurements that only `doctor` prints, because they change with every poll.
+    #[serde(skip)]
+    detail: Option<String>,
 }
 
 /// What the servers report besides a [`Survey`].
@@ -93,13 +102,15 @@ pub struct Verdict {
 impl Level {
     /// A finding of this level.
     pub fn finding(self, what: impl Into<String>, next: impl Into<String>) -> Finding {
-        Finding { level: self, what: what.into(), next: next.into() }
+        let is_error = self >= Level::Unavailable;
+        Finding { level: self, what: what.into(), next: next.into(), is_error, detail: None }
     }
 }
 
 impl From<doctor::Finding> for Finding {
     fn from(found: doctor::Finding) -> Finding {
-        Level::Degraded.finding(found.what, found.next)
+        let is_error = found.severity == Severity::Error;
+        Finding { is_error, ..Level::Degraded.finding(found.what, found.next) }
     }
 }
 
@@ -126,21 +137,33 @@ impl Verdict {
             verdict.add(Level::Offline.finding("", ""));
             return verdict;
         }
+        // First, because the advice on a store depends on the quorums.
+        if !is_partial(survey) {
+            verdict.add_quorums(survey, signs);
+        }
         verdict.add_stores(survey, signs);
         signs.of_meta.iter().for_each(|finding| verdict.add(finding.clone()));
         if let Some(problem) = &survey.problem {
             let next = "start a majority of the meta servers; the stores may still serve";
-            verdict.add(Level::Unknown.finding(problem, next));
-        }
-        if !is_partial(survey) {
-            verdict.add_quorums(survey, signs);
+            verdict.add(Finding { is_error: true, ..Level::Unknown.finding(problem, next) });
         }
         verdict.add_replicas(survey, signs);
         verdict.findings.sort_by_key(|finding| std::cmp::Reverse(finding.level));
         verdict
     }
 
-    fn add(&mut self, finding: Finding) {
+    /// The findings, as `doctor` lists them.
+    pub(crate) fn for_doctor(&self) -> Vec<doctor::Finding> {
+        let listed =
+            self.findings.iter().map(|Finding { what, next, is_error, detail, .. }| {
+                let severity = if *is_error { Severity::Error } else { Severity::Warning };
+                let detail = detail.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
+                severity.finding(format!("{what}{detail}"), next)
+            });
+        listed.collect()
+    }
+
+    pub(crate) fn add(&mut self, finding: Finding) {
         self.level = self.level.max(finding.level);
         self.findings.push(finding);
     }
@@ -154,32 +177,50 @@ impl Verdict {
 
     fn add_stores(&mut self, survey: &Survey, signs: &Signs) {
         let nothing = StoreSigns::default();
-        for (id, clients) in survey.stores.iter().filter(|(id, _)| !signs.retired.contains(id)) {
-            let mut add = |level: Level, what: &str, next: &str| {
-                self.add(level.finding(format!("store {id} {what}"), next));
-            };
-            let own = signs.stores.get(id).unwrap_or(&nothing);
+        for (&id, clients) in survey.stores.iter().filter(|(id, _)| !signs.retired.contains(id)) {
+            let own = signs.stores.get(&id).unwrap_or(&nothing);
             let Some(clients) = clients.as_ref().filter(|_| own.failure.is_none()) else {
-                let why = own.failure.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-                add(Level::Degraded, &format!("is unreachable{why}"), START);
+                self.add_unreachable(id, own.failure.as_deref());
                 continue;
             };
             if !clients.restoring.is_empty() {
-                add(Level::Unavailable, "refuses clients during a restore", "wait until it ends");
+                let what = format!("store {id} refuses clients during a restore");
+                self.add(Level::Unavailable.finding(what, "wait until it ends"));
             }
             let others_serve = survey.kind == SourceKind::Cluster || own.is_rejoining();
-            let level = if others_serve { Level::Degraded } else { Level::Unavailable };
-            for reason in &own.readiness.reasons {
-                add(level, &format!("is not ready: {reason}"), DOCTOR);
+            self.add_running(id, own, others_serve);
+        }
+    }
+
+    /// Adds a store that does not answer.
+    pub(crate) fn add_unreachable(&mut self, id: u64, why: Option<&str>) {
+        let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+        // A drain is a membership change, which needs a quorum.
+        let otherwise = match self.without_quorum.is_empty() {
+            true => {
+                format!("if it is lost for good, add a store and run neoctl store drain {id} -w")
             }
-            if own.is_out_of_space {
-                add(Level::Degraded, "is out of disk space", "free space, or delete keys");
-            }
-            let reads = own.reads.and_then(|reads| of_reads("", &reads));
-            if let Some(slow) = reads.filter(|it| it.severity != Severity::Note) {
-                let what = format!("the disk of store {id} does not keep up with reads");
-                self.add(Level::Degraded.finding(what, slow.next));
-            }
+            false => "do not wipe its data directory".to_owned(),
+        };
+        let next = format!("start it, or repair the network to it; {otherwise}");
+        self.add(Level::Degraded.finding(format!("store {id} is unreachable{why}"), next));
+    }
+
+    /// Adds what a store reports about its readiness and its disk.
+    pub(crate) fn add_running(&mut self, id: u64, own: &StoreSigns, others_serve: bool) {
+        let level = if others_serve { Level::Degraded } else { Level::Unavailable };
+        for reason in &own.readiness.reasons {
+            let next = "see Readiness in docs/monitoring.md";
+            self.add(level.finding(format!("store {id} is not ready: {reason}"), next));
+        }
+        if own.is_out_of_space {
+            let what = format!("store {id} is out of disk space");
+            self.add(Level::Degraded.finding(what, "free space, or delete keys"));
+        }
+        let reads = own.reads.and_then(|reads| of_reads("the store", &reads));
+        if let Some(slow) = reads.filter(|it| it.severity != Severity::Note) {
+            let what = format!("the disk of store {id} does not keep up with reads");
+            self.add(Finding { what, detail: Some(slow.what.clone()), ..Finding::from(slow) });
         }
     }
 
@@ -200,15 +241,25 @@ impl Verdict {
             leaderless.extend(region.leader().is_none().then_some(*id));
             self.under_replicated.extend((working < signs.replicas).then_some(*id));
         }
-        self.add_regions(Level::Unavailable, &lost, "no quorum", RECOVER);
-        let next = "an election takes seconds; if this lasts, run neoctl doctor";
+        self.add_regions(
+            Level::Unavailable,
+            &lost,
+            "no quorum",
+            &quorum_advice(survey, signs, &lost),
+        );
+        let next = &format!("an election takes seconds; if this lasts, {CHECK_NETWORK}");
         self.add_regions(Level::Unavailable, &leaderless, "no leader", next);
         (self.without_quorum, self.without_leader) = (lost, leaderless);
         let slots = uncovered_slots(survey);
         if survey.regions.is_empty() {
-            self.add(Level::Unavailable.finding("the cluster is not serving yet", DOCTOR));
+            let wanted = signs.replicas;
+            let next =
+                format!("start more stores; the cluster starts serving once {wanted} have joined");
+            self.add(Level::Unavailable.finding("the cluster is not serving yet", next));
         } else if slots > 0 {
-            self.add(Level::Unavailable.finding(format!("{slots} slots have no Region"), DOCTOR));
+            self.add(
+                Level::Unavailable.finding(format!("{slots} slots have no Region"), START_STORES),
+            );
         }
     }
 
@@ -217,16 +268,18 @@ impl Verdict {
             survey.regions.iter().filter(|(_, it)| has(it)).map(|(id, _)| *id).collect()
         };
         let stopped = with(&|it| it.replicas.values().any(|replica| !replica.stopped.is_empty()));
-        self.add_regions(Level::Degraded, &stopped, "a stopped replica", DOCTOR);
+        let next = "neoctl region check names the store and the cause";
+        self.add_regions(Level::Degraded, &stopped, "a stopped replica", next);
         let cut_off = with(&|region| {
             let mut answering = voters(region).filter(|it| region.replicas.contains_key(&it.store));
             answering.any(|peer| signs.is_cut_off(region, peer))
         });
         let what = "a voter that the leader cannot reach";
-        self.add_regions(Level::Degraded, &cut_off, what, "check the network between the stores");
-        let what = format!("fewer than {} working replicas", signs.replicas);
+        self.add_regions(Level::Degraded, &cut_off, what, CHECK_NETWORK);
+        let what = format!("fewer than {} working replicas (under-replicated)", signs.replicas);
         let short = self.under_replicated.clone();
-        self.add_regions(Level::Degraded, &short, &what, "stop no other store; run neoctl doctor");
+        let next = "stop no other store; neoctl region list shows what the repair waits for";
+        self.add_regions(Level::Degraded, &short, &what, next);
     }
 }
 
@@ -265,6 +318,30 @@ impl StoreSigns {
     fn is_rejoining(&self) -> bool {
         let first = self.readiness.reasons.first().and_then(|line| line.split_once(':'));
         matches!(first, Some(("catching-up" | "replacing", _)))
+    }
+}
+
+/// What to do about these Regions, which have no quorum.
+///
+/// A recovery can lose writes, so it is named only for stores without which no majority is left.
+fn quorum_advice(survey: &Survey, signs: &Signs, regions: &[u64]) -> String {
+    let mut absent = BTreeSet::new();
+    for region in regions.iter().filter_map(|id| survey.regions.get(id)) {
+        let stores = voters(region).map(|peer| peer.store);
+        let silent: Vec<u64> = stores.filter(|id| survey.answering().all(|it| it != *id)).collect();
+        if silent.len() * 2 >= voters(region).count() {
+            absent.extend(silent);
+        }
+    }
+    let ids: Vec<String> = absent.iter().map(u64::to_string).collect();
+    let recover = format!("neoctl recover plan --lost {}", ids.join(","));
+    if absent.is_empty() {
+        format!("start any store that is down, read the logs of the others, and {CHECK_NETWORK}")
+    } else if absent.is_subset(&signs.retired) {
+        // They were declared lost, and must never run again.
+        recover
+    } else {
+        format!("start or reconnect their stores; only if their disks are gone, run {recover}")
     }
 }
 

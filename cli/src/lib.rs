@@ -92,6 +92,8 @@ pub mod command;
 mod compat;
 #[doc(hidden)]
 pub mod completion;
+#[doc(hidden)]
+pub mod concurrent;
 pub mod environment;
 #[doc(hidden)]
 pub mod error;

@@ -20,7 +20,9 @@ use neokv_meta::api::DescribeReply;
 use neokv_meta::decide::regions::{is_merged, owners};
 
 use crate::cluster::Cluster;
+use crate::concurrent::each;
 use crate::error::CliError;
+use crate::health::NO_META_QUORUM;
 use crate::output::header::Header;
 use crate::output::json::Timestamp;
 use crate::target::{About, Target};
@@ -236,8 +238,8 @@ impl Surveyor {
         let mut survey = Survey { asked, kind: SourceKind::Cluster, ..Survey::default() };
         match self.cluster.as_ref().map(Cluster::describe).transpose() {
             Ok(known) => self.remember(known.unwrap_or_default()),
-            Err(error) if self.target.surveyed().is_some() => {
-                survey.problem = Some(error.to_string())
+            Err(_) if self.target.surveyed().is_some() => {
+                survey.problem = Some(NO_META_QUORUM.into());
             }
             Err(error) => return Err(error),
         }
@@ -248,21 +250,12 @@ impl Surveyor {
         let present =
             known.stores.iter().filter(|it| it.store.as_ref().is_some_and(|store| !store.left));
         survey.stores = present.map(|store| (store.id, None)).collect();
-        // All at once: one that hangs takes the whole timeout.
         let mut sessions = std::mem::take(&mut self.sessions);
-        let heard: Vec<(u64, Heard)> = std::thread::scope(|scope| {
-            let asking = survey.stores.keys().map(|&id| {
-                let (watched, target) =
-                    (sessions.remove(&Some(id)), self.target.on_store(Some(id)));
-                scope.spawn(move || Some((id, hear(watched, &target).ok()??)))
-            });
-            asking
-                .collect::<Vec<_>>()
-                .into_iter()
-                .filter_map(|thread| thread.join().ok()?)
-                .collect()
+        let stores = survey.stores.keys().map(|id| (Some(*id), sessions.remove(&Some(*id))));
+        let heard = each(stores, |(id, watched)| {
+            Some((id, hear(watched, &self.target.on_store(id)).ok()??))
         });
-        heard.into_iter().for_each(|(id, heard)| self.take_in(Some(id), heard, &mut survey));
+        heard.into_iter().flatten().for_each(|(id, heard)| self.take_in(id, heard, &mut survey));
         let leader = |it: &Region| Some((it.descriptor.id, it.replicas.get(&it.leader()?)?.peer));
         self.leaders = survey.regions.values().filter_map(leader).collect();
         self.remember(Arc::unwrap_or_clone(known));
@@ -283,10 +276,7 @@ impl Surveyor {
 
     /// Asks the stores that have answered the last survey, all at once, in the same sessions.
     pub(crate) fn ask_again<T: Send>(&self, ask: impl Fn(&Session) -> Option<T> + Sync) -> Vec<T> {
-        std::thread::scope(|scope| {
-            let threads = self.sessions.values().map(|watched| scope.spawn(|| ask(&watched.0)));
-            threads.collect::<Vec<_>>().into_iter().filter_map(|it| it.join().ok()?).collect()
-        })
+        each(self.sessions.values(), |it| ask(&it.0)).into_iter().flatten().collect()
     }
 
     /// Whether a survey is of files only because their running server did not answer.

@@ -27,6 +27,7 @@ use neokv_meta::decide::regions::owners;
 use crate::cluster::{self, Cluster};
 #[doc(hidden)]
 pub use crate::compat::command_line::Carried;
+use crate::concurrent::each;
 use crate::error::{CliError, missing};
 use crate::input;
 use crate::output::GLOBAL;
@@ -277,15 +278,12 @@ impl Target {
             Ok::<T, CliError>(ask(&session)?)
         };
         let (mut answers, mut errors) = (BTreeMap::new(), Vec::new());
-        std::thread::scope(|scope| {
-            let threads = stores.into_iter().map(|store| (store, scope.spawn(move || ask(store))));
-            for (store, thread) in threads.collect::<Vec<_>>() {
-                match thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
-                    Ok(answer) => drop(answers.insert(store, answer)),
-                    Err(error) => errors.push((store, error)),
-                }
+        for (store, answer) in each(stores, |store| (store, ask(store))) {
+            match answer {
+                Ok(answer) => drop(answers.insert(store, answer)),
+                Err(error) => errors.push((store, error)),
             }
-        });
+        }
         if answers.is_empty()
             && let Some((_, error)) = errors.pop()
         {

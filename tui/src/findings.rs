@@ -16,6 +16,11 @@ const WARNING: usize = 1;
 const GOOD: usize = 2;
 const PROBLEM: usize = 5;
 
+/// A painted text without colours and white space, so that a wrapped sentence can be found in it.
+pub(crate) fn letters(page: &str) -> String {
+    page.lines().flat_map(Paint::pieces).flat_map(|(_, text)| text.split_whitespace()).collect()
+}
+
 /// Colours the findings on a painted page. Other lines are unchanged.
 pub(crate) fn coloured(page: &str) -> String {
     let (paint, mut is_in_table, mut colour) = (Paint::new(true), false, None);

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use neoctl::CliError;
 use neoctl::cluster::Cluster;
+use neoctl::concurrent::each;
 use neoctl::health::Signs;
 use neoctl::survey::{SourceKind, Survey, Surveyor};
 use neoctl::target::{About, Target};
@@ -108,15 +109,13 @@ impl Poller {
     fn of_servers(&mut self, survey: &Survey) -> BTreeMap<u64, Metrics> {
         self.files = None;
         let mut sessions = std::mem::take(&mut self.sessions);
-        let answers: Vec<_> = std::thread::scope(|scope| {
-            let threads = survey.answering().map(|store| {
-                let connected = sessions.remove(&store);
-                let target = self.target.on_store(self.cluster.is_some().then_some(store));
-                scope.spawn(move || Some((store, measure(connected, &target, survey.at_ms)?)))
-            });
-            threads.collect::<Vec<_>>().into_iter().filter_map(|it| it.join().ok()?).collect()
+        let is_cluster = self.cluster.is_some();
+        let stores = survey.answering().map(|store| (store, sessions.remove(&store)));
+        let answers = each(stores, |(store, connected)| {
+            let target = self.target.on_store(is_cluster.then_some(store));
+            Some((store, measure(connected, &target, survey.at_ms)?))
         });
-        let metrics = answers.into_iter().filter_map(|(store, (connected, metrics))| {
+        let metrics = answers.into_iter().flatten().filter_map(|(store, (connected, metrics))| {
             self.sessions.insert(store, connected);
             Some((store, metrics?))
         });

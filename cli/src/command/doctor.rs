@@ -40,7 +40,7 @@ struct FindingView {
 /// Examines the directory of a store.
 #[must_use]
 pub fn of(source: &Source) -> Findings {
-    let findings = doctor::examine(source).into_iter().chain(stale(source));
+    let findings = doctor::examine(source).into_iter().chain(stale(source)).chain(health(source));
     let catalog = server_catalog::read(source, source.place.as_ref());
     // A stopped server has no changes to archive.
     let running = catalog.as_ref().ok().filter(|_| source.session.is_some());
@@ -49,6 +49,15 @@ pub fn of(source: &Source) -> Findings {
     let findings = findings.chain(super::changes::findings::of_server(source));
     let findings = findings.chain(unreadable_files(source)).collect();
     Findings::new(findings, &["Keys were not checked; run neoctl verify to check them."])
+}
+
+/// The verdict of `status`, if the server runs.
+fn health(source: &Source) -> Vec<Finding> {
+    let Some(session) = &source.session else { return Vec::new() };
+    match super::live::health::of_server_without_disk(session) {
+        Ok(verdict) => verdict.for_doctor(),
+        Err(error) => vec![failure(&error)],
+    }
 }
 
 /// A directory that the cluster has refused. Its server does not run, so its files are the source.

@@ -14,6 +14,7 @@ use neokv_resp::inline::split_args;
 use serde::Serialize;
 
 use super::keys::shown;
+use crate::concurrent::each;
 use crate::environment::now_ms;
 use crate::error::CliError;
 use crate::redis::{Connection, Credentials};
@@ -112,16 +113,13 @@ impl Ports<'_> {
             }
         };
         let (mut all, mut problems) = (Vec::new(), Vec::from_iter(self.survey.silent()));
-        std::thread::scope(|scope| {
-            let stores = self.survey.stores.iter().filter_map(|(id, it)| Some((*id, it.as_ref()?)));
-            let threads = stores.map(|(id, clients)| (id, scope.spawn(move || ask(id, clients))));
-            for (store, thread) in threads.collect::<Vec<_>>() {
-                match thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
-                    Ok(found) => all.extend(found),
-                    Err(error) => problems.push(format!("store {store}: {}", error.why())),
-                }
+        let stores = self.survey.stores.iter().filter_map(|(id, it)| Some((*id, it.as_ref()?)));
+        for (store, answer) in each(stores, |(id, clients)| (id, ask(id, clients))) {
+            match answer {
+                Ok(found) => all.extend(found),
+                Err(error) => problems.push(format!("store {store}: {}", error.why())),
             }
-        });
+        }
         (all, problems)
     }
 }

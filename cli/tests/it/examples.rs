@@ -17,7 +17,8 @@ use crate::stores;
 pub const META: &str = "neoctl --meta 10.0.0.1:8010 ";
 
 /// Commands that ask the stores, which then must be real.
-const OF_STORES: [&str; 13] = [
+const OF_STORES: [&str; 14] = [
+    "doctor",
     "log-level",
     "status",
     "store wait",

@@ -111,6 +111,8 @@ fn released_json_fields_of_meta_servers_still_exist() {
         fields.read(&run_live(&example, &live).1);
         unchanged = (!is_change).then_some(live);
     }
+    // Its example needs real stores, but its fields are in this list.
+    fields.read(&run_live(&format!("{META}-o json doctor"), &Live::begin(&[])).1);
     // The examples only plan these.
     let live = Live::begin(&["a", "b", "c", "d"].map(str::to_owned));
     live.set_silent(true);

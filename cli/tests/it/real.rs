@@ -28,6 +28,9 @@ impl Real {
             |page: &str| page.contains("No problems found") && !page.contains("lagging");
         let settled = until("doctor", || Ok(is_settled(&real.run("doctor").1).then_some(())));
         assert!(settled.is_ok(), "the cluster never settles: {:?}", real.run("doctor"));
+        // The meta servers hear of a leader only with its next heartbeat.
+        let leaders = || real.run("slot map").1.matches("(leader)").count();
+        until("leaders", || Ok((leaders() == usize::from(regions)).then_some(()))).unwrap();
         real
     }
 

@@ -291,3 +291,46 @@ fn a_restarted_store_is_ready_once_it_has_caught_up() {
     assert!(reached >= missed, "ready at entry {reached} of {missed}");
     until_healthy(&cluster);
 }
+
+/// The findings of a `neoctl doctor` that must fail, as JSON.
+#[track_caller]
+fn findings(cluster: &Cluster, options: &str) -> String {
+    let meta = cluster.meta_addresses();
+    let (exit, printed) = neoctl(&format!("--meta {meta} -o json doctor{options}"));
+    assert_eq!(exit, 1, "{printed}");
+    printed
+}
+
+#[test]
+fn doctor_sees_dead_stores_at_once_and_advises_a_drain_only_with_a_quorum() {
+    let mut cluster = Scenario::start(1, &[]);
+    until_healthy(&cluster);
+    let [first, second, last] = [0, 1, 2].map(|store| cluster.id(store).unwrap());
+    cluster.kill(0).unwrap();
+    let found = findings(&cluster, "");
+    assert!(
+        found.contains(&format!("store drain {first} -w")) && !found.contains("recover"),
+        "{found}"
+    );
+
+    cluster.kill(1).unwrap();
+    let found = findings(&cluster, "");
+    let recover = format!("neoctl recover plan --lost {},{}", first.min(second), first.max(second));
+    assert!(found.contains("has no quorum") && found.contains(&recover), "{found}");
+    assert!(!found.contains("drain"), "{found}");
+
+    until("the survivor is not ready", || cluster.says(2, "INFO neokv", "ready:0"));
+    assert!(findings(&cluster, &format!(" --store {last}")).contains("is not ready"));
+}
+
+#[test]
+fn doctor_names_options_that_must_be_equal_and_differ() {
+    let mut cluster = Scenario::start(1, &[]);
+    let options = ["--lease-reads", "--notify-keyspace-events=KEA", "--sentinel-name=other"];
+    let added = cluster.add_store(&options).unwrap();
+    let (id, found) = (cluster.id(added).unwrap(), findings(&cluster, ""));
+    let values = format!("failover: no on store 1, store 2, store 3; yes on store {id}");
+    for words in [&values, "--notify-keyspace-events differs", "--sentinel-name differs"] {
+        assert!(found.contains(words), "{found}");
+    }
+}

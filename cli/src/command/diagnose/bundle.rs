@@ -14,10 +14,11 @@ use clap::CommandFactory as _;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::servers::{Server, Servers, each};
+use super::servers::{Server, Servers};
 use crate::args::{Globals, Invocation};
 use crate::code::Exit;
 use crate::command;
+use crate::concurrent::each;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::output::json::Timestamp;

@@ -2,9 +2,10 @@
 
 use serde::Serialize;
 
-use super::servers::{Servers, each};
+use super::servers::Servers;
 use crate::args::Globals;
 use crate::code::Exit;
+use crate::concurrent::each;
 use crate::environment::Environment;
 use crate::error::CliError;
 use crate::guard::Plan;

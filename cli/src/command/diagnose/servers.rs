@@ -68,12 +68,3 @@ impl Servers {
         Ok(Servers { all, records: Some(records), failure })
     }
 }
-
-/// Does `work` for all items at once, so that servers that hang cost one timeout together.
-pub(super) fn each<I: Sync, T: Send>(items: &[I], work: impl Fn(&I) -> T + Sync) -> Vec<T> {
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = items.iter().map(|item| scope.spawn(|| work(item))).collect();
-        let joined = threads.into_iter().map(|thread| thread.join());
-        joined.map(|it| it.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
-    })
-}

@@ -1,15 +1,12 @@
-//! `doctor`: what growing data costs: one large Region, several Regions, and disk reads.
+//! `doctor`: what growing data costs: one large Region, or several Regions.
 
-use neokv_inspect::doctor::{Finding, Severity, disk_reads};
-use neokv_inspect::online::AskProcess;
+use neokv_inspect::doctor::{Finding, Severity};
 use neokv_meta::api::DescribeReply;
 use neokv_meta::cluster::Settings;
 use neokv_meta::observe::troubles::name_regions;
 
-use super::findings::is_heard;
 use super::regions;
 use crate::output::amount::{Age, Size};
-use crate::target::Target;
 
 /// Older refusals are not reported: the application has probably been changed.
 const RECENT_SECONDS: u64 = 3600;
@@ -33,23 +30,8 @@ pub(super) fn of_sizes(known: &DescribeReply) -> Option<Finding> {
     (!ids.is_empty()).then(|| Severity::Warning.finding(what, next))
 }
 
-/// What the running stores report: their disk reads, and refused requests across Regions.
-pub(super) fn of_stores(target: &Target, known: &DescribeReply) -> Vec<Finding> {
-    let mut found = Vec::new();
-    for id in known.stores.iter().filter(|it| is_heard(it)).map(|it| it.id) {
-        let Ok(session) = target.session_with(known, id) else { continue };
-        found.extend(disk_reads(&format!("store {id}"), &session));
-        // With one Region, the cause of earlier refusals is gone.
-        if known.regions.len() > 1 {
-            let asked = AskProcess { log_level: String::new(), with_details: true };
-            found.extend(session.process(asked).ok().and_then(|it| of_refusals(id, &it.info)));
-        }
-    }
-    found
-}
-
 /// The requests across Regions that a store has refused lately, by its reply to INFO.
-fn of_refusals(store: u64, info: &str) -> Option<Finding> {
+pub(super) fn of_refusals(store: u64, info: &str) -> Option<Finding> {
     let field = |name| info.lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok());
     let count = field("cross_region_refusals:")?;
     let age = field("cross_region_refusal_age_seconds:").filter(|age| *age < RECENT_SECONDS)?;

@@ -1,4 +1,4 @@
-//! `status` and `store wait`.
+//! Asks the servers once for what the health rules need: for `status`, `doctor` and `store wait`.
 //!
 //! The meta servers only say which stores there are. Their picture of a store is as old as its last
 //! heartbeat, which may come from a process that has since exited, so each store is asked itself.
@@ -7,19 +7,78 @@ pub(crate) mod status;
 pub(crate) mod wait;
 
 use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
 
 use neokv_encoding::raft::PeerRole;
 use neokv_encoding::region::Descriptor;
 use neokv_inspect::online::{DiskReads, Readiness, Session, StoreStatus};
-use neokv_meta::api::{DescribeReply, DescribedStore, StatusReply};
+use neokv_meta::api::{DescribeReply, StatusReply};
 use neokv_meta::observe::troubles::name_regions;
 use neokv_meta::registry::MetaError;
 
-use super::findings;
+use crate::cluster::Cluster;
+use crate::concurrent::each;
 use crate::error::CliError;
-use crate::health::{Finding, Level, Signs, StoreSigns};
-use crate::survey::Survey;
+use crate::health::meta::{members, of_running_store, wanted_replicas};
+use crate::health::{Level, NO_META_QUORUM, Signs, StoreSigns, Verdict};
+use crate::recorded;
+use crate::survey::{SourceKind, Survey};
 use crate::target::Target;
+
+/// How often and how long the stores are asked again while a Region is between two states.
+const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A cluster's answers at one moment, and the verdict on them.
+pub(super) struct ClusterHealth {
+    /// The cluster's records. After a `failure`, those of one meta server, which may be stale.
+    records: DescribeReply,
+    /// Why the meta servers have not answered as a group.
+    pub(super) failure: Option<CliError>,
+    meta_servers: Vec<(String, Result<StatusReply, MetaError>)>,
+    reports: Reports,
+    pub(super) survey: Survey,
+    pub(super) verdict: Verdict,
+}
+
+impl ClusterHealth {
+    /// Asks the meta servers, and then every store.
+    pub(super) fn ask(target: &Target, cluster: &Cluster, now_ms: u64) -> ClusterHealth {
+        let (described, meta_servers) = (cluster.describe(), cluster.all_statuses());
+        let (records, failure) = match described {
+            Ok(records) => (records, None),
+            Err(error) => {
+                let newest = recorded::newest(target, &meta_servers, now_ms);
+                (newest.map(|(records, _)| records).unwrap_or_default(), Some(error))
+            }
+        };
+        let began = Instant::now();
+        loop {
+            let reports = ask_members(target, &records);
+            let mut survey = survey(SourceKind::Cluster, &records, &reports);
+            survey.problem = failure.as_ref().map(|it| format!("{NO_META_QUORUM}: {}", it.why()));
+            let signs = signs(Signs::of_records(&records, &survey, &meta_servers), &reports);
+            // A leader transfer or a split must not fail a script that checks the exit code.
+            if !signs.may_be_changing(&survey) || began.elapsed() > SETTLE_TIMEOUT {
+                let verdict = Verdict::of_servers(&survey, &signs);
+                return ClusterHealth { records, failure, meta_servers, reports, survey, verdict };
+            }
+            std::thread::sleep(SETTLE_INTERVAL);
+        }
+    }
+
+    /// The cluster's records, if they are current.
+    pub(super) fn known(&self) -> Option<&DescribeReply> {
+        self.failure.is_none().then_some(&self.records)
+    }
+}
+
+/// The verdict on one server, for `doctor`, which examines the server's disk itself.
+pub(crate) fn of_server_without_disk(session: &Session) -> Result<Verdict, CliError> {
+    let mut report = Report { reads: None, ..Report::ask(session)? };
+    report.status.disk.take_if(|disk| disk.low);
+    Ok(report.verdict())
+}
 
 /// What a running server says of itself.
 #[derive(Clone, Debug, Default)]
@@ -54,6 +113,25 @@ impl Report {
         }
     }
 
+    /// The verdict on this server alone.
+    fn verdict(self) -> Verdict {
+        if self.status.clients.is_some() {
+            let reports = Reports::from([(self.status.store, Ok(self))]);
+            let survey = survey(SourceKind::Server, &DescribeReply::default(), &reports);
+            return Verdict::of_servers(&survey, &signs(Signs::default(), &reports));
+        }
+        // A meta server has no clients, and its one replica tells whether it works.
+        let mut verdict = Verdict::default();
+        if self.readiness.as_ref().is_some_and(|it| !it.troubled.is_empty()) {
+            let next = "start a majority of the meta servers";
+            verdict.add(Level::Unavailable.finding("the meta server has no working quorum", next));
+        }
+        if self.is_out_of_space() {
+            verdict.add(Level::Degraded.finding("the server is out of disk space", "free space"));
+        }
+        verdict
+    }
+
     /// Why the server is not ready, as the lines of its `/readyz`.
     fn reasons(&self) -> &[String] {
         self.readiness.as_ref().map_or(&[], |readiness| &readiness.reasons)
@@ -63,90 +141,43 @@ impl Report {
 /// By store: its report, or why there is none.
 type Reports = BTreeMap<u64, Result<Report, String>>;
 
-/// The stores that are meant to run: not those that have left, or are drained and empty.
-fn members(known: &DescribeReply) -> impl Iterator<Item = &DescribedStore> {
-    known.stores.iter().filter(|store| {
-        store.store.as_ref().is_some_and(|it| !(it.left || it.drain && store.replicas == 0))
-    })
-}
-
 /// Asks all members at once.
 fn ask_members(target: &Target, known: &DescribeReply) -> Reports {
-    let ask = &|id| Report::ask(&target.session_with(known, id)?);
-    std::thread::scope(|scope| {
-        let threads = members(known).map(|store| (store.id, scope.spawn(move || ask(store.id))));
-        let answers = threads.collect::<Vec<_>>().into_iter().map(|(id, thread)| {
-            let answer = thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            (id, answer.map_err(|error| error.why()))
-        });
-        answers.collect()
-    })
+    let ask = |id| Report::ask(&target.session_with(known, id)?);
+    let answers = each(members(known), |it| (it.id, ask(it.id).map_err(|error| error.why())));
+    answers.into_iter().collect()
 }
 
-/// A sentence for each store that does not answer, and for each reason of one that is not ready.
+fn survey(kind: SourceKind, known: &DescribeReply, reports: &Reports) -> Survey {
+    let status = |report: &Report| report.status.clone();
+    let statuses = reports.iter().map(|(id, report)| (*id, report.as_ref().ok().map(status)));
+    Survey::of_statuses(kind, known, statuses)
+}
+
+fn signs(mut signs: Signs, reports: &Reports) -> Signs {
+    let failed = |why: &String| StoreSigns { failure: Some(why.clone()), ..StoreSigns::default() };
+    for (id, report) in reports {
+        signs.stores.insert(*id, report.as_ref().map_or_else(failed, Report::signs));
+    }
+    signs
+}
+
+/// A sentence for each store that does not answer, is not ready, or has a bad disk.
 fn store_problems(reports: &Reports) -> Vec<String> {
-    let of_store = |(id, report): (&u64, &Result<Report, String>)| match report {
-        Err(why) => vec![format!("store {id} is unreachable: {why}")],
-        Ok(it) => {
-            it.reasons().iter().map(|why| format!("store {id} is not ready: {why}")).collect()
+    let mut verdict = Verdict::default();
+    for (id, report) in reports {
+        match report {
+            Ok(report) => verdict.add_running(*id, &report.signs(), true),
+            Err(why) => verdict.add_unreachable(*id, Some(why)),
         }
-    };
-    reports.iter().flat_map(of_store).collect()
-}
-
-/// A sentence for each store that runs, but cannot be relied on to take writes or to lead.
-fn impairments(known: &DescribeReply, reports: &Reports) -> Vec<String> {
-    let mut found = Vec::new();
-    for store in members(known) {
-        let (id, Some(Ok(report))) = (store.id, reports.get(&store.id)) else { continue };
-        found.extend(seen_by_meta(store).map(|finding| finding.what));
-        found.extend(report.is_out_of_space().then(|| format!("store {id} is out of disk space")));
     }
-    found
+    verdict.findings.into_iter().map(|finding| finding.what).collect()
 }
 
-/// What the meta servers hold against a store that runs.
-fn seen_by_meta(store: &DescribedStore) -> impl Iterator<Item = Finding> {
-    let unheard = (store.silent_ms >= findings::SILENT_MS).then(|| {
-        let what = format!("store {} runs, but the meta servers do not hear from it", store.id);
-        Level::Degraded.finding(what, "check its network and its cluster secret")
-    });
-    unheard.into_iter().chain(findings::of_health(store).map(Finding::from))
-}
-
-/// The address and the answer of each meta server.
-type MetaServers = [(String, Result<StatusReply, MetaError>)];
-
-impl Signs {
-    /// What the meta servers have told this survey of the target, and say of themselves.
-    pub fn of_cluster(target: &Target, survey: &Survey, meta_servers: &MetaServers) -> Signs {
-        Signs::of_records(&target.surveyed().unwrap_or_default(), survey, meta_servers)
-    }
-
-    fn of_records(known: &DescribeReply, survey: &Survey, meta_servers: &MetaServers) -> Signs {
-        let mut signs = Signs { replicas: wanted_replicas(known), ..Signs::default() };
-        signs.retired = known.stores.iter().map(|store| store.id).collect();
-        for store in members(known) {
-            signs.retired.remove(&store.id);
-        }
-        signs.of_meta.extend(findings::of_servers(meta_servers).into_iter().map(Finding::from));
-        // Without a quorum, the records may be stale.
-        if survey.problem.is_some() {
-            return signs;
-        }
-        let running = members(known).filter(|it| survey.answering().any(|id| id == it.id));
-        signs.of_meta.extend(running.flat_map(seen_by_meta));
-        if let Some(restore) = known.cluster.as_ref().and_then(|it| it.restore.as_ref()) {
-            let what = format!("backup {} is being restored", restore.backup);
-            signs.of_meta.push(Level::Unavailable.finding(what, "wait until it ends"));
-        }
-        signs
-    }
-}
-
-/// How many voters each Region should have.
-fn wanted_replicas(known: &DescribeReply) -> usize {
-    known.cluster.as_ref().map_or(0, |cluster| cluster.replicas as usize)
+/// A sentence for each problem that the meta servers see in a store that answers.
+fn heartbeat_problems(known: &DescribeReply, reports: &Reports) -> Vec<String> {
+    let running = members(known).filter(|it| reports.get(&it.id).is_some_and(Result::is_ok));
+    running.flat_map(of_running_store).map(|finding| finding.what).collect()
 }
 
 /// The stores of a Region's voters, each with its peer.

@@ -20,7 +20,7 @@
 //! | `operators` | changes of Regions that are under way |
 //! | `namespaces` | parts of the keyspace that do not see each other |
 //! | `tso` | a timestamp |
-//! | `findings` | what is wrong, and what to do |
+//! | `findings`, `growth`, `processes` | what `doctor` checks besides the health |
 //! | `health` | whether the servers are ready, and whether one may be restarted |
 //! | `plan` | what a change would do |
 
@@ -32,6 +32,7 @@ mod level;
 mod namespaces;
 mod operators;
 mod plan;
+mod processes;
 mod rebuild;
 mod regions;
 mod rewind;
@@ -59,6 +60,7 @@ pub use crate::compat::handlers::live::*;
 use crate::environment::Environment;
 use crate::error::{CliError, missing};
 use crate::guard::Plan;
+use crate::health::Level;
 use crate::output::header::{ClusterHeader, Header};
 use crate::output::json::{Number, Timestamp};
 use crate::output::{Answer, print};
@@ -329,27 +331,28 @@ pub(crate) fn run_doctor(
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
     let cluster = open(args)?;
-    let known = cluster.describe();
-    let mut found = findings::of_servers(&cluster.all_statuses());
-    match &known {
-        Ok(known) => {
-            found.extend(findings::of_cluster(known));
-            let catalog = known.cluster.as_ref().and_then(|it| cluster.catalog(it.id).ok());
-            found.extend(catalog.and_then(|it| super::archive_lag::of(&it, environment.now_ms)));
-            found.extend(growth::of_sizes(known));
-            found.extend(growth::of_stores(&args.target, known));
-            let running = known.stores.iter().filter(|it| findings::is_heard(it)).map(|it| it.id);
-            let level = known.cluster.as_ref().map_or(0, |it| it.level).max(BASE);
-            found.extend(journal::of_stores(&args.target, running, level, environment.now_ms));
-        }
-        Err(error) => found.push(doctor::failure(error)),
+    let health = health::ClusterHealth::ask(&args.target, &cluster, environment.now_ms);
+    let mut found = match &health.failure {
+        // The error says more than the verdict does, such as that the secret is wrong.
+        Some(error) if health.verdict.level == Level::Unreachable => vec![doctor::failure(error)],
+        _ => health.verdict.for_doctor(),
+    };
+    if let Some(known) = health.known() {
+        let running = || health.survey.answering();
+        found.extend(findings::of_cluster(known, &health.verdict));
+        let catalog = known.cluster.as_ref().and_then(|it| cluster.catalog(it.id).ok());
+        found.extend(catalog.and_then(|it| super::archive_lag::of(&it, environment.now_ms)));
+        found.extend(growth::of_sizes(known));
+        found.extend(processes::examine(&args.target, known, running()));
+        let level = known.cluster.as_ref().map_or(0, |it| it.level).max(BASE);
+        found.extend(journal::of_stores(&args.target, running(), level, environment.now_ms));
     }
     let unchecked = &[
         "Keys were not checked; run neoctl verify --store ID to check them.",
         "Replica data was not compared; run neoctl region consistency to compare it.",
     ];
-    found.extend(super::import_mode::of_cluster(&cluster, known.as_ref().ok()));
-    let header = header(&cluster, known.as_ref().ok(), environment);
+    found.extend(super::import_mode::of_cluster(&cluster, health.known()));
+    let header = header(&cluster, health.known(), environment);
     print(&Findings::new(found, unchecked), Some(&header), &args.output, environment)
 }
 

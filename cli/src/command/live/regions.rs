@@ -9,12 +9,12 @@ use neokv_meta::api::{DescribeReply, DescribedRegion, Usage};
 use neokv_meta::operator::without_name;
 use serde::{Serialize, Serializer};
 
-use super::findings::SILENT_MS;
 use super::missing;
 use crate::command::or_dash;
 use crate::command::region::{SlotsView, peer_at};
 use crate::command::slot::Serving;
 use crate::error::CliError;
+use crate::health::meta::SILENT_MS;
 use crate::output::Answer;
 use crate::output::amount::Size;
 use crate::output::json::{EpochView, Number};

@@ -156,19 +156,20 @@ fn sparkline(model: &Model, store: u64, columns: usize, most: u64) -> Span<'stat
     model.theme.span(Look::Field(0), format!("{bars:>columns$}"))
 }
 
-/// The page of `doctor`, after the findings of the poll that is shown. Those are more recent: the
-/// meta servers notice a dead store only after it has missed several heartbeats.
+/// The page of `doctor`, after those findings of the shown poll that it lacks. Both apply the same
+/// rules, but `doctor` runs less often.
 pub(super) fn with_health(model: &Model, page: &str) -> String {
     let mut found = model.snapshot().map(health::findings).unwrap_or_default();
-    found.retain(|(level, _)| *level != Level::Offline);
+    found.retain(|finding| finding.level != Level::Offline);
     if model.is_stale() {
-        found.insert(0, (Level::Degraded, health::STALE.into()));
+        found.insert(0, Level::Degraded.finding(health::STALE, ""));
     }
     let width = usize::from(columns(model)).saturating_sub(INDENT).max(20);
     let mut table = Paint::new(true).dim(findings::TITLES) + "\n";
-    for (level, text) in found.iter().filter(|(_, text)| !page.contains(text.as_str())) {
-        let mut head = if *level <= Level::Unknown { "warning" } else { "error" };
-        for line in break_lines(text, width) {
+    let listed = findings::letters(page);
+    for finding in found.iter().filter(|it| !listed.contains(&findings::letters(&it.what))) {
+        let mut head = if finding.is_error { "error" } else { "warning" };
+        for line in break_lines(&finding.what, width) {
             table += &format!("{:>8}  {line}\n", std::mem::take(&mut head));
         }
     }

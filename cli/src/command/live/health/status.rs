@@ -1,32 +1,26 @@
 //! `status`: one verdict, a line for each server, and what is wrong.
 
-use std::time::{Duration, Instant};
-
 use neokv_inspect::doctor::Finding;
 use neokv_meta::api::{DescribeReply, DescribedStore};
 use serde::Serialize;
 
-use super::{MetaServers, Report, Reports};
+use super::{ClusterHealth, Report, Reports};
 use crate::args::Globals;
 use crate::code::Exit;
 use crate::command::live;
 use crate::command::{import_mode, or_dash};
 use crate::environment::Environment;
 use crate::error::CliError;
-use crate::health::{Level, Signs, StoreSigns, Verdict};
+use crate::health::meta::MetaServers;
+use crate::health::{Level, Verdict};
 use crate::output::json::Number;
 use crate::output::table::{Overflow, Page, Row, Table};
 use crate::output::{Answer, print};
-use crate::survey::{SourceKind, Survey};
-use crate::target::{About, Target};
-use crate::{recorded, server_catalog};
+use crate::server_catalog;
+use crate::target::About;
 
 /// How many problems a page shows.
 const SHOWN_PROBLEMS: usize = 8;
-
-/// How often and how long `status` asks again while a Region is between two states.
-const SETTLE_INTERVAL: Duration = Duration::from_millis(200);
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The answer of `status`.
 #[derive(Debug, Default, Serialize)]
@@ -72,20 +66,10 @@ pub(crate) fn run(args: &Globals, environment: &mut Environment<'_>) -> Result<E
         return print(&status, None, &args.output, environment);
     }
     let cluster = live::open(args)?;
-    let known = cluster.describe();
-    let meta_servers = cluster.all_statuses();
-    status.add_meta_servers(&meta_servers);
-    match &known {
-        Ok(known) => status.add_cluster(&args.target, known, &meta_servers, None),
-        Err(error) => {
-            let why = format!("the meta servers have no quorum, or do not answer: {}", error.why());
-            let newest = recorded::newest(&args.target, &meta_servers, environment.now_ms);
-            let known = newest.map(|(known, _)| known).unwrap_or_default();
-            status.add_cluster(&args.target, &known, &meta_servers, Some(why));
-        }
-    }
-    status.warn(import_mode::of_cluster(&cluster, known.as_ref().ok()));
-    let header = live::header(&cluster, known.as_ref().ok(), environment);
+    let health = ClusterHealth::ask(&args.target, &cluster, environment.now_ms);
+    status.warn(import_mode::of_cluster(&cluster, health.known()));
+    let header = live::header(&cluster, health.known(), environment);
+    status.add_cluster(health);
     print(&status, Some(&header), &args.output, environment)
 }
 
@@ -116,29 +100,19 @@ impl Status {
             }
         };
         let mut view = ServerView::of_store(None, place, &report);
-        let problems = match report {
-            Err(why) => vec![why],
-            // A meta server has no clients, and its one replica tells whether it works.
-            Ok(report) if report.status.clients.is_none() => {
-                let full =
-                    report.is_out_of_space().then(|| "the server is out of disk space".into());
-                self.add(Level::Degraded, full);
-                let Report { status, readiness, .. } = report;
-                let is_troubled = readiness.is_some_and(|it| !it.troubled.is_empty());
-                let role = status.replicas.into_iter().next().unwrap_or_default().role;
-                view =
-                    ServerView { kind: "meta", state: role, replicas: None, leaders: None, ..view };
-                Vec::from_iter(is_troubled.then(|| "the meta server has no working quorum".into()))
-            }
+        match report {
+            Err(why) => self.add(Level::Unavailable, [why]),
             Ok(report) => {
-                let reports = Reports::from([(report.status.store, Ok(report))]);
-                let survey = survey(SourceKind::Server, &DescribeReply::default(), &reports);
-                self.add_verdict(Verdict::of_servers(&survey, &signs(Signs::default(), &reports)));
-                Vec::new()
+                if report.status.clients.is_none() {
+                    let role = report.status.replicas.first().map(|it| it.role.clone());
+                    let state = role.unwrap_or_default();
+                    view =
+                        ServerView { kind: "meta", state, replicas: None, leaders: None, ..view };
+                }
+                self.add_verdict(report.verdict());
             }
-        };
+        }
         self.servers.push(view);
-        self.add(Level::Unavailable, problems);
         Ok(())
     }
 
@@ -162,37 +136,19 @@ impl Status {
         }
     }
 
-    /// `problem` says why the records are those of one meta server, and may be stale.
-    fn add_cluster(
-        &mut self,
-        target: &Target,
-        known: &DescribeReply,
-        meta_servers: &MetaServers,
-        problem: Option<String>,
-    ) {
-        let began = Instant::now();
-        let (reports, survey, signs) = loop {
-            let reports = super::ask_members(target, known);
-            let mut survey = survey(SourceKind::Cluster, known, &reports);
-            survey.problem.clone_from(&problem);
-            let signs = signs(Signs::of_records(known, &survey, meta_servers), &reports);
-            // A leader transfer or a split must not fail a script that checks the exit code.
-            if !signs.may_be_changing(&survey) || began.elapsed() > SETTLE_TIMEOUT {
-                break (reports, survey, signs);
-            }
-            std::thread::sleep(SETTLE_INTERVAL);
-        };
-        let verdict = Verdict::of_servers(&survey, &signs);
-        self.add_stores(known, &reports);
-        self.regions = problem.is_none().then_some(RegionCounts {
+    fn add_cluster(&mut self, health: ClusterHealth) {
+        let ClusterHealth { records, meta_servers, reports, survey, verdict, .. } = health;
+        self.add_meta_servers(&meta_servers);
+        self.add_stores(&records, &reports);
+        self.regions = survey.problem.is_none().then_some(RegionCounts {
             total: survey.regions.len(),
             without_quorum: verdict.without_quorum.len(),
             under_replicated: verdict.under_replicated.len(),
-            changing: known.operators.len(),
+            changing: records.operators.len(),
         });
         match verdict.level {
             // The released states have no word for it.
-            Level::Unreachable => self.add(Level::Unknown, problem),
+            Level::Unreachable => self.add(Level::Unknown, survey.problem),
             _ => self.add_verdict(verdict),
         }
     }
@@ -200,20 +156,6 @@ impl Status {
     fn add_verdict(&mut self, verdict: Verdict) {
         self.add(verdict.level, verdict.findings.into_iter().map(|finding| finding.what));
     }
-}
-
-fn survey(kind: SourceKind, known: &DescribeReply, reports: &Reports) -> Survey {
-    let status = |report: &Report| report.status.clone();
-    let statuses = reports.iter().map(|(id, report)| (*id, report.as_ref().ok().map(status)));
-    Survey::of_statuses(kind, known, statuses)
-}
-
-fn signs(mut signs: Signs, reports: &Reports) -> Signs {
-    let failed = |why: &String| StoreSigns { failure: Some(why.clone()), ..StoreSigns::default() };
-    for (id, report) in reports {
-        signs.stores.insert(*id, report.as_ref().map_or_else(failed, Report::signs));
-    }
-    signs
 }
 
 impl ServerView {

@@ -53,7 +53,7 @@ pub(crate) fn run(
                 let now = super::ask_members(&args.target, &known);
                 let (wanted, earlier) = (super::wanted_replicas(&known), before.as_ref());
                 let mut found = obstacles(wanted, earlier.unwrap_or(&Reports::new()), &now);
-                found.extend(super::impairments(&known, &now));
+                found.extend(super::heartbeat_problems(&known, &now));
                 before = Some(now);
                 (Some(known), found)
             }

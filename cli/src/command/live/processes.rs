@@ -1,0 +1,63 @@
+//! `doctor`: what the running stores tell about their options and statistics.
+
+use std::collections::BTreeMap;
+
+use neokv_inspect::doctor::{Finding, Severity, disk_reads};
+use neokv_inspect::online::AskProcess;
+use neokv_meta::api::DescribeReply;
+
+use super::growth;
+use crate::concurrent::each;
+use crate::target::Target;
+
+/// The options that must be equal on all stores, and what happens otherwise.
+const SHARED_OPTIONS: [(&str, Severity, &str); 3] = [
+    ("lease-reads", Severity::Error, "reads can be stale after a failover"),
+    ("notify-keyspace-events", Severity::Warning, "notifications can depend on the leader"),
+    ("sentinel-name", Severity::Warning, "Sentinel clients can use only some stores"),
+];
+
+/// Asks these stores, all at once.
+pub(super) fn examine(
+    target: &Target,
+    known: &DescribeReply,
+    stores: impl Iterator<Item = u64>,
+) -> Vec<Finding> {
+    let answers = each(stores, |id| {
+        let session = target.session_with(known, id).ok()?;
+        let reads = disk_reads(&format!("store {id}"), &session);
+        // A store of an earlier release does not describe its process.
+        let asked = AskProcess { log_level: String::new(), with_details: true };
+        Some((id, reads, session.process(asked).unwrap_or_default()))
+    });
+    let (mut found, mut configurations) = (Vec::new(), Vec::new());
+    for (id, reads, process) in answers.into_iter().flatten() {
+        // Anything worse is part of the health verdict.
+        found.extend(reads.filter(|it| it.severity == Severity::Note));
+        // With one Region, the cause of earlier refusals is gone.
+        found.extend(growth::of_refusals(id, &process.info).filter(|_| known.regions.len() > 1));
+        configurations.push((id, toml::from_str(&process.configuration).unwrap_or_default()));
+    }
+    for (option, severity, effect) in SHARED_OPTIONS {
+        if let Some(values) = differing_values(option, &configurations) {
+            let what = format!("--{option} differs between stores, so {effect}: {values}");
+            found.push(severity.finding(what, "restart the stores with the same value"));
+        }
+    }
+    found
+}
+
+/// The values of an option with their stores, in words; `None` if they are all equal.
+fn differing_values(option: &str, configurations: &[(u64, toml::Table)]) -> Option<String> {
+    let mut stores = BTreeMap::<String, Vec<String>>::new();
+    for (id, sections) in configurations {
+        let value = match sections.values().find_map(|section| section.get(option)) {
+            Some(toml::Value::Boolean(is_on)) => if *is_on { "yes" } else { "no" }.to_owned(),
+            Some(toml::Value::String(text)) => format!("{text:?}"),
+            _ => continue,
+        };
+        stores.entry(value).or_default().push(format!("store {id}"));
+    }
+    let values = stores.iter().map(|(value, names)| format!("{value} on {}", names.join(", ")));
+    (stores.len() > 1).then(|| values.collect::<Vec<_>>().join("; "))
+}
