@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use neokv_encoding::region::Descriptor;
-use neokv_inspect::online::{Clients, Event, ReplicaStatus, Session, StoreStatus};
+use neokv_inspect::online::{Clients, Event, EventKind, ReplicaStatus, Session, StoreStatus};
 use neokv_inspect::timeline::Timeline;
 use neokv_inspect::{Source, raft};
 use neokv_meta::api::DescribeReply;
@@ -193,8 +193,28 @@ pub struct Surveyor {
     dead: Option<(SystemTime, Survey)>,
 }
 
-/// A session, and the number of the last event that it has told.
-struct Watched(Session, u64);
+/// A session with a store, and how far its events have been read.
+struct Watched {
+    session: Session,
+    last_event: u64,
+    /// The parent of each Region that a split has created, until the child's first event.
+    parents: BTreeMap<u64, u64>,
+}
+
+impl Watched {
+    /// Notes the next event of the store. The start of a split's child gets its reason, because
+    /// the store records a split only under the parent.
+    fn note(&mut self, event: &mut Event) {
+        self.last_event = event.number;
+        match (event.kind(), self.parents.remove(&event.region)) {
+            (EventKind::Split, _) => drop(self.parents.insert(event.peer, event.region)),
+            (EventKind::Started, Some(parent)) => {
+                event.reason = format!("split from Region {parent}")
+            }
+            _ => {}
+        }
+    }
+}
 
 type Heard = (Watched, StoreStatus, Vec<Event>);
 
@@ -276,7 +296,7 @@ impl Surveyor {
 
     /// Asks the stores that have answered the last survey, all at once, in the same sessions.
     pub(crate) fn ask_again<T: Send>(&self, ask: impl Fn(&Session) -> Option<T> + Sync) -> Vec<T> {
-        each(self.sessions.values(), |it| ask(&it.0)).into_iter().flatten().collect()
+        each(self.sessions.values(), |it| ask(&it.session)).into_iter().flatten().collect()
     }
 
     /// Whether a survey is of files only because their running server did not answer.
@@ -286,7 +306,8 @@ impl Surveyor {
 
     fn of_store(&mut self, at_ms: u64) -> Result<Survey, CliError> {
         if let Some(heard) = hear(self.sessions.remove(&None), &self.target)? {
-            let asked = format!("{} (queried the server, pid {})", heard.0.0.place, heard.1.pid);
+            let asked =
+                format!("{} (queried the server, pid {})", heard.0.session.place, heard.1.pid);
             let mut survey = Survey { asked, kind: SourceKind::Server, ..Survey::default() };
             self.take_in(None, heard, &mut survey);
             return Ok(survey);
@@ -318,13 +339,15 @@ impl Surveyor {
 
 /// Asks a store, in a new session if the last one is over. `None` if there are only its files.
 fn hear(watched: Option<Watched>, target: &Target) -> Result<Option<Heard>, CliError> {
-    let ask = |Watched(session, last)| {
-        let (status, events) = session.status(last)?;
-        Ok((Watched(session, events.last().map_or(last, |event| event.number)), status, events))
+    let ask = |mut watched: Watched| {
+        let (status, mut events) = watched.session.status(watched.last_event)?;
+        events.iter_mut().for_each(|event| watched.note(event));
+        Ok((watched, status, events))
     };
+    let begin = |session| Watched { session, last_event: 0, parents: BTreeMap::new() };
     match watched.map(ask) {
         Some(Ok(heard)) => Ok(Some(heard)),
-        _ => target.session(About::Store)?.map(|session| ask(Watched(session, 0))).transpose(),
+        _ => target.session(About::Store)?.map(begin).map(ask).transpose(),
     }
 }
 

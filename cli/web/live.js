@@ -12,15 +12,22 @@ export async function readState() {
   return /** @type {State} */ (await request("state"));
 }
 
+/** Asks for the elections, splits and merges that the stores remember. */
+export async function readEvents() {
+  return (await query("events", {})).answer;
+}
+
 /** @implements {Source} */
 export class Live {
   /** @type {Change[]} */ changes = [];
   /** @type {Sample[]} */ samples = [];
   /** @type {number | null} */ selected = null;
 
-  /** @param {State} state */
-  constructor(state) {
+  /** @param {State} state @param {Change[]} recorded The events that the stores remember. */
+  constructor(state, recorded) {
     this.state = state;
+    // Later ones are found by comparing states.
+    this.changes = recorded.filter((it) => it.at_ms <= state.at_ms);
   }
 
   /** @param {State} state */

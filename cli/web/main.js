@@ -7,7 +7,7 @@ import { CommandView } from "./command.js";
 import { badge, empty, patch } from "./dom.js";
 import { verdict } from "./health.js";
 import { KeysView } from "./keys.js";
-import { Live, readState } from "./live.js";
+import { Live, readEvents, readState } from "./live.js";
 import { OperationsView } from "./operations.js";
 import { RaftView } from "./raft.js";
 import { ReplayView } from "./replay.js";
@@ -42,11 +42,12 @@ function show() {
 
 async function poll() {
   const state = await readState();
+  const recorded = live ? [] : await readEvents();
   const kind = live?.state.kind;
   if (live) {
     live.advance(state);
   } else {
-    live = new Live(state);
+    live = new Live(state, recorded);
     views.set("#cluster", new ClusterView(live, () => (location.hash = "#raft")));
     views.set("#raft", new RaftView(live));
     views.set("#keys", new KeysView());

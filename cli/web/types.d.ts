@@ -255,6 +255,7 @@ export interface Traced {
 export interface Answers {
   logs: { replicas: Log[] };
   messages: { messages: Message[] };
+  events: Change[];
   entry: { bytes: Bytes; reading: Reading };
   keys: { keys: Key[]; cursor: string | null; slot: number; types: string[] };
   doctor: { findings: (Finding & { severity: string })[]; unchecked: string[] };

@@ -94,6 +94,25 @@ impl Timeline {
         Some(self.sentence(last))
     }
 
+    /// One event for each election, split and merge, although every replica records them. The
+    /// winner's record of an election counts, and otherwise the earliest.
+    #[doc(hidden)]
+    pub fn milestones(&self) -> impl Iterator<Item = &Event> {
+        let mut distinct = BTreeMap::new();
+        for (_, event) in &self.events {
+            let identity = match event.kind() {
+                EventKind::Leads | EventKind::Follows => (EventKind::Leads, event.position),
+                kind @ (EventKind::Split | EventKind::Merged) => (kind, event.peer),
+                _ => continue,
+            };
+            let known = distinct.entry(identity).or_insert(event);
+            if event.kind() == EventKind::Leads && known.kind() == EventKind::Follows {
+                *known = event;
+            }
+        }
+        distinct.into_values()
+    }
+
     /// Why the leader of this moment leads; `None` if no store remembers an election by then.
     #[must_use]
     pub fn why(&self, at_us: u64) -> Option<String> {
@@ -141,6 +160,7 @@ impl Timeline {
             },
             EventKind::Follows => format!("{other} sent no heartbeat within the election timeout"),
             EventKind::Leads => format!("{name} stepped down and no other leader was elected"),
+            EventKind::Started if !event.reason.is_empty() => event.reason.clone(),
             EventKind::Started => format!("{name} started and found no leader"),
             _ => return None,
         })

@@ -21,6 +21,7 @@
 
 mod cache;
 pub(crate) mod controls;
+mod events;
 mod files;
 mod http;
 mod keys;

@@ -15,7 +15,7 @@ use super::controls::Controls;
 use super::operations::{Ports, last_backup};
 use super::reply::{Bounded, Reply};
 use super::state::Poller;
-use super::{keys, logs};
+use super::{events, keys, logs};
 use crate::args::Invocation;
 use crate::code::Exit;
 use crate::command::{self, messages};
@@ -46,6 +46,7 @@ pub(super) enum Query {
     Keys(keys::Search),
     DumpKey { key: String, namespace: Option<u32> },
     Explain(Explain),
+    Events,
     Doctor,
     Tenants,
     SlowLog,
@@ -137,6 +138,7 @@ impl Backend {
                 Line::new(&format!("raft entry {index} --region={region}"))
             }
             Query::Keys(search) => return enveloped(keys::browse(&self.target, &search)?),
+            Query::Events => return enveloped((events::recorded(&survey), Vec::new())),
             Query::SlowLog => return enveloped(self.ports(&survey)?.slow_log()),
             Query::HotKeys => return enveloped(self.ports(&survey)?.hot_keys()),
             Query::LastBackup => return enveloped((last_backup(&self.target)?, Vec::new())),

@@ -169,6 +169,9 @@ async function splitUnderLoad() {
   await open("Cluster");
   const split = /Region 4 splits at slot \d+, creating Region \d+/;
   await insist(() => button("Split").click(), panel("Events"), split);
+  await shows(panel("Events"), "split from Region 4 →");
+  await page.reload();
+  await shows(panel("Events"), split);
   await page.getByRole("group", { name: /^Map of Regions/ }).press("End");
   await shows(detail, /Slots\s+8192–16383/);
   await button("Add load").click();

@@ -376,3 +376,15 @@ fn a_store_is_opened_with_the_same_calls_whatever_its_regions() {
     assert!(few.contains("get metadata"), "{few}");
     assert_eq!(few.lines().count(), many.lines().count(), "{many}");
 }
+
+#[test]
+fn a_new_console_has_the_earlier_events_and_names_a_split_as_a_cause() {
+    let real = Real::cluster(1);
+    real.until("region split 4 --at 100 -w", "Started an operator");
+    real.until("raft timeline", "split from Region 4");
+    let events = Web::start(real.command("web")).answer("query", json!({"query": "events"}));
+    for words in ["leads Region 4 in term", "Region 4 splits at slot 100", "split from Region 4 →"]
+    {
+        assert!(events.to_string().contains(words), "{events}");
+    }
+}

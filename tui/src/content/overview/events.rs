@@ -58,21 +58,11 @@ fn of_stores(model: &Model) -> impl Iterator<Item = (u64, Found<'_>)> {
     })
 }
 
-/// Every replica records an event. The winner's record of an election counts, else the earliest.
 fn of_region(region: &Region) -> impl Iterator<Item = (u64, Found<'_>)> {
-    let mut distinct = BTreeMap::new();
-    for (_, event) in &region.timeline.events {
-        let identity = match event.kind() {
-            EventKind::Leads | EventKind::Follows => (EventKind::Leads, event.position),
-            kind @ (EventKind::Split | EventKind::Merged) => (kind, event.peer),
-            _ => continue,
-        };
-        let known = distinct.entry(identity).or_insert(event);
-        if event.kind() == EventKind::Leads && known.kind() == EventKind::Follows {
-            *known = event;
-        }
-    }
-    distinct.into_values().map(move |event| (event.at_us / 1000, Found::Region(region, event)))
+    region
+        .timeline
+        .milestones()
+        .map(move |event| (event.at_us / 1000, Found::Region(region, event)))
 }
 
 fn describe(region: &Region, event: &Event) -> (Look, &'static str, String) {
@@ -101,6 +91,7 @@ fn cause(region: &Region, won: &Event) -> Option<&'static str> {
         EventKind::AskedToLead => Some("leader transfer"),
         EventKind::Follows => Some("election timeout"),
         EventKind::Leads => Some("re-elected"),
+        EventKind::Started if !event.reason.is_empty() => Some("split"),
         EventKind::Started => Some("replica started"),
         _ => None,
     })
