@@ -9,7 +9,7 @@ const FOLDER: &str = "proto";
 
 /// Enums that have grown, and how many values their released Rust types have. Their successors are
 /// generated into another module.
-const FROZEN: [(&str, usize); 1] = [("Request", 7)];
+const FROZEN: [(&str, usize); 2] = [("Request", 7), ("Outcome", 7)];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo:rerun-if-changed={FOLDER}/inspection.proto");

@@ -28,6 +28,15 @@ const REPLIES = {
   refused: "rejected: replica not ready",
 };
 
+/** The outcomes without a reply. @type {Record<string, string>} */
+const LOSSES = {
+  no_answer: "no reply",
+  not_sent_unreachable: "not sent, unreachable",
+  not_sent_wrong_clock: "not sent, wrong clock",
+  not_sent_stalled_disk: "not sent, stalled disk",
+  not_sent_fenced: "not sent, fenced",
+};
+
 /** A request and its reply, if one came. @param {Message} message @returns {Arrow[]} */
 function arrowsOf({
   time,
@@ -43,7 +52,8 @@ function arrowsOf({
   const to = to_store ?? GONE;
   const text = count > 1 ? `${what} (×${amount(count)})` : what;
   const request = { ms: time.ms, from, to, term, text, kind: "request" };
-  if (outcome === "no_answer") return [{ ...request, text: `${text}: no reply`, kind: "lost" }];
+  const loss = LOSSES[outcome];
+  if (loss) return [{ ...request, text: `${text}: ${loss}`, kind: "lost" }];
   const isAccepted = outcome === "accepted";
   const reply = isAccepted ? (REPLIES[kind] ?? "acknowledged") : (REPLIES[outcome] ?? outcome);
   const ms = time.ms + microseconds / 1000;

@@ -13,4 +13,9 @@ impl Exchange {
     pub fn kind(&self) -> current::Request {
         self.request.try_into().unwrap_or_default()
     }
+
+    /// What has become of the message. Unlike [`outcome`](Self::outcome), it names every outcome.
+    pub fn outcome_kind(&self) -> current::Outcome {
+        self.outcome.try_into().unwrap_or_default()
+    }
 }

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeSet;
 
-use neokv_inspect::online::{Exchange, Outcome, RequestKind};
+use neokv_inspect::online::{Exchange, Outcome, OutcomeKind, RequestKind};
 use serde::Serialize;
 
 use crate::error::CliError;
@@ -91,7 +91,7 @@ impl Messages {
             to_peer: Number(exchange.to),
             term: Number(exchange.term),
             kind: name(exchange.kind().as_str_name()),
-            outcome: name(exchange.outcome().as_str_name()),
+            outcome: name(exchange.outcome_kind().as_str_name()),
             microseconds: Number(exchange.answered_us.saturating_sub(exchange.sent_us)),
             count: Number(exchange.count),
             what: request(&exchange),
@@ -112,7 +112,9 @@ impl Messages {
             let [from, to] = [Some(message.from_store), message.to_store]
                 .map(|store| stores.range(..store).count());
             let (exchange, mut what) = (&message.exchange, message.what.clone());
-            let answer = answer(exchange);
+            let held_back = why_not_sent(exchange);
+            let answer = answer(exchange).filter(|_| held_back.is_none());
+            what.extend(held_back.map(|why| format!("; not sent: {why}")));
             if exchange.count > 1 {
                 let until = Timestamp(exchange.last_sent_us / 1000).of_day();
                 what += &format!(" (×{}, until {until})", exchange.count);
@@ -146,6 +148,17 @@ fn request(exchange: &Exchange) -> String {
         RequestKind::TransferLeader => "leader transfer".into(),
         RequestKind::Confirm => "confirm leadership".into(),
         _ => "unknown (from a newer release)".into(),
+    }
+}
+
+/// Why the sender held the message back, if it did.
+fn why_not_sent(exchange: &Exchange) -> Option<&'static str> {
+    match exchange.outcome_kind() {
+        OutcomeKind::NotSentUnreachable => Some("store unreachable"),
+        OutcomeKind::NotSentWrongClock => Some("wrong clock"),
+        OutcomeKind::NotSentStalledDisk => Some("stalled disk"),
+        OutcomeKind::NotSentFenced => Some("directory not checked yet"),
+        _ => None,
     }
 }
 

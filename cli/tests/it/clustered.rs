@@ -348,3 +348,13 @@ fn a_consistency_check_finds_a_leader_that_has_just_moved() {
     let digests = column(&region["replicas"], "/digest");
     assert_eq!(digests.iter().filter(|it| *it != "null").count(), 2, "{region}");
 }
+
+#[test]
+fn the_vote_requests_that_a_lone_candidate_holds_back_are_shown() {
+    let mut real = Real::cluster(1);
+    real.transfer(2);
+    real.kill(3);
+    real.kill(2);
+    real.has_sent("vote not_sent_unreachable");
+    real.says("raft messages --width 200", 0, "; not sent: store unreachable");
+}

@@ -30,6 +30,8 @@ pub use tonic::transport::ClientTlsConfig;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::error::{InspectError, ReadError};
+/// What has become of a message between replicas.
+pub use crate::proto::current::Outcome as OutcomeKind;
 /// What a message between replicas asks for.
 pub use crate::proto::current::Request as RequestKind;
 use crate::proto::inspection_client::InspectionClient;

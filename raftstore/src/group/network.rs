@@ -39,9 +39,10 @@ use super::known::Known;
 use super::pace::Pace;
 use crate::backoff::Backoff;
 use crate::inspection::{EventKind, Outcome, Recorder, Request, Sent};
+use crate::monitor::Ineligible;
 use crate::published::{OutgoingSnapshot, Published};
 use crate::snapshot::{self, SendError, SendLimits, SnapshotData};
-use crate::transport::link::{Link, Sender};
+use crate::transport::link::{Link, NotSent, Sender};
 use crate::transport::{MessageKind, TransportError, wire};
 use crate::types::{LogId, StoreNode, TypeConfig, Vote};
 
@@ -153,9 +154,30 @@ impl PeerConnection {
     }
 
     /// A suspended replica sends nothing, so that the others elect one of themselves.
-    fn check_not_suspended(&self) -> Result<(), RPCError<TypeConfig>> {
+    fn check_not_suspended(&self) -> Result<(), NotSent> {
         let suspended = self.published.suspended().filter(|_| !self.is_relay());
-        suspended.map_or(Ok(()), |why| Err(rpc_error(self.link.not_sent(why.why()))))
+        suspended.map_or(Ok(()), |why| Err(NotSent::Ineligible(why)))
+    }
+
+    /// Records for tools why a message is held back, and returns the error for Raft.
+    fn hold_back(&self, message: Sent<'_>, cause: NotSent) -> RPCError<TypeConfig> {
+        let (outcome, why) = match cause {
+            NotSent::Unreachable => {
+                (Outcome::NotSentUnreachable, "the store is not responding to health probes")
+            }
+            NotSent::Ineligible(it @ Ineligible::WrongClock) => {
+                (Outcome::NotSentWrongClock, it.why())
+            }
+            NotSent::Ineligible(it @ Ineligible::StalledDisk) => {
+                (Outcome::NotSentStalledDisk, it.why())
+            }
+            NotSent::Fenced => (
+                Outcome::NotSentFenced,
+                "this store's data directory has not passed the staleness check yet",
+            ),
+        };
+        message.end(outcome);
+        rpc_error(self.link.not_sent(why))
     }
 
     /// Sends entries, or a heartbeat.
@@ -163,11 +185,13 @@ impl PeerConnection {
         &self,
         request: &AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.check_not_suspended()?;
-        self.published.committed(request.leader_commit.map_or(0, |id| id.index));
         let kind =
             if self.appends == MessageKind::Append { Request::Append } else { Request::Heartbeat };
         let sent = self.begin(kind, &request.vote, [request.prev_log_id, last_of(request)]);
+        if let Err(cause) = self.check_not_suspended() {
+            return Err(self.hold_back(sent, cause));
+        }
+        self.published.committed(request.leader_commit.map_or(0, |id| id.index));
         let answer = self.link.ask_gathered(self.appends, wire::append_parts(request)).await;
         let answer = answer.and_then(wire::append_answer_in);
         sent.end(match &answer {
@@ -213,10 +237,15 @@ impl PeerConnection {
         kind: MessageKind,
         request: &VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.check_not_suspended()?;
-        self.link.check_candidacy(self.is_relay()).await.map_err(rpc_error)?;
         let asked = if kind == MessageKind::Vote { Request::Vote } else { Request::PreVote };
         let sent = self.begin(asked, &request.vote, [None, request.last_log_id]);
+        let allowed = match self.check_not_suspended() {
+            Ok(()) => self.link.check_candidacy(self.is_relay()).await,
+            suspended => suspended,
+        };
+        if let Err(cause) = allowed {
+            return Err(self.hold_back(sent, cause));
+        }
         let answer = self.link.ask(kind, wire::vote_out(request)).await;
         let answer = answer.and_then(wire::vote_answer_in);
         sent.end(answer.as_ref().map_or_else(failure, |answer| accepted(answer.vote.vote_granted)));

@@ -49,6 +49,17 @@ pub(crate) struct Link {
     store: u64,
 }
 
+/// Why a replica holds a message back.
+#[derive(Clone, Copy)]
+pub(crate) enum NotSent {
+    /// The other store answers no health probes.
+    Unreachable,
+    /// This store must not lead.
+    Ineligible(Ineligible),
+    /// This store's directory may be stale.
+    Fenced,
+}
+
 impl Link {
     /// The settings of the store.
     pub(crate) fn config(&self) -> &Config {
@@ -60,25 +71,19 @@ impl Link {
     /// The two clocks are compared first, unless they just were. So whoever wins an election has
     /// compared its clock with a quorum. A relay is suspended already, and serves nothing if it
     /// wins.
-    pub(crate) async fn check_candidacy(&self, is_relay: bool) -> Result<(), TransportError> {
-        let refused = |why: &str| self.not_sent(why);
+    pub(crate) async fn check_candidacy(&self, is_relay: bool) -> Result<(), NotSent> {
         if let Some(monitor) = &self.config().monitor {
             if monitor.status(self.store).is_none() {
                 probe(&*self.sender.transport, monitor, self.config().store_id, self.store).await;
             }
             if monitor.status(self.store).is_none() {
-                return Err(refused("the store is not responding to health probes"));
+                return Err(NotSent::Unreachable);
             }
             if let Some(why @ Ineligible::WrongClock) = monitor.ineligible().filter(|_| !is_relay) {
-                return Err(refused(why.why()));
+                return Err(NotSent::Ineligible(why));
             }
         }
-        match self.sender.may_vote() {
-            true => Ok(()),
-            false => {
-                Err(refused("this store's data directory has not passed the staleness check yet"))
-            }
-        }
+        if self.sender.may_vote() { Ok(()) } else { Err(NotSent::Fenced) }
     }
 
     /// The error for a message that this store holds back.
