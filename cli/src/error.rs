@@ -87,6 +87,14 @@ pub enum CliError {
         /// The Region.
         region: u64,
     },
+    /// A question is for the leader of a Region, and the last known one does not answer.
+    #[error("Region {region} has no reachable leader")]
+    LeaderUnreachable {
+        /// The Region.
+        region: u64,
+        /// Where the leader was asked, and what failed.
+        why: String,
+    },
     /// A store does not serve neoctl as a Redis client.
     #[error("the request to the Redis port failed")]
     Redis {
@@ -144,6 +152,13 @@ impl CliError {
         error.downcast().map_or_else(|other| CliError::local("reach the target", other), |own| *own)
     }
 
+    /// This error, as one of connecting to the last known leader of a Region.
+    pub(crate) fn of_leader(self, region: u64) -> CliError {
+        let CliError::Inspect(InspectError::Server { place, why }) = self else { return self };
+        let why = format!("failed to ask its last known leader at {place}: {why}");
+        CliError::LeaderUnreachable { region, why }
+    }
+
     /// What failed and why, in one line.
     pub(crate) fn in_one_line(&self) -> String {
         match self.place() {
@@ -168,6 +183,7 @@ impl CliError {
             CliError::Cluster { source: MetaError::Unknown { .. }, .. } => Code::UNKNOWN,
             CliError::Cluster { .. } => Code::NO_ANSWER,
             CliError::NoLeader { .. } => Code::NO_LEADER,
+            CliError::LeaderUnreachable { .. } => Code::SERVER,
             CliError::Redis { .. } => Code::REDIS,
             CliError::Local { .. } => Code::LOCAL,
             CliError::Transfer { code, .. } => **code,
@@ -192,9 +208,10 @@ impl CliError {
             | CliError::Runtime(_)
             | CliError::Input(_)
             | CliError::Output(_) => Some("this machine".into()),
-            CliError::NotAllowed { .. } | CliError::Missing { .. } | CliError::NoLeader { .. } => {
-                None
-            }
+            CliError::NotAllowed { .. }
+            | CliError::Missing { .. }
+            | CliError::NoLeader { .. }
+            | CliError::LeaderUnreachable { .. } => None,
         }
     }
 
@@ -205,6 +222,7 @@ impl CliError {
             CliError::Bytes { why, .. }
             | CliError::Usage { why, .. }
             | CliError::NotAllowed { why, .. }
+            | CliError::LeaderUnreachable { why, .. }
             | CliError::Redis { why, .. }
             | CliError::Local { why, .. }
             | CliError::Transfer { why, .. }
@@ -240,6 +258,9 @@ impl CliError {
             CliError::Cluster { source, .. } => hint_of_cluster(source).into(),
             CliError::NoLeader { .. } => {
                 "retry shortly, or query a specific replica with --store ID".into()
+            }
+            CliError::LeaderUnreachable { .. } => {
+                "retry in a few seconds; if this lasts, run neoctl doctor".into()
             }
             CliError::Redis { why, .. } if why.contains("timed out") => {
                 "check the store with neoctl doctor, or raise --timeout".into()

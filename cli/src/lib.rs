@@ -166,19 +166,17 @@ pub fn run(
         Ok(read) => read,
         Err(error) => return usage(&error, &line, environment),
     };
-    let answered =
-        match read.args.profile.clone() {
-            None => answer(&read, &line, environment),
-            // The line is read once more, with other defaults.
-            Some(name) => profile::apply(Invocation::with_variables(), &name, environment)
-                .and_then(|command| match Invocation::read(command, &line) {
-                    Ok(again) => {
-                        read = again;
-                        answer(&read, &line, environment)
-                    }
-                    Err(error) => Ok(usage(&error, &line, environment)),
-                }),
-        };
+    let answered = match read.args.profile.clone() {
+        None => answer(&read, &line, environment),
+        // The line is read once more, with other defaults.
+        Some(name) => {
+            profile::apply(Invocation::with_variables(), &name, environment).and_then(|command| {
+                read = Invocation::read(command, &line)
+                    .map_err(|error| profile::invalid(&name, error, environment))?;
+                answer(&read, &line, environment)
+            })
+        }
+    };
     match answered {
         Ok(exit) => exit,
         Err(CliError::Output(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => Exit::Ok,

@@ -15,12 +15,13 @@ use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use clap::error::ContextKind;
 use clap::{Arg, Command, CommandFactory as _};
 
 use crate::args::Invocation;
 use crate::environment::Environment;
 use crate::error::CliError;
-use crate::variables;
+use crate::{input, variables};
 
 /// Maximum size of the profile file.
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -61,6 +62,26 @@ pub fn apply(
             None => arg,
         }
     }))
+}
+
+/// The error for a command line that is valid alone, but not with the values of a profile.
+#[doc(hidden)]
+#[must_use]
+pub fn invalid(name: &str, error: clap::Error, environment: &Environment<'_>) -> CliError {
+    // clap names the option as `--output <FORMAT>`, and the file as `output`.
+    let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let text = input::without_secret(error, &[]).to_string();
+    let cause = text.trim_start_matches("error: ").lines().take_while(|line| !line.is_empty());
+    let mut cause = cause.map(str::trim).collect::<Vec<_>>().join(" ");
+    if let Some(flag) = flag {
+        let key = flag.trim_start_matches('-').split(' ').next().unwrap_or_default();
+        cause = cause.replace(&flag, key);
+    }
+    CliError::usage(
+        format!("failed to load profile {name}"),
+        format!("{}: {cause}", file(environment).display()),
+        format!("correct the value in the [{name}] table of that file"),
+    )
 }
 
 /// The options of one profile. Errors quote no value, because it may be a secret.

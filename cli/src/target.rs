@@ -246,8 +246,7 @@ impl Target {
     /// The options do not tell which server it is, or it gives no answer.
     pub fn session(&self, about: About) -> Result<Option<Session>, CliError> {
         if self.asks_cluster()? || self.cluster.store.is_some() {
-            let (known, store) = self.find_store(about)?;
-            return self.session_with(&known, store).map(Some);
+            return self.session_in_cluster(about).map(Some);
         }
         match &self.cluster.server {
             Some(address) => self.cluster.session(address, &self.secret).map(Some),
@@ -295,12 +294,15 @@ impl Target {
         Ok((answers, silent.collect()))
     }
 
-    /// The store to query.
-    fn find_store(&self, about: About) -> Result<(Arc<DescribeReply>, u64), CliError> {
+    /// A session with the store of `--store`, or else with the leader.
+    fn session_in_cluster(&self, about: About) -> Result<Session, CliError> {
         self.with_leader(|| {
             let known = self.known()?;
-            let store = self.cluster.store.map_or_else(|| leader(&known, about), Ok)?;
-            Ok((known, store))
+            if let Some(store) = self.cluster.store {
+                return self.session_with(&known, store);
+            }
+            let (region, store) = leader(&known, about)?;
+            self.session_with(&known, store).map_err(|error| error.of_leader(region))
         })
     }
 
@@ -377,7 +379,9 @@ impl Target {
         {
             let leader = leaders.get(&region.id).copied().flatten().map(|store| {
                 let open = || {
-                    Ok::<_, CliError>(Source::online(&self.session_with(&known, store)?, now_ms)?)
+                    let session =
+                        self.session_with(&known, store).map_err(|it| it.of_leader(region.id))?;
+                    Ok::<_, CliError>(Source::online(&session, now_ms)?)
                 };
                 (store, &*opened.entry(store).or_insert_with(open))
             });
@@ -411,8 +415,8 @@ impl Target {
     }
 }
 
-/// The store that leads what a question is about.
-fn leader(known: &DescribeReply, about: About) -> Result<u64, CliError> {
+/// The Region that a question is about, and the store that leads it.
+fn leader(known: &DescribeReply, about: About) -> Result<(u64, u64), CliError> {
     let ids = regions(known).map(|(region, _)| region.id);
     let which = |what, hint| {
         CliError::usage(
@@ -443,7 +447,7 @@ fn leader(known: &DescribeReply, about: About) -> Result<u64, CliError> {
             newest.ok_or_else(|| missing("Region for slot", slot, ids, "neoctl doctor"))
         }
     }?;
-    leader.ok_or(CliError::NoLeader { region: region.id })
+    Ok((region.id, leader.ok_or(CliError::NoLeader { region: region.id })?))
 }
 
 /// Where tools and other stores reach a store.

@@ -92,15 +92,14 @@ impl Args {
     pub(crate) fn read() -> Result<Args, CliError> {
         let command = command();
         let line: Vec<_> = std::env::args_os().collect();
-        let parse = |command: clap::Command| {
-            let parsed = command.try_get_matches_from(&line);
-            parsed.unwrap_or_else(|error| input::without_secret(error, &line).exit())
-        };
-        let mut matches = parse(command.clone());
+        let parsed = command.clone().try_get_matches_from(&line);
+        let mut matches = parsed.unwrap_or_else(|error| input::without_secret(error, &line).exit());
         if let Some(name) = matches.get_one::<String>("profile") {
-            matches = parse(environment::with_process(|environment| {
-                profile::apply(command, name, environment)
-            })?);
+            matches = environment::with_process(|environment| {
+                let parsed =
+                    profile::apply(command, name, environment)?.try_get_matches_from(&line);
+                parsed.map_err(|error| profile::invalid(name, error, environment))
+            })?;
         }
         let mut args = Args::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
         args.target.note_given(&matches);

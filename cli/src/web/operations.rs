@@ -17,6 +17,7 @@ use super::keys::shown;
 use crate::concurrent::each;
 use crate::environment::now_ms;
 use crate::error::CliError;
+use crate::output::command_line::typed;
 use crate::redis::{Connection, Credentials};
 use crate::server_catalog;
 use crate::survey::Survey;
@@ -131,13 +132,15 @@ fn slow_command(store: u64, entry: &Value) -> Option<SlowCommand> {
     else {
         return None;
     };
-    let words =
-        words.iter().map(|word| if let Bulk(it) = word { shown(it) } else { String::new() });
+    // The server has already shortened long arguments.
+    let words = words
+        .iter()
+        .map(|word| if let Bulk(it) = word { Bytes::copy_from_slice(it) } else { Bytes::new() });
     Some(SlowCommand {
         store,
         at_ms: seconds.saturating_mul(1000),
         microseconds: *microseconds,
-        command: words.collect::<Vec<_>>().join(" "),
+        command: typed(&words.collect::<Vec<_>>()),
         client: shown(client),
     })
 }

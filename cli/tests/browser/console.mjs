@@ -247,7 +247,7 @@ async function pageThroughKeys() {
 
 async function stopTheServer() {
   await open("Operations");
-  await shows(panel("Slow log"), `GET ${MARKUP}`);
+  await shows(panel("Slow log"), `GET "${MARKUP}"`);
   await shows(panel("Last backup"), /\d+ (s|min) ago/);
   await shows(health, "Healthy");
   process.kill(Number(argument), "SIGTERM");

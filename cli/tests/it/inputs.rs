@@ -156,6 +156,17 @@ fn a_profile_file_may_have_one_mebibyte() {
 }
 
 #[test]
+fn an_invalid_value_is_blamed_on_its_profile() {
+    let home = tempfile::tempdir().unwrap();
+    write_profiles(home.path(), "[shop]\noutput = 'JSON'");
+    let (exit, printed) = run(home.path(), &[], "--profile shop slot of a");
+    assert!(exit == 2 && !printed.contains("--output"), "{printed}");
+    for words in ["profile shop", "neoctl.toml", "'JSON' for 'output'", "yaml"] {
+        assert!(printed.contains(words), "{printed}");
+    }
+}
+
+#[test]
 fn no_error_shows_the_cluster_secret() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path();

@@ -388,3 +388,26 @@ fn a_new_console_has_the_earlier_events_and_names_a_split_as_a_cause() {
         assert!(events.to_string().contains(words), "{events}");
     }
 }
+
+#[test]
+fn a_request_without_a_quorum_names_its_region() {
+    let mut real = Real::cluster(1);
+    real.transfer(2);
+    let web = Web::start(real.command("web"));
+    real.kill(3);
+    real.kill(2);
+    for (path, body) in [("action", trace("GET a")), ("query", json!({"query": "keys"}))] {
+        let (_, answer) = web.call(&format!("POST /api/{path}"), &body);
+        assert_eq!(answer["error"]["message"], "Region 4 has no reachable leader", "{answer}");
+        assert!(!answer.to_string().contains("--"), "{answer}");
+    }
+}
+
+#[test]
+fn the_slow_log_quotes_arguments() {
+    let real = Real::alone(&[]);
+    real.redis("CONFIG SET slowlog-log-slower-than 0");
+    real.connect().call(&["SET", "k", "some value"]).unwrap();
+    let log = Web::start(real.command("web")).answer("query", json!({"query": "slow-log"}));
+    assert!(column(&log, "/command").contains(&r#"SET k "some value""#.into()), "{log}");
+}
