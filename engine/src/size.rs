@@ -1,11 +1,17 @@
-//! How much data a range holds before compression, estimated without reading it.
+//! How much data a range holds before compression, estimated without reading its files.
 
 use neokv_encoding::family::Family;
-use rocksdb::properties;
+use rocksdb::{ReadOptions, ReadTier, properties};
 
 use crate::engine::Engine;
 use crate::error::Result;
 use crate::range::KeyRange;
+
+/// A smaller estimate of a range's bytes in the memtables is not checked: it causes no split.
+const MIN_CHECKED_BYTES: u64 = 256 << 10;
+
+/// The maximum number of rows that one check visits.
+const MAX_CHECKED_ROWS: u64 = 8192;
 
 /// By how much the files of each column family are compressed.
 #[derive(Clone, Debug, Default)]
@@ -53,9 +59,33 @@ impl Engine {
     pub fn data_size(&self, ranges: &[(Family, KeyRange)], ratios: &Compression) -> Result<u64> {
         ranges.iter().try_fold(0u64, |sum, one @ (family, range)| {
             let files = self.file_bytes(std::slice::from_ref(one))?;
-            let memory = self.approximate_size(*family, range)?.saturating_sub(files);
+            let mut memory = self.approximate_size(*family, range)?.saturating_sub(files);
+            // RocksDB extrapolates from a random sample of as few as 14 rows, and multiplies by the
+            // mean row size of the whole memtable. That can be several times too much, which
+            // matters until most of the range is in files.
+            if memory >= MIN_CHECKED_BYTES.max(files / 4) {
+                memory = self.count_in_memtables(*family, range).unwrap_or(memory);
+            }
             Ok(sum.saturating_add(ratios.expand(*family, files)).saturating_add(memory))
         })
+    }
+
+    /// The exact bytes of a range's live rows in the memtables; `None` if there are too many rows.
+    fn count_in_memtables(&self, family: Family, range: &KeyRange) -> Option<u64> {
+        let mut options = ReadOptions::default();
+        options.set_read_tier(ReadTier::Memtable);
+        options.set_total_order_seek(true);
+        options.set_iterate_upper_bound(range.closed_end());
+        options.set_max_skippable_internal_keys(MAX_CHECKED_ROWS);
+        let mut rows = self.0.db.raw().raw_iterator_cf_opt(self.0.db.handle(family), options);
+        rows.seek(&range.start);
+        let mut bytes = 0;
+        for _ in 0..MAX_CHECKED_ROWS {
+            let Some((key, value)) = rows.item() else { return rows.status().ok().map(|()| bytes) };
+            bytes += (key.len() + value.len()) as u64;
+            rows.next();
+        }
+        None
     }
 }
 
@@ -76,5 +106,25 @@ mod tests {
         assert!(engine.file_bytes(&quarter).unwrap() < 500_000, "it is compressed");
         let size = engine.data_size(&quarter, &engine.compression()).unwrap();
         assert!((1_500_000..2_600_000).contains(&size), "{size}");
+    }
+
+    #[test]
+    fn rows_in_the_memtable_count_once_and_with_their_own_size() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        for _overwritten in 0..2 {
+            let mut batch = engine.batch();
+            for key in 0..600u16 {
+                let value = vec![7; if key < 300 { 98 } else { 7998 }];
+                batch.put(Family::Metadata, key.to_be_bytes(), value);
+            }
+            engine.write_behind(vec![batch]).unwrap();
+            engine.drain().unwrap();
+        }
+        let sizes = [0u16, 300].map(|start| {
+            let range = KeyRange::new(start.to_be_bytes(), (start + 300).to_be_bytes());
+            engine.data_size(&[(Family::Metadata, range)], &engine.compression()).unwrap()
+        });
+        assert_eq!(sizes, [30_000, 2_400_000]);
     }
 }

@@ -4,7 +4,7 @@
 //! | what | from |
 //! | --- | --- |
 //! | keys | the exact counts that apply keeps for each slot |
-//! | bytes | the indexes of RocksDB's files, scaled by their compression; no row is read |
+//! | bytes | the indexes of RocksDB's files, scaled by their compression, and its memtables |
 //! | load | the server's counters of commands by slot |
 
 use std::collections::BTreeMap;
