@@ -27,7 +27,7 @@ use crate::layout::{self, Field};
 
 const SIGN: u64 = 1 << 63;
 
-pub(crate) const SCORE_VALUE: &Field = &Field::new("score", "raw IEEE 754 bits, which preserve -0")
+pub(crate) const SCORE_VALUE: &Field = &Field::new("score", "raw IEEE 754 bits; -0 is stored as 0")
     .show(|bits| f64::from_bits(bits).to_string());
 
 /// A score as it is stored in a key.
