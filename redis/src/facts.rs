@@ -72,6 +72,8 @@ pub struct Activity {
     pub denials: [u64; 4],
     /// Cached scripts of the client's namespace.
     pub scripts: usize,
+    /// Whether some keys could not be counted.
+    pub(crate) is_keyspace_incomplete: bool,
     /// By the index of each database but 0: its keys, and how many of them expire.
     pub databases: BTreeMap<u8, (u64, u64)>,
     /// By the index of each database: its hashes that have expiring fields.

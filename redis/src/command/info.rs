@@ -53,7 +53,12 @@ pub(crate) fn of_namespace(host: &dyn Host, namespace: u32, args: &Args) -> Repl
 /// The reply of INFO with these arguments.
 pub(crate) fn reply(host: &dyn Host, facts: &Facts, activity: &Activity, args: &Args) -> Reply {
     let source = InfoSource { facts, settings: host.settings(), identity: host.identity() };
-    Reply::Verbatim("txt", sections::render_with(&source, activity, args::rest(args, 1)).into())
+    let mut text = sections::render_with(&source, activity, args::rest(args, 1));
+    // Keyspace is the last section. While it is complete, it has only the lines that Redis has.
+    if activity.is_keyspace_incomplete && shows_keys(args) {
+        text += "keyspace_incomplete:1\r\n";
+    }
+    Reply::Verbatim("txt", text.into())
 }
 
 /// The text of INFO for `neoctl debug bundle`. It leaves out `Errorstats`, whose names a script can

@@ -61,6 +61,7 @@ pub(crate) fn facts_without_keys(context: &Context, namespace: Option<u32>) -> F
 pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Activity {
     let (clients, services) = (context.clients.all(), &context.services);
     let counted = with_keys.then(|| count_databases(context, namespace));
+    let is_keyspace_incomplete = matches!(counted, Some(Err(_)));
     let counted = counted.and_then(Result::ok).unwrap_or_default();
     let others = counted.iter().filter(|(index, _)| **index != 0);
     let not_ready = services.admin.readiness.reasons(&context.schema);
@@ -81,6 +82,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         not_ready: not_ready.iter().map(|reason| reason.code).collect(),
         denials: services.admin.denials.totals(namespace),
         scripts: services.scripts.count(namespace),
+        is_keyspace_incomplete,
         databases: others
             .map(|(index, [keys, expiring, _])| (*index, (*keys, *expiring)))
             .collect(),

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use neokv_encoding::meta::proto::Restore;
 use neokv_meta::api::change_request::Change;
+use neokv_tests::client::Connection;
 use neokv_tests::cluster::client::{Outcome, key_in};
 use neokv_tests::cluster::{Cluster, Node};
 use neokv_tests::process::{Server, built_binary, free_port};
@@ -333,4 +334,46 @@ fn doctor_names_options_that_must_be_equal_and_differ() {
     for words in [&values, "--notify-keyspace-events differs", "--sentinel-name differs"] {
         assert!(found.contains(words), "{found}");
     }
+}
+
+#[test]
+fn client_kill_says_when_it_has_missed_a_store() {
+    let mut cluster = Scenario::start(1, &["--proxy"]);
+    let id = cluster.reply(2, "CLIENT ID");
+    assert_eq!(cluster.reply(0, "CLIENT KILL TYPE pubsub"), "0");
+    cluster.kill(2).unwrap();
+    for line in ["CLIENT KILL TYPE pubsub", &format!("CLIENT UNBLOCK {id}")] {
+        let reply = cluster.reply(0, line);
+        assert!(reply.starts_with("-ERR outcome unknown: 1 of the stores"), "{line}: {reply}");
+    }
+    let id = cluster.reply(1, "CLIENT ID");
+    assert_eq!(cluster.reply(0, &format!("CLIENT UNBLOCK {id}")), "0");
+}
+
+#[test]
+fn info_says_when_it_has_not_counted_all_keys() {
+    let mut cluster = Scenario::start(1, &["--proxy"]);
+    assert_eq!(cluster.call("SET k v"), "OK");
+    let outsider = cluster.add_store(&[]).unwrap();
+    until("the count is complete", || {
+        let info = cluster.reply(outsider, "INFO keyspace");
+        info.contains("db0:keys=1") && !info.contains("incomplete")
+    });
+    (0..3).for_each(|store| cluster.kill(store).unwrap());
+    let info = cluster.reply(outsider, "INFO keyspace");
+    assert_eq!(info, r##""# Keyspace\r\nkeyspace_incomplete:1\r\n""##);
+}
+
+#[test]
+fn a_namespace_whose_keys_another_would_see_is_removed_only_when_empty() {
+    // Later levels reserve this ID for database 1 of namespace 7.
+    let (cluster, id) = (Scenario::with_meta(&["--format-level=3"], &["--proxy"]), (1 << 24) + 7);
+    cluster.put_namespace(id, "old", "token").unwrap();
+    let mut client = Connection::open_at(cluster.address(0).unwrap(), DEADLINE).unwrap();
+    until("the store knows the token", || ask(&mut client, "AUTH token") == "OK");
+    assert_eq!([ask(&mut client, "SET k v"), cluster.call("SET other v")], ["OK", "OK"]);
+    let remove = format!("namespace remove {id} -w --yes");
+    expect(&cluster, &remove, 4, &["database 1 of namespace 7"]);
+    assert_eq!(ask(&mut client, "FLUSHALL"), "OK");
+    expect(&cluster, &remove, 0, &["was removed"]);
 }

@@ -284,6 +284,7 @@ pub(crate) fn run_namespace(
         NamespaceAction::Remove { id } => {
             let (cluster, known, header) = describe(args, environment)?;
             let removed = namespaces::removed(&known, *id)?;
+            namespaces::check_removable(&args.target, *id, environment.now_ms)?;
             let effect = format!("remove namespace {id} with its token, users and functions");
             let plan = Plan::removal(effect, (*id).into());
             let Some(token) = allow(args, &plan, &header, environment)? else {

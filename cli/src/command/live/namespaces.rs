@@ -5,10 +5,14 @@
 use neokv_backup::feed::Feed;
 use neokv_encoding::journal::Id;
 use neokv_encoding::journal::feed::FeedError;
+use neokv_encoding::key::UserKey;
 use neokv_encoding::level::JOURNAL;
 use neokv_encoding::meta::proto;
+use neokv_encoding::slot::SlotRange;
+use neokv_inspect::key_list::{KeySearch, Step, search_parts};
 use neokv_meta::api::change_request::Change;
 use neokv_meta::api::{DescribeReply, DescribedNamespace, PutNamespace};
+use neokv_meta::decide::namespaces::DATABASE_IDS;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 
@@ -203,6 +207,26 @@ pub(super) fn removed(known: &DescribeReply, id: u32) -> Result<Changed, CliErro
     let found = known.namespaces.iter().find(|namespace| namespace.id == id);
     let found = found.ok_or_else(|| missing("namespace", id, ids, "neoctl namespace list"))?;
     Ok(Changed { namespace: found.into(), change: "removed", has_new_token: false })
+}
+
+/// Refuses to remove a namespace whose keys would then appear in a database of another one.
+pub(super) fn check_removable(target: &Target, id: u32, now_ms: u64) -> Result<(), CliError> {
+    if !DATABASE_IDS.contains(&id) {
+        return Ok(());
+    }
+    let (keyspace, mut search) = (target.keyspace(SlotRange::ALL, now_ms)?, KeySearch::first(1));
+    search.namespace = Some(id);
+    let found =
+        keyspace.read(|parts| search_parts(parts, &search, &mut |_: &UserKey| Step::Take))?;
+    if found.keys.is_empty() && found.problems.is_empty() && keyspace.header.problems().is_empty() {
+        return Ok(());
+    }
+    let (database, owner) = (id / DATABASE_IDS.start, id % DATABASE_IDS.start);
+    Err(CliError::NotAllowed {
+        what: "the namespace has keys, or some Regions could not be checked",
+        why: format!("its keys would appear in database {database} of namespace {owner}"),
+        hint: "stop its clients, send FLUSHALL with its token to every store, and retry",
+    })
 }
 
 impl Answer for Changed {

@@ -39,23 +39,37 @@ fn check_users(cx: &SessionCx<'_>, filter: &Filter<'_>) -> Result<(), CommandErr
 }
 
 /// Makes the reply from the answers of the other stores, if this one is a proxy. A store that
-/// cannot have any of the filter's ids is not asked.
+/// cannot have any of the filter's ids is not asked. `reply` also gets the number of stores that
+/// may have a matching client, but are down or have not answered.
 fn with_answers(
     cx: &mut SessionCx<'_>,
     (question, args): (fn(Bytes) -> Question, &Args),
     filter: &Filter<'_>,
-    reply: impl FnOnce(Vec<Response>) -> CommandResult + Send + 'static,
+    reply: impl FnOnce(Vec<Response>, usize) -> CommandResult + Send + 'static,
 ) -> CommandResult {
     let peers = &cx.host.services().peers;
     if !peers.is_one_server() {
-        return reply(Vec::new());
+        return reply(Vec::new(), 0);
     }
-    let ids = filter.ids.clone();
-    let question = question(command_bytes(args::rest(args, 1)));
-    let answers = peers.ask(question.into(), move |store| {
-        ids.as_ref().is_none_or(|ids| ids.iter().any(|id| clients::is_id_of(store, *id)))
-    });
-    cx.session.defer(async move { reply(answers.await) })
+    let mut stores = peers.others();
+    if let Some(ids) = &filter.ids {
+        stores.retain(|store| ids.iter().any(|id| clients::is_id_of(*store, *id)));
+    }
+    let (question, expected) = (question(command_bytes(args::rest(args, 1))), stores.len());
+    let answers = peers.ask(question.into(), move |store| stores.contains(&store));
+    cx.session.defer(async move {
+        let answers = answers.await;
+        let missing = expected.saturating_sub(answers.len());
+        reply(answers, missing)
+    })
+}
+
+/// The error for a change that may have missed clients: a store that is cut off keeps its own.
+fn incomplete(missing: usize, matched: u64) -> CommandError {
+    CommandError::custom(format!(
+        "ERR outcome unknown: {missing} of the stores did not answer; the command took effect for \
+         {matched} of the other stores' clients"
+    ))
 }
 
 /// The sum of answers that are counts.
@@ -71,7 +85,7 @@ pub(super) fn list(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     cx.session.publish();
     let here = Bytes::from(lines(&filter, cx.host.clients(), Some(cx.session.client.id)));
     let mut limit = ReplyLimit::new(cx.host.max_reply_bytes());
-    with_answers(cx, (Question::ListClients, args), &filter, move |answers| {
+    with_answers(cx, (Question::ListClients, args), &filter, move |answers, _| {
         let lines = answers.iter().filter_map(Response::data).chain([&here]);
         let lines = lines.flat_map(|text| text.split_inclusive(|byte| *byte == b'\n'));
         let id =
@@ -97,10 +111,11 @@ pub(super) fn kill(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         // This connection ends after its reply.
         here += u64::from(!std::mem::replace(&mut cx.session.closing, true));
     }
-    with_answers(cx, (Question::KillClients, args), &filter, move |answers| {
+    with_answers(cx, (Question::KillClients, args), &filter, move |answers, missing| {
         match total(&answers).saturating_add(here) {
+            1.. if is_old_form => Ok(Reply::Ok),
+            killed if missing > 0 => Err(incomplete(missing, killed)),
             0 if is_old_form => Err(CommandError::custom("ERR No such client")),
-            _ if is_old_form => Ok(Reply::Ok),
             killed => Ok(Reply::count(killed)),
         }
     })
@@ -109,9 +124,17 @@ pub(super) fn kill(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
 pub(super) fn unblock(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     let options = args::rest(args, 2);
     let (id, here) = unblock_here(cx.host.clients(), options)?;
-    with_answers(cx, (Question::UnblockClient, args), &Filter::of_ids([id]), move |answers| {
-        Ok(Reply::Integer((here || total(&answers) > 0).into()))
-    })
+    with_answers(
+        cx,
+        (Question::UnblockClient, args),
+        &Filter::of_ids([id]),
+        move |answers, missing| {
+            if missing > 0 && !here {
+                return Err(incomplete(missing, 0));
+            }
+            Ok(Reply::Integer((here || total(&answers) > 0).into()))
+        },
+    )
 }
 
 /// Returns the client's id, and whether it was blocked on this node.

@@ -21,7 +21,7 @@ use crate::server::{Context, report};
 use crate::session::Session;
 
 /// How long INFO waits for another store. Monitoring needs an answer most when stores are down, so
-/// a Region that takes longer is left out of the count.
+/// a Region that takes longer is left out of the count, which is then marked as incomplete.
 const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Each database takes a request for each Region. With more Regions elsewhere than this, only
@@ -47,7 +47,8 @@ pub(crate) async fn reply(
     let (mut facts, mut activity) = counted.unwrap_or_else(|| {
         let _meter = context.services.tenants().meter(owner);
         let stored = context.services.databases.stored(owner, 0);
-        (report::facts_without_keys(&context, Some(stored)), context.activity(owner, false))
+        let activity = Activity { is_keyspace_incomplete: true, ..context.activity(owner, false) };
+        (report::facts_without_keys(&context, Some(stored)), activity)
     });
     if shows_keys && scope::is_whole(&context) {
         add_other_stores(link, session, &mut facts, &mut activity).await?;
@@ -95,9 +96,15 @@ async fn add_other_stores(
             asking.push(tokio::time::timeout(TIMEOUT, read).map(move |answer| (index, answer)));
         }
     }
+    let skips_databases = !context.cluster_mode && !(0..DATABASES).all(is_asked);
+    activity.is_keyspace_incomplete |=
+        skips_databases || regions.iter().any(|info| info.leader.is_none());
     for (index, answer) in link.while_open(join_all(asking)).await? {
-        let Ok(Ok(replies)) = answer else { continue };
-        let Some(Reply::Integer(keys)) = replies.into_iter().next() else { continue };
+        let reply = answer.ok().and_then(|replies| replies.ok()?.into_iter().next());
+        let Some(Reply::Integer(keys)) = reply else {
+            activity.is_keyspace_incomplete = true;
+            continue;
+        };
         let sum = match index {
             0 => &mut facts.keys,
             _ => &mut activity.databases.entry(index).or_default().0,
