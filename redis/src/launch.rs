@@ -57,6 +57,7 @@ where
 {
     neokv_engine::permissions::restrict_umask(&settings.config.dir);
     process::init_logging(&settings.config);
+    tracing::info!("starting {} {}", settings.program.name(), env!("CARGO_PKG_VERSION"));
     process::usage::return_memory_soon();
     fit_clients(&mut settings, OpenFiles::raise());
     neokv_meta::observe::process::keep_configuration(&config::print(&settings));

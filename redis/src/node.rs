@@ -21,6 +21,7 @@
 pub mod deployment;
 pub mod directory;
 mod error;
+mod greeting;
 mod health;
 mod last_run;
 mod resources;
@@ -118,7 +119,7 @@ impl Node {
         } = deployment;
         let config = &settings.config;
         let resources = Resources::of(config);
-        tracing::info!(?resources, "resource limits (sizes in bytes)");
+        resources.log();
         let store_config = store_config(config, &resources, &directory, store_id, stands_alone);
         let (engine, mut identity) = directory.establish(cluster_id, store_id).await?;
         if stands_alone && !config.trust_clock {
@@ -233,7 +234,7 @@ impl Node {
         self.server = Some(server);
         self.inspection().serve_locally();
         self.tasks.push(checker.start(self.stop.subscribe()));
-        tracing::info!(?ports, dir = %config.dir.display(), sync = ?config.sync, "ready");
+        greeting::log_ready(&self.context.settings, ports);
         Ok(port)
     }
 
@@ -468,11 +469,8 @@ fn bounds(config: &Config, resources: &Resources) -> Bounds {
     let at_once = NonZeroU64::new(wide(resources.apply_threads)).unwrap_or(NonZeroU64::MIN);
     let bounds = Bounds::for_memory(limit, wide(resources.reserved()), at_once);
     if bounds != Bounds::default() {
-        let command_bytes = bounds.command_bytes;
-        tracing::info!(
-            command_bytes,
-            "limited memory: commands that write more than command_bytes will be rejected"
-        );
+        let mebibytes = bounds.command_bytes >> 20;
+        tracing::info!("with this much memory, one command may write up to {mebibytes} MiB");
     }
     bounds
 }

@@ -47,6 +47,7 @@ fn main() -> ExitCode {
     };
     neokv_engine::permissions::restrict_umask(&config.dir);
     logging::init(config.log, options.logs_json(), logging::Program::Meta);
+    tracing::info!("starting neometa {}", env!("CARGO_PKG_VERSION"));
     observe::process::keep_configuration(&options.printed);
     let secret = config.cluster_secret.as_deref().unwrap_or_default();
     neokv_meta::secret::watch(options.secret_file.as_deref(), secret);
@@ -85,6 +86,7 @@ async fn run(config: Config) -> u8 {
             return CANNOT_OPEN;
         }
     };
+    let dir = config.dir.clone();
     // In a task of its own, because opening blocks on the disk.
     let opened = tokio::select! {
         opened = tokio::spawn(Node::open(config, Arc::new(fatal))) => opened,
@@ -100,7 +102,11 @@ async fn run(config: Config) -> u8 {
         }
     };
     match node.serve().await {
-        Ok(address) => announce(address.port()),
+        Ok(address) => {
+            tracing::info!(%address, dir = %dir.display(), "ready");
+            tracing::info!("connect with: neoctl --meta {address} status");
+            announce(address.port());
+        }
         Err(error) => {
             eprintln!("{error}");
             node.stop().await;

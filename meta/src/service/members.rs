@@ -44,7 +44,14 @@ impl MetaService {
             }
         };
         match tokio::time::timeout(WAIT, changing).await {
-            Ok(Ok(())) => tracing::info!(?step, "meta group membership changed"),
+            Ok(Ok(())) => {
+                let step = match step {
+                    Step::Add(id) => format!("added learner {id}"),
+                    Step::Swap { new, old } => format!("replaced voter {old} with {new}"),
+                    Step::GiveUp(id) => format!("removed learner {id}"),
+                };
+                tracing::info!(step, "meta group membership changed");
+            }
             Ok(Err(error)) => {
                 tracing::debug!(?step, %error, "failed to change meta group membership")
             }

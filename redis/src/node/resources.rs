@@ -34,6 +34,24 @@ pub(super) struct Resources {
 }
 
 impl Resources {
+    /// Logs the effective values.
+    pub(super) fn log(&self) {
+        tracing::debug!(
+            memory = self.memory,
+            row_table = self.row_table,
+            write_behind = self.write_behind,
+            block_cache = self.block_cache,
+            write_buffer = self.write_buffer,
+            queue = self.queue,
+            log_tails = self.log_tails,
+            raft_log = self.raft_log,
+            raft_threads = self.raft_threads,
+            apply_threads = self.apply_threads,
+            background_jobs = self.background_jobs,
+            "resource limits, with sizes in bytes"
+        );
+    }
+
     /// For this process.
     pub(super) fn of(config: &Config) -> Resources {
         let cores = std::thread::available_parallelism().map_or(2, usize::from);

@@ -377,3 +377,16 @@ fn a_namespace_whose_keys_another_would_see_is_removed_only_when_empty() {
     assert_eq!(ask(&mut client, "FLUSHALL"), "OK");
     expect(&cluster, &remove, 0, &["was removed"]);
 }
+
+#[test]
+fn every_server_starts_with_plain_lines() {
+    let (server, cluster) = (neokv(&[]), Scenario::start(1, &[]));
+    until("the log has arrived", || server.log().contains("ready"));
+    for (name, log) in cluster.logs().chain([("neokv".into(), server.log())]) {
+        let version = concat!(" ", env!("CARGO_PKG_VERSION"), "\n");
+        for words in [version, "ready address=127.", " dir=/", "connect with: "] {
+            assert!(log.contains(words), "{name} lacks {words}: {log}");
+        }
+        assert!(!log.contains(" { ") && !log.contains("Some("), "{name}: {log}");
+    }
+}
