@@ -1,6 +1,6 @@
 //! Colours the findings of `neoctl doctor` and `neoctl region check` by severity.
 
-use neoctl::output::paint::Paint;
+use neoctl::output::paint::{Paint, Tone};
 
 /// The title line of a table of findings.
 pub(crate) const TITLES: &str = "severity  finding";
@@ -18,7 +18,7 @@ const PROBLEM: usize = 5;
 
 /// A painted text without colours and white space, so that a wrapped sentence can be found in it.
 pub(crate) fn letters(page: &str) -> String {
-    page.lines().flat_map(Paint::pieces).flat_map(|(_, text)| text.split_whitespace()).collect()
+    page.lines().flat_map(Tone::pieces).flat_map(|(_, text)| text.split_whitespace()).collect()
 }
 
 /// Colours the findings on a painted page. Other lines are unchanged.

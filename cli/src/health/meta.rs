@@ -106,7 +106,9 @@ fn ineligible(name: &str, why: &str) -> Option<Finding> {
 /// What the heartbeats show to be wrong. `running` are the stores that answer the tool.
 fn of_heartbeats(known: &DescribeReply, running: &[u64]) -> Vec<Finding> {
     let rejected = members(known).filter_map(of_rejection);
-    let stores = members(known).filter(|it| running.contains(&it.id)).flat_map(of_running_store);
+    // A store whose disk hangs may still send heartbeats, and not answer the tool.
+    let runs = |it: &&DescribedStore| running.contains(&it.id) || it.silent_ms < SILENT_MS;
+    let stores = members(known).filter(runs).flat_map(of_running_store);
     let regions = known.regions.iter().flat_map(|region| of_region(region, running));
     rejected.chain(stores).chain(grouped(regions)).collect()
 }

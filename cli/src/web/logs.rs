@@ -7,6 +7,7 @@ use neokv_inspect::raft::{self, LogQuery};
 use serde::Serialize;
 
 use crate::command::raft::entry;
+use crate::concurrent::each;
 use crate::error::CliError;
 use crate::output::json::Number;
 use crate::survey::{SourceKind, Survey};
@@ -66,15 +67,12 @@ pub(super) fn ask(
     };
     let stores = survey.region(region)?.replicas.keys();
     let (mut replicas, mut problems) = (Vec::new(), Vec::new());
-    std::thread::scope(|scope| {
-        let threads: Vec<_> = stores.map(|&it| (it, scope.spawn(move || read(it)))).collect();
-        for (store, thread) in threads {
-            match thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
-                Ok(replica) => replicas.push(replica),
-                Err(error) => problems.push(format!("store {store}: {}", error.in_one_line())),
-            }
+    for (store, answer) in each(stores, |&store| (store, read(store))) {
+        match answer {
+            Ok(replica) => replicas.push(replica),
+            Err(error) => problems.push(format!("store {store}: {}", error.in_one_line())),
         }
-    });
+    }
     Ok(Logs { answer: Replicas { region: Number(region), replicas }, problems })
 }
 

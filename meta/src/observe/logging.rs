@@ -47,7 +47,7 @@ impl Program {
             (Program::Meta, true) => (&["openraft", "hyper", "h2", "tower"][..], Level::WARN),
             (Program::Meta, false) => (&["openraft", "hyper", "h2", "tower"][..], Level::ERROR),
             (Program::Store, true) => (&[][..], level),
-            (Program::Store, false) => (&["openraft", "hyper", "hyper_util"][..], Level::WARN),
+            (Program::Store, false) => (&["openraft", "hyper", "hyper_util"][..], Level::ERROR),
         };
         let libraries: String = libraries.iter().map(|name| format!(",{name}={theirs}")).collect();
         EnvFilter::new(format!("{level},{AUDIT}=info{libraries}"))

@@ -35,8 +35,6 @@ pub(super) struct Region {
     pub(super) unsplittable: String,
     /// Peers that have not caught up.
     pub(super) pending: BTreeSet<u64>,
-    /// The stores of those that have not for too long.
-    pub(super) stuck: Vec<u64>,
     /// How far its clock is ahead of its leader's.
     pub(super) clock_ahead_ms: u64,
     /// Why it is being changed.
@@ -51,7 +49,6 @@ impl Region {
             .map_err(|why| format!("failed to decode a Region descriptor: {why}"))?;
         let operator = known.operators.iter().find(|operator| operator.region == descriptor.id);
         let reason = operator.and_then(|operator| operator.operator.as_ref());
-        let stuck = descriptor.peers.iter().filter(|peer| region.stuck.contains(&peer.id));
         let leader = descriptor.peers.iter().find(|peer| peer.id == region.leader);
         let store = leader.and_then(|peer| known.stores.iter().find(|it| it.id == peer.store));
         Ok(Region {
@@ -59,7 +56,6 @@ impl Region {
                 store.silent_ms >= SILENT_MS
                     || matches!(store.state.as_str(), "disconnected" | "down")
             }),
-            stuck: stuck.map(|peer| peer.store).collect(),
             clock_ahead_ms: region.clock_ahead_ms,
             leader: (region.leader != 0).then_some(region.leader),
             bytes: region.bytes,
