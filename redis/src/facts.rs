@@ -41,6 +41,8 @@ pub struct Facts {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Activity {
+    /// Whether the active format level has JSON documents.
+    pub(crate) has_json: bool,
     /// Connections that wait in a blocking command, or for the end of a pause.
     pub blocked_clients: usize,
     /// What is left of a CLIENT PAUSE, and whether it also holds reads back.

@@ -13,7 +13,12 @@ def check(found, expected):
 
 for options in [{}, {"protocol": 2}, {"protocol": 3}]:
     is_resp3 = options.get("protocol") == 3
-    json = connect(sys.argv[1], decode_responses=True, **options).json()
+    client = connect(sys.argv[1], decode_responses=True, **options)
+    if sys.argv[2] == "standalone":
+        for modules in [client.module_list(), client.info().get("modules", [])]:
+            check([(it["name"], it["ver"]) for it in modules], [("ReJSON", 80004)])
+        check("json.get" in client.command_list(module="ReJSON"), True)
+    json = client.json()
     user = {"name": "Zoë", "visits": 1, "tags": ["a"], "admin": False, "home": {"zip": None}}
     check(json.set("{u}1", ".", user), True)
     check(json.set("{u}1", "$.name", "Ada", nx=True), None)

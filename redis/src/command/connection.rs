@@ -208,7 +208,7 @@ fn hello(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         ("id", Reply::count(session.client.id)),
         ("mode", Reply::bulk(mode)),
         ("role", Reply::bulk(role)),
-        ("modules", Reply::Array(Vec::new())),
+        ("modules", super::module::available(cx)),
     ];
     let fields = fields.into_iter().filter(|(field, _)| !is_sentinel || *field != "role");
     Ok(Reply::Map(fields.map(|(field, value)| (Reply::bulk(field), value)).collect()))

@@ -142,7 +142,8 @@ fn list(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         [] => Box::new(|_| true),
         [filter, by, value] if args::is(filter, "filterby") => {
             if args::is(by, "module") {
-                Box::new(|_| false)
+                let is_json = value == super::module::JSON_NAME;
+                Box::new(move |command| is_json && categories(command).any(|it| it == "@json"))
             } else if args::is(by, "aclcat") {
                 Box::new(|command| {
                     categories(command)

@@ -1,4 +1,4 @@
-//! LATENCY, and the MODULE LIST that monitoring tools send beside it.
+//! LATENCY, with which monitoring tools ask how long commands take.
 
 use neokv_resp::Reply;
 
@@ -51,17 +51,6 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server;
                 tips: &["request_policy:all_nodes", "response_policy:all_succeeded"],
                 help: &["RESET [<event> ...]", "    Forgets the spikes of these events, or all."];
         };
-    "module", -2, Container, [], "4.0.0", "Depends on which subcommand is run",
-        "Answer tools that ask for modules, which are not supported.",
-        subcommands: specs! { Server;
-            "module|help", 2, session!(subcommand_help), [Loading Stale], "5.0.0", "O(1)",
-                "List the MODULE subcommands.";
-            "module|list", 2, session!(no_modules), [Admin NoScript], "4.0.0", "O(1)",
-                "Return an empty list.",
-                tips: &["nondeterministic_output_order"],
-                help: &["LIST", "    Always empty."];
-        },
-        +unsupported: "ERR unknown subcommand: modules are not supported, only MODULE LIST";
 };
 
 fn histogram(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
@@ -123,8 +112,4 @@ fn doctor(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
         ),
     };
     Ok(Reply::Verbatim("txt", text.into()))
-}
-
-fn no_modules(_: &mut SessionCx<'_>, _: &Args) -> CommandResult {
-    Ok(Reply::Array(Vec::new()))
 }

@@ -9,7 +9,7 @@
 //! | [`replication`], `sentinel` | ROLE, WAIT, REPLCONF and SYNC; SENTINEL |
 //! | [`admin`] | SLOWLOG, COMMANDLOG, MONITOR, SHUTDOWN and SWAPDB |
 //! | [`acl`] | ACL, and the checks of a user's rules |
-//! | `latency` | LATENCY and MODULE |
+//! | `latency`, `module` | LATENCY and MODULE |
 //! | `timestamp` | TIMESTAMP |
 //! | [`import`] | IMPORTMODE |
 //! | `catalog`, `audit` | how commands change users and function libraries; who has done so |
@@ -31,6 +31,7 @@ pub mod import;
 pub mod info;
 pub mod introspection;
 mod latency;
+mod module;
 pub(crate) mod nested;
 pub mod pubsub;
 #[cfg(test)]

@@ -26,6 +26,7 @@ const TABLES: &[&[CommandSpec]] = &[
     super::acl::SPECS,
     super::sentinel::SPECS,
     super::latency::SPECS,
+    super::module::SPECS,
     super::timestamp::SPECS,
     super::import::SPECS,
 ];

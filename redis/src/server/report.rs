@@ -66,6 +66,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
     let others = counted.iter().filter(|(index, _)| **index != 0);
     let not_ready = services.admin.readiness.reasons(&context.schema);
     Activity {
+        has_json: context.level() >= neokv_encoding::level::JSON,
         blocked_clients: clients.iter().filter(|client| client.is_blocked()).count(),
         pause: services.admin.pause.left(),
         blocking_keys: context.evaluator.interests().awaited_keys(),

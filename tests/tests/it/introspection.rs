@@ -91,7 +91,7 @@ const DIFFERENCES: &[(&str, &[&str], &str)] = &[
     ("zdiffstore", &["complexity"], "each member of the first input is looked up in the others"),
     ("cluster|getkeysinslot", &["complexity"], "each key in the reply is one row to read"),
     ("client|unblock", &["complexity"], "no client is ever blocked, so none is looked up"),
-    ("module|list", &["complexity"], "there are no modules"),
+    ("module|list", &["complexity"], "the list is constant"),
     ("function|delete", &["complexity"], "the catalog is written as a whole"),
     ("function|load", &["complexity"], "the catalog is written as a whole"),
     ("function|stats", &["complexity"], "the functions are counted"),

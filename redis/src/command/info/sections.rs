@@ -5,6 +5,7 @@
 
 use std::fmt::{Display, Write};
 
+use crate::command::module::{JSON_NAME, JSON_VERSION};
 use crate::command::{Args, args};
 use crate::config::{OptionValue, Settings};
 use crate::facts::{Activity, Facts};
@@ -48,6 +49,7 @@ pub const SECTIONS: &[Section] = &[
     Section { title: "Stats", default: true, write: stats },
     Section { title: "Replication", default: true, write: replication },
     Section { title: "CPU", default: true, write: cpu },
+    Section { title: "Modules", default: true, write: |_, _| {} },
     Section { title: "Commandstats", default: false, write: commandstats },
     Section { title: "Errorstats", default: true, write: errorstats },
     Section { title: "Cluster", default: true, write: cluster },
@@ -99,6 +101,10 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
             out.put("paused_timeout_milliseconds", left);
         }
         "Memory" => out.put("number_of_cached_scripts", activity.scripts),
+        "Modules" if activity.has_json => {
+            let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
+            out.put("module", format_args!("name={JSON_NAME},ver={JSON_VERSION},{rest}"));
+        }
         "Persistence" => out.put("loading", u8::from(activity.is_loading)),
         "Stats" => {
             let ([hits, misses], [commands, input, output]) = (activity.lookups, activity.rates);

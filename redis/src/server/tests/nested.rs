@@ -58,6 +58,7 @@ async fn a_script_reads_the_servers_version() {
     for command in ["EVAL", "EVAL_RO"] {
         assert_eq!(client.ask(&format!("{command} {script}")).await, crate::REDIS_VERSION);
     }
-    client.check(&[("COMMAND GETKEYS EVAL return 0", "[]"), ("MODULE LIST", "[]")]).await;
+    client.check(&[("COMMAND GETKEYS EVAL return 0", "[]")]).await;
+    assert!(client.ask("MODULE LIST").await.contains("ReJSON"));
     node.stop().await;
 }

@@ -136,7 +136,7 @@ impl Server {
     /// All that a user receives for these calls. If it `listens`, the secret is published and
     /// written after the first reply.
     async fn transcript(&mut self, user: &str, calls: &[Call], listens: bool) -> String {
-        const LOGGED_IN: &str = "modules\r\n*0\r\n";
+        const LOGGED_IN: &str = "args\r\n*0\r\n";
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).await.unwrap();
         let (mut sent, mut received) = (bytes::BytesMut::new(), Vec::new());
         encode_command(&["HELLO", "3", "AUTH", user, "any"], &mut sent);
