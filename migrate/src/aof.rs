@@ -19,7 +19,7 @@ use sha2::{Digest as _, Sha256};
 
 use self::commands::{Commands, Fault};
 use crate::error::{ErrorKind, MigrateError};
-use crate::follow::{self, Applier};
+use crate::follow::{self, Applier, EmptiedJson};
 use crate::loader::{Counts, INSTEAD_OF_AOF, Loader};
 use crate::options::Options;
 use crate::sender::{Sender, Stores};
@@ -128,6 +128,10 @@ impl Aof {
             }
             applier.begin_commands(&id)?;
         }
+        if let Some(base) = self.parts.first() {
+            applier.emptied_json =
+                EmptiedJson::of_redis(base.redis_major(options.max_element_size)?);
+        }
         let (mut status, mut read) = (Status::new(progress), 0);
         for (part, span) in self.parts.iter().zip(spans) {
             let mut commands = part.commands(span, options)?;
@@ -198,6 +202,12 @@ impl Part {
     fn has_preamble(&self, limit: usize) -> Result<bool, MigrateError> {
         let reader = Reader::new(self.bytes(0..self.length)?, limit);
         Ok(reader.is_ok_and(|mut reader| reader.next_item().is_ok() && reader.is_aof_base()))
+    }
+
+    /// The major version of the Redis that has written its RDB data, if it has any.
+    fn redis_major(&self, limit: usize) -> Result<Option<u8>, MigrateError> {
+        let reader = Reader::new(self.bytes(0..self.length)?, limit).ok();
+        Ok(reader.and_then(|mut reader| reader.next_item().ok().and_then(|_| reader.redis_major())))
     }
 
     /// Hands its RDB data to `loader`, and returns where that ends.

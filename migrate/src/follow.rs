@@ -14,6 +14,7 @@ mod applier;
 pub(crate) mod checks;
 mod forms;
 mod history;
+mod json;
 mod link;
 pub(crate) mod record;
 mod replica;
@@ -29,10 +30,12 @@ use std::time::{Duration, Instant};
 use neokv_encoding::slot::SLOTS;
 use neokv_inspect::show::Size;
 pub(crate) use neokv_redis::command::import::KEY_PREFIX;
+use neokv_redis::command::import::UNKNOWN_RESULT;
 use sha2::{Digest as _, Sha256};
 
 pub(crate) use self::applier::{Applier, check};
 pub(crate) use self::history::MasterInfo;
+pub(crate) use self::json::EmptiedJson;
 pub(crate) use self::link::NEEDS_PSYNC;
 use self::link::{Gauges, Link};
 use self::record::{LOADING, Mark, Record};
@@ -349,7 +352,12 @@ fn unapplied(place: &str, name: &str, why: &str) -> MigrateError {
         what: "failed to apply a command of the source",
         place: place.to_owned(),
         why: format!("{name}: {why}"),
-        hint: "if the cause is an option, or the target's memory or format level, fix it and run \
-               the import again; --skip-unsupported leaves out and lists what NeoKV cannot apply",
+        hint: if why.contains(UNKNOWN_RESULT) {
+            "run BGREWRITEAOF on the source, and import the new files with --full-copy; or import \
+             from the running source"
+        } else {
+            "if the cause is an option, or the target's memory or format level, fix it and run \
+             the import again; --skip-unsupported leaves out and lists what NeoKV cannot apply"
+        },
     }
 }

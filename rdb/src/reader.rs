@@ -40,6 +40,7 @@ pub struct Reader<R> {
     /// The source behind the latest record, if that is a function library.
     library: Option<Vec<u8>>,
     is_aof_base: bool,
+    redis_major: Option<u8>,
     has_ended: bool,
 }
 
@@ -65,6 +66,7 @@ impl<R: Read> Reader<R> {
             value: None,
             library: None,
             is_aof_base: false,
+            redis_major: None,
             has_ended: false,
         })
     }
@@ -78,6 +80,13 @@ impl<R: Read> Reader<R> {
     /// writes it lacks. Known once [`Reader::next_item`] has been called.
     pub fn is_aof_base(&self) -> bool {
         self.is_aof_base
+    }
+
+    /// The major version of Redis that the file names as its writer. Known once
+    /// [`Reader::next_item`] has been called.
+    #[doc(hidden)]
+    pub fn redis_major(&self) -> Option<u8> {
+        self.redis_major
     }
 
     /// The source of the library that the latest record has reported as
@@ -193,21 +202,26 @@ impl<R: Read> Reader<R> {
 
     /// Reads a name and a value that describe the file. Either may have any length.
     fn aux(&mut self) -> Result<(), Error> {
-        // Redis 7.0 renamed the field.
-        let is_flag = self.is_one_of(&[b"aof-base", b"aof-preamble"])?;
-        let is_set = self.is_one_of(&[b"1"])?;
-        self.is_aof_base |= is_flag && is_set;
+        let (name, value) = (self.short_string()?, self.short_string()?);
+        match name.as_str() {
+            // Redis 7.0 renamed the field.
+            "aof-base" | "aof-preamble" => self.is_aof_base |= value == "1",
+            "redis-ver" => {
+                self.redis_major = value.split('.').next().and_then(|it| it.parse().ok())
+            }
+            _ => {}
+        }
         Ok(())
     }
 
-    /// Skips a string, and returns whether it is one of these short ones.
-    fn is_one_of(&mut self, strings: &[&[u8]]) -> Result<bool, Error> {
-        let mut is_found = None;
+    /// Skips a string, and returns its first 32 bytes.
+    fn short_string(&mut self) -> Result<String, Error> {
+        let mut start = Vec::<u8>::new();
         self.input.string_parts(|part| {
-            is_found.get_or_insert_with(|| strings.contains(&part));
+            start.extend(part.iter().take(32 - start.len()));
             Ok::<(), Error>(())
         })?;
-        Ok(is_found == Some(true))
+        Ok(String::from_utf8_lossy(&start).into_owned())
     }
 
     fn key(

@@ -55,6 +55,17 @@ pub const MORE: &str = "more";
 /// How the error ends for a command that the server cannot import.
 pub const NOT_RUN: &str = "is not a write that an import can run";
 
+/// How the error begins for a JSON write that may have had another result on its source.
+#[doc(hidden)]
+pub const UNKNOWN_RESULT: &str = "ERR the result depends on the source's JSON module";
+
+/// The word after the path of an imported JSON.DEL whose source keeps an emptied document.
+#[doc(hidden)]
+pub const KEEP_EMPTY: &str = "KEEPEMPTY";
+/// The same for a source that deletes its key.
+#[doc(hidden)]
+pub const DELETE_EMPTY: &str = "DELEMPTY";
+
 /// Words before the first command.
 const HEAD_WORDS: usize = 5;
 

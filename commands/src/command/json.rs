@@ -10,17 +10,22 @@
 //! ```
 //!
 //! * [`input`] checks a client's JSON, and [`text`] finds values in stored text.
-//! * [`path`] parses a path, and [`query`] finds its matches.
+//! * [`path`] parses a path, and [`search`] finds its matches, with [`compare`] and [`regex`].
+//! * [`query`] limits the work of a command, and [`imported`] what an import may repeat.
 //! * [`edit`] turns a write into a [`splice`], which is all that apply runs.
 
 mod arrays;
+mod compare;
 mod edit;
 mod get;
+mod imported;
 mod input;
 mod path;
 mod query;
 mod read;
+mod regex;
 mod scalars;
+mod search;
 pub(super) mod splice;
 mod text;
 mod write;

@@ -31,6 +31,7 @@ use neokv_resp::{Parser, ParserLimits};
 use self::journal::Journal;
 use self::recopy::Copies;
 use super::forms::{self, Form};
+use super::json::EmptiedJson;
 use super::record::Mark;
 use super::target::{Target, Write};
 use super::unapplied;
@@ -87,6 +88,7 @@ pub(crate) struct Applier<'a> {
     writes: u64,
     copies: Copies<'a>,
     pub(crate) journal: Journal,
+    pub(crate) emptied_json: EmptiedJson,
 }
 
 /// Checks that an import can apply a command, without a target. A dry run lists one that it would
@@ -165,6 +167,7 @@ impl<'a> Applier<'a> {
             writes: 0,
             copies: Copies::default(),
             journal: Journal::default(),
+            emptied_json: EmptiedJson::Unknown,
         }
     }
 
@@ -342,8 +345,10 @@ impl<'a> Applier<'a> {
         };
         // Key by key, the keys may be in any Regions.
         match (slots[0] != slots[1]).then(|| forms::key_by_key(words)).flatten() {
-            Some(calls) => calls.for_each(|it| push([it.get(1).map_or(0, |k| slot_of(k)); 2], it)),
-            None => push(slots, words.to_vec()),
+            Some(calls) => {
+                calls.into_iter().for_each(|it| push([it.get(1).map_or(0, |k| slot_of(k)); 2], it))
+            }
+            None => push(slots, self.emptied_json.applied_to(command.name, words)),
         }
         Ok(())
     }

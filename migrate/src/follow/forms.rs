@@ -51,19 +51,19 @@ pub(super) fn translate(mut words: Vec<Bytes>) -> Form {
 }
 
 /// The commands that do the same as this one key by key, if there are any.
-pub(super) fn key_by_key(words: &[Bytes]) -> Option<impl Iterator<Item = Vec<Bytes>>> {
+pub(super) fn key_by_key(words: &[Bytes]) -> Option<Vec<Vec<Bytes>>> {
     let rest = words.get(1..)?;
     let (name, step, (groups, options)) =
         match one_of(words.first(), &["DEL", "UNLINK", "MSET", "MSETNX", "MSETEX", "JSON.MSET"])? {
             "DEL" | "UNLINK" => ("DEL", 1, (rest, &[][..])),
-            "JSON.MSET" => ("JSON.SET", 3, (rest, &[][..])),
+            "JSON.MSET" => return Some(super::json::mset_by_key(rest)),
             "MSETEX" => ("SET", 2, counted(rest, 2)?),
             _ => ("SET", 2, (rest, &[][..])),
         };
-    Some(groups.chunks(step).map(move |group| {
+    Some(Vec::from_iter(groups.chunks(step).map(|group| {
         let expiry = options.iter().filter(|word| one_of(Some(word), &["NX", "XX"]).is_none());
         std::iter::once(Bytes::from(name)).chain(group.iter().chain(expiry).cloned()).collect()
-    }))
+    })))
 }
 
 fn one_of(word: Option<&Bytes>, names: &[&'static str]) -> Option<&'static str> {

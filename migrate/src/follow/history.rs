@@ -1,5 +1,6 @@
 //! Whether the stream of a master continues what the target has, and from where.
 
+use super::json::EmptiedJson;
 use super::record::{Mark, Record};
 use super::target::Target;
 use crate::error::MigrateError;
@@ -31,6 +32,10 @@ impl MasterInfo {
 
     fn number(&self, name: &str) -> Option<u64> {
         self.field(name)?.parse().ok()
+    }
+
+    pub(super) fn emptied_json(&self) -> EmptiedJson {
+        EmptiedJson::of_info(&self.0)
     }
 
     /// The databases that have keys.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::applier::Applier;
 use super::history::{MasterInfo, NO_BACKLOG};
+use super::json::EmptiedJson;
 use super::link::{Gauges, Link, POLL_INTERVAL, Snapshot, Start};
 use super::record::Mark;
 use super::spans::{Placement, Spans};
@@ -91,6 +92,8 @@ impl<'s> Replica<'s, '_> {
         loop {
             let offset = self.applier.rewind();
             self.applier.copy_from(self.shared.live, &self.address);
+            let info = MasterInfo::read(self.shared.live, &self.address);
+            self.applier.emptied_json = info.map_or(EmptiedJson::Unknown, |it| it.emptied_json());
             link.begin_stream(offset);
             self.gauges.is_following.store(true, Ordering::Relaxed);
             self.note(&format!("following {} from offset {offset}", self.address));

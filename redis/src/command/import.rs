@@ -6,6 +6,8 @@
 //! through restarts, splits and moves.
 
 pub use neokv_commands::command::import::{CONFLICT, KEY_PREFIX, MORE, NOT_RUN, SPLIT};
+#[doc(hidden)]
+pub use neokv_commands::command::import::{DELETE_EMPTY, KEEP_EMPTY, UNKNOWN_RESULT};
 use neokv_encoding::catalog::LEVEL;
 use neokv_resp::Reply;
 

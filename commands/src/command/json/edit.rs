@@ -52,12 +52,14 @@ pub(super) fn edit_each(
     kind: Kind,
     change: impl Fn(&mut Editor<'_>, Node<'_>) -> CommandResult,
 ) -> CommandResult {
-    edit(tx, &Work::default(), key, |editor| {
+    edit(tx, &Work::of_write(tx), key, |editor| {
         let mut limit = editor.query.view.reply_limit();
         let mut replies: Vec<Reply> = Vec::new();
         // A value that matches twice changes once.
         let mut first_reply = HashMap::new();
-        for node in editor.select(path)? {
+        let matches = editor.select(path)?;
+        editor.query.check_disjoint(matches.iter().filter(|it| it.kind() == kind))?;
+        for node in matches {
             let reply = if node.kind() == kind {
                 editor.query.charge(node.text.len())?;
                 let first = *first_reply.entry(node.start).or_insert(replies.len());

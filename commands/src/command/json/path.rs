@@ -9,7 +9,9 @@
 //! ```
 //!
 //! It is wider than RFC 9535, whose parsers refuse what Redis clients send: `$.first-name`,
-//! `$.list.[0]` and `=~`.
+//! `$.a~b`, `$.list.[0]`, `=~`, and `@price` for `@.price`.
+
+use std::num::IntErrorKind;
 
 use super::input::{Input, quoted};
 use crate::error::{CommandError, shown};
@@ -91,6 +93,11 @@ impl Path {
         }
     }
 
+    /// Whether it has only names and indexes, and so at most one match.
+    pub(super) fn is_static(&self) -> bool {
+        self.segments.iter().all(|segment| segment.single().is_some())
+    }
+
     pub(super) fn parse(word: &[u8]) -> Result<Path, CommandError> {
         let invalid = |why: &str| {
             CommandError::custom(format!("ERR invalid JSON path '{}': {why}", shown(word)))
@@ -114,6 +121,15 @@ impl Segment {
             _ => None,
         }
     }
+}
+
+fn is_in_name(c: char) -> bool {
+    !c.is_whitespace() && !".[]()*,'\"<>=!&|?".contains(c)
+}
+
+/// Joins conditions. One alone stands for itself, which saves work for each element.
+fn joined(conditions: Vec<Filter>, join: fn(Vec<Filter>) -> Filter) -> Filter {
+    <[Filter; 1]>::try_from(conditions).map_or_else(join, |[only]| only)
 }
 
 /// The error is what was expected.
@@ -183,7 +199,7 @@ impl<'a> Parser<'a> {
         if self.eat("*") {
             return Ok(Selector::All);
         }
-        match self.take_while(|c| !c.is_whitespace() && !".[]()*,'\"<>=!&|?~".contains(c)) {
+        match self.take_while(is_in_name) {
             "" => Err("a name"),
             name => Ok(Selector::Name(quoted(name))),
         }
@@ -210,7 +226,11 @@ impl<'a> Parser<'a> {
     fn integer(&mut self) -> Parsed<Option<i64>> {
         match self.take_while(|c| c.is_ascii_digit() || c == '-') {
             "" => Ok(None),
-            digits => digits.parse().map(Some).map_err(|_| "a 64-bit integer"),
+            digits => digits.parse::<i64>().map(Some).or_else(|error| match error.kind() {
+                IntErrorKind::PosOverflow => Ok(Some(i64::MAX)),
+                IntErrorKind::NegOverflow => Ok(Some(i64::MIN)),
+                _ => Err("an integer"),
+            }),
         }
     }
 
@@ -239,7 +259,8 @@ impl<'a> Parser<'a> {
     }
 
     fn filter(&mut self) -> Parsed<Filter> {
-        self.list("||", |it| it.list("&&", Self::condition).map(Filter::All)).map(Filter::Any)
+        let all = |it: &mut Self| Ok(joined(it.list("&&", Self::condition)?, Filter::All));
+        Ok(joined(self.list("||", all)?, Filter::Any))
     }
 
     fn condition(&mut self) -> Parsed<Filter> {
@@ -265,11 +286,21 @@ impl<'a> Parser<'a> {
         Ok(condition)
     }
 
+    /// The segments after `@` or `$`. A name that follows at once needs no dot.
+    fn operand_path(&mut self) -> Parsed<Vec<Segment>> {
+        let mut segments = Vec::new();
+        if self.rest.starts_with(|c: char| c.is_alphanumeric() || "_*".contains(c)) {
+            segments.push(Segment { descends: false, selectors: vec![self.bare_name()?] });
+        }
+        segments.extend(self.segments()?);
+        Ok(segments)
+    }
+
     fn operand(&mut self) -> Parsed<Operand> {
         if self.eat("@") {
-            return self.segments().map(Operand::Relative);
+            return self.operand_path().map(Operand::Relative);
         } else if self.eat("$") {
-            return self.segments().map(Operand::Absolute);
+            return self.operand_path().map(Operand::Absolute);
         } else if let Some(string) = self.string()? {
             return Ok(Operand::Literal(string));
         }

@@ -1,19 +1,18 @@
-//! Finding the matches of a path, in bounded time and memory.
+//! Reading documents in bounded time and memory.
 //!
 //! `$..*..*..*` multiplies its matches, and a filter may search the document for each of them. So
 //! a command counts its work, in bytes scanned, and fails beyond a multiple of its documents.
 
 use std::cell::{Cell, RefCell};
-use std::cmp::Ordering;
 
 use bytes::Bytes;
 use neokv_encoding::metadata::KeyType;
-use regex_lite::{Regex, RegexBuilder};
 
-use super::path::{Filter, Operand, Operator, Segment, Selector};
+use super::regex::Regexes;
 use super::text::{Kind, Node};
+use crate::command::import::UNKNOWN_RESULT;
 use crate::error::CommandError;
-use crate::keyspace::View;
+use crate::keyspace::{Tx, View};
 
 /// A command may do this much work, and more for each byte of its documents, up to the maximum.
 const BASE_WORK: usize = 32 << 20;
@@ -24,14 +23,9 @@ const MAX_WORK: usize = 1 << 30;
 const LONG_WORK: usize = 256 << 10;
 
 /// The work of visiting a value, besides its bytes.
-const STEP: usize = 16;
+pub(super) const STEP: usize = 16;
 
 const MAX_MATCHES: usize = 1 << 20;
-
-/// The size of a compiled regular expression, and a bound on its number of states.
-const MAX_REGEX_BYTES: usize = 32 << 10;
-const MAX_REGEX_STATES: usize = 1024;
-const KEPT_REGEXES: usize = 32;
 
 type Result<T> = std::result::Result<T, CommandError>;
 
@@ -40,10 +34,15 @@ type Result<T> = std::result::Result<T, CommandError>;
 pub(super) struct Work {
     done: Cell<usize>,
     document_bytes: Cell<usize>,
-    /// The matches that a search holds, with those of its filters.
-    matches: Cell<usize>,
-    /// Recent regular expressions, which a filter usually needs again.
-    regexes: RefCell<Vec<Regex>>,
+    regexes: RefCell<Regexes>,
+    /// Whether the command repeats a write of another server.
+    is_import: bool,
+}
+
+impl Work {
+    pub(super) fn of_write(tx: &Tx<'_>) -> Work {
+        Work { is_import: tx.takes_import_forms(), ..Work::default() }
+    }
 }
 
 /// Reads documents for one command.
@@ -95,10 +94,21 @@ impl<'q> Query<'q> {
         of.children().inspect(move |it| done.update(|done| done + it.span_with_name().len() + STEP))
     }
 
-    /// The matches of a path in a document. One value may match several times.
-    pub(super) fn select<'d>(&self, text: &'d [u8], path: &[Segment]) -> Result<Vec<Node<'d>>> {
-        let root = Node::root(text);
-        Search { query: self, root }.follow(root, path)
+    pub(super) fn is_import(&self) -> bool {
+        self.work.is_import
+    }
+
+    /// Fails in an import if a case applies in which its source may have had another result; see
+    /// [`super::imported`]. Other commands do not run the test.
+    pub(super) fn refuse_import(
+        &self,
+        case: &str,
+        applies: impl FnOnce() -> Result<bool>,
+    ) -> Result<()> {
+        if self.is_import() && applies()? {
+            return Err(CommandError::custom(format!("{UNKNOWN_RESULT}: {case}")));
+        }
+        Ok(())
     }
 
     /// Whether two values are the same, whatever the order of members.
@@ -128,7 +138,7 @@ impl<'q> Query<'q> {
         Ok(children)
     }
 
-    fn check_matches(&self, count: usize) -> Result<()> {
+    pub(super) fn check_matches(&self, count: usize) -> Result<()> {
         if count > MAX_MATCHES {
             let text = format!("ERR the JSON path matches more than {MAX_MATCHES} values");
             return Err(CommandError::custom(text));
@@ -136,37 +146,15 @@ impl<'q> Query<'q> {
         self.view.check_reply(count * size_of::<Node<'_>>())
     }
 
-    fn is_match(&self, text: Node<'_>, pattern: Node<'_>) -> Result<bool> {
-        let (Some(text), Some(pattern)) = (text.string(), pattern.string()) else {
+    /// Whether both values are strings, and the regular expression occurs in the text.
+    pub(super) fn is_match(&self, text: Node<'_>, pattern: Node<'_>) -> Result<bool> {
+        if text.kind() != Kind::String || pattern.kind() != Kind::String {
             return Ok(false);
-        };
-        let mut kept = self.work.regexes.borrow_mut();
-        let regex = match kept.iter().position(|it| it.as_str() == pattern) {
-            Some(at) => kept.swap_remove(at),
-            None => {
-                kept.truncate(KEPT_REGEXES);
-                self.charge(MAX_REGEX_BYTES)?;
-                compile(&pattern)?
-            }
-        };
-        // Each byte may visit each state. Only a counted repetition has more states than bytes.
-        let states = if pattern.contains('{') { MAX_REGEX_STATES } else { pattern.len() + STEP };
-        self.charge((text.len() + 1).saturating_mul(states))?;
-        let is_match = regex.is_match(&text);
-        kept.push(regex);
-        Ok(is_match)
-    }
-}
-
-fn compile(pattern: &str) -> Result<Regex> {
-    let compiled = match pattern.len() {
-        ..=MAX_REGEX_STATES => {
-            let built = RegexBuilder::new(pattern).size_limit(MAX_REGEX_BYTES).build();
-            built.map_err(|error| error.to_string())
         }
-        _ => Err(format!("it is longer than {MAX_REGEX_STATES} bytes")),
-    };
-    compiled.map_err(|why| CommandError::custom(format!("ERR invalid regular expression: {why}")))
+        self.charge(4 * STEP + text.text.len() + pattern.text.len())?;
+        let [text, pattern] = [text, pattern].map(|it| it.string().unwrap_or_default());
+        self.work.regexes.borrow_mut().is_match(&pattern, &text, &|work| self.charge(work))
+    }
 }
 
 /// An index that may count from the end, brought into `0..=length`.
@@ -179,130 +167,4 @@ pub(super) fn clamp(index: i64, length: usize) -> usize {
 pub(super) fn position(index: i64, length: impl FnOnce() -> usize) -> Option<usize> {
     let distance = usize::try_from(index.unsigned_abs()).ok()?;
     if index < 0 { length().checked_sub(distance) } else { Some(distance) }
-}
-
-/// A search in one document.
-struct Search<'s, 'd> {
-    query: &'s Query<'s>,
-    root: Node<'d>,
-}
-
-impl<'d> Search<'_, 'd> {
-    fn follow(&self, start: Node<'d>, path: &[Segment]) -> Result<Vec<Node<'d>>> {
-        let held = self.query.work.matches.get();
-        let mut found = vec![start];
-        for segment in path {
-            self.query.charge(STEP)?;
-            self.query.work.matches.set(held + found.len());
-            for node in std::mem::take(&mut found) {
-                self.segment(node, segment, &mut found)?;
-            }
-        }
-        self.query.work.matches.set(held);
-        Ok(found)
-    }
-
-    fn segment(&self, node: Node<'d>, segment: &Segment, found: &mut Vec<Node<'d>>) -> Result<()> {
-        let mut select =
-            |node| segment.selectors.iter().try_for_each(|it| self.selector(node, it, found));
-        select(node)?;
-        // Parents come before their children.
-        let mut open = Vec::from_iter(segment.descends.then(|| self.query.children(node)));
-        while let Some(children) = open.last_mut() {
-            if let Some(child) = children.find(Node::is_container) {
-                select(child)?;
-                open.push(self.query.children(child));
-            } else {
-                open.pop();
-            }
-        }
-        Ok(())
-    }
-
-    fn selector(&self, node: Node<'d>, which: &Selector, found: &mut Vec<Node<'d>>) -> Result<()> {
-        let Search { query, .. } = self;
-        query.charge(STEP)?;
-        let mut children = query.children(node);
-        let length = || query.children(node).count();
-        let mut add = |child| {
-            found.push(child);
-            query.work.matches.update(|count| count + 1);
-            query.check_matches(query.work.matches.get())
-        };
-        match (which, node.kind()) {
-            (Selector::Name(name), Kind::Object) => {
-                children.find(|it| it.name == name).map_or(Ok(()), add)
-            }
-            (Selector::Index(index), Kind::Array) => {
-                position(*index, length).and_then(|at| children.nth(at)).map_or(Ok(()), add)
-            }
-            (Selector::Slice { start, end, step }, Kind::Array) => {
-                let length = length();
-                let slice = children.take(clamp(*end, length)).skip(clamp(*start, length));
-                slice.step_by(*step).try_for_each(add)
-            }
-            (Selector::All, _) => children.try_for_each(add),
-            (Selector::Filter(filter), _) => {
-                children.try_for_each(|it| if self.holds(filter, it)? { add(it) } else { Ok(()) })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn holds(&self, filter: &Filter, node: Node<'d>) -> Result<bool> {
-        self.query.charge(STEP)?;
-        let has = |filters: &[Filter], outcome: bool| {
-            let mut outcomes = filters.iter().map(|it| self.holds(it, node));
-            let decisive = outcomes.find(|it| it.as_ref().ok().is_none_or(|it| *it == outcome));
-            decisive.transpose().map(|found| found.is_some())
-        };
-        Ok(match filter {
-            Filter::Any(filters) => has(filters, true)?,
-            Filter::All(filters) => !has(filters, false)?,
-            Filter::Not(inner) => !self.holds(inner, node)?,
-            Filter::Exists(operand) => !self.values(operand, node)?.is_empty(),
-            Filter::Compare(left, operator, right) => {
-                let only = |it: Vec<_>| it.first().copied().filter(|_| it.len() == 1);
-                let left = only(self.values(left, node)?);
-                match left.zip(only(self.values(right, node)?)) {
-                    Some((left, right)) => self.compare(left, *operator, right)?,
-                    None => matches!(operator, Operator::NotEqual),
-                }
-            }
-        })
-    }
-
-    fn values<'v>(&self, operand: &'v Operand, node: Node<'d>) -> Result<Vec<Node<'v>>>
-    where
-        'd: 'v,
-    {
-        match operand {
-            Operand::Literal(text) => Ok(vec![Node::root(text)]),
-            Operand::Relative(path) => self.follow(node, path),
-            Operand::Absolute(path) => self.follow(self.root, path),
-        }
-    }
-
-    fn compare(&self, left: Node<'_>, operator: Operator, right: Node<'_>) -> Result<bool> {
-        self.query.charge(left.text.len() + right.text.len())?;
-        let order = if let (Some(left), Some(right)) = (left.number(), right.number()) {
-            match left.as_i128().zip(right.as_i128()) {
-                Some((left, right)) => Some(left.cmp(&right)),
-                None => left.as_f64().partial_cmp(&right.as_f64()),
-            }
-        } else if let (Some(left), Some(right)) = (left.string(), right.string()) {
-            Some(left.cmp(&right))
-        } else {
-            self.query.are_equal(left, right)?.then_some(Ordering::Equal)
-        };
-        Ok(match operator {
-            Operator::Equal => order.is_some_and(Ordering::is_eq),
-            Operator::NotEqual => order.is_none_or(Ordering::is_ne),
-            Operator::Less => order.is_some_and(Ordering::is_lt),
-            Operator::LessOrEqual => order.is_some_and(Ordering::is_le),
-            Operator::Greater => order.is_some_and(Ordering::is_gt),
-            Operator::GreaterOrEqual => order.is_some_and(Ordering::is_ge),
-            Operator::Matches => self.query.is_match(left, right)?,
-        })
-    }
 }

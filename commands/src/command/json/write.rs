@@ -12,6 +12,7 @@ use super::path::{Path, Selector};
 use super::query::{Query, Work};
 use super::splice::Splice;
 use super::text::{Kind, Node};
+use crate::command::import::{DELETE_EMPTY, KEEP_EMPTY};
 use crate::command::{Args, CommandResult, args};
 use crate::error::CommandError;
 use crate::keyspace::Tx;
@@ -49,7 +50,8 @@ pub(super) fn merge(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 /// Writes each key, path and value in turn. The reply is nil if one of them found no place.
 fn put_all(tx: &mut Tx<'_>, triples: &[[Bytes; 3]], mode: Mode) -> CommandResult {
-    let work = Work::default();
+    let work = Work::of_write(tx);
+    Query { view: tx.view(), work: &work }.check_independent(triples)?;
     let mut is_complete = true;
     for [key, path, value] in triples {
         Query { view: tx.view(), work: &work }.allow_for(path.len() + value.len())?;
@@ -67,9 +69,18 @@ fn put(
     value: &Input,
     mode: Mode,
 ) -> Result<bool, CommandError> {
-    let matches = if editor.exists() { outermost(editor.select(path)?) } else { Vec::new() };
+    let matches = if editor.exists() { editor.select(path)? } else { Vec::new() };
+    editor.query.check_disjoint(matches.iter())?;
+    let matches = outermost(matches);
+    if mode != Mode::Merge {
+        editor.query.check_prefixes(editor.text, &matches)?;
+    }
     match (mode, matches.is_empty()) {
-        (Mode::IfPresent, true) | (Mode::IfMissing, false) => return Ok(false),
+        (Mode::IfPresent, true) | (Mode::IfMissing, false) => {
+            // A source replicates only the writes whose condition has held.
+            editor.query.refuse_import("its condition does not hold here", || Ok(true))?;
+            return Ok(false);
+        }
         (_, true) => return create(editor, path, value),
         (_, false) => {}
     }
@@ -93,13 +104,16 @@ fn create(editor: &mut Editor<'_>, path: &Path, value: &Input) -> Result<bool, C
     };
     if !editor.exists() {
         return Err(CommandError::custom("ERR new objects must be created at the root"));
-    } else if path.segments.iter().any(|segment| segment.single().is_none()) {
+    } else if !path.is_static() {
         let text = "ERR the path matches nothing, and only a static path can create a value";
         return Err(CommandError::custom(text));
     }
     let Some(Selector::Name(name)) = last.single() else {
         return Err(CommandError::custom("ERR array index out of range"));
     };
+    editor.query.refuse_import("the new name has escapes", || {
+        Ok(name.iter().any(|byte| matches!(byte, b'\\' | b'\'')))
+    })?;
     let parent = editor.query.select(editor.text, parent)?.pop();
     let Some(object) = parent.filter(|it| it.kind() == Kind::Object) else { return Ok(false) };
     editor.append(object, &[name, &b":"[..], value.at_depth(object.depth + 1)?].concat())?;
@@ -144,9 +158,17 @@ fn find<'a>(sorted: &[Node<'a>], name: &[u8]) -> Option<Node<'a>> {
 }
 
 pub(super) fn del(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    let path = Path::optional(args::rest(args, 2))?;
-    edit(tx, &Work::default(), args::get(args, 1)?, |editor| {
-        let matches = if editor.exists() { outermost(editor.select(&path)?) } else { Vec::new() };
+    let (path, keeps_empty) = match args::rest(args, 2) {
+        [path, word] if tx.takes_import_forms() && (word == KEEP_EMPTY || word == DELETE_EMPTY) => {
+            (Path::parse(path)?, Some(word == KEEP_EMPTY))
+        }
+        path => (Path::optional(path)?, None),
+    };
+    edit(tx, &Work::of_write(tx), args::get(args, 1)?, |editor| {
+        let matches = if editor.exists() { editor.select(&path)? } else { Vec::new() };
+        editor.query.check_disjoint(matches.iter())?;
+        let matches = outermost(matches);
+        editor.query.check_prefixes(editor.text, &matches)?;
         // Neighbours have only a comma between them, and go as one run.
         let mut runs: Vec<Range<usize>> = Vec::new();
         for span in matches.iter().map(Node::span_with_name) {
@@ -157,8 +179,12 @@ pub(super) fn del(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         }
         let root = Node::root(editor.text);
         for run in runs {
-            // A document that loses its last child goes too, as in Redis.
-            editor.remove(if run == root.inside_span() { root.span() } else { run })?;
+            // A document that loses its last child goes too, as in Redis 8.
+            let goes = run == root.inside_span() && keeps_empty != Some(true);
+            editor
+                .query
+                .refuse_import("it empties the document", || Ok(goes && keeps_empty.is_none()))?;
+            editor.remove(if goes { root.span() } else { run })?;
         }
         Ok(Reply::count(matches.len() as u64))
     })
@@ -166,7 +192,7 @@ pub(super) fn del(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
 
 pub(super) fn clear(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let path = Path::optional(args::rest(args, 2))?;
-    edit(tx, &Work::default(), args::get(args, 1)?, |editor| {
+    edit(tx, &Work::of_write(tx), args::get(args, 1)?, |editor| {
         let mut cleared = 0;
         for node in outermost(editor.select(&path)?) {
             if node.is_container() && !node.inside().is_empty() {

@@ -5,9 +5,10 @@
 //! | a batch | its halves are sent |
 //! | a transaction | its commands are sent one by one, if one of the next rows applies |
 //! | a command that is too large, or has an unknown option | its keys are copied again |
+//! | a JSON write whose result depends on the source's module | its keys are copied again |
 //! | any command, with `--skip-unsupported` | it is left out and listed |
 
-use neokv_redis::command::import::NOT_RUN;
+use neokv_redis::command::import::{NOT_RUN, UNKNOWN_RESULT};
 use neokv_redis::error::CommandError;
 
 use super::super::record::Mark;
@@ -25,6 +26,8 @@ const MAX_REQUEST_BYTES: usize = 64 << 20;
 pub(super) enum Cause {
     Size,
     Syntax,
+    /// The command may have had another result on the source.
+    UnknownResult,
     /// Anything else about one of the commands.
     Command,
     /// Something that says nothing about them, such as a full disk or a missing permission.
@@ -36,6 +39,7 @@ impl Cause {
         let failure = why.strip_prefix("ERR '").and_then(|rest| rest.split_once("' failed: "));
         match failure {
             Some((_, error)) if error == CommandError::Syntax.to_string() => Cause::Syntax,
+            Some((_, error)) if error.starts_with(UNKNOWN_RESULT) => Cause::UnknownResult,
             Some(_) => Cause::Command,
             None if why == CommandError::LimitExceeded.to_string() => Cause::Size,
             None if why.contains(ACROSS_REGIONS) || why.ends_with(NOT_RUN) => Cause::Command,
@@ -92,7 +96,8 @@ impl Applier<'_> {
         let Some(first) = writes.first() else { return Err(unusable(why)) };
         let (cause, database) = (Cause::of(why), self.source_database(first.database));
         let is_transaction = writes.iter().any(|write| write.end != first.end);
-        let copies = matches!(cause, Cause::Size | Cause::Syntax) && self.copies.has_source();
+        let copies = matches!(cause, Cause::Size | Cause::Syntax | Cause::UnknownResult)
+            && self.copies.has_source();
         let skips = cause != Cause::Target && self.options.skip_unsupported;
         let what = journal::in_words(&first.call, database);
         if is_transaction && (copies || skips || cause == Cause::Size) {
@@ -100,9 +105,11 @@ impl Applier<'_> {
             writes.iter_mut().for_each(|write| write.mark = write.end);
             return self.apply(writes, buffer, goal);
         } else if copies {
-            self.journal.note(format!(
-                "copying the result of {what}; NeoKV refuses that command from clients: {why}"
-            ));
+            let warning = match cause {
+                Cause::UnknownResult => "",
+                _ => "; NeoKV refuses that command from clients",
+            };
+            self.journal.note(format!("copying the result of {what}{warning}: {why}"));
             self.copy_results(writes)?;
         } else if skips {
             writes.iter().for_each(|write| self.journal.skip(&write.call, database, why));

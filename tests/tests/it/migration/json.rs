@@ -41,21 +41,67 @@ fn documents_survive_a_kill_an_export_and_a_backup() {
     assert!(documents(&Server::neokv_in(Path::new(&restored), &[]).unwrap()) == expected);
 }
 
-#[test]
-fn replicated_json_commands_are_applied() {
+/// An append-only file with these commands, after the RDB data of this server.
+fn append_only_file(base: Option<Server>, lines: &[&str]) -> tempfile::TempDir {
     let mut log = bytes::BytesMut::new();
-    for line in ["SELECT 0", "JSON.SET k . [1]", "SADD s a", "JSON.MSET k $[0] 2 j $ 3"] {
+    if let Some(server) = base {
+        let path = server.data().join("appendonlydir/appendonly.aof.1.base.rdb");
+        until("the base is written", || path.exists());
+        log.extend(std::fs::read(path).unwrap());
+    }
+    for line in lines {
         encode_command(&Vec::from_iter(line.split(' ')), &mut log);
     }
     let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("appendonly.aof");
-    std::fs::write(&file, log).unwrap();
-    let target = neokv(&[]);
-    succeed(&target, &["import", file.to_str().unwrap(), "-w"]);
+    std::fs::write(file_in(&dir), log).unwrap();
+    dir
+}
+
+fn file_in(dir: &tempfile::TempDir) -> String {
+    dir.path().join("appendonly.aof").display().to_string()
+}
+
+#[test]
+fn replicated_json_commands_are_applied() {
+    let lines = ["SELECT 0", "JSON.SET k . [1]", "SADD s a", "JSON.MSET k $[0] 2 j $ 3"];
+    let (dir, target) = (append_only_file(None, &lines), neokv(&[]));
+    succeed(&target, &["import", &file_in(&dir), "-w"]);
     check(
         &mut target.connect().unwrap(),
         &[("JSON.MGET k j .", r#"["[2]" "3"]"#), ("SCARD s", "1")],
     );
+}
+
+const EMPTYING: &[&str] =
+    &[r#"JSON.MSET k $ {"a":1} j $ [1]"#, "JSON.DEL k $.a", "JSON.FORGET j [0]"];
+
+fn check_emptied(source: Server, expected: (&str, &str)) {
+    let (dir, target) = (append_only_file(Some(source), EMPTYING), neokv(&[]));
+    succeed(&target, &["import", &file_in(&dir), "-w"]);
+    check(&mut target.connect().unwrap(), &[expected]);
+}
+
+#[test]
+fn emptied_documents_of_redis_7_stay() {
+    let source = Server::redis(&["--appendonly", "yes"]).unwrap();
+    check_emptied(source, ("JSON.MGET k j .", r#"["{}" "[]"]"#));
+}
+
+#[test]
+fn emptied_documents_go_with_redis_8() {
+    let program = std::env::home_dir().unwrap().join(".cache/neokv/redis8/bin/redis-server");
+    let source = Server::valkey_at(&program, &["--appendonly", "yes"]).unwrap();
+    check_emptied(source, ("EXISTS k j", "0"));
+}
+
+#[test]
+fn a_replay_stops_at_a_write_whose_result_is_unknown() {
+    let dependent = ["JSON.SET k $ {}", "JSON.MSET k $.a {} j $ 1 k $.a.b 1"];
+    for (lines, case) in [(EMPTYING, "empties the document"), (&dependent[..], "may overlap")] {
+        let dir = append_only_file(None, lines);
+        let message = fail(&neokv(&[]), &["import", &file_in(&dir), "-w"], 3);
+        assert!(message.contains(case) && message.contains("BGREWRITEAOF"), "{message}");
+    }
 }
 
 #[test]
