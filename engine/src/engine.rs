@@ -49,6 +49,7 @@ use crate::orphans::{self, OrphanControl, OrphanGuard};
 use crate::padding::Padding;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
+use crate::read_probe::may_read_file;
 use crate::readers::Readers;
 use crate::recovery;
 use crate::rows::pending::Pending;
@@ -184,7 +185,8 @@ impl Engine {
     /// A damaged or unreadable file.
     pub fn get_behind(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         let db = &*self.0.db;
-        Ok(db.raw().get_pinned_cf_opt(db.handle(family), key, &self.0.reads)?.map(Slice::pinned))
+        let get = || db.raw().get_pinned_cf_opt(db.handle(family), key, &self.0.reads);
+        Ok(may_read_file(get)?.map(Slice::pinned))
     }
 
     /// Freezes the present state for reading. The orphan filter keeps what the snapshot may look

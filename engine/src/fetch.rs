@@ -9,6 +9,7 @@ use neokv_encoding::family::Family;
 use rocksdb::ReadOptions;
 
 use crate::db::Db;
+use crate::read_probe::may_read_file;
 use crate::rows::RowTable;
 
 /// Maximum keys of one MultiGet. Their blocks stay pinned meanwhile.
@@ -112,8 +113,10 @@ pub(crate) fn fetch(
         some.extend(missing.by_ref().filter(|key| !table.has(family, key)).take(MULTI_GET_KEYS));
         let found = match some[..] {
             [] => break,
-            [key] => vec![db.raw().get_pinned_cf_opt(handle, key, reads)],
-            _ => db.raw().batched_multi_get_cf_opt(handle, some.iter().copied(), false, reads),
+            [key] => vec![may_read_file(|| db.raw().get_pinned_cf_opt(handle, key, reads))],
+            _ => may_read_file(|| {
+                db.raw().batched_multi_get_cf_opt(handle, some.iter().copied(), false, reads)
+            }),
         };
         for (key, found) in some.drain(..).zip(found) {
             if let Ok(value) = found {

@@ -45,6 +45,7 @@
 //! | `padding` | zeros ahead of the log's writer, for cheaper syncs |
 //! | `migrate` | the migration of a directory from format 1 |
 //! | `deleted`, `misses` | deleted rows that scans pass, and blocks that they read |
+//! | `read_probe` | whether a thread is waiting for a file read |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
@@ -122,6 +123,7 @@ mod range;
 mod read;
 #[doc(hidden)]
 pub mod read_pool;
+mod read_probe;
 pub mod readers;
 pub mod reclaim;
 pub mod recovery;

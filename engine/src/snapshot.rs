@@ -16,6 +16,7 @@ use crate::db::Db;
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
+use crate::read_probe::may_read_file;
 use crate::readers::Readers;
 use crate::rows::{OpenRead, RowTable, Scanner};
 use crate::simulation::{self, Place};
@@ -68,7 +69,9 @@ impl<'a> Snapshot<'a> {
         if let Some(found) = self.rows.get(family, key, self.open.at) {
             return Ok(found.map(Slice::of_row));
         }
-        let found = self.db.raw().get_pinned_cf_opt(self.db.handle(family), key, options)?;
+        let found = may_read_file(|| {
+            self.db.raw().get_pinned_cf_opt(self.db.handle(family), key, options)
+        })?;
         Ok(found.map(Slice::pinned))
     }
 
@@ -83,7 +86,9 @@ impl<'a> Snapshot<'a> {
         if let Some(found) = self.rows.get(family, key, self.open.at) {
             return Ok(found.map(Slice::of_row));
         }
-        let found = self.db.raw().get_pinned_cf_opt(self.db.handle(family), key, options)?;
+        let found = may_read_file(|| {
+            self.db.raw().get_pinned_cf_opt(self.db.handle(family), key, options)
+        })?;
         self.rows.keep(family, key, found.as_deref(), self.open.at);
         Ok(found.map(Slice::pinned))
     }

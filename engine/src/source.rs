@@ -9,6 +9,7 @@ use crate::deleted::count_tombstone;
 use crate::error::{EngineError, Result};
 use crate::families;
 use crate::range::{Direction, KeyRange};
+use crate::read_probe::may_read_file;
 use crate::readers::Readers;
 use crate::rows::{RowTable, Scanner, TableWalk};
 
@@ -99,7 +100,7 @@ impl<'a> Source<'a> {
         if gives_up || self.budget().is_some() {
             options.set_max_skippable_internal_keys(MAX_SKIPPED);
         }
-        self.db.raw().raw_iterator_cf_opt(self.db.handle(self.family), options)
+        may_read_file(|| self.db.raw().raw_iterator_cf_opt(self.db.handle(self.family), options))
     }
 
     /// Counts a deleted row of the table, and pays for it.
@@ -152,9 +153,9 @@ impl<'a> Source<'a> {
 /// Moves an iterator to the first row of its range in the order of the scan.
 pub(crate) fn seek_edge(raw: &mut RawIterator<'_>, range: &KeyRange, direction: Direction) {
     match direction {
-        Direction::Forward => raw.seek(&range.start),
+        Direction::Forward => may_read_file(|| raw.seek(&range.start)),
         // RocksDB starts below the upper bound that it was given, if there is one.
-        Direction::Reverse => raw.seek_to_last(),
+        Direction::Reverse => may_read_file(|| raw.seek_to_last()),
     }
 }
 
@@ -162,8 +163,8 @@ pub(crate) fn seek_edge(raw: &mut RawIterator<'_>, range: &KeyRange, direction: 
 #[inline]
 pub(crate) fn step(raw: &mut RawIterator<'_>, direction: Direction) {
     match direction {
-        Direction::Forward => raw.next(),
-        Direction::Reverse => raw.prev(),
+        Direction::Forward => may_read_file(|| raw.next()),
+        Direction::Reverse => may_read_file(|| raw.prev()),
     }
 }
 

@@ -9,6 +9,7 @@ use rocksdb::ErrorKind;
 
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
+use crate::read_probe::may_read_file;
 use crate::rows::TableWalk;
 use crate::source::{self, RawIterator, Source};
 
@@ -72,12 +73,12 @@ impl<'a> Stored<'a> {
             source::seek_edge(&mut self.raw, range, self.direction);
             self.rows.seek_edge();
         } else if self.direction == Direction::Forward {
-            self.raw.seek(from);
+            may_read_file(|| self.raw.seek(from));
             self.rows.seek(from);
         } else {
-            self.raw.seek_for_prev(from);
+            may_read_file(|| self.raw.seek_for_prev(from));
             if self.raw.key() == Some(from) {
-                self.raw.prev();
+                may_read_file(|| self.raw.prev());
             }
             self.rows.seek(from);
             if self.rows.row().is_some_and(|(key, _)| key == from) {

@@ -98,7 +98,9 @@ pub fn of_reads(server: &str, reads: &DiskReads) -> Option<Finding> {
     } else if reads.refused_us.is_some_and(|age| age < 60 * SECOND) {
         let what = format!("{server} has refused commands because its disk is too slow: {numbers}");
         Severity::Warning.finding(what, grow)
-    } else if queued.saturating_mul(wait_us) > running.max(1).saturating_mul(SECOND) {
+    } else if oldest_us > 0
+        && queued.saturating_mul(wait_us) > running.max(1).saturating_mul(SECOND)
+    {
         Severity::Warning.finding(format!("the disk of {server} is saturated: {numbers}"), grow)
     } else if missed_commands >= 1000 {
         let what = format!("{server} reads from its disk: {numbers}");

@@ -6,12 +6,14 @@
 //! The number of threads follows the measured time of a read: one per core while files are in the
 //! page cache, and dozens on a network volume.
 
+mod disk_wait;
 mod gauge;
 mod queue;
 #[cfg(test)]
 mod tests;
 mod threads;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -70,6 +72,8 @@ pub enum Purpose {
 struct Group {
     tenant: u32,
     purpose: Purpose,
+    /// Whether a thread has taken one of its loads.
+    has_begun: AtomicBool,
     _done: Box<dyn Send + Sync>,
 }
 
@@ -89,11 +93,11 @@ pub struct ReadPoolStats {
     pub queued: usize,
     /// Loads in progress.
     pub running: usize,
-    /// The age of the oldest of them.
+    /// The age of the oldest file read that one of them waits for.
     pub oldest: Duration,
     /// For how long the disk has had reads, and finished none.
     pub stalled: Duration,
-    /// Requests that were refused because their loads took too long.
+    /// Requests that were refused because the disk took too long.
     pub refusals: u64,
     /// The age of the last of them.
     pub last_refusal: Option<Duration>,
@@ -123,7 +127,8 @@ impl ReadPool {
     pub fn new(engine: &Engine, max_threads: usize) -> ReadPool {
         let cores = std::thread::available_parallelism().map_or(2, usize::from);
         let state = Mutex::new(State::new(max_threads));
-        ReadPool(Arc::new(Shared { engine: engine.clone(), cores, state }))
+        let base_niceness = rustix::process::getpriority_process(None).unwrap_or(0);
+        ReadPool(Arc::new(Shared { engine: engine.clone(), cores, base_niceness, state }))
     }
 
     /// The engine whose rows it loads.
@@ -177,7 +182,8 @@ impl ReadPool {
         loads: Vec<Load>,
         done: impl Send + Sync + 'static,
     ) -> Ticket {
-        let group = Arc::new(Group { tenant, purpose, _done: Box::new(done) });
+        let group =
+            Arc::new(Group { tenant, purpose, has_begun: false.into(), _done: Box::new(done) });
         if let Some(simulator) = simulation::simulator() {
             simulate(simulator, self.engine(), loads, &group);
         } else if let mut state = self.0.state.lock()
@@ -189,10 +195,9 @@ impl ReadPool {
         Ticket(Arc::downgrade(&group))
     }
 
-    /// Adds a thread if all are stuck. For a request that has waited for some milliseconds.
+    /// Adds a thread if all are stuck. For a request that has waited for the disk for a while.
     pub fn remind(&self, tenant: u32) {
-        // Clients' writes must not run into a disk that may hang. Apply waits for it either way,
-        // and would keep itself waiting for the pool just because the cores are busy.
+        // Clients' writes must not run into a disk that may hang. Apply waits for it either way.
         if tenant != Self::STORE {
             self.engine().0.credit.grant_one();
             self.engine().0.credit.record(0, 1);
@@ -202,7 +207,7 @@ impl ReadPool {
         self.0.wake(&mut state, tenant);
     }
 
-    /// Whether requests have lately waited for some milliseconds.
+    /// Whether requests have lately waited for the disk.
     pub fn is_behind(&self) -> bool {
         self.0.state.lock().reminded_at.is_some_and(|at| at.elapsed() < Duration::from_secs(1))
     }
@@ -216,15 +221,14 @@ impl ReadPool {
 
     /// The current numbers.
     pub fn stats(&self) -> ReadPoolStats {
+        let (running, oldest) = self.in_progress();
         let state = self.0.state.lock();
-        let busy = state.workers.values().filter_map(|worker| worker.busy_since);
-        let oldest = busy.clone().min().map(|since| since.elapsed()).unwrap_or_default();
         ReadPoolStats {
             missed_commands: state.missed_commands,
             blocks: state.gauge.blocks,
             wait: state.gauge.wait,
             queued: state.queued(),
-            running: busy.count(),
+            running,
             oldest,
             stalled: state.gauge.measured_at.map_or(oldest, |at| oldest.min(at.elapsed())),
             refusals: state.refusals,

@@ -1,8 +1,11 @@
+use std::io::{PipeWriter, Read as _};
 use std::sync::Barrier;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, Receiver, Sender};
 
 use super::gauge::Gauge;
 use super::*;
+use crate::read_probe::may_read_file;
 use crate::{Durability, Options};
 
 fn pool(threads: usize) -> (tempfile::TempDir, ReadPool) {
@@ -24,15 +27,27 @@ fn submit(pool: &ReadPool, tenant: u32, loads: Vec<Load>) -> (Ticket, Receiver<(
     (pool.submit((tenant, Purpose::Miss), loads, done), ended)
 }
 
-/// Occupies one more thread, until the result is dropped.
-fn hang(pool: &ReadPool) -> Sender<()> {
-    let ((release, released), before) = (mpsc::channel(), pool.stats().running);
-    submit(pool, 0, vec![load(move || assert!(released.recv().is_err()))]);
+/// Occupies one more thread with a file read, until the result is dropped.
+fn hang(pool: &ReadPool) -> PipeWriter {
+    let ((mut pipe, release), before) = (std::io::pipe().unwrap(), pool.stats().running);
+    submit(
+        pool,
+        0,
+        vec![load(move || assert!(may_read_file(|| pipe.read_exact(&mut [0])).is_err()))],
+    );
     while pool.stats().running == before {
         std::thread::sleep(Duration::from_millis(1));
         pool.remind(0);
     }
     release
+}
+
+fn until(has_happened: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !has_happened() {
+        assert!(Instant::now() < deadline);
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }
 
 fn tell(sender: &Sender<u32>, number: u32) -> Load {
@@ -94,9 +109,41 @@ fn a_request_ends_after_the_loads_that_follow_and_despite_a_panic() {
 fn threads_are_added_while_all_are_stuck() {
     let (_dir, pool) = pool(ReadPool::MAX_THREADS);
     let hung: Vec<_> = (0..pool.cores() + 3).map(|_| hang(&pool)).collect();
+    until(|| pool.waits_for_disk(0, None));
     let stats = pool.stats();
     assert_eq!(stats.running, hung.len());
     assert!(stats.stalled > Duration::ZERO && stats.stalled == stats.oldest);
+}
+
+#[test]
+fn a_call_of_rocksdb_that_only_needs_a_core_is_not_the_disks() {
+    let ((_dir, pool), is_computing) = (pool(1), Arc::new(AtomicBool::new(false)));
+    let flag = Arc::clone(&is_computing);
+    let compute = move || {
+        flag.store(true, Ordering::SeqCst);
+        while flag.load(Ordering::SeqCst) {
+            std::thread::yield_now();
+        }
+    };
+    let (ticket, _) = submit(&pool, 0, vec![load(|| may_read_file(compute))]);
+    until(|| is_computing.load(Ordering::SeqCst));
+    let (stats, waits) = (pool.stats(), [Some(&ticket), None].map(|it| pool.waits_for_disk(0, it)));
+    is_computing.store(false, Ordering::SeqCst);
+    assert_eq!((stats.running, stats.stalled, waits), (1, Duration::ZERO, [false; 2]));
+}
+
+#[test]
+fn a_request_is_judged_by_its_own_load_or_else_by_those_ahead() {
+    let ((_dir, pool), (_release, released)) = (pool(2), mpsc::channel::<()>());
+    let (on_futex, _) = submit(&pool, 0, vec![load(move || _ = may_read_file(|| released.recv()))]);
+    until(|| pool.stats().running == 1);
+    assert_eq!(pool.stats().stalled, Duration::ZERO);
+
+    let _hung = hang(&pool);
+    let (queued, _) = submit(&pool, 0, vec![load(|| ())]);
+    until(|| pool.waits_for_disk(0, Some(&queued)));
+    assert!(!pool.waits_for_disk(0, Some(&on_futex)));
+    assert!(!pool.waits_for_disk(ReadPool::STORE, None));
 }
 
 #[test]

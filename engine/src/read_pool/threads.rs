@@ -9,7 +9,8 @@
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -17,9 +18,10 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::gauge::Gauge;
 use super::queue::{Job, Queue};
-use super::{Load, Purpose, ReadPool};
+use super::{Group, Load, Purpose, ReadPool};
 use crate::engine::Engine;
 use crate::misses::{blocks_read, timing_reads};
+use crate::read_probe::ReadProbe;
 
 /// A thread exits after this time without work.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -35,6 +37,8 @@ const STACK_BYTES: usize = 512 << 10;
 pub(super) struct Shared {
     pub(super) engine: Engine,
     pub(super) cores: usize,
+    /// The nice value of the thread that made the pool.
+    pub(super) base_niceness: i32,
     pub(super) state: Mutex<State>,
 }
 
@@ -64,11 +68,16 @@ pub(super) struct Class {
     /// Threads that were woken and have not run yet.
     waking: usize,
     taken_at: Option<Instant>,
+    /// When its threads were last sampled, and whether they were waiting for the disk.
+    pub(super) sample: Option<(Instant, bool)>,
 }
 
 pub(super) struct Worker {
     pub(super) thread: JoinHandle<()>,
-    pub(super) busy_since: Option<Instant>,
+    pub(super) probe: Arc<ReadProbe>,
+    pub(super) is_of_store: bool,
+    /// The request whose load it runs. A strong reference would delay the request's end.
+    pub(super) running: Option<(Weak<Group>, Purpose)>,
 }
 
 impl State {
@@ -97,9 +106,9 @@ impl State {
             && (class.awake < wanted || class.waking == 0 && is_overdue())
     }
 
-    fn set_busy(&mut self, id: u64, since: Option<Instant>) {
+    fn set_running(&mut self, id: u64, group: Option<&Arc<Group>>) {
         if let Some(worker) = self.workers.get_mut(&id) {
-            worker.busy_since = since;
+            worker.running = group.map(|group| (Arc::downgrade(group), group.purpose));
         }
     }
 }
@@ -129,15 +138,20 @@ impl Shared {
         state.last_id += 1;
         let (shared, id) = (Arc::clone(self), state.last_id);
         let builder = thread::Builder::new().name("disk-read".into()).stack_size(STACK_BYTES);
-        let thread = builder.spawn(move || shared.work(id, tenant)).ok()?;
-        state.workers.insert(id, Worker { thread, busy_since: None });
+        let (probe, is_of_store) = (ReadProbe::new(), tenant == ReadPool::STORE);
+        let own_probe = Arc::clone(&probe);
+        let thread = builder.spawn(move || shared.work(id, tenant, own_probe)).ok()?;
+        state.workers.insert(id, Worker { thread, probe, is_of_store, running: None });
         Some(id)
     }
 
-    fn work(self: Arc<Self>, id: u64, tenant: u32) {
+    fn work(self: Arc<Self>, id: u64, tenant: u32, probe: Arc<ReadProbe>) {
+        probe.attach();
         if tenant != ReadPool::STORE {
-            // On Linux it applies to this thread only.
-            let _keeps_its_priority = rustix::process::nice(NICENESS);
+            // On Linux it applies to this thread only. The value is absolute, because a thread
+            // inherits that of the thread that started it, which is often another of the pool.
+            let niceness = self.base_niceness + NICENESS;
+            let _keeps_its_priority = rustix::process::setpriority_process(None, niceness);
         }
         let mut state = self.state.lock();
         while state.max_threads > 0 {
@@ -162,10 +176,9 @@ impl Shared {
     }
 
     fn run(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, id: u64, (load, group): Job) {
-        let now = Some(Instant::now());
-        state.class(group.tenant).taken_at = now;
-        // A hint has many rows, so its age says nothing about one read.
-        state.set_busy(id, now.filter(|_| group.purpose != Purpose::Hint));
+        state.class(group.tenant).taken_at = Some(Instant::now());
+        group.has_begun.store(true, Ordering::Relaxed);
+        state.set_running(id, Some(&group));
         self.wake(state, group.tenant);
         let (Load { work, is_first }, purpose) = (load, group.purpose);
         let (more, blocks, wait) = MutexGuard::unlocked(state, || {
@@ -178,7 +191,7 @@ impl Shared {
             // Otherwise the group is dropped here, which may wake its caller.
             ((!more.is_empty()).then_some((more, group)), blocks, wait)
         });
-        state.set_busy(id, None);
+        state.set_running(id, None);
         if blocks > 0 && purpose != Purpose::Hint {
             state.gauge.record(blocks, wait, Instant::now());
             state.missed_commands += u64::from(is_first && purpose != Purpose::Apply);

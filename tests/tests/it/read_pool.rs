@@ -86,6 +86,40 @@ fn misses_overlap_and_replies_keep_their_order() {
     assert_eq!(receive(&mut connection, 1), ["20"]);
 }
 
+#[test]
+fn threads_that_start_each_other_have_the_same_priority() {
+    let (disk, server, mut connection) = cold(PATIENT);
+    let before = hang(&disk);
+    send(&mut connection, (100..120).map(|at| format!("GET s{at}")));
+    wait_for_reads(&disk, before);
+    let threads = std::fs::read_dir(format!("/proc/{}/task", server.pid().unwrap())).unwrap();
+    let stats = threads.flat_map(|it| std::fs::read_to_string(it.unwrap().path().join("stat")));
+    let of_pool = stats.filter(|stat| stat.contains("(disk-read)"));
+    let nicest = of_pool.map(|it| it.split(' ').nth(18).unwrap().parse::<i32>().unwrap()).max();
+    assert_eq!(nicest, Some((rustix::process::getpriority_process(None).unwrap() + 10).min(19)));
+}
+
+#[test]
+fn cached_writes_whose_loads_only_compute_are_not_refused() {
+    let mut server = Server::neokv(&["--write-timeout=2s"]).unwrap();
+    let push = (0..6000).fold("RPUSH l".to_owned(), |line, at| format!("{line} {at}"));
+    assert_eq!(ask(&mut server.connect().unwrap(), &push), "6000");
+    server.terminate().unwrap();
+    server.restart().unwrap();
+    let mut clients: Vec<_> = (0..40).map(|_| server.connect().unwrap()).collect();
+    // Its misses make the server load the next writes in advance, which takes seconds for so many.
+    assert_eq!(ask(&mut clients[0], "LREM l 1 none"), "0");
+    // For a second, the server knows that the files are in the page cache, and loads nothing.
+    std::thread::sleep(Duration::from_millis(1100));
+    for client in &mut clients {
+        send(client, vec!["LREM l 1 none".to_owned(); 200]);
+    }
+    for client in &mut clients {
+        let reply = receive(client, 1).concat();
+        assert!(!reply.contains("the disk"), "{reply}");
+    }
+}
+
 fn doctor(server: &Server) -> (bool, String) {
     let mut neoctl = Command::new(built_binary("neoctl").unwrap());
     let output = neoctl.arg("--dir").arg(server.data()).args(["doctor", "-o", "json"]).output();

@@ -39,6 +39,8 @@ pub(crate) struct Loaded {
     until: u64,
     /// After one timeout the batch waits no more, or a pipeline would wait once for each command.
     has_timed_out: bool,
+    /// The same after a wait for busy cores, but the commands then run without loads.
+    skips_loads: bool,
 }
 
 impl Loaded {
@@ -49,6 +51,24 @@ impl Loaded {
         }
         self.until = (number + LOOK_AHEAD) as u64;
         LOOK_AHEAD
+    }
+
+    /// Runs loads as [`run`] does, and remembers a wait that took all its time.
+    async fn run(
+        &mut self,
+        context: &Context,
+        turn: (u32, Purpose),
+        timeout: Duration,
+        plan: impl FnMut(&mut Loads<'_>),
+    ) -> Result<(), CommandError> {
+        if self.skips_loads {
+            return Ok(());
+        }
+        let began = Instant::now();
+        let outcome = run(context, turn, timeout, plan).await;
+        self.has_timed_out |= outcome.is_err();
+        self.skips_loads = !self.has_timed_out && began.elapsed() >= timeout;
+        outcome
     }
 
     fn timeout(&self, context: &Context) -> Duration {
@@ -117,9 +137,7 @@ pub(crate) async fn of_forwarded(
             add_call(loads, (namespace, command, args), if at == 0 { NOW } else { AHEAD });
         }
     };
-    let outcome = run(context, (namespace, purpose), loaded.timeout(context) / 2, plan).await;
-    loaded.has_timed_out |= outcome.is_err();
-    outcome
+    loaded.run(context, (namespace, purpose), loaded.timeout(context) / 2, plan).await
 }
 
 /// Runs loads for a connection. The inner error is its reply.
@@ -130,8 +148,7 @@ async fn of_client(
     plan: impl FnMut(&mut Loads<'_>),
 ) -> Result<Result<(), Reply>, CloseReason> {
     let context = &link.context;
-    let outcome = link.while_open(run(context, turn, loaded.timeout(context), plan)).await?;
-    loaded.has_timed_out |= outcome.is_err();
+    let outcome = link.while_open(loaded.run(context, turn, loaded.timeout(context), plan)).await?;
     Ok(outcome.map_err(|error| error.reply()))
 }
 
