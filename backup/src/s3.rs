@@ -4,14 +4,15 @@
 //! size. A backup must outlast throttling and slow links, but a wrong address should still fail at
 //! once.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
-    ReqwestConnector,
+    DnsFuture, DnsResolver, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest,
+    HttpResponse, HttpService, ReqwestConnector,
 };
 use object_store::{BackoffConfig, Certificate, ClientConfigKey, ClientOptions, RetryConfig};
 
@@ -25,6 +26,10 @@ const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// Failed attempts after which a server that has never responded is given up.
 const FIRST_CONTACT_ATTEMPTS: usize = 5;
+
+/// How long one attempt waits for a name lookup. It is below object_store's 5 s for connecting,
+/// which include the lookup, and after which only idempotent requests are retried.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The slowest upload that does not time out, in bytes per second. Four may share the link.
 const MIN_UPLOAD_RATE: u64 = 25_000;
@@ -75,6 +80,9 @@ struct Connector {
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let mut options = options.clone().with_timeout_disabled();
+        let shuffles = options.get_config_value(&ClientConfigKey::RandomizeAddresses);
+        let shuffles = shuffles.is_none_or(|it| neokv_options::parse_bool(&it).unwrap_or(true));
+        options = options.with_dns_resolver(Arc::new(Resolver { shuffles }));
         if let Some(roots) = &self.roots {
             options = options.with_no_system_certificates(true);
             options = roots.iter().cloned().fold(options, ClientOptions::with_root_certificate);
@@ -87,6 +95,26 @@ impl HttpConnector for Connector {
             has_responded: AtomicBool::new(false),
             failures: AtomicUsize::new(0),
         }))
+    }
+}
+
+/// Looks names up so that a retry gets the answer that came too late for the attempt before it.
+#[derive(Debug)]
+struct Resolver {
+    /// Whether connections are spread over the addresses of a name.
+    shuffles: bool,
+}
+
+impl DnsResolver for Resolver {
+    fn resolve(&self, host: &str) -> DnsFuture {
+        let (host, shuffles) = (host.to_owned(), self.shuffles);
+        Box::pin(async move {
+            let mut addresses = neokv_net::resolve(&host, LOOKUP_TIMEOUT).await?;
+            if shuffles {
+                fastrand::shuffle(&mut addresses);
+            }
+            Ok(addresses.iter().map(|address| address.ip()).collect())
+        })
     }
 }
 

@@ -243,7 +243,8 @@ impl Cluster {
     /// An address, a certificate or the secret cannot be used.
     pub fn open_with_secret(options: &Options, secret: &Secret) -> Result<Cluster, CliError> {
         let tls = options.tls()?;
-        let runtime = Builder::new_current_thread().enable_all().build();
+        // It has a thread, so that pings find a dead connection between two calls.
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime = runtime.map_err(CliError::Runtime)?;
         let servers = options.meta.clone();
         let client = {

@@ -19,8 +19,10 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use neokv_encoding::catalog::{self, Catalog};
 use neokv_encoding::region::Descriptor;
+use neokv_net::SlowLookup;
 #[doc(hidden)]
 pub use neokv_raftstore::Backoff;
 pub use neokv_raftstore::transport::grpc::{ClusterSecret, TlsFiles};
@@ -297,11 +299,9 @@ impl Client {
     /// What each server that the client was made with says of itself, with its address: also of
     /// those that do not lead, and why there is no answer.
     pub async fn statuses(&self) -> Vec<(&str, Result<api::StatusReply, MetaError>)> {
-        let mut statuses = Vec::new();
-        for (address, server) in self.servers.given.iter().zip(self.servers.all()) {
-            statuses.push((address.as_str(), self.status(&server).await));
-        }
-        statuses
+        let (given, servers) = (&self.servers.given, self.servers.all());
+        let statuses = join_all(servers.iter().take(given.len()).map(|it| self.status(it))).await;
+        given.iter().map(String::as_str).zip(statuses).collect()
     }
 
     /// The same for the members that those name, and that are not among them.
@@ -315,18 +315,22 @@ impl Client {
         let named = named.into_iter().flat_map(|servers| &servers.addresses);
         let others = named.filter(|(id, _)| answers().all(|status| status.id != **id));
         let others: Vec<&String> = others.map(|(_, address)| address).collect();
-        let mut statuses = Vec::new();
-        for server in self.servers.all().into_iter().skip(self.servers.given.len()) {
-            if others.contains(&&server.address) {
-                statuses.push((server.address.clone(), self.status(&server).await));
-            }
-        }
-        statuses
+        let learned = self.servers.all().into_iter().skip(self.servers.given.len());
+        let servers: Vec<_> = learned.filter(|it| others.contains(&&it.address)).collect();
+        let statuses = join_all(servers.iter().map(|it| self.status(it))).await;
+        servers.iter().map(|it| it.address.clone()).zip(statuses).collect()
     }
 
     /// Asks a server for its status, and learns the members that it names.
     async fn status(&self, server: &Server) -> Result<api::StatusReply, MetaError> {
-        let asked = self.api(server).status(api::StatusRequest {}).await;
+        let end = Instant::now() + self.deadline;
+        let asked = loop {
+            match self.api(server).status(api::StatusRequest {}).await {
+                // That says nothing about the server, and the attempt itself was the pause.
+                Err(error) if SlowLookup::has_caused(&error) && Instant::now() < end => {}
+                asked => break asked,
+            }
+        };
         let status = asked.map(Response::into_inner).map_err(|error| status::error(&error))?;
         let named = status.servers.iter().flat_map(|servers| servers.addresses.values());
         // A server that was replaced may name old members, so none is forgotten on its word.

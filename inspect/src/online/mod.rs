@@ -138,7 +138,7 @@ impl Session {
                 }
                 None => Endpoint::from_shared(format!("http://{address}"))?,
             };
-            Ok(endpoint.connect().await?)
+            Ok(endpoint.connect_with_connector(neokv_net::Connector::new(timeout)).await?)
         })
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use neokv_net::Connector;
 use neokv_raftstore::transport::grpc::TlsFiles;
 use parking_lot::Mutex;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
@@ -11,6 +12,13 @@ use crate::registry::MetaError;
 
 /// Longest wait for a connection.
 const CONNECT: Duration = Duration::from_millis(500);
+
+/// A connection that has been silent for this long is sent a ping.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A connection is closed if a ping stays unanswered for this long. The timeout of a call leaves it
+/// open, and TCP would retransmit to a vanished server for about 15 minutes.
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Most addresses that are learned.
 const MAX_LEARNED: usize = 32;
@@ -112,7 +120,14 @@ fn server(
         let with_tls = endpoint.tls_config(tls.clone());
         endpoint = with_tls.map_err(|error| MetaError::Refused(error.to_string()))?;
     }
-    let channel = endpoint.connect_timeout(CONNECT).timeout(timeout).connect_lazy();
+    // During a slow lookup the client tries the other servers, so that their lookups overlap.
+    let connector = Connector::new(CONNECT).with_lookup_timeout(CONNECT);
+    let channel = endpoint
+        .timeout(timeout)
+        .http2_keep_alive_interval(PING_INTERVAL)
+        .keep_alive_timeout(PING_TIMEOUT)
+        .keep_alive_while_idle(true)
+        .connect_with_connector_lazy(connector);
     Ok(Arc::new(Server { address: address.to_owned(), channel }))
 }
 

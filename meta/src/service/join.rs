@@ -130,7 +130,8 @@ impl MetaService {
         if is_itself || self.now().saturating_sub(heard) >= GONE_AFTER {
             return None;
         }
-        // After a quick restart nobody listens there, and the store need not wait.
+        // After a quick restart nobody listens there, and the store need not wait. The timeout
+        // includes the name lookup on purpose: a slow one only means waiting for `GONE_AFTER`.
         let connected = tokio::time::timeout(CONNECT, TcpStream::connect(&address)).await;
         let is_closed =
             |error: std::io::Error| error.kind() == std::io::ErrorKind::ConnectionRefused;

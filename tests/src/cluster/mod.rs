@@ -29,6 +29,7 @@ pub mod machine;
 mod member;
 pub mod meta;
 mod meta_servers;
+pub mod name_server;
 pub mod network;
 mod partitions;
 mod probes;

@@ -13,9 +13,13 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("neokv-resp", &[]),
     ("neokv-rdb", &[]),
     ("neokv-options", &[]),
+    ("neokv-net", &[]),
     ("neokv-engine", &["neokv-encoding"]),
-    ("neokv-raftstore", &["neokv-encoding", "neokv-engine"]),
-    ("neokv-meta", &["neokv-encoding", "neokv-engine", "neokv-options", "neokv-raftstore"]),
+    ("neokv-raftstore", &["neokv-encoding", "neokv-engine", "neokv-net"]),
+    (
+        "neokv-meta",
+        &["neokv-encoding", "neokv-engine", "neokv-net", "neokv-options", "neokv-raftstore"],
+    ),
     ("neokv-script", &["neokv-resp"]),
     // Not neokv-script: apply must never run Lua.
     (
@@ -36,7 +40,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "neokv-resp",
         ],
     ),
-    ("neokv-inspect", &["neokv-encoding", "neokv-engine", "neokv-resp"]),
+    ("neokv-inspect", &["neokv-encoding", "neokv-engine", "neokv-net", "neokv-resp"]),
     ("neokv-check", &[]),
     ("neokv-book", &[]),
     ("neokv-labs", &[]),
@@ -60,6 +64,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "neokv-engine",
             "neokv-inspect",
             "neokv-meta",
+            "neokv-net",
             "neokv-options",
             "neokv-redis",
         ],
@@ -105,6 +110,7 @@ const HOMES: &[(&str, &[&str])] = &[
     (
         "tokio",
         &[
+            "neokv-net",
             "neokv-raftstore",
             "neokv-redis",
             "neokv-meta",

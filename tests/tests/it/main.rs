@@ -31,6 +31,8 @@ mod cluster;
 #[cfg(test)]
 mod cluster_clients;
 #[cfg(test)]
+mod connections;
+#[cfg(test)]
 mod crash;
 #[cfg(test)]
 mod disk;

@@ -4,21 +4,20 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use hyper_util::rt::TokioIo;
+use neokv_net::Connector;
 use parking_lot::Mutex;
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tonic::codegen::{Service, http::Uri};
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Status, Streaming};
+use tower::ServiceExt;
 
 use super::address::Addresses;
 use super::frame::{self, Calls};
@@ -196,7 +195,6 @@ impl Common {
         let settings = &self.settings;
         let scheme = if tls.is_some() { "https" } else { "http" };
         let endpoint = Endpoint::from_shared(format!("{scheme}://{address}"))?
-            .connect_timeout(settings.connect_timeout)
             .initial_stream_window_size(settings.window_bytes)
             .initial_connection_window_size(settings.window_bytes)
             .http2_keep_alive_interval(settings.keepalive_interval)
@@ -274,8 +272,13 @@ impl Connection {
         let address = addresses
             .address(self.store)
             .ok_or_else(|| self.queue.unreachable("the store's address is unknown"))?;
+        // Outside the timeout, because the name lookup may take longer.
+        let (endpoint, socket) =
+            self.connect(&address).await.map_err(|error| self.not_open(&address, &*error))?;
         let greeted = tokio::time::timeout(settings.connect_timeout, async {
-            let channel = self.connect(&address).await?;
+            let channel = channel_over(&endpoint, socket)
+                .await
+                .map_err(|error| self.not_open(&address, &error))?;
             self.greet(channel, connection).await.map_err(NotOpen::from)
         });
         let greeted = greeted.await.unwrap_or_else(|_| {
@@ -290,15 +293,17 @@ impl Connection {
         Ok(answers)
     }
 
-    async fn connect(&self, address: &str) -> Result<Channel, NotOpen> {
-        let failed = |error: tonic::transport::Error| NotOpen {
-            why: self.queue.unreachable(format!("{address}: {}", text_of(&error))),
-            is_refused: is_refused(&error),
-        };
-        let sockets = self.common.sockets.clone();
-        let connector = Connector { address: address.to_owned(), sockets };
-        let endpoint = self.common.endpoint(address, self.common.tls()).map_err(failed)?;
-        endpoint.connect_with_connector(connector).await.map_err(failed)
+    /// Looks an address up, and opens a TCP connection to it.
+    async fn connect(&self, address: &str) -> Result<(Endpoint, Socket), tower::BoxError> {
+        let endpoint = self.common.endpoint(address, self.common.tls())?;
+        let connector = Connector::new(self.common.settings.connect_timeout);
+        let io = connector.oneshot(endpoint.uri().clone()).await?;
+        Ok((endpoint, self.common.sockets.adopt(io.into_inner())?))
+    }
+
+    fn not_open(&self, address: &str, error: &(dyn Error + 'static)) -> NotOpen {
+        let why = self.queue.unreachable(format!("{address}: {}", text_of(error)));
+        NotOpen { why, is_refused: is_refused(error) }
     }
 
     /// The first words; returns the stream of answers, and what the server takes.
@@ -380,6 +385,20 @@ impl Connection {
     }
 }
 
+/// A channel that ends with this socket. A lane reconnects by itself, with a new handshake.
+async fn channel_over(
+    endpoint: &Endpoint,
+    socket: Socket,
+) -> Result<Channel, tonic::transport::Error> {
+    let mut socket = Some(TokioIo::new(socket));
+    let once = tower::service_fn(move |_| {
+        std::future::ready(
+            socket.take().ok_or_else(|| io::Error::other("the connection was closed")),
+        )
+    });
+    endpoint.connect_with_connector(once).await
+}
+
 /// The answers of an open connection, and the run of the store that sends them.
 struct Incoming {
     answers: Streaming<Response>,
@@ -424,29 +443,4 @@ fn text_of(error: &dyn Error) -> String {
         cause = error.source();
     }
     text
-}
-
-/// Opens sockets that can be closed from outside.
-#[derive(Clone)]
-struct Connector {
-    address: String,
-    sockets: Sockets,
-}
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<Socket>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<TokioIo<Socket>>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let Connector { address, sockets } = self.clone();
-        Box::pin(async move {
-            let io = TcpStream::connect(address).await?;
-            sockets.adopt(io).map(TokioIo::new)
-        })
-    }
 }

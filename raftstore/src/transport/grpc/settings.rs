@@ -39,7 +39,7 @@ pub struct GrpcSettings {
     /// Checks the directories of other stores in the handshake: that of the store's `Config`.
     pub fence: Option<Arc<Fence>>,
 
-    /// Longest wait for a connection, and for the first words on it.
+    /// Longest wait for a connection after the name lookup, and again for the handshake on it.
     pub connect_timeout: Duration,
     /// Longest pause after the first attempt to connect that failed. Each one after it may be twice
     /// as long.

@@ -31,9 +31,9 @@ impl Sockets {
         Sockets(Arc::new(watch::Sender::new(false)))
     }
 
-    /// Takes a connection in, and sends what is written at once.
+    /// Takes a connection in. It gets TCP keepalive, because not every peer is sent pings.
     pub(super) fn adopt(&self, io: TcpStream) -> io::Result<Socket> {
-        io.set_nodelay(true)?;
+        neokv_net::configure(&io)?;
         let (signal, mut stopped) = (self.0.subscribe(), self.0.subscribe());
         let stop = Box::pin(async move {
             // An error means that nobody is left who could stop it otherwise.

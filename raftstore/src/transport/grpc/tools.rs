@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use neokv_encoding::raft::{Peer, PeerRole};
+use neokv_net::Connector;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Channel, Endpoint};
 
@@ -88,14 +89,14 @@ impl StoreTools<'_> {
         // The answer may take minutes, so only pings can tell that the store has frozen.
         let mut target = Endpoint::from_shared(format!("{scheme}://{address}"))
             .map_err(|error| unusable(&error))?
-            .connect_timeout(CONNECT)
             .http2_keep_alive_interval(CONNECT)
             .keep_alive_timeout(2 * CONNECT);
         if let Some(files) = tls {
             let tls = files.client(CONNECT).map_err(|error| unusable(&error))?;
             target = target.tls_config(tls).map_err(|error| unusable(&error))?;
         }
-        let channel = target.connect().await.map_err(|error| unusable(&error))?;
+        let channel = target.connect_with_connector(Connector::new(CONNECT)).await;
+        let channel = channel.map_err(|error| unusable(&error))?;
         Ok(StoresClient::with_interceptor(channel, Credentials::new(secret)))
     }
 }

@@ -32,7 +32,7 @@ pub struct Options {
 }
 
 pub struct Bucket {
-    endpoint: String,
+    pub endpoint: String,
     state: Arc<State>,
 }
 

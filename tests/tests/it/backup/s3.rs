@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use neokv_tests::cluster::name_server::NameServer;
+use neokv_tests::cluster::sandbox;
 use neokv_tests::process::Server;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tokio_rustls::rustls::{ServerConfig, crypto};
@@ -54,6 +56,17 @@ fn an_endpoint_that_never_responds_is_given_up_after_five_attempts() {
     let mut list = Bucket::start(Options::default()).neoctl(&format!("backup list {LOCATION}"));
     list.env("AWS_ENDPOINT_URL", format!("http://{}", silent.local_addr().unwrap()));
     exits(list.env("AWS_TIMEOUT", "100ms"), 3, "after 4 retries");
+}
+
+#[test]
+fn a_backup_outlasts_a_slow_name_server() {
+    if !sandbox::test("backup::s3::a_backup_outlasts_a_slow_name_server") {
+        return;
+    }
+    let _names = NameServer::start(Duration::from_millis(5500)).unwrap();
+    let (server, bucket) = (neokv(&[]), Bucket::start(Options::default()));
+    let endpoint = bucket.endpoint.replace("127.0.0.1", "s3.test");
+    exits(create(&bucket, &server).env("AWS_ENDPOINT_URL", endpoint), 0, "Created backup");
 }
 
 #[test]
