@@ -68,10 +68,10 @@ mod tests {
 
     #[test]
     fn an_answer_has_these_bytes_and_may_grow() {
-        let bytes = b"\x01\0\0\0\0\0\0\0\x09\0\0\0\x06\0\0\0\x02\x01\0\0\0\0\x01";
+        let bytes = b"\x01\0\0\0\0\0\0\0\x09\0\0\0\x07\0\0\0\x02\x01\0\0\0\0\x01";
         assert_eq!(answer_out(Bytes::new(), 9, 2, None), bytes[..]);
         let (now_ms, status) = answer_in([&bytes[..], b"more"].concat().into()).unwrap();
-        assert_eq!((now_ms, status), (9, PeerStatus { max_level: 6, ..PeerStatus::default() }));
+        assert_eq!((now_ms, status), (9, PeerStatus { max_level: 7, ..PeerStatus::default() }));
     }
 
     #[test]
