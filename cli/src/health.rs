@@ -65,6 +65,8 @@ pub struct Signs {
     pub stores: BTreeMap<u64, StoreSigns>,
     /// The stores that are drained and empty, and need not run.
     pub retired: BTreeSet<u64>,
+    /// The stores whose heartbeats have lately reached the meta servers.
+    pub heard: BTreeSet<u64>,
     /// How many voters a Region should have; 0 outside a cluster.
     pub replicas: usize,
     /// Problems of the meta servers, and those that they know of.
@@ -337,6 +339,10 @@ fn quorum_advice(survey: &Survey, signs: &Signs, regions: &[u64]) -> String {
     let recover = format!("neoctl recover plan --lost {}", ids.join(","));
     if absent.is_empty() {
         format!("start any store that is down, read the logs of the others, and {CHECK_NETWORK}")
+    } else if !absent.is_disjoint(&signs.heard) {
+        "start or reconnect their stores; some sent heartbeats seconds ago, so if this lasts, this \
+         machine cannot reach their store ports"
+            .to_owned()
     } else if absent.is_subset(&signs.retired) {
         // They were declared lost, and must never run again.
         recover

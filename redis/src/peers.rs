@@ -197,12 +197,15 @@ impl Peers {
     /// As [`Peers::ask`], but to every other store: without the meta servers, a store that has come
     /// back still counts as down.
     pub(crate) async fn ask_all(&self, request: Body) -> Vec<Response> {
-        self.ask_each(request, self.others()).await
+        let others = self.cluster.iter().flat_map(|cluster| cluster.others());
+        let stores = others.map(|(store, _)| store).collect();
+        self.ask_each(request, stores).await
     }
 
-    /// The IDs of all other stores, whether or not they are up.
-    pub(crate) fn others(&self) -> BTreeSet<u64> {
-        self.cluster.iter().flat_map(|cluster| cluster.others()).map(|(store, _)| store).collect()
+    /// The IDs of the other stores that are up.
+    pub(crate) fn up(&self) -> BTreeSet<u64> {
+        let others = self.cluster.iter().flat_map(|cluster| cluster.others());
+        others.filter(|(_, is_up)| *is_up).map(|(store, _)| store).collect()
     }
 
     /// The number of stores in the routes, normally with this one; 0 before there are routes.

@@ -41,6 +41,8 @@ impl Signs {
         if survey.problem.is_some() {
             return signs;
         }
+        signs.heard =
+            members(known).filter(|it| it.silent_ms < SILENT_MS).map(|it| it.id).collect();
         let running: Vec<u64> = survey.answering().collect();
         signs.of_meta.extend(of_heartbeats(known, &running).into_iter().map(Into::into));
         if let Some(restore) = known.cluster.as_ref().and_then(|it| it.restore.as_ref()) {

@@ -130,8 +130,6 @@ impl<S: Subscriber> Layer<S> for Recorder {
             let text = format!("{value:?}").replace(&*self.0.to_string_lossy(), "");
             fields.insert(field.name().to_owned(), text.trim_matches('"').to_owned());
         });
-        // They depend on the machine.
-        fields.remove("resources");
         let message = fields.remove("message").unwrap_or_default();
         push(&event.metadata().level().as_str().to_lowercase(), message, fields);
     }

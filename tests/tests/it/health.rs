@@ -317,8 +317,9 @@ fn doctor_sees_dead_stores_at_once_and_advises_a_drain_only_with_a_quorum() {
     cluster.kill(1).unwrap();
     let found = findings(&cluster, "");
     let recover = format!("neoctl recover plan --lost {},{}", first.min(second), first.max(second));
-    assert!(found.contains("has no quorum") && found.contains(&recover), "{found}");
-    assert!(!found.contains("drain"), "{found}");
+    assert!(found.contains("has no quorum") && !found.contains("drain"), "{found}");
+    until("the heartbeats are missed", || findings(&cluster, "").contains(&recover));
+    assert!(!findings(&cluster, "").contains("drain"));
 
     until("the survivor is not ready", || cluster.says(2, "INFO neokv", "ready:0"));
     assert!(findings(&cluster, &format!(" --store {last}")).contains("is not ready"));

@@ -184,6 +184,14 @@ mod tests {
     }
 
     #[test]
+    fn no_recovery_is_advised_while_heartbeats_arrive() {
+        let advice =
+            |ms| examine(|it| it.stores.iter_mut().for_each(|it| it.silent_ms = ms)).remove(0).next;
+        assert!(advice(500).ends_with("this machine cannot reach their store ports"));
+        assert!(advice(7000).ends_with("neoctl recover plan --lost 1,2,3"));
+    }
+
+    #[test]
     fn nobody_is_told_to_start_a_lost_store() {
         let found = examine(|known| {
             known.stores[1..].iter_mut().for_each(|it| it.store.as_mut().unwrap().left = true);

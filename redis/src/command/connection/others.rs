@@ -40,7 +40,7 @@ fn check_users(cx: &SessionCx<'_>, filter: &Filter<'_>) -> Result<(), CommandErr
 
 /// Makes the reply from the answers of the other stores, if this one is a proxy. A store that
 /// cannot have any of the filter's ids is not asked. `reply` also gets the number of stores that
-/// may have a matching client, but are down or have not answered.
+/// count as up, but have not answered.
 fn with_answers(
     cx: &mut SessionCx<'_>,
     (question, args): (fn(Bytes) -> Question, &Args),
@@ -51,12 +51,12 @@ fn with_answers(
     if !peers.is_one_server() {
         return reply(Vec::new(), 0);
     }
-    let mut stores = peers.others();
+    let mut stores = peers.up();
     if let Some(ids) = &filter.ids {
         stores.retain(|store| ids.iter().any(|id| clients::is_id_of(*store, *id)));
     }
     let (question, expected) = (question(command_bytes(args::rest(args, 1))), stores.len());
-    let answers = peers.ask(question.into(), move |store| stores.contains(&store));
+    let answers = peers.ask_each(question.into(), stores);
     cx.session.defer(async move {
         let answers = answers.await;
         let missing = expected.saturating_sub(answers.len());
@@ -67,8 +67,8 @@ fn with_answers(
 /// The error for a change that may have missed clients: a store that is cut off keeps its own.
 fn incomplete(missing: usize, matched: u64) -> CommandError {
     CommandError::custom(format!(
-        "ERR outcome unknown: {missing} of the stores did not answer; the command took effect for \
-         {matched} of the other stores' clients"
+        "ERR outcome unknown: {missing} of the stores did not answer; clients affected on the \
+         rest: {matched}"
     ))
 }
 
