@@ -51,8 +51,9 @@ impl Engine {
         Compression(Family::DATA.map(of_family).to_vec())
     }
 
-    /// About how many bytes the keys and values of these ranges have, uncompressed. Deleted rows
-    /// count until they are compacted away, and rows that are not written behind yet do not.
+    /// About how many bytes the keys and values of these ranges have, uncompressed. Deleted and
+    /// overwritten rows in files count until they are compacted away. Rows that are not written
+    /// behind yet do not.
     ///
     /// # Errors
     /// An index cannot be read.
@@ -112,15 +113,18 @@ mod tests {
     fn rows_in_the_memtable_count_once_and_with_their_own_size() {
         let dir = tempfile::tempdir().unwrap();
         let engine = Engine::open(dir.path(), &Options::default()).unwrap();
-        for _overwritten in 0..2 {
+        // Each row is written twice, in runs too small to go straight into files.
+        for start in (0..600u16).step_by(10).cycle().take(120) {
             let mut batch = engine.batch();
-            for key in 0..600u16 {
+            for key in start..start + 10 {
                 let value = vec![7; if key < 300 { 98 } else { 7998 }];
                 batch.put(Family::Metadata, key.to_be_bytes(), value);
             }
             engine.write_behind(vec![batch]).unwrap();
             engine.drain().unwrap();
         }
+        let estimate = engine.approximate_size(Family::Metadata, &KeyRange::new([0, 0], [1, 44]));
+        assert!(estimate.unwrap() > 300_000, "RocksDB overestimates the first 300 rows tenfold");
         let sizes = [0u16, 300].map(|start| {
             let range = KeyRange::new(start.to_be_bytes(), (start + 300).to_be_bytes());
             engine.data_size(&[(Family::Metadata, range)], &engine.compression()).unwrap()
