@@ -353,8 +353,8 @@ fn unapplied(place: &str, name: &str, why: &str) -> MigrateError {
         place: place.to_owned(),
         why: format!("{name}: {why}"),
         hint: if why.contains(UNKNOWN_RESULT) {
-            "run BGREWRITEAOF on the source, and import the new files with --full-copy; or import \
-             from the running source"
+            "run BGREWRITEAOF on the source, and import the new files with --full-copy; or load \
+             these files into a Redis of the same release, and import from that"
         } else {
             "if the cause is an option, or the target's memory or format level, fix it and run \
              the import again; --skip-unsupported leaves out and lists what NeoKV cannot apply"

@@ -37,6 +37,17 @@ impl EmptiedJson {
         }
     }
 
+    /// The note for a command of an append-only file whose result may rest on [`Self::of_redis`].
+    pub(super) fn assumption(self, words: &[Bytes]) -> Option<&'static str> {
+        let [name, _, _] = words else { return None };
+        let is = |it: &str| name.eq_ignore_ascii_case(it.as_bytes());
+        // Redis 8 may have appended to the file of Redis 7, but not the reverse.
+        (self == EmptiedJson::Kept && (is("JSON.DEL") || is("JSON.FORGET"))).then_some(
+            "keeping the documents that JSON.DEL empties, because Redis 7 began this file; if \
+             Redis 8 has appended to it, run BGREWRITEAOF there and import again with --full-copy",
+        )
+    }
+
     /// The words of a command, with the option that makes the target do the same.
     pub(super) fn applied_to(self, name: &str, words: &[Bytes]) -> Vec<Bytes> {
         let option = match self {

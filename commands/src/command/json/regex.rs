@@ -19,13 +19,14 @@ use crate::error::CommandError;
 const MAX_PATTERN_BYTES: usize = 1024;
 const MAX_NESTING: u32 = 50;
 
-/// The sizes within which compiling is tried. Each attempt is charged before it runs.
-const COMPILED_BYTES: [usize; 4] = [4 << 10, 64 << 10, 1 << 20, MAX_COMPILED_BYTES];
+/// The size within which each attempt to compile must stay, and the work that is charged before it.
+/// That of the second takes the command off the thread that serves other connections.
+const ATTEMPTS: [(usize, usize); 2] = [(64 << 10, 8 << 10), (MAX_COMPILED_BYTES, 256 << 10)];
 const MAX_COMPILED_BYTES: usize = 10 << 20;
 
 /// The work of each part, in the unit of scanning one byte of a document.
 const WORK_PER_PATTERN_BYTE: usize = 256;
-const WORK_PER_COMPILED_BYTE: usize = 2;
+const WORK_PER_COMPILED_BYTE: usize = 4;
 const WORK_PER_CLASS: usize = 4 << 10;
 const WORK_PER_FOLDED_CHARACTER: usize = 4;
 const WORK_PER_STATE: usize = 4;
@@ -81,12 +82,13 @@ fn compile(pattern: &str, charge: Charge<'_>) -> Result<NFA> {
     let Ok(work) = ast::visit(&tree, ClassWork::default());
     charge(work)?;
     let hir = Translator::new().translate(pattern, &tree).map_err(|error| invalid(error.kind()))?;
-    for bytes in COMPILED_BYTES {
-        charge(bytes * WORK_PER_COMPILED_BYTE)?;
+    for (bytes, work) in ATTEMPTS {
+        charge(work)?;
         let config = NFA::config().which_captures(WhichCaptures::None).nfa_size_limit(Some(bytes));
         match NFA::compiler().configure(config).build_from_hir(&hir) {
             Err(error) if error.size_limit().is_some() => {}
-            built => return built.map_err(invalid),
+            Err(error) => return Err(invalid(error)),
+            Ok(nfa) => return charge(nfa.memory_usage() * WORK_PER_COMPILED_BYTE).map(|()| nfa),
         }
     }
     Err(invalid("it is larger than 10 MiB when compiled"))

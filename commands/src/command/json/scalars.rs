@@ -13,38 +13,34 @@ use crate::error::CommandError;
 use crate::keyspace::Tx;
 
 pub(super) fn numincrby(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    compute(tx, args, i128::checked_add, |left, right| left + right)
+    compute(tx, args, i64::checked_add, |left, right| left + right)
 }
 
 pub(super) fn nummultby(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
-    compute(tx, args, i128::checked_mul, |left, right| left * right)
+    compute(tx, args, i64::checked_mul, |left, right| left * right)
 }
 
-/// Computes in integers if both numbers are, and replies with JSON text.
+/// Computes in integers while the result is one, and replies with JSON text.
 fn compute(
     tx: &mut Tx<'_>,
     args: &Args,
-    exact: fn(i128, i128) -> Option<i128>,
+    exact: fn(i64, i64) -> Option<i64>,
     rounded: fn(f64, f64) -> f64,
 ) -> CommandResult {
     let [_, key, path, operand] = args else { return Err(CommandError::Syntax) };
     let operand = Input::parse(operand)?.node().number();
     let operand = operand.ok_or_else(|| CommandError::custom("ERR the value is not a number"))?;
+    let result = |old: Number| match old.as_i64().and_then(|old| exact(old, operand.as_i64()?)) {
+        Some(integer) => Some(Number::from(integer)),
+        None => Number::from_f64(rounded(old.as_f64()?, operand.as_f64()?)),
+    };
     let reply = edit_each(tx, (key, &Path::parse(path)?), Kind::Number, |editor, node| {
-        let old = node.number();
-        let result = match old.as_ref().and_then(Number::as_i128).zip(operand.as_i128()) {
-            Some((left, right)) => {
-                let result = exact(left, right).and_then(|it| i64::try_from(it).ok());
-                editor.query.refuse_import("an integer overflows", || {
-                    Ok(result.is_none() || left.max(right) > i128::from(i64::MAX))
-                })?;
-                result.map(Number::from).ok_or("ERR the result is not a signed 64-bit integer")
-            }
-            None => old
-                .and_then(|old| Number::from_f64(rounded(old.as_f64()?, operand.as_f64()?)))
-                .ok_or("ERR the result is not a finite number"),
-        };
-        let text = result.map_err(CommandError::custom)?.to_string();
+        editor.query.refuse_import("an integer overflows", || {
+            let old = node.number().filter(|old| !old.is_f64() && !operand.is_f64());
+            Ok(old.and_then(result).is_some_and(|new| new.is_f64()))
+        })?;
+        let overflow = || CommandError::custom("ERR the result is not a finite number");
+        let text = node.number().and_then(result).ok_or_else(overflow)?.to_string();
         editor.replace(node.span(), text.as_bytes())?;
         Ok(Reply::bulk(text))
     })?;

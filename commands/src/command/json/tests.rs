@@ -115,8 +115,7 @@ fn each_match_of_the_right_type_changes_once() {
         r#"
         JSON.SET k $ [9223372036854775806,"é\n",true,[[]]] => OK
         JSON.NUMINCRBY k $[0,0,1] 1 => "[9223372036854775807,9223372036854775807,null]"
-        JSON.NUMINCRBY k [0] 1 => ERR the result is not a signed 64-bit integer
-        JSON.NUMINCRBY k [0] 1.0 => "9.223372036854776e…
+        JSON.NUMINCRBY k [0] 1 => "9.223372036854776e…
         JSON.NUMMULTBY k [0] 1e300 => ERR the result is not a finite number
         JSON.NUMMULTBY k [0] 0 => "0.0"
         JSON.NUMINCRBY k [1] 1 => ERR Path does not exist or holds no number

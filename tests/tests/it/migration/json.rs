@@ -75,16 +75,18 @@ fn replicated_json_commands_are_applied() {
 const EMPTYING: &[&str] =
     &[r#"JSON.MSET k $ {"a":1} j $ [1]"#, "JSON.DEL k $.a", "JSON.FORGET j [0]"];
 
-fn check_emptied(source: Server, expected: (&str, &str)) {
+fn check_emptied(source: Server, expected: (&str, &str)) -> String {
     let (dir, target) = (append_only_file(Some(source), EMPTYING), neokv(&[]));
-    succeed(&target, &["import", &file_in(&dir), "-w"]);
+    let (_, notes) = succeed(&target, &["import", &file_in(&dir), "-w"]);
     check(&mut target.connect().unwrap(), &[expected]);
+    notes
 }
 
 #[test]
 fn emptied_documents_of_redis_7_stay() {
     let source = Server::redis(&["--appendonly", "yes"]).unwrap();
-    check_emptied(source, ("JSON.MGET k j .", r#"["{}" "[]"]"#));
+    let notes = check_emptied(source, ("JSON.MGET k j .", r#"["{}" "[]"]"#));
+    assert!(notes.contains("Redis 7 began this file"), "{notes}");
 }
 
 #[test]

@@ -60,6 +60,7 @@ fn regular_expressions_know_unicode() {
         JSON.SET k $ [{"i":0,"s":"Zoë"},{"i":1,"s":"Zo-e"}] => OK
         JSON.GET k $[?(@.s=~"^\\w+$")].i => "[0]"
         JSON.GET k $[?(@.s=~"^\\w{1,255}$")].i => "[0]"
+        JSON.GET k $[?(@.s=~"^\\w{1,64}$"&&@.s=~"\\w{2,64}")].i => "[0]"
         JSON.GET k $[?(@.s=~"(?i)ZOË")].i => "[0]"
         JSON.GET k $[?(@.s=~"o\\b")].i => "[1]"
         JSON.GET k $[?(@.s=~"\\p{Ll}{2}")].i => "[0]"
@@ -86,7 +87,7 @@ fn ordinary_filters_are_within_the_work_limit() {
 
 #[test]
 fn costly_regular_expressions_are_stopped() {
-    let (text, stars, classes) = ("é".repeat(1 << 20), ".*".repeat(22), r"[\\s\\S]".repeat(100));
+    let (text, stars, classes) = ("é".repeat(1 << 18), ".*".repeat(22), r"[\\s\\S]".repeat(100));
     let script = format!(
         r#"
         JSON.SET k $ ["{text}"] => OK
