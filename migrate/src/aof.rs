@@ -154,6 +154,13 @@ impl Aof {
         flushed?;
         counts.unsupported += applier.journal.skipped;
         follow::finish(stores)?;
+        for Part { file, length, place } in &self.parts {
+            if file.metadata().is_ok_and(|now| now.len() > *length) {
+                status.note(&format!(
+                    "{place} has grown; the target lacks the writes after byte {length}"
+                ));
+            }
+        }
         Ok(counts)
     }
 

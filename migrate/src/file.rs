@@ -40,7 +40,13 @@ fn read_plain(
             return Err(append_only(place, "this is an append-only file, which holds commands"));
         }
         b"file " => return Err(append_only(place, "this is the manifest of an append-only file")),
-        _ => {}
+        // Whatever is too short to tell is reported as truncated.
+        head if b"REDIS".starts_with(head) || b"VALKEY".starts_with(head) => {}
+        _ => {
+            let hint = "unpack an archive, or any compression but gzip, first; send commands in \
+                        plain text with redis-cli";
+            return Err(not_rdb(place, "it holds neither RDB nor append-only data", hint));
+        }
     }
     let mut reader = loader.file(source, place, length)?;
     match reader.expect_end() {
@@ -71,12 +77,16 @@ pub(crate) fn directory(path: &Path) -> MigrateError {
 }
 
 fn append_only(place: &str, why: &str) -> MigrateError {
+    not_rdb(place, why, INSTEAD_OF_AOF)
+}
+
+fn not_rdb(place: &str, why: &str, hint: &'static str) -> MigrateError {
     MigrateError::Failed {
         code: ErrorKind::Rdb,
         what: "the source is not an RDB file",
         place: place.to_owned(),
         why: why.to_owned(),
-        hint: INSTEAD_OF_AOF,
+        hint,
     }
 }
 

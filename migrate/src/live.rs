@@ -16,6 +16,7 @@ use bytes::Bytes;
 use neokv_encoding::slot::SLOTS;
 use neokv_inspect::show;
 use neokv_rdb::{Dump, KeyHead};
+use neokv_redis::command::table;
 use neokv_resp::client::Value;
 
 use crate::error::{ErrorKind, MigrateError};
@@ -108,11 +109,11 @@ impl Live {
     pub(crate) fn copy(&self, loader: &mut Loader<'_, '_>) -> Result<(), MigrateError> {
         let address = self.url.address();
         if !self.open(&address)?.info("cluster")?.contains("cluster_enabled:1") {
-            return self.copy_server(&address, loader);
+            return self.copy_servers(&[address.as_str()].into(), loader);
         }
         let slots = self.slot_map(&address)?;
         let masters: BTreeSet<&str> = slots.iter().map(|(_, _, master)| master.as_str()).collect();
-        masters.into_iter().try_for_each(|master| self.copy_server(master, loader))?;
+        self.copy_servers(&masters, loader)?;
         if self.slot_map(&address)? != slots {
             return Err(failed(&address, "slots moved during the copy, so keys may be missing"));
         }
@@ -183,6 +184,37 @@ impl Live {
         // No name means the host that was asked.
         let host = host.as_text().filter(|host| !host.is_empty()).unwrap_or(&self.url.host);
         Some(redis::with_brackets(&format!("{host}:{port}")))
+    }
+
+    /// Copies each server in turn, and notes those that have taken writes by the end.
+    fn copy_servers(
+        &self,
+        addresses: &BTreeSet<&str>,
+        loader: &mut Loader<'_, '_>,
+    ) -> Result<(), MigrateError> {
+        let before: Vec<_> = addresses.iter().map(|address| self.write_calls(address)).collect();
+        addresses.iter().try_for_each(|address| self.copy_server(address, loader))?;
+        for (address, before) in addresses.iter().zip(before) {
+            if before.zip(self.write_calls(address)).is_some_and(|(before, now)| before != now) {
+                loader.status.note(&format!(
+                    "{address} took writes during the copy, which may lack them; stop its writers \
+                     and import again, or use --follow"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// How many write commands a server has run, if it tells.
+    fn write_calls(&self, address: &str) -> Option<u64> {
+        let statistics = self.open(address).ok()?.info("commandstats").ok()?;
+        let calls = statistics.lines().filter_map(|line| {
+            let (name, rest) = line.strip_prefix("cmdstat_")?.split_once(":calls=")?;
+            let words: Vec<Bytes> = name.split('|').map(|it| it.to_owned().into()).collect();
+            table::find(&words).ok().filter(|(_, command)| command.is_write())?;
+            rest.split(',').next()?.parse().ok()
+        });
+        Some(calls.fold(0, u64::saturating_add))
     }
 
     fn copy_server(&self, address: &str, loader: &mut Loader<'_, '_>) -> Result<(), MigrateError> {

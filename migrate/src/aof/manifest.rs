@@ -26,9 +26,16 @@ pub(super) fn parse(text: &[u8]) -> Result<Vec<PathBuf>, String> {
         }
         let invalid = |why: &str| format!("line {number}: {why}");
         let words = split_args(line.trim_ascii()).map_err(|_| invalid("unbalanced quotes"))?;
+        let (pairs, []) = words.as_chunks::<2>() else {
+            return Err(invalid("a field has no value"));
+        };
         let field = |name: &str| {
-            let pair = words.as_chunks::<2>().0.iter().find(|[key, _]| key == name.as_bytes());
-            pair.map(|[_, value]| value.as_slice()).ok_or_else(|| invalid(&format!("no {name}")))
+            let mut named = pairs.iter().filter(|[key, _]| key == name.as_bytes());
+            match (named.next(), named.next()) {
+                (Some([_, value]), None) => Ok(value.as_slice()),
+                (None, _) => Err(invalid(&format!("no {name}"))),
+                _ => Err(invalid(&format!("{name} is repeated; lines must end with a line feed"))),
+            }
         };
         let name = Path::new(OsStr::from_bytes(field("file")?));
         if name.file_name() != Some(name.as_os_str()) {
@@ -63,6 +70,8 @@ mod tests {
         assert_eq!(parse(text.as_bytes()).unwrap(), ["base", "a b", "c"].map(PathBuf::from));
         for (text, why) in [
             ("", "lists no file"),
+            ("file a seq 1 type b\rfile b seq 1 type i\r", "file is repeated"),
+            ("file a seq 1 type b\r#\rfile b seq 1 type i\r", "has no value"),
             ("file ../a seq 1 type b", "is a path"),
             ("file a seq 1", "no type"),
             ("file a seq 1 type b\nfile b seq 2 type b", "line 2: a second base"),

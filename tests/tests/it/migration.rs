@@ -299,6 +299,7 @@ fn a_bad_file_is_refused_before_anything_is_written() {
         (changed, "checksum"),
         ([good.as_slice(), b"*1\r\n$4\r\nPING\r\n".as_slice()].concat(), "append-only"),
         (b"REDIS0010\0\x81\x7f\xff\xff\xff\xff\xff\xff\xff".to_vec(), "--max-element-size"),
+        (b"SET a 1\n".to_vec(), "neither RDB nor append-only data"),
         (b"a line of text".to_vec(), "not an RDB file"),
     ] {
         std::fs::write(Path::new(&path), bytes).unwrap();

@@ -1,6 +1,7 @@
 //! Sources that lack data, files of newer servers, and compressed files.
 
 use std::fs::{self, File};
+use std::io::Write as _;
 use std::process::Command;
 
 use neokv_tests::process::Server;
@@ -113,4 +114,36 @@ fn gzip_is_recognised_by_its_content() {
     let piped = neoctl(&server, &["import", "-", "-w"]).stdin(File::open(&path).unwrap()).output();
     assert_eq!(stderr(&piped.unwrap()), "");
     assert_eq!(exported(&server), state(&redis));
+}
+
+#[test]
+fn writes_during_a_copy_are_noted() {
+    let (redis, server) = (redis_with(&[], &[&["SET a 1"]]), neokv(&[]));
+    let from = format!("redis://127.0.0.1:{}", redis.port());
+    let notes = || succeed(&server, &["import", "--from", &from, "-w"]).1;
+    assert!(!notes().contains("took writes"));
+    let mut source = redis.connect().unwrap();
+    run_all(&mut source, &["CONFIG SET repl-diskless-sync-delay 600"]);
+    std::thread::scope(|scope| {
+        let import = scope.spawn(notes);
+        until("the request", || ask(&mut source, "INFO replication").contains("wait_bgsave"));
+        run_all(&mut source, &["SET a 2", "CONFIG SET repl-diskless-sync-delay 0"]);
+        assert!(import.join().unwrap().contains("took writes during the copy"));
+    });
+}
+
+#[test]
+fn an_append_only_file_that_grows_is_noted() {
+    let (server, mut file) = (neokv(&[]), tempfile::NamedTempFile::new().unwrap());
+    let (path, write) = (file.path().display().to_string(), b"*2\r\n$4\r\nINCR\r\n$1\r\na\r\n");
+    file.write_all(write).unwrap();
+    let mut target = server.connect().unwrap();
+    run_all(&mut target, &["CLIENT PAUSE 600000 WRITE"]);
+    std::thread::scope(|scope| {
+        let import = scope.spawn(|| succeed(&server, &["import", &path, "-w"]).1);
+        until("the import", || ask(&mut target, "INFO clients").contains("blocked_clients:1"));
+        file.write_all(write).unwrap();
+        run_all(&mut target, &["CLIENT UNPAUSE"]);
+        assert!(import.join().unwrap().contains("lacks the writes after byte 21"));
+    });
 }
