@@ -124,7 +124,7 @@ codes! {
         "Unless it was cut over before, the source still takes writes, so keep the application on \
          it. A cut-over needs a running import --follow that has caught up, and must compare the \
          last writes within --max-pause; see docs/migrate.md. It is safe to run it again. That of \
-         an export needs a finished copy, and a source whose clients have stopped writing.";
+         an export needs a finished copy, and every store of the source; see docs/changes.md.";
     JOURNAL_OFF = "NEO-C-0009", Refused, "The change journal is off",
         "CONFIG SET journal-retention 1d enables it on all stores, from format level 6 on. It \
          records only later changes; see docs/changes.md.";

@@ -62,6 +62,10 @@ const HISTORY: &str = "backup/history";
 /// How the entries of [`Catalog::feed_start`] begin. The id of a namespace follows.
 const FEED_START: &str = "feed-start/";
 
+/// A namespace's section for the write fence of an export's cut-over.
+#[doc(hidden)]
+pub const EXPORT: &str = "export";
+
 /// The entry of [`Catalog::has_split_request`].
 const SPLIT_REQUEST: &str = "scheduler/split";
 
@@ -218,12 +222,16 @@ impl Catalog {
         self.global.insert(format!("{FEED_START}{namespace}"), start.to_string().into());
     }
 
-    /// Leaves out what it says about backups and the journal, which a restored copy does not share.
+    /// Leaves out what it says about backups, the journal and exports, which a restored copy does
+    /// not share.
     #[doc(hidden)]
     #[must_use]
     pub fn for_backup(mut self) -> Catalog {
         (self.last_backup_ms, self.archived_ms) = (0, 0);
         self.global.retain(|name, _| name != HISTORY && !name.starts_with(FEED_START));
+        for namespace in Vec::from_iter(self.namespaces()) {
+            self.clear(namespace, EXPORT);
+        }
         self
     }
 

@@ -6,91 +6,64 @@
 //!     ─► pause ─► last round ─► fence the source ─► end the import ─► unpause
 //! ```
 //!
-//! A key is compared only after the target has applied its latest known write. If it is not written
-//! again, the result therefore stands, and the pause has to cover only the keys of the last round.
-//!
-//! A busy source writes keys faster than they can be compared, so the rounds get no shorter. Later
-//! rounds then compare only the keys that have not yet been seen equal, and the result says which
-//! writes were applied but not compared.
-//!
 //! The fence makes the source refuse writes. Without it, the paused ones would be acknowledged
 //! after the pause, and never reach the target.
 
-pub(crate) mod compare;
-pub(crate) mod digest;
-mod pages;
 mod source;
 mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use neokv_resp::client::Value;
 
-pub use self::compare::Difference;
-use self::compare::Sides;
-use self::source::{Master, Request, Source, failed};
+use self::source::{Master, Source, failed};
 use self::watch::Watcher;
+pub use crate::compare::sides::{Difference, Key};
+use crate::compare::sides::{MAX_WRITTEN_BYTES, Request, Rules, Side, Sides, items};
+pub use crate::compare::{Compared, MAX_DIFFERENCES};
+use crate::compare::{Comparison, ROUND_BYTES};
 use crate::error::{ErrorKind, MigrateError};
 use crate::listing::Lister;
 use crate::live::Live;
 use crate::options::Options;
 use crate::preflight::Preflight;
-use crate::sender::{Sender, Stores};
+use crate::sender::{Batch, Sender, Stores};
 use crate::status::{Progress, Status};
 use crate::{fence, follow};
 
-/// The comparison stops once it has found this many differences.
-pub const MAX_DIFFERENCES: usize = 100;
-/// Keys that are compared at once.
-const BATCH_KEYS: usize = 1024;
-/// The scan is interrupted for a round at this much memory for written or suspect keys.
-const ROUND_BYTES: usize = watch::MAX_BYTES / 4;
-/// What a suspect takes besides its name.
-const SUSPECT_BYTES: usize = 96;
-/// Maximum rounds that are too long for the pause, and no shorter than the one before.
-const MAX_SLOW_ROUNDS: u32 = 10;
+const NOT_PAUSED: &str = "the source took writes during the pause";
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-/// A database of the source, and a name.
-pub type Key = (u64, Vec<u8>);
 
 /// What the comparison has found.
 pub struct Outcome {
     /// Whether the application must now use the target.
     pub is_cut_over: bool,
-    /// Keys of the source that the scan has compared.
-    pub keys: u64,
+    /// The keys and the differences.
+    pub compared: Compared,
     /// The length of the pause and the keys compared in it, if the source was paused.
     pub pause: Option<(Duration, usize)>,
     /// For how long before the end writes were applied but not compared.
     pub uncompared: Option<Duration>,
     /// Whether the source is fenced.
     pub source_refuses_writes: bool,
-    /// Keys that differed, but were being written.
-    pub undecided: usize,
-    /// The keys and libraries that differ.
-    pub differences: BTreeMap<Key, Difference>,
 }
 
-struct Comparison<'a, 's> {
+/// An import during its comparison.
+struct Import<'a, 's> {
     live: &'a Live,
     stores: &'a Stores,
-    sides: Sides<'a>,
+    source: Source,
+    target: Sender<'a>,
+    options: &'a Options,
+    /// The source in words.
+    place: &'a str,
     /// One for each master.
     watchers: Vec<Watcher>,
     status: Status<'s>,
     timeout: Duration,
-    /// Keys that differed when they were last compared, perhaps because of a concurrent write.
-    suspects: BTreeSet<Key>,
-    suspect_bytes: usize,
-    differences: BTreeMap<Key, Difference>,
     /// All databases in which the source was seen to have keys.
     databases: BTreeSet<u64>,
-    keys: u64,
-    /// When the last round that compared all written keys began, if later ones do not.
-    uncompared_since: Option<Instant>,
     /// The end of the pause, once the source is paused.
     deadline: Option<Instant>,
 }
@@ -103,71 +76,164 @@ pub fn run(
     progress: &mut dyn Progress,
 ) -> Result<Outcome, MigrateError> {
     let place = live.url.address();
-    let (source, target) = (Source::open(live)?, Sender::new(stores));
-    let mut comparison = Comparison {
+    let mut import = Import {
         live,
         stores,
-        sides: Sides { source, target, options, place: &place },
+        source: Source::open(live)?,
+        target: Sender::new(stores),
+        options,
+        place: &place,
         watchers: Vec::new(),
         status: Status::new(progress),
         timeout: lister.timeout,
-        suspects: BTreeSet::new(),
-        suspect_bytes: 0,
-        differences: BTreeMap::new(),
         databases: BTreeSet::new(),
-        keys: 0,
-        uncompared_since: None,
         deadline: None,
     };
+    import.begin(lister)?;
+    let rules = Rules {
+        max_element_size: options.max_element_size,
+        skips_unsupported: options.skip_unsupported,
+        allows_uncompared: options.allow_uncompared,
+        allows_rounding: true,
+        target_deadline: |ms| ms,
+    };
+    let mut comparison = Comparison::new(import, rules);
     let pause = comparison.run(lister)?;
-    Ok(comparison.outcome(pause))
+    let is_cut_over = pause.is_some() && !comparison.differs();
+    let was_fenced = comparison.sides.source.masters.iter().any(|it| it.was_fenced);
+    Ok(Outcome {
+        is_cut_over,
+        compared: comparison.found,
+        pause,
+        uncompared: comparison.uncompared_since.map(|it| it.elapsed()),
+        source_refuses_writes: was_fenced || (is_cut_over && !options.keep_source_writable),
+    })
 }
 
-impl Comparison<'_, '_> {
+impl Comparison<Import<'_, '_>> {
     /// Returns the length of the pause and the keys compared in it, if it came to that.
     fn run(&mut self, lister: &mut Lister) -> Result<Option<(Duration, usize)>, MigrateError> {
-        let options = self.sides.options;
-        // Without an import there is no backlog either, and PSYNC would make the source fork.
-        self.check_import()?;
-        let sides = (self.live, self.stores);
-        let preflight = Preflight::new(sides, options, &lister.survey()?)?;
-        preflight.enforce()?.into_iter().for_each(|warning| self.status.warn(warning));
-        let limit = watch::MAX_BYTES / self.sides.source.masters.len().max(1);
-        for master in &mut self.sides.source.masters {
-            if !options.is_dry_run && !options.keep_source_writable {
-                master.prepare_fence()?;
-            }
-            let connection = self.live.connect(&master.address)?;
-            self.watchers.push(Watcher::start(master, connection, limit)?);
-        }
+        let Import { live, stores, options, .. } = self.sides;
         self.round()?;
         self.scan_source()?;
         self.scan_target(lister)?;
         self.compare_libraries()?;
-        self.settle()?;
-        if options.is_dry_run || !self.differences.is_empty() {
+        self.end_scans()?;
+        if options.is_dry_run || self.differs() {
             return Ok(None);
         }
         // The target may have split during the scan.
-        let preflight = Preflight::new(sides, options, &lister.survey()?)?;
-        self.converge()?;
-        if !self.differences.is_empty() {
+        let preflight = Preflight::new((live, stores), options, &lister.survey()?)?;
+        if let Some((keys, took)) = self.converge(options.max_pause)? {
+            return Err(self.sides.too_slow(format!(
+                "catching up and comparing the {keys} keys written last takes {took:.1?}, which is \
+                 more than half of --max-pause; the source was not paused"
+            )));
+        }
+        if self.differs() {
             return Ok(None);
         }
-        self.sides.source.check_slots(self.live)?;
+        self.sides.source.check_slots(live)?;
         let start = Instant::now();
-        self.deadline = Some(start + options.max_pause);
+        self.sides.deadline = Some(start + options.max_pause);
         let switched = self.switch(&preflight);
         // The pause ends by itself if this fails.
         self.sides.source.masters.iter_mut().for_each(|master| drop(master.unpause()));
         Ok(Some((start.elapsed(), switched?)))
     }
 
+    fn scan_source(&mut self) -> Result<(), MigrateError> {
+        let selected = self.sides.databases.iter().filter(|it| self.sides.is_selected(**it));
+        for database in selected.copied().collect::<Vec<u64>>() {
+            for index in 0..self.sides.source.masters.len() {
+                let mut cursor = "0".to_owned();
+                while let Some(master) = self.sides.source.masters.get_mut(index) {
+                    let names;
+                    (cursor, names) = master.scan(database, &cursor)?;
+                    self.source_keys(&names.iter().map(|it| (database, it.to_vec())).collect())?;
+                    if self.is_full() || cursor == "0" {
+                        break;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the keys that only the target has.
+    fn scan_target(&mut self, lister: &mut Lister) -> Result<(), MigrateError> {
+        let options = self.sides.options;
+        let databases = options.database.map_or_else(|| lister.databases(), |it| Ok([it].into()));
+        for database in databases? {
+            for mut scan in lister.scans(options.into_database.unwrap_or(database))? {
+                while !self.is_full()
+                    && let Some(names) = scan.next()?
+                {
+                    self.target_keys(database, names)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds the source's function libraries that the target lacks, or has with other code.
+    fn compare_libraries(&mut self) -> Result<(), MigrateError> {
+        let words = ["FUNCTION", "LIST", "WITHCODE"];
+        let Some(master) = self.sides.source.masters.first_mut() else { return Ok(()) };
+        let source = libraries(&master.call(&words)?);
+        let request = Request { key: b"", words: words.map(str::as_bytes).into() };
+        let target = self.sides.read(Side::Target, 0, &[request])?;
+        let target = target.first().map(libraries).unwrap_or_default();
+        for (name, _) in source.into_iter().filter(|(name, code)| target.get(name) != Some(code)) {
+            self.found.differences.insert((0, name.into_bytes()), Difference::Library);
+        }
+        Ok(())
+    }
+
+    /// Everything during the pause. Returns how many keys it has compared. Unless it succeeds
+    /// without a difference, the source keeps taking writes.
+    fn switch(&mut self, preflight: &Preflight<'_>) -> Result<usize, MigrateError> {
+        let limit = self.sides.options.max_pause;
+        self.sides.source.masters.iter_mut().try_for_each(|master| master.pause(limit))?;
+        let keys = self.round()?;
+        if self.found.undecided > 0 {
+            self.round()?;
+        }
+        self.compare_libraries()?;
+        preflight.check_spans()?;
+        self.sides.check_deadline()?;
+        if self.differs() {
+            return Ok(keys);
+        } else if self.found.undecided > 0 {
+            return Err(failed(self.sides.place, NOT_PAUSED));
+        }
+        self.sides.commit().map(|()| keys)
+    }
+}
+
+impl Import<'_, '_> {
+    /// Checks both sides, and begins to watch the source's writes.
+    fn begin(&mut self, lister: &mut Lister) -> Result<(), MigrateError> {
+        // Without an import there is no backlog either, and PSYNC would make the source fork.
+        self.check_import()?;
+        let preflight = Preflight::new((self.live, self.stores), self.options, &lister.survey()?)?;
+        preflight.enforce()?.into_iter().for_each(|warning| self.status.warn(warning));
+        let limit = MAX_WRITTEN_BYTES / self.source.masters.len().max(1);
+        for master in &mut self.source.masters {
+            if !self.options.is_dry_run && !self.options.keep_source_writable {
+                master.prepare_fence()?;
+            }
+            let connection = self.live.connect(&master.address)?;
+            self.watchers.push(Watcher::start(master, connection, limit)?);
+        }
+        Ok(())
+    }
+
     /// Fails unless an import follows the same databases. Completes a cut-over that was
     /// interrupted while it ended the import.
     fn check_import(&mut self) -> Result<(), MigrateError> {
-        let (options, positions) = (self.sides.options, follow::positions(self.stores)?);
-        let masters = &self.sides.source.masters;
+        let (options, positions) = (self.options, follow::positions(self.stores)?);
+        let masters = &self.source.masters;
         if let Err(error) = self.applied() {
             let is_ours = |id: &str| masters.iter().any(|it| it.replication_id == id);
             let mut ids = positions.iter().map(|it| it.replication_id.as_str());
@@ -179,7 +245,7 @@ impl Comparison<'_, '_> {
             if !options.is_dry_run {
                 follow::finish(self.stores)?;
             }
-            return Err(fence::already_cut_over(self.sides.place));
+            return Err(fence::already_cut_over(self.place));
         }
         let layout = follow::layout(options, &self.live.masters()?);
         if positions.iter().any(|position| position.layout != layout) {
@@ -187,7 +253,7 @@ impl Comparison<'_, '_> {
                         the URL as --follow";
             return Err(MigrateError::usage(
                 "the import follows other databases",
-                self.sides.place,
+                self.place,
                 hint,
             ));
         }
@@ -201,135 +267,18 @@ impl Comparison<'_, '_> {
     }
 
     fn is_selected(&self, database: u64) -> bool {
-        self.sides.options.database.is_none_or(|selected| selected == database)
-    }
-
-    fn scan_source(&mut self) -> Result<(), MigrateError> {
-        let selected = self.databases.iter().copied().filter(|it| self.is_selected(*it));
-        for database in selected.collect::<Vec<u64>>() {
-            for index in 0..self.sides.source.masters.len() {
-                let mut cursor = "0".to_owned();
-                while let Some(master) = self.sides.source.masters.get_mut(index) {
-                    let names;
-                    (cursor, names) = master.scan(database, &cursor)?;
-                    let names: Vec<&[u8]> = names.iter().map(Bytes::as_ref).collect();
-                    for (name, _) in self.sides.compare(database, &names)? {
-                        self.suspect((database, name.to_vec()));
-                    }
-                    self.keys = self.keys.saturating_add(names.len() as u64);
-                    self.status.show(|| format!("comparing: {} keys", self.keys));
-                    if !self.goes_on()? || cursor == "0" {
-                        break;
-                    }
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Finds the keys that only the target has.
-    fn scan_target(&mut self, lister: &mut Lister) -> Result<(), MigrateError> {
-        let (options, mut listed) = (self.sides.options, 0_usize);
-        let databases = options.database.map_or_else(|| lister.databases(), |it| Ok([it].into()));
-        for database in databases? {
-            for mut scan in lister.scans(options.into_database.unwrap_or(database))? {
-                while self.goes_on()?
-                    && let Some(mut names) = scan.next()?
-                {
-                    names.retain(|name| !name.starts_with(follow::KEY_PREFIX.as_bytes()));
-                    let exists = names.iter().map(|name| Request::new("EXISTS", name, &[]));
-                    let found = self.sides.source.read(database, &exists.collect::<Vec<_>>())?;
-                    for (name, _) in names.iter().zip(found).filter(|it| it.1 != Value::Integer(1))
-                    {
-                        self.suspect((database, name.to_vec()));
-                    }
-                    listed = listed.saturating_add(names.len());
-                    self.status.show(|| format!("listing the target: {listed} keys"));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn compare_libraries(&mut self) -> Result<(), MigrateError> {
-        let names = self.sides.compare_libraries()?.into_iter();
-        self.differences.extend(names.map(|name| ((0, name.into_bytes()), Difference::Library)));
-        Ok(())
-    }
-
-    fn suspect(&mut self, key: Key) {
-        self.suspect_bytes = self.suspect_bytes.saturating_add(SUSPECT_BYTES + key.1.len());
-        self.suspects.insert(key);
-    }
-
-    /// Keeps the memory of a scan bounded. Returns whether more differences are wanted.
-    fn goes_on(&mut self) -> Result<bool, MigrateError> {
-        let limit = ROUND_BYTES / self.watchers.len().max(1);
-        if self.suspect_bytes > ROUND_BYTES || self.watchers.iter().any(|it| it.bytes() > limit) {
-            self.round()?;
-        }
-        Ok(self.differences.len() < MAX_DIFFERENCES)
-    }
-
-    /// Decides about the suspects of the scan, and about the keys written during it.
-    fn settle(&mut self) -> Result<(), MigrateError> {
-        self.round()?;
-        self.round().map(drop)
-    }
-
-    /// Runs rounds until one is short enough for the pause, and another would gain little.
-    fn converge(&mut self) -> Result<(), MigrateError> {
-        let (limit, mut previous, mut slow) = (self.sides.options.max_pause, Duration::MAX, 0);
-        while self.differences.is_empty() {
-            let start = Instant::now();
-            let keys = self.round()?;
-            let took = start.elapsed();
-            let is_shorter = took < std::mem::replace(&mut previous, took) / 5 * 4;
-            if took <= limit / 10 || (took <= limit / 2 && !is_shorter) {
-                break;
-            }
-            if !is_shorter && self.uncompared_since.is_none() {
-                self.uncompared_since = Some(start);
-            }
-            slow += u32::from(!is_shorter);
-            if slow >= MAX_SLOW_ROUNDS {
-                let why = format!(
-                    "catching up and comparing the {keys} keys written last takes {took:.1?}, \
-                     which is more than half of --max-pause; the source was not paused"
-                );
-                return Err(self.too_slow(why));
-            }
-        }
-        Ok(())
-    }
-
-    /// Waits until the target has all writes so far, and compares their keys. Returns how many.
-    fn round(&mut self) -> Result<usize, MigrateError> {
-        let (mut written, offsets) = self.written()?;
-        self.wait_for_target(&offsets)?;
-        if self.uncompared_since.is_some() {
-            written.retain(|key| self.suspects.contains(key));
-        }
-        let mut unwritten = std::mem::take(&mut self.suspects);
-        unwritten.retain(|key| !written.contains(key));
-        self.suspect_bytes = 0;
-        // These differed although no write was on its way. Only expiry can have changed that.
-        let differing = self.compare(&unwritten)?;
-        let room = MAX_DIFFERENCES.saturating_sub(self.differences.len());
-        self.differences.extend(differing.into_iter().take(room));
-        self.compare(&written)?.into_iter().for_each(|(key, _)| self.suspect(key));
-        Ok(written.len())
+        self.options.database.is_none_or(|selected| selected == database)
     }
 
     /// The keys written since the last call, and the offset of each master that they reach.
     fn written(&mut self) -> Result<(BTreeSet<Key>, Vec<u64>), MigrateError> {
         let (mut taken, mut offsets) = (Vec::new(), Vec::new());
-        for (master, watcher) in self.sides.source.masters.iter_mut().zip(&self.watchers) {
+        for (master, watcher) in self.source.masters.iter_mut().zip(&self.watchers) {
             let (keys, offset) = watcher.take(master.offset()?)?;
             taken.push(keys);
             offsets.push(offset);
         }
-        self.databases.extend(self.sides.source.databases()?);
+        self.databases.extend(self.source.databases()?);
         let mut written = BTreeSet::new();
         for (database, name) in taken.into_iter().flatten() {
             let unknown = self.databases.iter().copied().filter(|_| database.is_none());
@@ -337,20 +286,6 @@ impl Comparison<'_, '_> {
             written.extend(databases.map(|database| (database, name.clone())));
         }
         Ok((written, offsets))
-    }
-
-    fn compare(&mut self, keys: &BTreeSet<Key>) -> Result<Vec<(Key, Difference)>, MigrateError> {
-        let (keys, mut differing) = (keys.iter().collect::<Vec<&Key>>(), Vec::new());
-        let batches = keys.chunk_by(|a, b| a.0 == b.0).flat_map(|keys| keys.chunks(BATCH_KEYS));
-        for batch in batches {
-            self.check_deadline()?;
-            self.status.show(|| format!("comparing {} keys that were written", keys.len()));
-            let database = batch.first().map_or(0, |key| key.0);
-            let names: Vec<&[u8]> = batch.iter().map(|key| key.1.as_slice()).collect();
-            let found = self.sides.compare(database, &names)?.into_iter();
-            differing.extend(found.map(|(name, how)| ((database, name.to_vec()), how)));
-        }
-        Ok(differing)
     }
 
     /// How far the target has applied the stream of each master.
@@ -367,7 +302,7 @@ impl Comparison<'_, '_> {
             };
             Err(not_following(&master.address, why))
         };
-        self.sides.source.masters.iter().map(offset).collect()
+        self.source.masters.iter().map(offset).collect()
     }
 
     fn wait_for_target(&mut self, offsets: &[u64]) -> Result<(), MigrateError> {
@@ -383,31 +318,18 @@ impl Comparison<'_, '_> {
                 (least, progress) = (lag, Instant::now());
             } else if progress.elapsed() >= self.timeout {
                 let why = format!("the target is {lag} bytes behind, and makes no progress");
-                return Err(not_following(self.sides.place, &why));
+                return Err(not_following(self.place, &why));
             }
             self.status.show(|| format!("waiting for the import: {lag} bytes behind"));
             std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// Everything during the pause. Returns how many keys it has compared. Unless it succeeds
-    /// without a difference, the source keeps taking writes.
-    fn switch(&mut self, preflight: &Preflight<'_>) -> Result<usize, MigrateError> {
-        let limit = self.sides.options.max_pause;
-        self.sides.source.masters.iter_mut().try_for_each(|master| master.pause(limit))?;
-        let keys = self.round()?;
-        if !self.suspects.is_empty() {
-            self.round()?;
-        }
-        self.compare_libraries()?;
-        preflight.check_spans()?;
-        self.check_deadline()?;
-        if !self.differences.is_empty() {
-            return Ok(keys);
-        }
+    /// Fences the paused source and ends the import. If the fence fails, it is removed again.
+    fn commit(&mut self) -> Result<(), MigrateError> {
         // The fence stays even if the import fails to end: it may have stopped copying.
-        let Err(error) = self.fence() else { return self.finish().map(|()| keys) };
-        for master in &mut self.sides.source.masters {
+        let Err(error) = self.fence() else { return self.finish() };
+        for master in &mut self.source.masters {
             if let Err(error) = master.remove_fence() {
                 self.status.note(&format!(
                     "{} may refuse writes until you reset its min-replicas-to-write: {}",
@@ -420,12 +342,12 @@ impl Comparison<'_, '_> {
     }
 
     fn fence(&mut self) -> Result<(), MigrateError> {
-        self.sides.source.masters.iter_mut().try_for_each(Master::fence)?;
+        self.source.masters.iter_mut().try_for_each(Master::fence)?;
         // The clock cannot tell whether the pause has lasted: another client may have ended it.
-        if !self.written()?.0.is_empty() || !self.suspects.is_empty() {
-            return Err(failed(self.sides.place, "the source took writes during the pause"));
+        if !self.written()?.0.is_empty() {
+            return Err(failed(self.place, NOT_PAUSED));
         }
-        self.sides.source.check_slots(self.live)
+        self.source.check_slots(self.live)
     }
 
     fn finish(&self) -> Result<(), MigrateError> {
@@ -450,26 +372,63 @@ impl Comparison<'_, '_> {
         MigrateError::Failed {
             code: ErrorKind::CutOver,
             what: "failed to cut over within the pause",
-            place: self.sides.place.to_owned(),
+            place: self.place.to_owned(),
             why,
-            hint: "keep the application on the source; try at a quieter time, or raise --max-pause",
+            hint: "keep the application on the source; try at a quieter time, raise --max-pause, \
+                   or add --allow-uncompared",
         }
+    }
+}
+
+impl Sides for Import<'_, '_> {
+    type Error = MigrateError;
+
+    fn read(
+        &mut self,
+        side: Side,
+        database: u64,
+        requests: &[Request<'_>],
+    ) -> Result<Vec<Value>, MigrateError> {
+        self.check_deadline()?;
+        if side == Side::Source {
+            return self.source.read(database, requests);
+        }
+        let mut batch = Batch::new(self.options.into_database.unwrap_or(database));
+        requests.iter().for_each(|request| batch.push(request.key, &request.words));
+        self.target.read(&batch)
     }
 
-    fn outcome(self, pause: Option<(Duration, usize)>) -> Outcome {
-        let is_cut_over = pause.is_some() && self.differences.is_empty();
-        let was_fenced = self.sides.source.masters.iter().any(|it| it.was_fenced);
-        Outcome {
-            is_cut_over,
-            keys: self.keys,
-            pause,
-            uncompared: self.uncompared_since.map(|it| it.elapsed()),
-            source_refuses_writes: was_fenced
-                || (is_cut_over && !self.sides.options.keep_source_writable),
-            undecided: self.suspects.len(),
-            differences: self.differences,
-        }
+    fn has_field_expiry(&mut self) -> Result<bool, MigrateError> {
+        let Some(master) = self.source.masters.first_mut() else { return Ok(false) };
+        let known = master.call(&["COMMAND", "INFO", "HPEXPIRETIME"])?;
+        Ok(items(&known).iter().any(|command| !items(command).is_empty()))
     }
+
+    fn catch_up(&mut self) -> Result<BTreeSet<Key>, MigrateError> {
+        let (written, offsets) = self.written()?;
+        self.wait_for_target(&offsets).map(|()| written)
+    }
+
+    fn is_round_due(&mut self) -> bool {
+        let limit = ROUND_BYTES / self.watchers.len().max(1);
+        self.watchers.iter().any(|it| it.bytes() > limit)
+    }
+
+    fn show(&mut self, text: &str) {
+        self.status.show(|| text.to_owned());
+    }
+
+    fn note(&mut self, text: &str) {
+        self.status.note(text);
+    }
+}
+
+/// The code of each library in a reply to FUNCTION LIST WITHCODE.
+fn libraries(reply: &Value) -> BTreeMap<String, Value> {
+    let library = |fields: &Value| {
+        Some((items(fields).get(1)?.as_text()?.to_owned(), items(fields).last()?.clone()))
+    };
+    items(reply).iter().filter_map(library).collect()
 }
 
 fn not_following(place: &str, why: &str) -> MigrateError {

@@ -23,11 +23,13 @@
 //! | `aof` | replaying an append-only file |
 //! | `listing` | the keys of the target |
 //! | `preflight` | checks of both sides |
-//! | `cutover` | comparing both sides, and ending the import |
+//! | `compare` | the comparison of both sides, for either cut-over |
+//! | `cutover` | ending an import |
 //! | `import`, `export` | a whole import or export |
 //! | `mirror` | an export that follows the change feed, and its cut-over |
 
 mod aof;
+mod compare;
 #[doc(hidden)]
 pub mod cutover;
 #[doc(hidden)]

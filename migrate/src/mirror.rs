@@ -9,26 +9,29 @@
 //! atomically. A write is sent only if it lies after that position, and moves it. So exporters need
 //! no lock: each skips what another has applied, and a cut-over is one more exporter.
 
-mod compare;
 mod copy;
 mod cutover;
 mod deadline;
+mod expiring;
 mod exporter;
 mod halt;
 mod imports;
+mod lag;
 mod nodes;
 mod origin;
+mod probe;
 mod record;
+mod sides;
 mod sink;
 mod transactions;
 
 use std::time::Duration;
 
-pub use self::compare::Compared;
-pub use self::cutover::{CutOver, Quiet};
+pub use self::cutover::{CutOver, Quiet, Stop};
 use self::exporter::Exporter;
 pub use self::exporter::Followed;
 use self::imports::Imports;
+use self::lag::Lag;
 use self::nodes::Nodes;
 pub use self::origin::{Answered, Cut, Origin, Scope};
 use self::sink::{Sink, Target};
@@ -76,23 +79,22 @@ impl Job {
         permit: Option<&dyn WritePermit>,
         progress: &mut dyn Progress,
     ) -> Result<Followed, MigrateError> {
-        self.with_target(progress, |target| {
-            Exporter::new(origin, target).follow(full_copy, permit.is_none())
+        let lag = Lag::new(progress);
+        self.with_target(&mut &lag, |target| {
+            Exporter::new(origin, target).follow(full_copy, permit.is_none(), &lag)
         })
     }
 
-    /// Compares both sides, waits until the source is quiet, and ends the export. Without a source
+    /// Compares both sides, stops the source's writes, and ends the export. Without a source
     /// it only ends the export.
     pub fn cut_over(
         &self,
-        origin: Option<(&mut dyn Origin, Quiet)>,
+        origin: Option<(&mut dyn Origin, Stop)>,
         permit: Option<&dyn WritePermit>,
         progress: &mut dyn Progress,
     ) -> Result<CutOver, MigrateError> {
         self.with_target(progress, |mut target| match origin {
-            Some((origin, quiet)) => {
-                Exporter::new(origin, target).cut_over(quiet, permit.is_none())
-            }
+            Some((origin, stop)) => Exporter::new(origin, target).cut_over(stop, permit.is_none()),
             None => target.cut_over_alone(permit.is_none()),
         })
     }

@@ -48,6 +48,8 @@ pub struct Options {
     pub keep_source_writable: bool,
     /// Cut over although the source has run commands to which the target would answer CROSSSLOT.
     pub allow_cross_slot: bool,
+    /// Cut over although the last writes come too fast to be compared.
+    pub allow_uncompared: bool,
     /// Only check, and change neither side.
     pub is_dry_run: bool,
     /// Whether commands follow the RDB data. It is set when the input is opened.

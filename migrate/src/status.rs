@@ -59,10 +59,6 @@ impl<'s> Status<'s> {
         }
     }
 
-    pub(crate) fn has_line(&self) -> bool {
-        self.progress.has_line()
-    }
-
     pub(crate) fn note(&mut self, text: &str) {
         self.clear();
         self.progress.note(text);

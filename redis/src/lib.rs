@@ -27,6 +27,7 @@
 //! | --- | --- |
 //! | [`clock`], [`password`], [`databases`] | the time, secrets, where a database is stored |
 //! | [`catalog`] | settings, users and function libraries, for all stores and later starts |
+//! | [`fence`] | the namespaces whose writes a cut-over has stopped |
 //! | `timestamps` | batched requests to the timestamp oracle |
 //! | `functions` | function libraries in the catalog, and the words of their calls |
 //! | `acl` | users: their passwords, and what their rules allow |
@@ -87,6 +88,8 @@ pub mod evaluate;
 #[doc(hidden)]
 pub mod facts;
 mod feed;
+#[doc(hidden)]
+pub mod fence;
 mod functions;
 #[doc(hidden)]
 pub mod host;

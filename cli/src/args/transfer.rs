@@ -123,6 +123,9 @@ pub struct Import {
     #[arg(long, default_value = "1500ms", value_name = "TIME")]
     #[arg(value_parser = crate::cluster::duration, requires = "cut_over", help_heading = FOLLOW)]
     pub(crate) max_pause: Duration,
+    /// Cut over although the last writes come too fast to be compared within --max-pause
+    #[arg(long, requires = "cut_over", help_heading = FOLLOW)]
+    pub(crate) allow_uncompared: bool,
     /// Let the source take writes after --cut-over; they are not copied, so stop the writers first
     #[arg(long, requires = "checks_cut_over", help_heading = FOLLOW)]
     pub(crate) keep_source_writable: bool,
@@ -156,6 +159,7 @@ impl Import {
             max_pause: self.max_pause,
             keep_source_writable: self.keep_source_writable,
             allow_cross_slot: self.allow_cross_slot,
+            allow_uncompared: self.allow_uncompared,
             is_dry_run,
             is_aof: false,
         }
@@ -175,7 +179,8 @@ pub struct ImportUsers {
 pub struct Export {
     /// File to create or replace, or - for stdout
     #[arg(value_name = "FILE", value_parser = input::path())]
-    #[arg(required_unless_present = "to", conflicts_with_all = NOT_FOR_FILES)]
+    #[arg(required_unless_present_any = ["to", "resume_writes"])]
+    #[arg(conflicts_with_all = NOT_FOR_FILES)]
     pub(crate) file: Option<PathBuf>,
     /// Namespace id; a token does not select it [default: 0]
     #[arg(long, value_name = "ID")]
@@ -207,24 +212,34 @@ pub struct Export {
     /// Delete the target's keys and functions, and copy the source from the start
     #[arg(long, conflicts_with = "cut_over", help_heading = TO)]
     pub(crate) full_copy: bool,
-    /// Compare both sides, wait until the source's writes stop, and end the export
+    /// Compare both sides, make the source refuse writes, and end the export
     #[arg(long, group = "stage", requires = "to", help_heading = TO)]
     pub(crate) cut_over: bool,
-    /// Time without a write after which --cut-over ends the export
+    /// Time into which the last comparison must fit twice, before --cut-over stops the writes
+    #[arg(long, default_value = "30s", value_name = "TIME")]
+    #[arg(value_parser = crate::cluster::duration, conflicts_with = "follow", help_heading = TO)]
+    pub(crate) max_pause: Duration,
+    /// Let the source take writes after --cut-over; they are not copied, so stop the writers first
+    #[arg(long, conflicts_with = "follow", help_heading = TO)]
+    pub(crate) keep_source_writable: bool,
+    /// Time without a write after which --keep-source-writable ends the export
     #[arg(long, default_value = "1s", value_name = "TIME")]
     #[arg(value_parser = crate::cluster::duration, conflicts_with = "follow", help_heading = TO)]
     pub(crate) quiet_period: Duration,
-    /// Maximum time for which --cut-over waits for the writes to stop, after its comparison
+    /// Maximum time for which --keep-source-writable waits for the writes to stop
     #[arg(long, default_value = "1m", value_name = "TIME")]
     #[arg(value_parser = crate::cluster::duration, conflicts_with = "follow", help_heading = TO)]
     pub(crate) max_wait: Duration,
     /// Cut over with what the target has, because the source is lost
     #[arg(long, conflicts_with = "follow", help_heading = TO)]
     pub(crate) without_source: bool,
+    /// Let the namespace take writes again after --cut-over; it lacks those of the target
+    #[arg(long, conflicts_with = "file", conflicts_with_all = NOT_FOR_FILES, help_heading = TO)]
+    pub(crate) resume_writes: bool,
 }
 
 /// The options of an export into a server.
-const NOT_FOR_FILES: [&str; 12] = [
+const NOT_FOR_FILES: [&str; 14] = [
     "to",
     "to_password_file",
     "to_ca",
@@ -234,6 +249,8 @@ const NOT_FOR_FILES: [&str; 12] = [
     "follow",
     "full_copy",
     "cut_over",
+    "keep_source_writable",
+    "max_pause",
     "quiet_period",
     "max_wait",
     "without_source",

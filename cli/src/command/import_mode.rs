@@ -1,4 +1,4 @@
-//! The namespaces in import mode, for `status` and `doctor`.
+//! The namespaces in import mode or with a write fence, for `status` and `doctor`.
 //!
 //! The mode outlives a killed import, so that it can resume. No server knows whether it will.
 //! A catalog that cannot be read gives no finding here: other checks name the cause.
@@ -14,6 +14,9 @@ const NEXT: &str = "this is expected while neoctl import runs, or an export into
                     stopped, run it again, or give it up with IMPORTMODE OFF in that namespace \
                     (docs/migrate.md)";
 
+const RESUME: &str = "this is expected once its clients have moved; to use it again, run neoctl \
+                      export --resume-writes --namespace ID (docs/changes.md)";
+
 /// Asks the meta servers.
 pub(super) fn of_cluster(cluster: &Cluster, known: Option<&DescribeReply>) -> Vec<Finding> {
     let record = known.and_then(|known| known.cluster.as_ref()).filter(|it| it.level >= LEVEL);
@@ -26,5 +29,9 @@ pub(super) fn of_catalog(catalog: Result<Catalog, CliError>) -> Vec<Finding> {
         let what = format!("namespace {id} is in import mode, so its expired keys are not freed");
         Severity::Warning.finding(what, NEXT)
     };
-    catalog.iter().flat_map(Catalog::importing).map(finding).collect()
+    let fenced = catalog.iter().flat_map(neokv_redis::fence::namespaces).map(|id| {
+        let what = format!("namespace {id} refuses writes since the cut-over of an export");
+        Severity::Warning.finding(what, RESUME)
+    });
+    catalog.iter().flat_map(Catalog::importing).map(finding).chain(fenced).collect()
 }

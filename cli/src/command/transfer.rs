@@ -7,6 +7,7 @@ mod export;
 mod import;
 mod mirror;
 mod preflight;
+mod source_stores;
 mod users;
 
 use std::io::Write;
@@ -36,6 +37,7 @@ pub(super) fn run(
         Migration::ImportUsers(options) => users::run(args, options, environment),
         Migration::Export(options) => match &options.file {
             Some(file) => export::run(args, options, file, environment),
+            None if options.resume_writes => mirror::resume_writes(args, options, environment),
             None => mirror::run(args, options, environment),
         },
     }

@@ -66,6 +66,19 @@ impl Session {
         Ok((reply.outcome().map_err(|why| self.garbled(&why))?, reply))
     }
 
+    /// Sends a request of an export's cut-over. The server's crate defines both messages.
+    ///
+    /// # Errors
+    /// There is no answer.
+    pub fn cut_over<R: Message + Default>(
+        &self,
+        request: &impl Message,
+    ) -> Result<R, InspectError> {
+        let answer = self.ask(Kind::Journal(request.encode_to_vec().into()));
+        let answer = answer.map_err(|error| error.of("a step of the cut-over", &self.place))?;
+        R::decode(answer.run).map_err(|why| self.garbled(&why))
+    }
+
     fn garbled(&self, why: &dyn std::error::Error) -> InspectError {
         ReadError::Server(why.to_string()).of("the change journal", &self.place)
     }

@@ -8,24 +8,12 @@ use bytes::{Bytes, BytesMut};
 use neokv_encoding::slot::slot_of;
 use neokv_resp::client::{Value, encode_command};
 
+use crate::compare::sides::Request;
 use crate::error::{ErrorKind, MigrateError};
 use crate::fence::{self, FENCE};
 use crate::listing::{SCAN_COUNT, databases_in};
 use crate::live::{Live, scan_page};
 use crate::redis::Connection;
-
-/// A command, and the key by which it is routed.
-pub(super) struct Request<'a> {
-    pub key: &'a [u8],
-    pub words: Vec<&'a [u8]>,
-}
-
-impl<'a> Request<'a> {
-    /// A command whose first argument is its key.
-    pub(super) fn new(name: &'a str, key: &'a [u8], rest: &[&'a [u8]]) -> Request<'a> {
-        Request { key, words: [&[name.as_bytes(), key], rest].concat() }
-    }
-}
 
 /// All masters. A standalone server is one that has every slot.
 pub(super) struct Source {

@@ -10,13 +10,9 @@ use neokv_redis::namespace::parse_database;
 use neokv_resp::client::Value;
 
 use super::source::{Master, failed};
+use crate::compare::sides::KEY_BYTES;
 use crate::error::MigrateError;
 use crate::redis::{self, Connection};
-
-/// Maximum memory for the written keys of all masters.
-pub(super) const MAX_BYTES: usize = 96 << 20;
-/// What a remembered key takes besides its name.
-const KEY_BYTES: usize = 96;
 
 const ACK_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);

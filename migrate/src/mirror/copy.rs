@@ -16,7 +16,7 @@ use super::halt::{Halt, Result};
 use super::origin::Elements;
 use super::record::Record;
 use super::sink::{Idle, Retry as _, Target, WORD_BYTES, Write};
-use crate::cutover::compare::{bytes, items};
+use crate::compare::sides::{bytes, items};
 use crate::error::MigrateError;
 use crate::redis;
 

@@ -1,25 +1,38 @@
 //! `export --cut-over`.
 //!
 //! ```text
-//! catch up ─► compare ─► follow until the source is quiet ─► end ─► check that it has stayed quiet
+//! catch up ─► compare, in ever shorter rounds ─► fence the source ─► last round ─► end
 //! ```
 //!
-//! Nothing makes the source refuse writes, so its clients must be stopped. They may run during the
-//! comparison, which takes longest.
+//! The source's clients may run until the fence refuses their writes. If the last round fails, the
+//! fence is lifted. Once the export has begun to end, the fence stays, and a repeated cut-over goes
+//! on from there.
 
 use std::time::{Duration, Instant};
 
 use neokv_encoding::journal::{Effect, Id};
+use neokv_redis::fence;
 
-use super::compare::Compared;
-use super::exporter::{Exporter, FEED_WAIT, Replay};
-use super::halt::{Halt, Result};
+use super::deadline;
+use super::expiring::Expiring;
+use super::exporter::{Exporter, FEED_WAIT};
+use super::halt::{Halt, Result, not_cut_over};
 use super::nodes::Request;
 use super::record::{MARKER, Phase, Record};
+use super::sides::Export;
 use super::sink::{Idle, Retry as _, Target};
-use crate::error::{ErrorKind, MigrateError};
+use crate::compare::{Compared, Comparison};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// How the source's writes come to an end.
+#[derive(Clone, Copy)]
+pub enum Stop {
+    /// The cut-over makes the source refuse them, once a round takes at most half of this time.
+    Fence(Duration),
+    /// The operator stops the clients, and the source stays writable.
+    Quiet(Quiet),
+}
 
 /// When a source counts as no longer written to.
 #[derive(Clone, Copy)]
@@ -40,18 +53,15 @@ pub struct CutOver {
     pub position: Id,
     /// `None` without a source, and if an earlier cut-over was completed.
     pub compared: Option<Compared>,
+    /// The time from the fence to the end, if the cut-over has come that far.
+    pub pause: Option<Duration>,
 }
 
 impl CutOver {
     fn new(is_cut_over: bool, record: Record, compared: Option<Compared>) -> CutOver {
         let is_broken = record.phase == Phase::Broken;
-        CutOver { is_cut_over, is_broken, position: record.cursor, compared }
+        CutOver { is_cut_over, is_broken, position: record.cursor, compared, pause: None }
     }
-}
-
-fn refused(what: &'static str, place: &str, why: impl ToString, hint: &'static str) -> Halt {
-    let (place, why) = (place.to_owned(), why.to_string());
-    MigrateError::Failed { code: ErrorKind::CutOver, what, place, why, hint }.into()
 }
 
 impl Target<'_> {
@@ -60,7 +70,7 @@ impl Target<'_> {
         let record = self.retry(Target::read)?;
         let record = self.expect_copy(record, is_dry_run)?;
         if !is_dry_run {
-            self.retry(|it| it.end(record))?;
+            self.retry(|it| it.end(record, None))?;
             self.commit(record)?;
         }
         Ok(CutOver::new(!is_dry_run, record, None))
@@ -80,16 +90,20 @@ impl Target<'_> {
             }
             Some(record) => return Ok(record),
         };
-        Err(refused("the target does not follow a source", &self.nodes.place, why, hint))
+        Err(not_cut_over("the target does not follow a source", &self.nodes.place, why, hint))
     }
 
     /// Fences all exporters, and lets keys expire again.
-    fn end(&mut self, record: Record) -> Result<()> {
+    fn end(&mut self, record: Record, expiring: Option<&Expiring>) -> Result<()> {
         let ending = Record { phase: record.phase.max(Phase::Ending), ..record };
         self.mark(ending, &[b"NX"])?;
         self.apply(&[], ending, Idle::All)?;
-        self.sink.release(&mut self.nodes)?;
-        // The target may have lost writes during that scan, or have moved a slot.
+        if self.nodes.is_neokv {
+            self.nodes.call((0, 0), &["IMPORTMODE", "OFF"])?;
+        } else {
+            deadline::restore(&mut self.nodes, expiring)?;
+        }
+        // The target may have lost writes meanwhile, or have moved a slot.
         let is_intact = self.read()?.is_some_and(|it| it.leads_to(ending, ending.position()));
         if is_intact { Ok(()) } else { Err(Halt::Displaced) }
     }
@@ -109,48 +123,158 @@ impl Target<'_> {
     }
 }
 
+fn unstoppable(why: String) -> Halt {
+    let hint = "every store must run release 0.1.5 or later; if one is down or the format level is \
+                below 7, stop the clients yourself and add --keep-source-writable";
+    not_cut_over("failed to stop the source's writes", "the source", why, hint)
+}
+
+/// Where a comparison has ended.
+struct Verified {
+    record: Record,
+    compared: Option<Compared>,
+    expiring: Option<Expiring>,
+    /// When the source's writes were stopped; `None` unless the export may end.
+    stopped: Option<Instant>,
+}
+
+impl Comparison<Export<'_, '_, '_>> {
+    /// Stops the source's writes and compares the last keys. Unless both sides are equal then, the
+    /// source is left as it was.
+    fn finish(&mut self, stop: Stop) -> Result<()> {
+        let exporter = &mut *self.sides.exporter;
+        if let Stop::Quiet(quiet) = stop {
+            exporter.wait_until_quiet(self.sides.replay.applied, quiet)?;
+            return self.last_round();
+        }
+        // A store may have failed during the comparison.
+        exporter.origin.check_fence().map_err(unstoppable)?;
+        let was_fenced = fence::is_set(&exporter.origin.catalog()?, exporter.scope.namespace);
+        let outcome = exporter.fence().and_then(|()| self.last_round());
+        if !was_fenced && (outcome.is_err() || self.differs()) {
+            self.sides.exporter.lift_fence();
+        }
+        outcome
+    }
+
+    fn last_round(&mut self) -> Result<()> {
+        self.round()?;
+        self.decide()?;
+        let Export { exporter, replay, .. } = &mut self.sides;
+        // A repeated cut-over checks the source from the oldest position on.
+        exporter.target.apply(&[], replay.applied, Idle::All)?;
+        let catalog = exporter.origin.catalog()?;
+        exporter.load_libraries(&catalog)
+    }
+}
+
 impl Exporter<'_, '_> {
-    pub(super) fn cut_over(mut self, quiet: Quiet, is_dry_run: bool) -> Result<CutOver> {
+    pub(super) fn cut_over(mut self, stop: Stop, is_dry_run: bool) -> Result<CutOver> {
+        let outcome = self.try_cut_over(stop, is_dry_run);
+        if !outcome.as_ref().is_ok_and(|it| it.is_cut_over)
+            && self.origin.catalog().is_ok_and(|it| fence::is_set(&it, self.scope.namespace))
+        {
+            self.target.status.note(
+                "the source REFUSES writes; to keep the application there, run neoctl export \
+                 --resume-writes",
+            );
+        }
+        outcome
+    }
+
+    fn try_cut_over(&mut self, stop: Stop, is_dry_run: bool) -> Result<CutOver> {
         let record = self.retry(Self::position)?;
-        let mut record = self.target.expect_copy(record, is_dry_run)?;
-        let mut compared = None;
-        if record.phase == Phase::Following {
-            if !is_dry_run {
-                record = self.retry(|it| {
-                    let mut replay = it.resume(record)?;
-                    it.catch_up(&mut replay).map(|()| replay.applied)
-                })?;
+        let record = self.target.expect_copy(record, is_dry_run)?;
+        let is_fenced = matches!(stop, Stop::Fence(_));
+        if is_fenced {
+            self.origin.check_fence().map_err(unstoppable)?;
+        }
+        let Verified { record, compared, expiring, stopped } = if record.phase == Phase::Following {
+            self.retry(|it| it.verify(record, stop, is_dry_run))?
+        } else {
+            // An earlier run has compared both sides. Its fence may have been lifted since.
+            self.retry(|it| it.expect_no_write(record.cursor))?;
+            if is_fenced && !is_dry_run {
+                self.fence()?;
             }
-            compared = Some(self.retry(|it| it.compare(record.cursor))?);
-        }
-        if is_dry_run || compared.as_ref().is_some_and(|it| !it.differences.is_empty()) {
-            return Ok(CutOver::new(false, record, compared));
-        }
-        if compared.is_some() {
-            self.target
-                .status
-                .note("no difference was found; waiting for the source's writes to stop");
-            record = self.retry(|it| it.wait_until_quiet(record, quiet))?;
-        }
-        self.retry(|it| it.target.end(record).and_then(|()| it.expect_no_write(record.cursor)))?;
+            let stopped = (!is_dry_run).then(Instant::now);
+            Verified { record, compared: None, expiring: None, stopped }
+        };
+        let Some(stopped) = stopped else { return Ok(CutOver::new(false, record, compared)) };
+        self.retry(|it| it.end(record, expiring.as_ref(), is_fenced))?;
         self.target.commit(record)?;
-        Ok(CutOver::new(true, record, compared))
+        let pause = is_fenced.then(|| stopped.elapsed());
+        Ok(CutOver { pause, ..CutOver::new(true, record, compared) })
     }
 
-    /// A pass from the target's positions, which must still be of the same copy and phase.
-    fn resume(&mut self, known: Record) -> Result<Replay<'static>> {
-        self.target.nodes.expect_no_eviction()?;
-        let record = self.position()?.filter(|it| (it.copy, it.phase) == (known.copy, known.phase));
-        record.map(Replay::after).ok_or(Halt::Displaced)
+    /// Compares both sides, and stops the source's writes if they are equal.
+    fn verify(&mut self, known: Record, stop: Stop, is_dry_run: bool) -> Result<Verified> {
+        let mut replay = self.resume(known)?;
+        if is_dry_run {
+            self.rehearse(Some(replay.applied))?;
+        } else {
+            self.catch_up(&mut replay)?;
+        }
+        let (mut comparison, mut stopped) =
+            (Comparison::of_export(self, replay, is_dry_run)?, None);
+        if !is_dry_run
+            && let Stop::Fence(limit) = stop
+            && let Some((keys, took)) = comparison.converge(limit)?
+        {
+            return Err(not_cut_over(
+                "failed to cut over within the pause",
+                "the source",
+                format!("comparing the {keys} keys written last takes {took:.1?}"),
+                "keep the application on the source; try at a quieter time, or raise --max-pause",
+            ));
+        }
+        if !is_dry_run && !comparison.differs() {
+            let began = Instant::now();
+            comparison.finish(stop)?;
+            stopped = (!comparison.differs()).then_some(began);
+        }
+        let Comparison { sides: Export { replay, expiring, .. }, found, .. } = comparison;
+        Ok(Verified {
+            record: replay.applied,
+            compared: Some(found),
+            expiring: Some(expiring),
+            stopped,
+        })
     }
 
-    fn catch_up(&mut self, replay: &mut Replay<'_>) -> Result<()> {
-        let now = self.origin.now()??;
-        self.drain(replay, now)
+    fn fence(&mut self) -> Result<()> {
+        self.target.status.note(
+            "stopping the source's writes; if this run fails, repeat it, or undo that with neoctl \
+             export --resume-writes",
+        );
+        self.origin.fence().map_err(unstoppable)
     }
 
-    /// Follows the source until it is quiet, and returns the target's position then.
-    fn wait_until_quiet(&mut self, record: Record, quiet: Quiet) -> Result<Record> {
+    /// Lifts the fence, unless another cut-over may have relied on it to end the export.
+    fn lift_fence(&mut self) {
+        let marker = self.target.nodes.reconnect().and_then(|()| self.target.marker());
+        if matches!(marker, Ok(None)) {
+            self.target.status.note(&match self.origin.lift_fence() {
+                Ok(()) => "the source takes writes again".to_owned(),
+                Err(why) => format!("the source may refuse writes until --resume-writes: {why}"),
+            });
+        }
+    }
+
+    /// Ends the export, and checks that the source has stayed as it was.
+    fn end(&mut self, record: Record, expiring: Option<&Expiring>, is_fenced: bool) -> Result<()> {
+        self.target.end(record, expiring)?;
+        self.expect_no_write(record.cursor)?;
+        if is_fenced && !fence::is_set(&self.origin.catalog()?, self.scope.namespace) {
+            let (why, hint) = ("another command has resumed them", "run the cut-over again");
+            return Err(not_cut_over("the source takes writes again", "the source", why, hint));
+        }
+        Ok(())
+    }
+
+    /// Follows the source until it is quiet.
+    fn wait_until_quiet(&mut self, record: Record, quiet: Quiet) -> Result<()> {
+        self.target.status.note("no difference was found; waiting for the source's writes to stop");
         let mut replay = self.resume(record)?;
         self.catch_up(&mut replay)?;
         let began = Instant::now();
@@ -162,14 +286,11 @@ impl Exporter<'_, '_> {
             if self.last_write != last_write {
                 quiet_since = Instant::now();
             } else if quiet_for >= quiet.period {
-                // A repeated cut-over checks the source from the oldest position on.
-                self.target.apply(&[], replay.applied, Idle::All)?;
-                let catalog = self.origin.catalog()?;
-                return self.load_libraries(&catalog).map(|()| replay.applied);
+                return Ok(());
             }
             if quiet_since - began > quiet.max_wait {
                 let latest = Id { position: self.last_write, ..record.cursor };
-                return Err(refused(
+                return Err(not_cut_over(
                     "the source is still written to",
                     "the source",
                     format!("its latest change is {latest}; the export has not been ended"),
@@ -185,7 +306,7 @@ impl Exporter<'_, '_> {
         while cursor.position < now.position || cursor.generation != now.generation {
             let page = self.origin.read(cursor, FEED_WAIT)??;
             if page.changes.iter().any(|change| is_write(&change.effect)) {
-                return Err(refused(
+                return Err(not_cut_over(
                     "the source was written to while the export ended",
                     "the source",
                     format!("the target may lack the changes after {ended}"),

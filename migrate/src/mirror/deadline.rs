@@ -9,9 +9,10 @@ use std::ops::Range;
 use bytes::Bytes;
 use neokv_encoding::slot::slot_of;
 
+use super::expiring::Expiring;
 use super::halt::Result;
 use super::nodes::{Nodes, Request};
-use crate::cutover::compare::{bytes, items, unsigned};
+use crate::compare::sides::{bytes, items, unsigned};
 
 /// It has room for deadlines until 2109, and ends below Redis's limit for fields, which is 2^46.
 const WINDOW: Range<u64> = 1 << 44..(1 << 44) + (1 << 42);
@@ -30,37 +31,60 @@ fn original(ms: u64) -> Option<u64> {
     WINDOW.contains(&ms).then(|| ms - WINDOW.start)
 }
 
+/// The deadline that one in the target has after the cut-over.
+pub(super) fn unshifted(ms: u64) -> u64 {
+    original(ms).unwrap_or(ms)
+}
+
+/// The deadline of a write, if it has one.
+pub(super) fn argument(words: &mut [Bytes]) -> Option<&mut Bytes> {
+    let index = match &*words {
+        [name, _, _, option, _] if *name == "set" && *option == "pxat" => 4,
+        [name, ..] if *name == "pexpireat" || *name == "hpexpireat" => 2,
+        _ => return None,
+    };
+    words.get_mut(index)
+}
+
 /// Shifts the deadline of a write, if it has one.
 pub(super) fn shift(words: &mut [Bytes]) {
-    let word = match words {
-        [name, _, _, option, ms] if *name == "set" && *option == "pxat" => ms,
-        [name, _, ms, ..] if *name == "pexpireat" || *name == "hpexpireat" => ms,
-        _ => return,
-    };
+    let Some(word) = argument(words) else { return };
     if let Some(ms) = str::from_utf8(word).ok().and_then(|ms| ms.parse().ok()) {
         *word = shifted(ms).to_string().into();
     }
 }
 
-/// Moves all shifted deadlines back.
-pub(super) fn restore(nodes: &mut Nodes<'_>) -> Result<()> {
-    let known = nodes.on_each(&["COMMAND", "INFO", "HPEXPIRETIME"])?;
-    let has_field_expiry = known.iter().flat_map(items).any(|command| !items(command).is_empty());
-    for database in nodes.databases()? {
-        nodes.scan(database, |nodes, keys| {
-            if has_field_expiry {
-                restore_hashes(nodes, database, &keys)?;
-            }
-            let times = keys.iter().map(|key| Request::new("PEXPIRETIME", key, &[]));
-            let times = nodes.pipeline(database, times)?;
-            let moves = keys.iter().zip(&times).filter_map(|(key, time)| {
-                let ms = original(unsigned(time)?)?.to_string();
-                Some(Request::new("PEXPIREAT", key, &[ms.as_bytes(), b"XX"]))
-            });
-            nodes.pipeline(database, moves).map(drop)
-        })?;
+/// Moves all shifted deadlines back. Unless their keys are known, it scans for them.
+pub(super) fn restore(nodes: &mut Nodes<'_>, known: Option<&Expiring>) -> Result<()> {
+    let has_field_expiry = nodes.has_field_expiry()?;
+    if let Some(known) = known {
+        return known.each(|(database, has_fields), keys| {
+            restore_keys(nodes, database, keys, has_fields && has_field_expiry)
+        });
     }
-    Ok(())
+    for database in nodes.databases()? {
+        nodes
+            .scan(database, |nodes, keys| restore_keys(nodes, database, &keys, has_field_expiry))?;
+    }
+    nodes.expect_no_moving_slot()
+}
+
+fn restore_keys(
+    nodes: &mut Nodes<'_>,
+    database: u64,
+    keys: &[Bytes],
+    with_fields: bool,
+) -> Result<()> {
+    if with_fields {
+        restore_hashes(nodes, database, keys)?;
+    }
+    let times = keys.iter().map(|key| Request::new("PEXPIRETIME", key, &[]));
+    let times = nodes.pipeline(database, times)?;
+    let moves = keys.iter().zip(&times).filter_map(|(key, time)| {
+        let ms = original(unsigned(time)?)?.to_string();
+        Some(Request::new("PEXPIREAT", key, &[ms.as_bytes(), b"XX"]))
+    });
+    nodes.pipeline(database, moves).map(drop)
 }
 
 /// Small hashes share their round trips, and the others are scanned.
@@ -114,7 +138,7 @@ mod tests {
 
     #[test]
     fn moving_back_twice_is_moving_back_once() {
-        let back = |ms| original(ms).unwrap_or(ms);
+        let back = unshifted;
         for ms in [1, 1_767_000_000_000, (1 << 42) - 1, 1 << 42, WINDOW.end, u64::MAX] {
             assert!(shifted(ms) >= 1 << 42);
             assert_eq!((back(shifted(ms)), back(back(shifted(ms)))), (ms, ms));

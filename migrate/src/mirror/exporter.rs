@@ -5,14 +5,17 @@ use std::time::{Duration, Instant};
 use neokv_encoding::catalog::{Catalog, LIBRARIES};
 use neokv_encoding::journal::{Change, Id, Position};
 use neokv_encoding::slot::SlotRange;
+use neokv_inspect::parts::Parts;
 
 use super::copy::Copier;
 use super::halt::{Halt, Result, failed};
+use super::lag::Lag;
 use super::nodes::unfit;
 use super::origin::{Cut, Origin, Scope, each_key};
+use super::probe::{self, Probe};
 use super::record::{MARKER, Phase, Record};
-use super::sink::{Flush, Idle, LOG_INTERVAL, Retry, Target, Write};
-use crate::cutover::compare::items;
+use super::sink::{Flush, Idle, Retry, Target, Write};
+use crate::compare::sides::items;
 use crate::error::MigrateError;
 use crate::now_ms;
 
@@ -76,17 +79,41 @@ impl<'o, 'a> Exporter<'o, 'a> {
         Exporter { origin, scope, target, last_write, libraries: None, counts }
     }
 
-    pub(super) fn follow(mut self, full_copy: bool, is_dry_run: bool) -> Result<Followed> {
+    pub(super) fn follow(
+        mut self,
+        full_copy: bool,
+        is_dry_run: bool,
+        lag: &Lag<'_>,
+    ) -> Result<Followed> {
         let resumed = self.retry(|it| it.check(full_copy))?;
         self.counts.is_resumed = resumed.is_some();
         if is_dry_run {
-            return Ok(self.counts);
+            return self.rehearse(resumed).map(|()| self.counts);
         }
         let copy = resumed.map_or_else(|| self.copy(), Ok)?.copy;
         self.target.patience = Duration::MAX;
-        self.retry(|it| it.follow_until_cut_over(copy))?;
+        lag.show_during(|| self.retry(|it| it.follow_until_cut_over(copy, lag)))?;
         self.target.status.note("stopped by a cut-over, whose exit code says whether it succeeded");
         Ok(self.counts)
+    }
+
+    /// Fails if the target would refuse the changes after a position, or without one a copy.
+    pub(super) fn rehearse(&mut self, position: Option<Record>) -> Result<()> {
+        let sink = std::mem::replace(&mut self.target.sink, Box::new(Probe::default()));
+        let outcome = self.retry(|it| {
+            // NeoKV takes no FUNCTION in a transaction.
+            if !it.target.nodes.is_neokv {
+                let words = ["FUNCTION", "RESTORE", ""].map(Into::into);
+                probe::queue(&mut it.target.nodes, 0, &words, "FUNCTION")?;
+            }
+            if let Some(position) = position {
+                return it.catch_up(&mut Replay::after(position));
+            }
+            let cut = it.origin.cut()??;
+            it.copy_keys(&cut.keyspace, it.new_record())
+        });
+        self.target.sink = sink;
+        outcome
     }
 
     /// Checks both sides before anything is deleted. Returns the position to resume from, if any.
@@ -170,11 +197,9 @@ impl<'o, 'a> Exporter<'o, 'a> {
         if self.target.nodes.is_neokv {
             self.retry(Self::enter_import_mode)?;
         }
-        let Scope { cluster, namespace, .. } = self.scope;
-        let copy = fastrand::u64(..);
-        let first = Record { cluster, namespace, copy, phase: Phase::Copying, cursor: Id::OLDEST };
+        let first = self.new_record();
         let emptied = first.at(Position::before(1));
-        self.target.status.note(&format!("copying namespace {namespace}"));
+        self.target.status.note(&format!("copying namespace {}", first.namespace));
         self.target.retry(|it| it.sink.reset(&mut it.nodes, first))?;
         self.target.retry(|it| {
             let all =
@@ -186,11 +211,7 @@ impl<'o, 'a> Exporter<'o, 'a> {
 
         let Cut { keyspace, start, holds } = self.retry(|it| Ok(it.origin.cut()??))?;
         let end = self.retry(|it| Ok(it.origin.now()??))?;
-        let mut copier = Copier::new(&mut self.target, emptied);
-        each_key(&keyspace, &self.scope, |key, elements| {
-            copier.key(key, elements, self.counts.keys).map(|()| self.counts.keys += 1)
-        })?;
-        copier.flush()?;
+        self.copy_keys(&keyspace, emptied)?;
         drop(keyspace);
 
         let joined = self.retry(|it| {
@@ -202,7 +223,22 @@ impl<'o, 'a> Exporter<'o, 'a> {
         self.target.retry(|it| it.apply(&[], following, Idle::All)).map(|()| following)
     }
 
-    fn follow_until_cut_over(&mut self, copy: u64) -> Result<()> {
+    /// The first record of a new copy.
+    fn new_record(&self) -> Record {
+        let Scope { cluster, namespace, .. } = self.scope;
+        let copy = fastrand::u64(..);
+        Record { cluster, namespace, copy, phase: Phase::Copying, cursor: Id::OLDEST }
+    }
+
+    fn copy_keys(&mut self, keyspace: &Parts, emptied: Record) -> Result<()> {
+        let mut copier = Copier::new(&mut self.target, emptied);
+        each_key(keyspace, &self.scope, |key, elements| {
+            copier.key(key, elements, self.counts.keys).map(|()| self.counts.keys += 1)
+        })?;
+        copier.flush()
+    }
+
+    fn follow_until_cut_over(&mut self, copy: u64, lag: &Lag<'_>) -> Result<()> {
         loop {
             let record = self.position()?;
             let why = "the position is gone: the target was flushed, or has lost its data";
@@ -213,7 +249,7 @@ impl<'o, 'a> Exporter<'o, 'a> {
                 Phase::Following if record.copy == copy => {}
                 _ => return Err(Halt::Displaced),
             }
-            match self.follow_from(record) {
+            match self.follow_from(record, lag) {
                 Err(Halt::Displaced) => self.target.nodes.reconnect()?,
                 outcome => return outcome,
             }
@@ -221,11 +257,10 @@ impl<'o, 'a> Exporter<'o, 'a> {
     }
 
     /// Returns only with an error.
-    fn follow_from(&mut self, record: Record) -> Result<()> {
+    fn follow_from(&mut self, record: Record, lag: &Lag<'_>) -> Result<()> {
         let mut replay = Replay::after(record);
         // The target may have lost them with its latest writes.
         self.libraries = None;
-        let mut logged = None::<Instant>;
         loop {
             self.target.nodes.expect_no_eviction()?;
             if self.target.nodes.lacks_import_mode()? {
@@ -241,17 +276,8 @@ impl<'o, 'a> Exporter<'o, 'a> {
             let next_poll = Instant::now() + POLL_INTERVAL.max(asked.elapsed() * 10);
             while Instant::now() < next_poll {
                 let latest = self.step(&mut replay)?;
-                let lag =
-                    Duration::from_millis(latest.map_or(0, |it| now_ms().saturating_sub(it.ms())));
-                let effects = self.counts.effects;
-                let text =
-                    || format!("following: {effects} effects, lag {:.1} s", lag.as_secs_f64());
-                let status = &mut self.target.status;
-                status.show(text);
-                if !status.has_line() && logged.is_none_or(|it| it.elapsed() >= LOG_INTERVAL) {
-                    logged = Some(Instant::now());
-                    status.note(&text());
-                }
+                let behind_ms = latest.map_or(0, |it| now_ms().saturating_sub(it.ms()));
+                lag.record(self.counts.effects, Duration::from_millis(behind_ms));
             }
         }
     }
@@ -265,6 +291,19 @@ impl<'o, 'a> Exporter<'o, 'a> {
             self.libraries = Some(payload);
         }
         Ok(())
+    }
+
+    /// A pass from the target's positions, which must still be of the same copy and phase.
+    pub(super) fn resume(&mut self, known: Record) -> Result<Replay<'static>> {
+        self.target.nodes.expect_no_eviction()?;
+        let record = self.position()?.filter(|it| (it.copy, it.phase) == (known.copy, known.phase));
+        record.map(Replay::after).ok_or(Halt::Displaced)
+    }
+
+    /// Applies all writes so far.
+    pub(super) fn catch_up(&mut self, replay: &mut Replay<'_>) -> Result<()> {
+        let now = self.origin.now()??;
+        self.drain(replay, now)
     }
 
     /// Applies the feed at least up to `end`.

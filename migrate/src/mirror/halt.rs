@@ -87,3 +87,14 @@ pub(super) fn failed(
     let (place, why) = (place.to_owned(), why.to_string());
     MigrateError::Failed { code: ErrorKind::Redis, what, place, why, hint }
 }
+
+/// The cut-over did not happen.
+pub(super) fn not_cut_over(
+    what: &'static str,
+    place: &str,
+    why: impl ToString,
+    hint: &'static str,
+) -> Halt {
+    let (place, why) = (place.to_owned(), why.to_string());
+    MigrateError::Failed { code: ErrorKind::CutOver, what, place, why, hint }.into()
+}

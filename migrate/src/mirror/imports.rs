@@ -174,10 +174,6 @@ impl Sink for Imports<'_> {
         Ok(())
     }
 
-    fn release(&mut self, nodes: &mut Nodes<'_>) -> Result<()> {
-        nodes.call((0, 0), &["IMPORTMODE", "OFF"]).map(drop)
-    }
-
     fn remove(&mut self, _: &mut Nodes<'_>) -> Result<()> {
         // They may be those of a later import.
         if self.records()?.iter().all(Option::is_none) {

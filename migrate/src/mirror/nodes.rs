@@ -8,7 +8,7 @@ use neokv_encoding::slot::{SLOTS, slot_of};
 use neokv_resp::client::{Value, encode_command};
 
 use super::halt::{Halt, Result, failed};
-use crate::cutover::compare::items;
+use crate::compare::sides::items;
 use crate::fence;
 use crate::follow::KEY_PREFIX;
 use crate::listing::{SCAN_COUNT, databases_in};
@@ -40,8 +40,13 @@ impl Request {
     /// A command whose key follows its name, which may be two words.
     pub(super) fn new(name: &str, key: &[u8], rest: &[&[u8]]) -> Request {
         let words = name.split(' ').map(str::as_bytes).chain([key]).chain(rest.iter().copied());
+        Request::routed(key, &words.collect::<Vec<_>>())
+    }
+
+    /// Any command about this key.
+    pub(super) fn routed(key: &[u8], words: &[&[u8]]) -> Request {
         let mut bytes = BytesMut::new();
-        encode_command(&words.collect::<Vec<_>>(), &mut bytes);
+        encode_command(words, &mut bytes);
         Request(slot_of(key), bytes)
     }
 }
@@ -152,6 +157,27 @@ impl<'a> Nodes<'a> {
         Ok(self.is_neokv && self.call((0, 0), &["IMPORTMODE"])? == Value::Integer(0))
     }
 
+    /// Fails if a scan may have missed the keys of a moving slot. Once the move is complete, the
+    /// next use of the slot's position fails with MOVED.
+    pub(super) fn expect_no_moving_slot(&mut self) -> Result<()> {
+        let is_migrating = |it: &Value| it.as_text().is_some_and(|it| it.contains("->-"));
+        if self.is_cluster && self.on_each(&["CLUSTER", "NODES"])?.iter().any(is_migrating) {
+            return Err(Halt::unavailable(&self.place, "a slot is being migrated"));
+        }
+        Ok(())
+    }
+
+    /// Whether the fields of a hash can expire there.
+    pub(super) fn has_field_expiry(&mut self) -> Result<bool> {
+        let known = self.on_each(&["COMMAND", "INFO", "HPEXPIRETIME"])?;
+        Ok(known.iter().flat_map(items).any(|command| !items(command).is_empty()))
+    }
+
+    /// The numbers of the masters.
+    pub(super) fn masters(&self) -> std::ops::Range<usize> {
+        0..self.addresses.len()
+    }
+
     pub(super) fn owner(&self, slot: u16) -> usize {
         self.owners.get(usize::from(slot)).copied().unwrap_or(0)
     }
@@ -184,7 +210,7 @@ impl<'a> Nodes<'a> {
     /// SELECT would run in another one.
     pub(super) fn expect_database(&mut self, database: u64) -> Result<()> {
         if !self.selectable.contains(&database) {
-            for master in 0..self.addresses.len() {
+            for master in self.masters() {
                 self.connection((master, 0), database)?;
             }
             self.selectable.insert(database);
@@ -204,7 +230,7 @@ impl<'a> Nodes<'a> {
     }
 
     pub(super) fn on_each(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Vec<Value>> {
-        (0..self.addresses.len()).map(|master| self.call((master, 0), words)).collect()
+        self.masters().map(|master| self.call((master, 0), words)).collect()
     }
 
     /// Runs commands on the masters of their slots. The only error among the replies is WRONGTYPE.
@@ -239,13 +265,25 @@ impl<'a> Nodes<'a> {
         database: u64,
         mut visit: impl FnMut(&mut Self, Vec<Bytes>) -> Result<()>,
     ) -> Result<()> {
-        for master in 0..self.addresses.len() {
+        for master in self.masters() {
             self.pages((master, database), &[b"SCAN"], |nodes, mut keys| {
                 keys.retain(|key| !key.starts_with(KEY_PREFIX.as_bytes()));
                 if keys.is_empty() { Ok(()) } else { visit(nodes, keys) }
             })?;
         }
         Ok(())
+    }
+
+    /// The next cursor and one page of a command that takes a cursor after these words.
+    pub(super) fn page(
+        &mut self,
+        place: (usize, u64),
+        command: &[&[u8]],
+        cursor: &str,
+    ) -> Result<(String, Vec<Bytes>)> {
+        let rest = [cursor, "COUNT", SCAN_COUNT].map(str::as_bytes);
+        let page = scan_page(&self.call(place, &[command, &rest].concat())?);
+        page.ok_or_else(|| Halt::refused(&self.place, "unexpected reply to a scan"))
     }
 
     /// Visits the pages of a command that takes a cursor after these words.
@@ -257,10 +295,7 @@ impl<'a> Nodes<'a> {
     ) -> Result<()> {
         let mut cursor = "0".to_owned();
         loop {
-            let rest = [&cursor, "COUNT", SCAN_COUNT].map(str::as_bytes);
-            let page = scan_page(&self.call(place, &[command, &rest].concat())?);
-            let (next, words) =
-                page.ok_or_else(|| Halt::refused(&self.place, "unexpected reply to a scan"))?;
+            let (next, words) = self.page(place, command, &cursor)?;
             visit(self, words)?;
             if next == "0" {
                 return Ok(());

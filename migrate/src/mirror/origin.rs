@@ -5,6 +5,7 @@ use std::io::{self, PipeReader};
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use neokv_encoding::catalog::Catalog;
 use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::journal::{Effect, Id, Page, Position};
@@ -31,6 +32,15 @@ pub trait Origin {
     fn read(&mut self, after: Id, wait: Duration) -> Answered<Page>;
     /// The current catalog.
     fn catalog(&mut self) -> Result<Catalog, MigrateError>;
+    /// Runs read commands in a stored database, and returns their encoded replies. Here and below,
+    /// the error is the cause in words.
+    fn run(&mut self, stored: u32, commands: &[Vec<Bytes>]) -> Result<Vec<Bytes>, String>;
+    /// Fails if its writes cannot be stopped now.
+    fn check_fence(&mut self) -> Result<(), String>;
+    /// Returns once no write to the namespace can succeed any more.
+    fn fence(&mut self) -> Result<(), String>;
+    /// Lets the namespace take writes again.
+    fn lift_fence(&mut self) -> Result<(), String>;
 }
 
 /// One namespace of one deployment.

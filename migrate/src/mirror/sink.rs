@@ -98,9 +98,6 @@ pub(super) trait Sink {
     /// Applies the flushes that directly follow `applied`, in the ranges that are before them.
     fn flush(&mut self, nodes: &mut Nodes<'_>, flushes: &[Flush], applied: Record) -> Result<()>;
 
-    /// Lets keys expire again.
-    fn release(&mut self, nodes: &mut Nodes<'_>) -> Result<()>;
-
     /// Removes the positions.
     fn remove(&mut self, nodes: &mut Nodes<'_>) -> Result<()>;
 }

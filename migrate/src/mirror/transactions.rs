@@ -58,16 +58,6 @@ fn on_positions(nodes: &mut Nodes<'_>, name: &str, rest: &[&[u8]]) -> Result<Vec
     nodes.pipeline(0, keys.map(|key| Request::new(name, key.as_bytes(), rest)))
 }
 
-/// Fails if a scan may have missed the keys of a moving slot. Once the move is complete, the next
-/// use of the slot's position fails with MOVED.
-fn expect_no_moving_slot(nodes: &mut Nodes<'_>) -> Result<()> {
-    let is_migrating = |it: &Value| it.as_text().is_some_and(|it| it.contains("->-"));
-    if nodes.is_cluster && nodes.on_each(&["CLUSTER", "NODES"])?.iter().any(is_migrating) {
-        return Err(Halt::unavailable(&nodes.place, "a slot is being migrated"));
-    }
-    Ok(())
-}
-
 impl Sink for Transactions {
     fn read(&mut self, nodes: &mut Nodes<'_>) -> Result<Vec<Option<Record>>> {
         let stored = on_positions(nodes, "GET", &[])?;
@@ -128,14 +118,9 @@ impl Sink for Transactions {
                 let writes: Vec<Write> = keys.into_iter().filter_map(deletion).collect();
                 self.apply(nodes, &writes, applied, Idle::None)
             })?;
-            expect_no_moving_slot(nodes)?;
+            nodes.expect_no_moving_slot()?;
         }
         Ok(())
-    }
-
-    fn release(&mut self, nodes: &mut Nodes<'_>) -> Result<()> {
-        deadline::restore(nodes)?;
-        expect_no_moving_slot(nodes)
     }
 
     fn remove(&mut self, nodes: &mut Nodes<'_>) -> Result<()> {
@@ -264,7 +249,7 @@ fn encode<'w>((range, writes): &Batch<'w>, stored: Record, goal: Record) -> (Byt
 }
 
 /// The words of a write. A pop becomes a trim, because its reply could have any size.
-fn for_redis(write: &Write) -> Vec<Bytes> {
+pub(super) fn for_redis(write: &Write) -> Vec<Bytes> {
     if let [name, key, count] = &write.words[..]
         && (name == "lpop" || name == "rpop")
         && let Some(count) = str::from_utf8(count).ok().and_then(|it| it.parse::<i64>().ok())

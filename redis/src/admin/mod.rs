@@ -38,6 +38,8 @@ pub struct Admin {
     pub(crate) loopback: Loopback,
     pub(crate) denials: crate::acl::DenialLog,
     pub(crate) pause: Pause,
+    /// The namespaces that have a [write fence](crate::fence).
+    pub(crate) fenced: arc_swap::ArcSwap<Vec<u32>>,
     pub(crate) gate: Gate,
     pub(crate) tracking: std::sync::Arc<crate::tracking::Tracking>,
     pub(crate) feed: std::sync::Arc<crate::feed::Feed>,

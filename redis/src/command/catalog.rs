@@ -1,13 +1,14 @@
 //! How a command changes the [catalog](crate::catalog).
 
 use neokv_encoding::audit::Actor;
-use neokv_encoding::catalog::{Catalog, LEVEL};
+use neokv_encoding::catalog::{Catalog, LEVEL, LIBRARIES};
 use neokv_meta::observe::logging;
 
 use crate::catalog::ChangeError;
 use crate::command::declare::SessionCx;
 use crate::command::{CommandResult, audit};
 use crate::error::CommandError;
+use crate::fence;
 use crate::host::Host;
 
 /// Changes the catalog atomically. The command's reply is what `edit` returns, and is sent once the
@@ -36,6 +37,12 @@ where
     let changed = changing(host, move |catalog: &mut Catalog| {
         let old = catalog.clone();
         let result = edit(catalog)?;
+        // Libraries are exported with the keys, so a change of them is a write too.
+        if let Some(namespace) = actor.namespace.filter(|it| fence::is_set(&old, *it))
+            && old.entries(namespace, LIBRARIES).ne(catalog.entries(namespace, LIBRARIES))
+        {
+            return Err(CommandError::custom(fence::REFUSAL));
+        }
         let records = audit::records(&actor, &old, catalog);
         records.iter().for_each(|record| catalog.audit(record.clone()));
         Ok((result, records))

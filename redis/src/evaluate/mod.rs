@@ -16,6 +16,7 @@
 //! commands.
 
 mod events;
+mod fenced;
 mod interests;
 mod observe;
 mod overtaken;
@@ -43,6 +44,7 @@ use neokv_resp::Reply;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use self::fenced::Fenced;
 pub use self::interests::Interests;
 use self::interests::tenure;
 use self::relays::Relays;
@@ -172,6 +174,9 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
         // No client is served during a restore, so nobody watches these rows.
         if let [LogCommand::Restore(_)] = commands {
             return false;
+        }
+        if Fenced::now(&self.services).concerns(commands) {
+            return true;
         }
         // A flush cannot be evaluated, but what it changes is known.
         if let [LogCommand::Client { namespace, command, .. }] = commands

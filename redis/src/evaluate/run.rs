@@ -14,6 +14,7 @@ use neokv_raftstore::{Evaluation, EvaluationContext, Outcome, Projection};
 use neokv_resp::Reply;
 
 use super::RedisEvaluator;
+use super::fenced::Fenced;
 use super::interests::{Tenure, tenure};
 use super::waiter::{End, Waiter};
 use super::watches::Watch;
@@ -23,6 +24,7 @@ use crate::command::table::Declared;
 use crate::command::{CommandResult, Handler, args, pubsub, scan};
 use crate::error::CommandError;
 use crate::feed::ONLY_XREAD;
+use crate::fence::REFUSAL;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
 use crate::namespace::{DATABASES, in_database};
 use crate::pubsub::Message;
@@ -50,6 +52,7 @@ pub(super) struct Run<'e> {
     pub(super) aborted: Option<Reply>,
     /// The keys that the current request has read, if its client wants to know.
     pub(super) read_keys: Option<BTreeSet<Bytes>>,
+    fenced: Fenced<'e>,
 }
 
 /// What happens outside the data if the entry takes effect.
@@ -88,6 +91,7 @@ impl<'e> Run<'e> {
             holds_writes: true,
             aborted: None,
             read_keys: None,
+            fenced: Fenced::now(&evaluator.services),
         }
     }
 
@@ -199,6 +203,9 @@ impl<'e> Run<'e> {
 
     /// Runs a data command whose keys are in the Region.
     pub(super) fn command(&mut self, statement: &Statement) -> CommandResult {
+        if self.fenced.refuses(statement) {
+            return Err(CommandError::custom(REFUSAL));
+        }
         let slots = self.cx.descriptor.slots;
         let is_here = match statement.command.scope() {
             Scope::EveryRegion(_) => slots == SlotRange::ALL,
@@ -279,6 +286,10 @@ impl<'e> Run<'e> {
         }
         if !holds {
             return Ok(Reply::NilArray);
+        }
+        if statements.iter().any(|it| self.fenced.refuses(it)) {
+            let text = format!("EXECABORT Transaction discarded because of: {REFUSAL}");
+            return Err(CommandError::custom(text));
         }
         let quota = statements.first().and_then(|it| services.tenants().time_limit(it.namespace));
         let (began, limit) = (Instant::now(), quota.unwrap_or(TIME_LIMIT));

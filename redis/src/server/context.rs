@@ -231,6 +231,7 @@ impl Context {
             let Some(context) = context.upgrade() else { return };
             apply_settings(&*context, catalog);
             apply_users(&*context, catalog);
+            context.services.admin.fenced.store(crate::fence::namespaces(catalog).into());
             context.services.scripts.learn_libraries(catalog);
         });
     }

@@ -113,7 +113,8 @@ impl Traffic for Context {
     }
 
     fn journal(&self, request: &[u8]) -> Option<Vec<u8>> {
-        super::feed::tools::answer(self, request)
+        super::execution::cutover::answer(self, request)
+            .or_else(|| super::feed::tools::answer(self, request))
     }
 
     fn not_ready(&self) -> Vec<String> {

@@ -77,7 +77,7 @@ pub use self::connection::threads::Threads;
 pub use self::connection::{buffers, listener, output, pressure, stream, threads, tls};
 pub use self::context::{Context, ContextSource, ServerLimits};
 #[doc(hidden)]
-pub use self::execution::restore;
+pub use self::execution::{cutover, restore};
 pub use self::execution::{reads, writes};
 pub use self::routing::destination;
 pub use crate::compat::server::*;

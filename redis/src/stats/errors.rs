@@ -25,6 +25,7 @@ pub(crate) const PUBLIC_CODES: &[&str] = &[
     "NOGROUP",
     "NOPERM",
     "NOPROTO",
+    "NOREPLICAS",
     "NOSCRIPT",
     "NOTBUSY",
     "OOM",

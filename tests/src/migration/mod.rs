@@ -185,7 +185,8 @@ impl Run<'_> {
         self.measure_lag()?;
         progress("cutting over");
         let (start, limit) = (Instant::now(), format!("{}ms", self.plan.max_pause.as_millis()));
-        let mut cutover = self.neoctl(&["import", "--cut-over", "--max-pause", &limit])?;
+        let mut cutover =
+            self.neoctl(&["import", "--cut-over", "--allow-uncompared", "--max-pause", &limit])?;
         self.until("the cut-over", |_| import.has_succeeded().and(cutover.has_succeeded()))?;
         (self.summary.cutover, self.summary.cutover_rss) = (start.elapsed(), cutover.peak_rss());
         progress(cutover.output().trim_end());

@@ -88,13 +88,13 @@ fn answer(job: &Job, outcome: Outcome) -> CutOver {
         from: job.place.clone(),
         dry_run: job.options.is_dry_run,
         is_cut_over: outcome.is_cut_over,
-        keys: Number(outcome.keys),
+        keys: Number(outcome.compared.keys),
         keys_in_pause: Number(outcome.pause.map_or(0, |(_, keys)| keys as u64)),
         pause_ms: outcome.pause.map(|(time, _)| milliseconds(time)),
         uncompared_ms: outcome.uncompared.map(milliseconds),
         source_refuses_writes: outcome.source_refuses_writes,
-        undecided: Number(outcome.undecided as u64),
-        differences: outcome.differences.into_iter().map(DifferingKey::new).collect(),
+        undecided: Number(outcome.compared.undecided),
+        differences: outcome.compared.differences.into_iter().map(DifferingKey::new).collect(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use neokv_backup::cut::{self, Cut};
 use neokv_backup::error::BackupError;
 use neokv_backup::feed::{Clocks, Feed};
@@ -10,11 +11,13 @@ use neokv_encoding::catalog::Catalog;
 use neokv_encoding::journal::feed::FeedError;
 use neokv_encoding::journal::{self, Id};
 use neokv_migrate::error::MigrateError;
-use neokv_migrate::mirror::{self, Answered, Job, Origin, Quiet, Scope};
+use neokv_migrate::mirror::{self, Answered, Job, Origin, Quiet, Scope, Stop};
 use neokv_migrate::target::WritePermit;
+use neokv_redis::fence;
 use serde::Serialize;
 
 use super::cutover::DifferingKey;
+use super::source_stores::SourceStores;
 use super::{Stderr, export};
 use crate::args::{Export, Globals};
 use crate::code::Exit;
@@ -50,11 +53,38 @@ struct CutOver {
     position: String,
     /// Null if nothing was compared.
     keys: Option<Number>,
-    /// Keys of which only the type, the length and the deadline were compared.
+    /// Always 0: no key is compared only by its length. Scripts may still read the field.
     large_keys: Number,
-    /// Keys that differed, but were being written.
+    /// Keys that differed, but were being written. Only a dry run or a difference leaves any.
     undecided: Number,
     differences: Vec<DifferingKey>,
+    /// For how long neither side could take writes. Null unless the source now refuses them.
+    pause_ms: Option<Number>,
+}
+
+/// What `--resume-writes` has found.
+#[derive(Serialize)]
+struct Resumed {
+    namespace: u32,
+    dry_run: bool,
+    was_stopped: bool,
+}
+
+/// Lifts the fence that a cut-over has left.
+pub(super) fn resume_writes(
+    args: &Globals,
+    options: &Export,
+    environment: &mut Environment<'_>,
+) -> Result<Exit, CliError> {
+    let mut source = Source::open(args, options, environment)?;
+    let namespace = source.scope.namespace;
+    let was_stopped = fence::is_set(&source.catalog()?, namespace);
+    let plan = Plan::new(format!("let namespace {namespace} take writes again"));
+    if plan.allow(args.guard, environment)?.is_some() {
+        source.lift_fence().map_err(|why| CliError::local("resume the writes", why))?;
+    }
+    let answer = Resumed { namespace, dry_run: args.guard.dry_run, was_stopped };
+    print(&answer, None, &args.output, environment)
 }
 
 pub(super) fn run(
@@ -68,6 +98,9 @@ pub(super) fn run(
     let job = Job::new(url, options.tls(), password, args.target.cluster.timeout)?;
     let (to, dry_run) = (job.place.clone(), args.guard.dry_run);
     let plan = Plan::new(match (options.cut_over, options.full_copy) {
+        (true, _) if !options.keep_source_writable && !options.without_source => {
+            format!("make the namespace refuse all writes, and end the export to {to}")
+        }
         (true, _) => format!("end the export to {to}, and let its keys expire"),
         (false, true) => format!("delete the keys and functions of {to}, and export to it"),
         (false, false) => format!("write the keys of a namespace and their changes to {to}"),
@@ -85,7 +118,12 @@ pub(super) fn run(
         return print(&answer, None, &args.output, environment);
     }
     let quiet = Quiet { period: options.quiet_period, max_wait: options.max_wait };
-    let origin = source.as_mut().map(|it| (it as &mut dyn Origin, quiet));
+    let stop = if options.keep_source_writable {
+        Stop::Quiet(quiet)
+    } else {
+        Stop::Fence(options.max_pause)
+    };
+    let origin = source.as_mut().map(|it| (it as &mut dyn Origin, stop));
     let outcome = job.cut_over(origin, permit, progress)?;
     let keys = outcome.compared.as_ref().map(|it| Number(it.keys));
     let compared = outcome.compared.unwrap_or_default();
@@ -97,8 +135,9 @@ pub(super) fn run(
         is_broken: outcome.is_broken,
         position: outcome.position.to_string(),
         keys,
-        large_keys: Number(compared.large_keys),
+        large_keys: Number(0),
         undecided: Number(compared.undecided),
+        pause_ms: outcome.pause.map(|it| Number(it.as_millis().try_into().unwrap_or(u64::MAX))),
         differences: compared.differences.into_iter().map(DifferingKey::new).collect(),
     };
     print(&answer, None, &args.output, environment)
@@ -108,6 +147,7 @@ pub(super) fn run(
 struct Source<'a> {
     target: &'a dyn Target,
     feed: Feed<'a>,
+    stores: SourceStores<'a>,
     scope: Scope,
 }
 
@@ -125,7 +165,7 @@ impl<'a> Source<'a> {
         let identity = cut.keyspace.read(|parts| parts.first()?.0.identity);
         let cluster = identity.map_or(0, |it| it.cluster_id);
         let scope = Scope { cluster, namespace, databases: export::databases(&cut, namespace)? };
-        Ok(Source { target, feed, scope })
+        Ok(Source { target, feed, stores: SourceStores::new(target), scope })
     }
 }
 
@@ -165,6 +205,37 @@ impl Origin for Source<'_> {
         let stopped = || CliError::local("read the catalog", "the server is not running");
         Ok(server_catalog::ask(&self.target.session().map_err(passed)?.ok_or_else(stopped)?)?)
     }
+
+    fn run(&mut self, stored: u32, commands: &[Vec<Bytes>]) -> Result<Vec<Bytes>, String> {
+        self.stores.read(stored, commands)
+    }
+
+    fn check_fence(&mut self) -> Result<(), String> {
+        self.stores.check_fence()
+    }
+
+    fn fence(&mut self) -> Result<(), String> {
+        self.stores.set_fence(self.scope.namespace, true)?;
+        self.stores.confirm_fence(self.scope.namespace)
+    }
+
+    fn lift_fence(&mut self) -> Result<(), String> {
+        self.stores.set_fence(self.scope.namespace, false)
+    }
+}
+
+impl Answer for Resumed {
+    const SCHEMA: &'static str = "export-resume-writes";
+
+    fn page(&self, page: &mut Page) {
+        page.facts(&[("namespace", self.namespace.to_string(), "")]);
+        page.blank();
+        page.text(match (self.was_stopped, self.dry_run) {
+            (false, _) => "Its writes were not stopped.",
+            (true, true) => "Dry run: it still refuses writes.",
+            (true, false) => "It takes writes again. It lacks any that the target has taken.",
+        });
+    }
 }
 
 impl Answer for Followed {
@@ -174,8 +245,12 @@ impl Answer for Followed {
         page.facts(&[
             ("to", self.to.clone(), ""),
             ("namespace", self.namespace.to_string(), ""),
-            ("keys", self.keys.to_string(), "copied"),
-            ("effects", self.effects.to_string(), "followed"),
+            ("keys", self.keys.to_string(), if self.dry_run { "checked" } else { "copied" }),
+            (
+                "effects",
+                self.effects.to_string(),
+                if self.dry_run { "checked" } else { "followed" },
+            ),
         ]);
         if self.dry_run {
             page.blank();
@@ -198,12 +273,11 @@ impl Answer for CutOver {
         let mut facts =
             vec![("to", self.to.clone(), ""), ("position", self.position.clone(), remark)];
         facts.extend(self.keys.map(|keys| ("keys", keys.to_string(), "compared")));
-        let limits = [
-            ("large", self.large_keys, "keys compared only by type, length and deadline"),
-            ("undecided", self.undecided, "keys were being written, and could not be compared"),
-        ];
-        let limits = limits.into_iter().filter(|(_, count, _)| count.0 > 0);
-        facts.extend(limits.map(|(name, count, remark)| (name, count.to_string(), remark)));
+        facts.extend(self.pause_ms.map(|ms| ("pause", format!("{ms} ms"), "")));
+        if self.undecided.0 > 0 {
+            let remark = "keys were being written; only the pause of a cut-over can compare them";
+            facts.push(("undecided", self.undecided.to_string(), remark));
+        }
         page.facts(&facts);
         page.blank();
         DifferingKey::list(&self.differences, page);
@@ -212,6 +286,10 @@ impl Answer for CutOver {
             (false, true, _) => "Dry run: nothing was changed.",
             (false, false, true) => {
                 "The export has ended. The target may lack the changes after that position."
+            }
+            (false, false, false) if self.pause_ms.is_some() => {
+                "Both sides are equal, and the source refuses writes. Point the application at \
+                 the target."
             }
             (false, false, false) => {
                 "The export has ended. Later writes to the source are not copied. Point the \

@@ -18,6 +18,8 @@
 //! | [`indexer`] | building the rank indexes that queries need |
 
 pub(crate) mod blocking;
+#[doc(hidden)]
+pub mod cutover;
 pub(crate) mod flush;
 pub(crate) mod gathered;
 pub(crate) mod immediate;

@@ -119,12 +119,10 @@ fn bullmq_moves_in_from_redis_and_back_and_finishes_every_job() {
         assert_eq!(ask(&mut client, "CONFIG SET min-replicas-to-write 0"), "OK");
         let mut export = run_until("export --follow --full-copy --to", "following");
         work();
-        let mut cut_over = run_until("export --cut-over --quiet-period=3s --to", "waiting");
-        // While it is locked, the balancer serves no new connection.
-        let mut held = balancer.lock().unwrap();
-        held.switch_to(address.clone());
-        wait_until("the cut-over ends", || cut_over.has_succeeded().unwrap());
-        drop(held);
+        // The producer and the worker go on, and repeat the writes that are refused.
+        cluster.neoctl(&format!("export --to=redis://{address} --cut-over")).unwrap();
+        wait_until("a write is refused", || cluster.says(0, "INFO errorstats", "NOREPLICAS"));
+        balancer.lock().unwrap().switch_to(address.clone());
         wait_until("the export ends", || export.has_succeeded().unwrap());
         work();
 

@@ -9,11 +9,12 @@ use super::*;
 use crate::support::info;
 
 /// With [`LARGE`], a value of every type that is compared in pages.
-const LARGE_SETS: &str = "EVAL \"for i = 1, 200 do local v = i .. ('x'):rep(25000) \
-    redis.call('sadd', 'large:set', v) redis.call('zadd', 'large:zset', i / 7, v) end\" 0";
+pub(super) const LARGE_SETS: &str = "EVAL \"for i = 1, 200 do local v = i .. ('x'):rep(25000) \
+    redis.call('sadd', 'large:set', v) redis.call('zadd', 'large:zset', i / 7, v) end \
+    redis.call('copy', 'large:stream', 'large:claimed')\" 0";
 
 /// A change of the target, and the key and the difference that it causes.
-const DAMAGE: &[(&str, &str, &str)] = &[
+pub(super) const DAMAGE: &[(&str, &str, &str)] = &[
     ("DEL int8", "int8", "only_in_source"),
     ("SET extra 1", "extra", "only_in_target"),
     ("SUNIONSTORE int16 set", "int16", "type"),
@@ -39,6 +40,7 @@ const DAMAGE: &[(&str, &str, &str)] = &[
         "value",
     ),
     ("XACK large:stream readers 2", "large:stream", "value"),
+    ("XCLAIM large:claimed readers eve 0 2 JUSTID", "large:claimed", "value"),
     ("FUNCTION DELETE shop", "shop", "library"),
     ("SELECT 3", "", ""),
     ("SADD members b", "members", "value"),
@@ -60,8 +62,12 @@ fn follow(server: &Server, source: &Server, from: &str) -> Tool {
 
 /// The keys that a cut-over names, each with its difference.
 fn differences(server: &Server, from: &str) -> Vec<String> {
-    let words = ["import", "--cut-over", from, "-w", "--timeout=60s"];
-    let output = neoctl(server, &words).output().unwrap();
+    named_differences(server, &["import", "--cut-over", from, "-w", "--timeout=60s"])
+}
+
+/// The same for the cut-over with these arguments.
+pub(super) fn named_differences(server: &Server, words: &[&str]) -> Vec<String> {
+    let output = neoctl(server, words).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{}", stderr(&output));
     let printed: Json = serde_json::from_slice(&output.stdout).unwrap();
     let found = printed["answer"]["differences"].as_array().unwrap().iter();

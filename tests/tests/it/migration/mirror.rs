@@ -1,5 +1,7 @@
 //! `export --follow` and `export --cut-over`: every kind of target, kills, expiry and refusals.
 
+mod cutover;
+
 use neokv_tests::migration::Tool;
 use neokv_tests::oracle::Oracle;
 
@@ -147,7 +149,8 @@ fn every_effect_is_applied_once_through_kills_a_flush_and_a_second_exporter() {
             for _ in 0..5 {
                 catch_up(&mut second, &source, &target);
             }
-            let words = ["--cut-over", "--quiet-period=1h", "--max-wait=200ms"];
+            let words =
+                ["--cut-over", "--keep-source-writable", "--quiet-period=1h", "--max-wait=200ms"];
             assert_fails(start(&source, &target, &words), "still written to");
             catch_up(&mut tool, &source, &target);
         });
@@ -293,6 +296,8 @@ fn what_would_leave_the_sides_different_stops_it() {
     assert_fails(start(&source, &target, CUT_OVER), "NOPERM");
     assert_fails(start(&source, &target, &["--follow"]), "a cut-over has not finished");
     run_all(&mut theirs, &["ACL SETUSER default +command"]);
+    assert!(ask(&mut client, "SET late 1").starts_with("-NOREPLICAS"));
+    succeed(&source, &["export", "--resume-writes", "-w"]);
     run_all(&mut client, &["SET late 1"]);
     for _ in 0..2 {
         assert_fails(start(&source, &target, CUT_OVER), "written to while the export ended");
@@ -406,9 +411,22 @@ fn a_cluster_is_source_and_target_through_a_split_and_the_loss_of_a_leader() {
             let before = theirs.insist(&["LLEN", key]).unwrap();
             wait_for(&mut tool, "more", |_| theirs.insist(&["LLEN", key]).unwrap() != before);
         }
+        // The dead store could come back as a leader that knows of no fence.
+        let refusal = cluster.neoctl(&format!("{export} --cut-over")).unwrap_err().to_string();
+        assert!(refusal.contains("failed to stop the source's writes"), "{refusal}");
+        cluster.restart(victim).unwrap();
+        cluster.wait_until_ok().unwrap();
+        cluster.neoctl(&format!("{export} --cut-over")).unwrap();
     });
-    cluster.neoctl(&format!("{export} --cut-over")).unwrap();
+    let leader = cluster.busiest().unwrap();
+    cluster.kill(leader).unwrap();
     for key in keys {
+        until("the refusal", || {
+            format!("{:?}", client.call(key, &["RPUSH", key, "x"])).contains("NOREPLICAS")
+        });
         assert_eq!(theirs.insist(&["LLEN", key]).unwrap(), client.insist(&["LLEN", key]).unwrap());
+        assert_eq!(show(&theirs.insist(&["SET", key, "1"]).unwrap()), "OK");
     }
+    cluster.neoctl("export --namespace=1 --resume-writes").unwrap();
+    assert_eq!(show(&client.insist(&["SET", "a", "1"]).unwrap()), "OK");
 }

@@ -7,18 +7,27 @@ use sha2::{Digest as _, Sha256};
 const HLL_HEADER_BYTES: usize = 16;
 const HLL_REGISTERS: usize = 1 << 14;
 
-/// The type and the digest of a value. Hash fields that expire by `horizon_ms` are left out, and a
-/// hash that has no others is `None`.
-pub(crate) fn of_payload(
+/// A value in the form in which it is compared.
+pub(super) enum Content {
+    Digest(ValueType, u128),
+    /// The text of a document, which may equal another one whose numbers are rounded differently.
+    Json(Vec<u8>),
+}
+
+/// The content of a value. `deadline` translates the times of hash fields. Those that then expire
+/// by `horizon_ms` are left out, and a hash that has no others is `None`.
+pub(super) fn of_payload(
     payload: &[u8],
     limit: usize,
     horizon_ms: u64,
-) -> Result<Option<(ValueType, u128)>, Error> {
+    deadline: impl Fn(u64) -> u64,
+) -> Result<Option<Content>, Error> {
     let dump = Dump::open(payload, limit)?;
     let (kind, mut string) = (dump.value_type(), Vec::new());
     // A sum does not depend on the order. Where that matters, the terms include their positions.
     let (mut sum, mut elements) = (0_u128, 0_u64);
     dump.elements_with_expiry(|element, expire_ms| {
+        let expire_ms = expire_ms.map(&deadline);
         let term = match element {
             _ if expire_ms.is_some_and(|expire_ms| expire_ms <= horizon_ms) => return Ok(()),
             Element::Bytes(part) => {
@@ -43,33 +52,12 @@ pub(crate) fn of_payload(
     })?;
     if kind == ValueType::String {
         let registers = hll_registers(&string).map(|registers| hash(&[b"HYLL", &registers]));
-        return Ok(Some((kind, registers.unwrap_or_else(|| hash(&[&string])))));
+        return Ok(Some(Content::Digest(kind, registers.unwrap_or_else(|| hash(&[&string])))));
     }
     if kind == ValueType::Json {
-        let parsed = serde_json::from_slice(&string);
-        return Ok(Some((kind, parsed.map_or_else(|_| hash(&[&string]), |it| of_json(&it)))));
+        return Ok(Some(Content::Json(string)));
     }
-    Ok((elements > 0).then_some((kind, sum)))
-}
-
-/// Leaves out the order of members and the spelling of numbers, in which servers differ.
-fn of_json(value: &serde_json::Value) -> u128 {
-    use serde_json::Value::{Array, Number, Object};
-    let term = |place: &[u8], child| hash(&[place, &of_json(child).to_be_bytes()]);
-    match value {
-        Array(all) => (0_u64..)
-            .zip(all)
-            .map(|(at, it)| term(&at.to_be_bytes(), it))
-            .fold(1, u128::wrapping_add),
-        Object(all) => {
-            all.iter().map(|(name, it)| term(name.as_bytes(), it)).fold(2, u128::wrapping_add)
-        }
-        // Rust prints 1.0 as 1.
-        Number(number) if let Some(double) = number.as_f64().filter(|_| number.is_f64()) => {
-            hash(&[double.to_string().as_bytes()])
-        }
-        scalar => hash(&[scalar.to_string().as_bytes()]),
-    }
+    Ok((elements > 0).then_some(Content::Digest(kind, sum)))
 }
 
 /// Leaves out times, counters and idle consumers, which Redis does not replicate exactly.
@@ -120,19 +108,4 @@ fn hll_registers(string: &[u8]) -> Option<Vec<u8>> {
         _ => return None,
     }
     (registers.len() == HLL_REGISTERS).then_some(registers)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn documents_are_compared_by_value() {
-        let digest = |text| super::of_json(&serde_json::from_str(text).unwrap());
-        let first = digest(r#"{"a":[1,2],"b":100}"#);
-        assert_eq!(first, digest(r#"{ "b": 1e2, "a": [1.0, 2] }"#));
-        for other in
-            [r#"{"a":[2,1],"b":100}"#, r#"{"b":[1,2],"a":100}"#, r#"{"a":[1,2],"b":"100"}"#]
-        {
-            assert_ne!(first, digest(other), "{other}");
-        }
-    }
 }

@@ -2,9 +2,7 @@
 
 use neokv_resp::client::Value;
 
-use super::compare::{Difference, Sides, bytes, horizon_ms, items, unsigned};
-use super::source::Request;
-use crate::error::MigrateError;
+use super::sides::{Difference, Request, Rules, Side, Sides, bytes, horizon_ms, items, unsigned};
 use crate::live::scan_page;
 
 const PAGE_BYTES: u64 = 1 << 20;
@@ -14,81 +12,67 @@ const MAX_PAGE_ELEMENTS: u64 = 2048;
 const NO_EXPIRY: i64 = -1;
 
 /// One key on both sides.
-struct Pages<'p, 'a> {
-    sides: &'p mut Sides<'a>,
-    database: u64,
-    key: &'p [u8],
+pub(super) struct Pages<'p, S> {
+    pub sides: &'p mut S,
+    pub rules: &'p Rules,
+    pub database: u64,
+    pub key: &'p [u8],
     /// The estimate of MEMORY USAGE.
-    bytes: u64,
+    pub bytes: u64,
 }
 
-#[derive(Clone, Copy)]
-enum Side {
-    Source,
-    Target,
-}
-
-impl Sides<'_> {
-    pub(super) fn compare_large(
-        &mut self,
-        database: u64,
-        key: &[u8],
-        bytes: u64,
-    ) -> Result<Option<Difference>, MigrateError> {
-        let skips_unsupported = self.options.skip_unsupported;
-        let mut pages = Pages { sides: self, database, key, bytes };
-        let (kinds, expiries) = (pages.both("TYPE", &[])?, pages.both("PEXPIRETIME", &[])?);
+impl<S: Sides> Pages<'_, S> {
+    /// How the key differs, if it does.
+    pub(super) fn compare(&mut self) -> Result<Option<Difference>, S::Error> {
+        let kinds = self.both("TYPE", &[])?;
+        let [their_expiry, our_expiry] = self.both("PEXPIRETIME", &[])?.each_ref().map(unsigned);
+        let our_expiry = our_expiry.map(self.rules.target_deadline);
         let horizon = horizon_ms();
-        let kind_of = |kind: &'_ Value, expiry: &Value| match unsigned(expiry) {
+        let kind_of = |kind: &'_ Value, expiry: Option<u64>| match expiry {
             Some(expire_ms) if expire_ms <= horizon => "none".to_owned(),
             _ => kind.as_text().unwrap_or_default().to_owned(),
         };
-        let ([theirs, ours], [their_expiry, our_expiry]) = (&kinds, &expiries);
-        let (theirs, ours) = (kind_of(theirs, their_expiry), kind_of(ours, our_expiry));
+        let (theirs, ours) = (kind_of(&kinds[0], their_expiry), kind_of(&kinds[1], our_expiry));
         let is_supported = ["string", "list", "hash", "set", "zset", "stream"].contains(&&*theirs);
         let is_equal = match (theirs.as_str(), ours.as_str()) {
             ("none", "none") => return Ok(None),
             // A hash ends with its last field, which may have expired on one side only.
-            ("hash", "none") | ("none", "hash") if kinds[0] != kinds[1] && pages.hash()? => {
+            ("hash", "none") | ("none", "hash") if kinds[0] != kinds[1] && self.hash()? => {
                 return Ok(None);
             }
-            // A document has no pages, and its size is limited.
-            ("ReJSON-RL", _) => {
-                return Ok(pages.sides.compare_small(database, &[key])?.pop().map(|(_, it)| it));
-            }
-            (_, "none") if skips_unsupported && !is_supported => return Ok(None),
+            (_, "none") if self.rules.skips_unsupported && !is_supported => return Ok(None),
             (_, "none") => return Ok(Some(Difference::OnlyInSource)),
             ("none", _) => return Ok(Some(Difference::OnlyInTarget)),
-            ("string", "string") => pages.ranges("STRLEN", "GETRANGE", PAGE_BYTES)?,
-            ("list", "list") => pages.ranges("LLEN", "LRANGE", MAX_PAGE_ELEMENTS)?,
-            ("hash", "hash") => pages.hash()?,
-            ("set", "set") => pages.set()?,
-            ("zset", "zset") => pages.sorted_set()?,
-            ("stream", "stream") => pages.stream()?,
+            ("string", "string") => self.ranges("STRLEN", "GETRANGE", PAGE_BYTES)?,
+            ("list", "list") => self.ranges("LLEN", "LRANGE", MAX_PAGE_ELEMENTS)?,
+            ("hash", "hash") => self.hash()?,
+            ("set", "set") => self.set()?,
+            ("zset", "zset") => self.sorted_set()?,
+            ("stream", "stream") => self.stream()?,
             _ => return Ok(Some(Difference::Type)),
         };
-        let has_expired = |expiry| unsigned(expiry).is_some_and(|ms| ms <= horizon_ms());
-        if expiries.iter().all(has_expired) {
+        let has_expired = |expiry: Option<u64>| expiry.is_some_and(|ms| ms <= horizon_ms());
+        if has_expired(their_expiry) && has_expired(our_expiry) {
             return Ok(None);
         } else if !is_equal {
             return Ok(Some(Difference::Value));
         }
         Ok((their_expiry != our_expiry).then_some(Difference::Expiry))
     }
-}
 
-impl Pages<'_, '_> {
-    fn both(&mut self, name: &str, rest: &[&[u8]]) -> Result<[Value; 2], MigrateError> {
+    fn both(&mut self, name: &str, rest: &[&[u8]]) -> Result<[Value; 2], S::Error> {
         let replies = self.sides.both(self.database, &[Request::new(name, self.key, rest)])?;
         Ok(replies.map(only))
     }
 
-    fn target(&mut self, name: &str, rest: &[&[u8]]) -> Result<Value, MigrateError> {
-        self.sides.read_target(self.database, &[Request::new(name, self.key, rest)]).map(only)
+    fn target(&mut self, name: &str, rest: &[&[u8]]) -> Result<Value, S::Error> {
+        self.sides
+            .read(Side::Target, self.database, &[Request::new(name, self.key, rest)])
+            .map(only)
     }
 
     /// The length and the elements per page, if both sides have the same length.
-    fn length(&mut self, name: &str, most: u64) -> Result<Option<(u64, u64)>, MigrateError> {
+    fn length(&mut self, name: &str, most: u64) -> Result<Option<(u64, u64)>, S::Error> {
         let [theirs, ours] = self.both(name, &[])?;
         let length = unsigned(&theirs).filter(|_| theirs == ours);
         Ok(length.map(|length| (length, self.step(length, most))))
@@ -99,7 +83,7 @@ impl Pages<'_, '_> {
     }
 
     /// A string or a list, by ranges of indexes.
-    fn ranges(&mut self, length: &str, range: &str, most: u64) -> Result<bool, MigrateError> {
+    fn ranges(&mut self, length: &str, range: &str, most: u64) -> Result<bool, S::Error> {
         let Some((length, step)) = self.length(length, most)? else { return Ok(false) };
         for page in 0..length.div_ceil(step) {
             let [first, last] = [page * step, page * step + step - 1].map(|it| it.to_string());
@@ -115,8 +99,8 @@ impl Pages<'_, '_> {
     fn scan(
         &mut self,
         [length, scan]: [&str; 2],
-        is_in_target: impl FnMut(&mut Self, &[&[u8]]) -> Result<bool, MigrateError>,
-    ) -> Result<bool, MigrateError> {
+        is_in_target: impl FnMut(&mut Self, &[&[u8]]) -> Result<bool, S::Error>,
+    ) -> Result<bool, S::Error> {
         let Some((_, step)) = self.length(length, MAX_PAGE_ELEMENTS)? else { return Ok(false) };
         self.each_page((Side::Source, scan, step), is_in_target)
     }
@@ -125,16 +109,13 @@ impl Pages<'_, '_> {
     fn each_page(
         &mut self,
         (side, scan, step): (Side, &str, u64),
-        mut is_equal: impl FnMut(&mut Self, &[&[u8]]) -> Result<bool, MigrateError>,
-    ) -> Result<bool, MigrateError> {
+        mut is_equal: impl FnMut(&mut Self, &[&[u8]]) -> Result<bool, S::Error>,
+    ) -> Result<bool, S::Error> {
         let (mut cursor, count) = ("0".to_owned(), step.to_string());
         loop {
             let rest = [cursor.as_bytes(), b"COUNT", count.as_bytes()];
             let request = [Request::new(scan, self.key, &rest)];
-            let page = match side {
-                Side::Source => self.sides.source.read(self.database, &request),
-                Side::Target => self.sides.read_target(self.database, &request),
-            };
+            let page = self.sides.read(side, self.database, &request);
             let Some((next, words)) = scan_page(&only(page?)) else { return Ok(false) };
             let words: Vec<&[u8]> = words.iter().map(AsRef::as_ref).collect();
             if !words.is_empty() && !is_equal(self, &words)? {
@@ -147,12 +128,8 @@ impl Pages<'_, '_> {
         }
     }
 
-    fn hash(&mut self) -> Result<bool, MigrateError> {
-        let probe = ["COMMAND", "INFO", "HPEXPIRETIME"];
-        let known = self.sides.source.masters.first_mut().map(|master| master.call(&probe));
-        let has_field_expiry = known.transpose()?.as_ref().is_some_and(|reply| {
-            items(reply).first().is_some_and(|command| !items(command).is_empty())
-        });
+    fn hash(&mut self) -> Result<bool, S::Error> {
+        let has_field_expiry = self.sides.has_field_expiry()?;
         let lengths = self.both("HLEN", &[])?.map(|length| unsigned(&length).unwrap_or(0));
         let step = self.step(lengths[0].max(lengths[1]), MAX_PAGE_ELEMENTS);
         let mut persistent = 0;
@@ -171,7 +148,7 @@ impl Pages<'_, '_> {
         if !is_in_target || !has_field_expiry || lengths == [persistent; 2] {
             return Ok(is_in_target && lengths[0] == lengths[1]);
         }
-        // Lengths prove nothing here: a source counts expired fields until it has removed them.
+        // Lengths prove nothing here: Redis counts expired fields until it has removed them.
         self.each_page((Side::Target, "HSCAN", step), |pages, pairs| {
             let fields: Vec<&[u8]> = pairs.iter().copied().step_by(2).collect();
             Ok(pages.field_times(&fields, true)?.is_some())
@@ -183,30 +160,34 @@ impl Pages<'_, '_> {
         &mut self,
         fields: &[&[u8]],
         has_field_expiry: bool,
-    ) -> Result<Option<Vec<Option<i64>>>, MigrateError> {
+    ) -> Result<Option<Vec<Option<i64>>>, S::Error> {
         if !has_field_expiry {
             return Ok(Some(vec![Some(NO_EXPIRY); fields.len()]));
         }
         let count = fields.len().to_string();
         let replies =
             self.both("HPEXPIRETIME", &[&[b"FIELDS", count.as_bytes()], fields].concat())?;
-        let horizon = horizon_ms().cast_signed();
-        let time = |reply: &Value| match *reply {
-            Value::Integer(time) if time == NO_EXPIRY || time > horizon => Some(time),
-            _ => None,
+        let horizon = horizon_ms();
+        let times = |side: Side, reply: &Value| {
+            let time = |reply: &Value| match unsigned(reply).map(|ms| self.rules.deadline(side, ms))
+            {
+                Some(ms) => (ms > horizon).then_some(ms.cast_signed()),
+                None => (*reply == Value::Integer(NO_EXPIRY)).then_some(NO_EXPIRY),
+            };
+            items(reply).iter().map(time).collect::<Vec<_>>()
         };
-        let [theirs, ours] = replies.map(|it| items(&it).iter().map(time).collect::<Vec<_>>());
+        let (theirs, ours) = (times(Side::Source, &replies[0]), times(Side::Target, &replies[1]));
         Ok((theirs == ours).then_some(theirs))
     }
 
-    fn set(&mut self) -> Result<bool, MigrateError> {
+    fn set(&mut self) -> Result<bool, S::Error> {
         self.scan(["SCARD", "SSCAN"], |pages, members| {
             let found = pages.target("SMISMEMBER", members)?;
             Ok(items(&found).iter().map(unsigned).eq(members.iter().map(|_| Some(1))))
         })
     }
 
-    fn sorted_set(&mut self) -> Result<bool, MigrateError> {
+    fn sorted_set(&mut self) -> Result<bool, S::Error> {
         // Releases print scores with different numbers of digits.
         let score = |text: Option<&[u8]>| str::from_utf8(text?).ok()?.parse::<f64>().ok();
         self.scan(["ZCARD", "ZSCAN"], |pages, pairs| {
@@ -216,7 +197,7 @@ impl Pages<'_, '_> {
         })
     }
 
-    fn stream(&mut self) -> Result<bool, MigrateError> {
+    fn stream(&mut self) -> Result<bool, S::Error> {
         let Some((_, step)) = self.length("XLEN", MAX_PAGE_ELEMENTS)? else { return Ok(false) };
         let (mut start, count) = (b"-".to_vec(), step.to_string());
         loop {
@@ -229,19 +210,48 @@ impl Pages<'_, '_> {
             let Some(last) = last else { break };
             start = [b"(", last].concat();
         }
-        let request = Request { key: self.key, words: vec![b"XINFO", b"GROUPS", self.key] };
-        let groups = self.sides.both(self.database, &[request])?.map(|reply| {
-            let is_replicated = |pair: &&[Value]| {
-                let name = pair.first().and_then(Value::as_text);
-                matches!(name, Some("name" | "pending" | "last-delivered-id"))
-            };
-            let reply = only(reply);
-            let pairs = items(&reply).iter().flat_map(|group| items(group).chunks(2));
-            pairs.filter(is_replicated).flatten().cloned().collect::<Vec<Value>>()
+        let last_ids = self.info("STREAM")?.map(|it| field(&it, "last-generated-id").cloned());
+        let [theirs, ours] = self.info("GROUPS")?.map(|groups| {
+            let group = |it| ["name", "last-delivered-id"].map(|name| field(it, name).cloned());
+            items(&groups).iter().map(group).collect::<Vec<_>>()
         });
-        let [theirs, ours] = groups;
-        Ok(theirs == ours)
+        if last_ids[0] != last_ids[1] || theirs != ours {
+            return Ok(false);
+        }
+        for name in theirs.iter().filter_map(|[name, _]| bytes(name.as_ref()?)) {
+            if !self.pending(name)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
+
+    fn info(&mut self, subject: &str) -> Result<[Value; 2], S::Error> {
+        let words = vec![b"XINFO", subject.as_bytes(), self.key];
+        Ok(self.sides.both(self.database, &[Request { key: self.key, words }])?.map(only))
+    }
+
+    /// Whether a group has the same pending entries, with the same consumers.
+    fn pending(&mut self, group: &[u8]) -> Result<bool, S::Error> {
+        let (mut start, count) = (b"-".to_vec(), MAX_PAGE_ELEMENTS.to_string());
+        loop {
+            let pages = self.both("XPENDING", &[group, &start, b"+", count.as_bytes()])?;
+            // The idle time and the number of deliveries follow the ID and the consumer.
+            let [theirs, ours] = pages.each_ref().map(|page| {
+                items(page).iter().filter_map(|it| items(it).first_chunk::<2>()).collect::<Vec<_>>()
+            });
+            match theirs.last().and_then(|[id, _]| bytes(id)) {
+                Some(last) if theirs == ours => start = [b"(", last].concat(),
+                _ => return Ok(theirs == ours),
+            }
+        }
+    }
+}
+
+/// The value after a name in a reply of XINFO.
+fn field<'r>(reply: &'r Value, name: &str) -> Option<&'r Value> {
+    let mut pairs = items(reply).as_chunks::<2>().0.iter();
+    pairs.find(|[it, _]| it.as_text() == Some(name)).map(|[_, value]| value)
 }
 
 fn only(replies: Vec<Value>) -> Value {
