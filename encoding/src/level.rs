@@ -16,7 +16,7 @@
 //! | | side rows, the rank index of sorted sets, and the expiry of hash fields |
 //! | 6 | more forms of imported writes, renewed store records, stamps of function libraries |
 //! | | JSON documents, the change journal, and calls between stores in protobuf |
-//! | 7 | corrections to JSON, commands of Redis 8, and the identity of a journal's history |
+//! | 7 | commands of Redis 8, random counters in the journal, and stopping a namespace's writes |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -95,15 +95,11 @@ pub const PEER_SCHEMA: u32 = 6;
 #[doc(hidden)]
 pub const JOURNAL: u32 = 6;
 
-/// From this level on, JSON writes give the corrected results of release 0.1.5.
-#[doc(hidden)]
-pub const JSON_CORRECTIONS: u32 = 7;
-
 /// From this level on, there are the write commands and options that Redis 8.2 and 8.4 added.
 #[doc(hidden)]
 pub const REDIS_8: u32 = 7;
 
-/// From this level on, the change journal tells its history from one that has forked from it.
+/// From this level on, the timestamp of a journal record has a random counter.
 #[doc(hidden)]
 pub const JOURNAL_HISTORY: u32 = 7;
 
