@@ -236,6 +236,11 @@ impl Clocks {
         self.before(self.regions.iter().map(|(_, clock)| *clock).min())
     }
 
+    /// As [`Clocks::start`], but it names the cut's last record if that is before it.
+    pub fn anchored_start(&self) -> Id {
+        self.checkpoint().anchored()
+    }
+
     /// [`Clocks::start`], with the evidence of the cut's history.
     pub(crate) fn checkpoint(&self) -> Checkpoint {
         Checkpoint::new(self.start(), self.newest.iter().copied())

@@ -110,8 +110,13 @@ impl Job {
             true => Box::new(Imports::new(&stores, &self.place)),
             false => Box::new(Transactions::default()),
         };
-        let target =
-            Target { nodes, sink, status: Status::new(progress), patience: stores.timeout() };
+        let target = Target {
+            nodes,
+            sink,
+            status: Status::new(progress),
+            patience: stores.timeout(),
+            furthest: Default::default(),
+        };
         work(target).map_err(|halt| halt.into_error(&self.place))
     }
 }

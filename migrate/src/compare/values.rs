@@ -7,6 +7,7 @@ use super::digest::{self, Content};
 use super::json::{self, Likeness};
 use super::pages::Pages;
 use super::sides::{Difference, Request, Rules, Side, Sides, bytes, horizon_ms, unsigned};
+use crate::error::MigrateError;
 use crate::loader::Failure;
 
 /// Maximum size of the values that are read at once, as MEMORY USAGE on the source estimates it.
@@ -57,6 +58,11 @@ impl<S: Sides> Values<'_, S> {
         let reads: Vec<_> = keys.iter().flat_map(reads).collect();
         let [source, target] = self.sides.both(self.database, &reads)?;
         let (horizon_ms, mut differences) = (horizon_ms(), Vec::new());
+        let deadlines = source.iter().step_by(2).map(unsigned).zip(keys);
+        if let Some((_, key)) = deadlines.filter(|it| it.0.is_some_and(|ms| ms <= horizon_ms)).max()
+        {
+            self.expect_expiry(key, horizon_ms)?;
+        }
         for (&key, (source, target)) in keys.iter().zip(source.chunks(2).zip(target.chunks(2))) {
             // MEMORY USAGE only samples, so a value may turn out to be too large for one reply.
             if source.iter().any(Value::is_error) {
@@ -80,6 +86,22 @@ impl<S: Sides> Values<'_, S> {
             differences.extend(difference.map(|it| (key, it)));
         }
         Ok(differences)
+    }
+
+    /// Checks with the source that a key is about to expire, as it is by this machine's clock. A
+    /// clock that is ahead would leave live keys uncompared.
+    fn expect_expiry(&mut self, key: &[u8], horizon_ms: u64) -> Result<(), S::Error> {
+        const MAX_LEFT_MS: u64 = 10_000;
+        // The deadline is read again, because a client may have extended it.
+        let reads = ["PTTL", "PEXPIRETIME"].map(|name| Request::new(name, key, &[]));
+        if let [left, deadline] = &self.sides.read(Side::Source, self.database, &reads)?[..]
+            && unsigned(left).is_some_and(|ms| ms > MAX_LEFT_MS)
+            && unsigned(deadline).is_some_and(|ms| ms <= horizon_ms)
+        {
+            let why = "this machine's clock is ahead of the source's; correct it";
+            return Err(MigrateError::local("compare the keys that have deadlines", why).into());
+        }
+        Ok(())
     }
 
     fn difference(&mut self, key: &[u8], source: Content, target: Content) -> Option<Difference> {

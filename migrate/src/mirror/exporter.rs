@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use neokv_encoding::catalog::{Catalog, LIBRARIES};
-use neokv_encoding::journal::{Change, Id, Position};
+use neokv_encoding::journal::{Change, Id, Page, Position};
 use neokv_encoding::slot::SlotRange;
 use neokv_inspect::parts::Parts;
 
@@ -53,7 +53,10 @@ pub(super) struct Exporter<'o, 'a> {
 /// One pass over the feed. After any failure another one begins, at the target's positions.
 pub(super) struct Replay<'c> {
     /// The target has everything up to here.
+    /// It names a record if one is known, so that a source without that record refuses it.
     pub applied: Record,
+    /// How far the feed is applied. No change lies between `applied` and this.
+    reached: Position,
     cursor: Id,
     /// The beginning of a unit.
     held: Vec<Write>,
@@ -63,7 +66,13 @@ pub(super) struct Replay<'c> {
 
 impl Replay<'_> {
     pub(super) fn after(applied: Record) -> Self {
-        Replay { applied, cursor: applied.cursor, held: Vec::new(), is_copied: &|_| false }
+        Replay {
+            applied,
+            reached: applied.position(),
+            cursor: applied.cursor,
+            held: Vec::new(),
+            is_copied: &|_| false,
+        }
     }
 }
 
@@ -158,6 +167,11 @@ impl<'o, 'a> Exporter<'o, 'a> {
             }
             Some(Record { phase: Phase::Following, .. }) if lacks_import_mode => {
                 "the target has left import mode, so it may have removed keys that the source keeps"
+            }
+            // A copy of the source may have the oldest position, and lack what other ranges got.
+            record @ Some(Record { phase: Phase::Following, .. }) => {
+                self.origin.read(self.target.furthest, Duration::ZERO)??;
+                return Ok(record);
             }
             record => return Ok(record),
         };
@@ -309,8 +323,7 @@ impl<'o, 'a> Exporter<'o, 'a> {
     /// Applies the feed at least up to `end`.
     pub(super) fn drain(&mut self, replay: &mut Replay<'_>, end: Id) -> Result<()> {
         // In another generation positions do not compare, and the feed refuses the cursor.
-        while replay.applied.position() < end.position || replay.cursor.generation != end.generation
-        {
+        while replay.reached < end.position || replay.cursor.generation != end.generation {
             self.step(replay)?;
             self.target.status.show(|| format!("catching up: {} effects", self.counts.effects));
         }
@@ -331,7 +344,7 @@ impl<'o, 'a> Exporter<'o, 'a> {
             if let Some(slots) = effect.flushed() {
                 // Flushes in a row share their scan of the target.
                 if flushes.is_empty() {
-                    self.apply_until(replay, position.previous())?;
+                    self.apply_until(replay, &page, position.previous())?;
                 }
                 flushes.push(Flush { position, database, slots });
                 continue;
@@ -345,14 +358,17 @@ impl<'o, 'a> Exporter<'o, 'a> {
         let unit = replay.held.rsplit(|write| !write.has_more).next().unwrap_or_default();
         let fits = unit.iter().map(Write::weight).sum::<usize>() < UNIT_BYTES;
         let end = unit.first().filter(|_| fits).map_or(page.end, |it| it.position.previous());
-        self.apply_until(replay, end)?;
+        self.apply_until(replay, &page, end)?;
         Ok(page.changes.last().map(|change| change.position))
     }
 
-    fn apply_until(&mut self, replay: &mut Replay<'_>, end: Position) -> Result<()> {
+    fn apply_until(&mut self, replay: &mut Replay<'_>, page: &Page, end: Position) -> Result<()> {
         let count = replay.held.partition_point(|write| write.position <= end);
         let writes: Vec<Write> = replay.held.drain(..count).collect();
-        replay.applied = replay.applied.at(end);
+        let last = page.changes.iter().map(|change| change.position).rfind(|it| *it <= end);
+        let last = last.or(Some(replay.applied.position()).filter(|it| it.index != 0));
+        replay.applied = replay.applied.at(last.map_or(end, |last| end.anchored_to(last)));
+        replay.reached = end;
         self.target.apply(&writes, replay.applied, Idle::None)
     }
 

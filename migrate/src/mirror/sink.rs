@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use neokv_encoding::journal::Position;
+use neokv_encoding::journal::{Id, Position};
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_inspect::show;
 
@@ -109,12 +109,17 @@ pub(super) struct Target<'a> {
     pub status: Status<'a>,
     /// How long either side may be unavailable.
     pub patience: Duration,
+    /// The cursor of the range that had come furthest at the last read.
+    pub furthest: Id,
 }
 
 impl<'a> Target<'a> {
     /// The [`record::summary`] of the positions, or the marker if the export has ended.
     pub(super) fn read(&mut self) -> Result<Option<Record>> {
-        let summary = record::summary(&self.sink.read(&mut self.nodes)?);
+        let ranges = self.sink.read(&mut self.nodes)?;
+        let cursors = ranges.iter().flatten().map(|record| record.cursor);
+        self.furthest = cursors.max_by_key(|cursor| cursor.position).unwrap_or_default();
+        let summary = record::summary(&ranges);
         Ok(self.marker()?.filter(|it| it.phase == Phase::Ended).or(summary))
     }
 

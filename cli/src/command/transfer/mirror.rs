@@ -186,7 +186,7 @@ impl Origin for Source<'_> {
         let Some(clocks) = Clocks::of(&cut).map_err(passed)? else {
             return Ok(Err(FeedError::Stalled("the journal is starting or stopping".into())));
         };
-        let (keyspace, start) = (cut.keyspace, clocks.start());
+        let (keyspace, start) = (cut.keyspace, clocks.anchored_start());
         Ok(Ok(mirror::Cut { keyspace, start, holds: Box::new(move |it| clocks.holds(it)) }))
     }
 

@@ -19,7 +19,7 @@ fn copy_into(from: &Path, to: &Path) {
 }
 
 /// Kills a server, copies its directory, and starts it again.
-pub(super) fn copy_of(server: &mut Server) -> TempDir {
+pub fn copy_of(server: &mut Server) -> TempDir {
     let copy = tempfile::tempdir().unwrap();
     server.kill().unwrap();
     copy_into(server.data(), copy.path());
@@ -28,7 +28,7 @@ pub(super) fn copy_of(server: &mut Server) -> TempDir {
 }
 
 /// Restarts a server on the files of a copy.
-pub(super) fn put_back(server: &mut Server, copy: &TempDir) {
+pub fn put_back(server: &mut Server, copy: &TempDir) {
     server.kill().unwrap();
     std::fs::remove_dir_all(server.data()).unwrap();
     copy_into(copy.path(), server.data());

@@ -5,7 +5,7 @@ mod bucket;
 mod cluster;
 mod cluster_archive;
 mod feed_ids;
-mod histories;
+pub mod histories;
 mod import_mode;
 mod locks;
 mod lost_files;

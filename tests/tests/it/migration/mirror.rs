@@ -2,11 +2,14 @@
 
 mod cutover;
 
+use neokv_tests::cluster::machine::Machine;
+use neokv_tests::cluster::sandbox;
 use neokv_tests::migration::Tool;
 use neokv_tests::oracle::Oracle;
 
 use super::follow::{REWRITTEN, copy_of, digest, failure, under_load, url};
 use super::*;
+use crate::backup::histories;
 use crate::support::number;
 
 const JOURNAL: &str = "CONFIG SET journal-retention 1h";
@@ -429,4 +432,31 @@ fn a_cluster_is_source_and_target_through_a_split_and_the_loss_of_a_leader() {
     }
     cluster.neoctl("export --namespace=1 --resume-writes").unwrap();
     assert_eq!(show(&client.insist(&["SET", "a", "1"]).unwrap()), "OK");
+}
+
+#[test]
+fn an_export_does_not_go_on_from_a_copy_that_was_put_back() {
+    let ((mut source, _), target) = (source_with(&[], &[&["RPUSH jobs a"]]), redis_with(&[], &[]));
+    let copy = histories::copy_of(&mut source);
+    let mut tool = follow(&source, &target);
+    catch_up(&mut tool, &source, &target);
+    histories::put_back(&mut source, &copy);
+    run_all(&mut source.connect().unwrap(), &["RPUSH jobs b"]);
+    assert_fails(tool, "--full-copy");
+    assert_fails(start(&source, &target, &["--follow"]), "--full-copy");
+    assert_eq!(ask(&mut target.connect().unwrap(), "LLEN jobs"), "1");
+}
+
+#[test]
+fn a_clock_that_is_ahead_hides_no_difference() {
+    if !sandbox::test("migration::mirror::a_clock_that_is_ahead_hides_no_difference") {
+        return;
+    }
+    let ((source, _), target) = (source_with(&[], &[&["SET k v EX 3600"]]), redis_with(&[], &[]));
+    let _tool = follow(&source, &target);
+    run_all(&mut target.connect().unwrap(), &["DEL k"]);
+    let machine = Machine::new("tool").unwrap();
+    machine.set_clock(7_200_000).unwrap();
+    let mut cut_over = neoctl(&source, &["export", "-w", "--to", &url(&target), "--cut-over"]);
+    assert_fails(Tool::start(cut_over.envs(machine.environment())).unwrap(), "clock is ahead");
 }
