@@ -140,7 +140,7 @@ impl Archive {
     }
 
     /// Only the segments that end after a cursor.
-    pub(crate) fn beyond(&self, journal: Journal, cursor: Position) -> Archive {
+    pub(crate) fn after(&self, journal: Journal, cursor: Position) -> Archive {
         let files = self.files().filter(|(it, _)| it.journal == journal && it.end > cursor);
         let (segments, sizes) = files.unzip();
         Archive { segments, sizes, ..Archive::default() }

@@ -184,7 +184,7 @@ impl Follower<'_> {
         self.feed.resume(start.clone());
         let tip = listed.tips.iter().find(|it| it.newest.journal.history == run.journal.history);
         Ok(Open {
-            ahead: listed.beyond(run.journal, id.position),
+            ahead: listed.after(run.journal, id.position),
             level: found.level,
             previous,
             tip: tip.cloned(),

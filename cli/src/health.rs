@@ -16,9 +16,6 @@ use serde::Serialize;
 
 use crate::survey::{Region, SourceKind, Survey};
 
-/// The problem of a survey that the meta servers have not answered as a group.
-pub(crate) const NO_META_QUORUM: &str = "the meta servers have no quorum, or do not answer";
-
 const CHECK_NETWORK: &str = "check the network between the stores";
 const START_STORES: &str = "retry in a few seconds; if this lasts, start the stores that are down";
 

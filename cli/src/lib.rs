@@ -29,6 +29,7 @@
 //! | module | what it is |
 //! | --- | --- |
 //! | [`environment`] | streams, terminal, time, environment variables |
+//! | `concurrent` | asking several servers at once |
 //! | [`code`] | exit codes, and the codes of errors |
 //! | [`error`] | why there is no answer |
 //! | [`input`] | paths and secrets from flags, variables and profiles |

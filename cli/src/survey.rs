@@ -22,10 +22,12 @@ use neokv_meta::decide::regions::{is_merged, owners};
 use crate::cluster::Cluster;
 use crate::concurrent::each;
 use crate::error::CliError;
-use crate::health::NO_META_QUORUM;
 use crate::output::header::Header;
 use crate::output::json::Timestamp;
 use crate::target::{About, Target};
+
+/// The problem of a survey that the meta servers have not answered as a group.
+pub(crate) const NO_META_QUORUM: &str = "the meta servers have no quorum, or do not answer";
 
 /// The state of every replica at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

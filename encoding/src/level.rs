@@ -103,6 +103,10 @@ pub const REDIS_8: u32 = 7;
 #[doc(hidden)]
 pub const JOURNAL_HISTORY: u32 = 7;
 
+/// From this level on, every store obeys a namespace's write fence.
+#[doc(hidden)]
+pub const WRITE_FENCE: u32 = 7;
+
 /// What `--version` prints after a program's name.
 #[doc(hidden)]
 pub fn version() -> String {

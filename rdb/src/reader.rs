@@ -218,7 +218,7 @@ impl<R: Read> Reader<R> {
     fn short_string(&mut self) -> Result<String, Error> {
         let mut start = Vec::<u8>::new();
         self.input.string_parts(|part| {
-            start.extend(part.iter().take(32 - start.len()));
+            start.extend(part.iter().take(32usize.saturating_sub(start.len())));
             Ok::<(), Error>(())
         })?;
         Ok(String::from_utf8_lossy(&start).into_owned())

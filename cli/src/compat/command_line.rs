@@ -103,6 +103,7 @@ pub enum Command {
 /// Commands that move keys in from Redis, or out to it.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
+#[expect(clippy::large_enum_variant, reason = "its variants are released")]
 pub enum Transfer {
     /// `import`.
     Import(Box<Import>),

@@ -35,9 +35,9 @@ impl Fenced<'_> {
         !self.namespaces.is_empty() && requests.iter().any(is_fenced)
     }
 
-    /// Whether a command is refused. Building a rank index serves reads, and changes no value.
+    /// Whether a command is refused.
     pub(super) fn refuses(&self, Statement { namespace, command, .. }: &Statement) -> bool {
-        self.has(*namespace) && command.is_write() && command.name != "zbuildindex"
+        self.has(*namespace) && command.is_write() && !command.is(Role::BuildsIndex)
     }
 
     fn has(&self, stored: u32) -> bool {

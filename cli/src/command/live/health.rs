@@ -20,9 +20,9 @@ use crate::cluster::Cluster;
 use crate::concurrent::each;
 use crate::error::CliError;
 use crate::health::meta::{members, of_running_store, wanted_replicas};
-use crate::health::{Level, NO_META_QUORUM, Signs, StoreSigns, Verdict};
+use crate::health::{Level, Signs, StoreSigns, Verdict};
 use crate::recorded;
-use crate::survey::{SourceKind, Survey};
+use crate::survey::{NO_META_QUORUM, SourceKind, Survey};
 use crate::target::Target;
 
 /// How often and how long the stores are asked again while a Region is between two states.

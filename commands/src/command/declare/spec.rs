@@ -59,6 +59,8 @@ pub enum Role {
     ChangesLibraries,
     /// Runs beyond a namespace's quota, like all commands about the connection.
     Essential,
+    /// Writes only rows that serve reads, so it passes a write fence.
+    BuildsIndex,
     /// Runs during CLIENT PAUSE.
     EndsPause,
     /// The connection waits for followers instead of calling the handler.

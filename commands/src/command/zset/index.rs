@@ -31,7 +31,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { SortedSet;
         "Extend the rank index of a sorted set; returns 1 if there is more to do.",
         keys: &[one(&[Rw, Update])],
         level: RANK_INDEX,
-        arguments: &[KEY, integer("max-run"), integer("max-entries"), integer("rows")];
+        arguments: &[KEY, integer("max-run"), integer("max-entries"), integer("rows")],
+        +roles: &[BuildsIndex];
 };
 
 /// The words of the command that extends the rank index of `key` by one step.

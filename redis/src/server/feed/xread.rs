@@ -37,8 +37,8 @@ const FOREVER: Duration = Duration::from_secs(1 << 30);
 const INVALID_ID: &str = "ERR Invalid stream ID for __changes__: use the ID of an entry, \
                           milliseconds since 1970, 0 for the oldest change, or $";
 
-const NEEDS_DUMP: &str = "NOPERM __changes__ shows the keys that a user may DUMP, and this user may \
-                          not run 'dump'; add +dump to its rules";
+const NEEDS_DUMP: &str = "NOPERM __changes__ shows the keys that a user may DUMP, and this user \
+                          may not run 'dump'; add +dump to its rules";
 
 struct Request {
     count: u64,

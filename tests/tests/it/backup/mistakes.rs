@@ -46,7 +46,7 @@ struct Node {
     _files: Option<TempDir>,
 }
 
-struct World {
+struct Deployment {
     rng: Rng,
     /// The original, and perhaps a clone.
     nodes: Vec<Node>,
@@ -60,12 +60,12 @@ struct World {
     place: Place,
 }
 
-impl World {
-    fn new(seed: u64) -> World {
+impl Deployment {
+    fn new(seed: u64) -> Deployment {
         let (mut server, ..) = source(&[&format!("--initial-regions={}", 1 + seed % 2 * 2)]);
         reply(&server, JOURNAL_ON);
         let (place, copy) = (Place::new(), copy_of(&mut server));
-        World {
+        Deployment {
             rng: Rng::with_seed(seed),
             states: [(state_of(&server), 0)].into(),
             nodes: vec![Node {
@@ -220,16 +220,16 @@ fn every_restore_is_a_state_that_a_server_had_or_is_refused() {
     let (first, end) = asked.split_once("..").unwrap();
     for seed in first.parse::<u64>().unwrap()..end.parse().unwrap() {
         eprintln!("seed {seed}");
-        let mut world = World::new(seed);
+        let mut deployment = Deployment::new(seed);
         for _ in 0..2 {
             for _ in 0..7 {
-                world.write();
-                world.make_mistake();
+                deployment.write();
+                deployment.make_mistake();
             }
-            world.write();
-            world.finish_backups();
-            world.check(&mut Rng::with_seed(seed));
+            deployment.write();
+            deployment.finish_backups();
+            deployment.check(&mut Rng::with_seed(seed));
         }
-        world.recover();
+        deployment.recover();
     }
 }
