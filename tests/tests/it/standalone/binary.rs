@@ -126,11 +126,11 @@ fn a_directory_of_another_format_is_refused_with_advice() {
     let text = std::fs::read_to_string(&marker).unwrap();
     let ours = format!("format {}", neokv_encoding::level::MAX);
     assert!(text.contains(&ours), "{text}");
-    std::fs::write(&marker, text.replace(&ours, "format 7")).unwrap();
+    std::fs::write(&marker, text.replace(&ours, "format 99")).unwrap();
     let path = dir.path().to_str().unwrap();
     let (code, stdout, stderr) = run(&["--port", "0", "--dir", path, "--log-level", "error"], &[]);
     assert_eq!((code, stdout.as_str()), (Some(3), ""), "{stderr}");
-    let why = format!("data in format 7, but this release supports up to {ours}");
+    let why = format!("data in format 99, but this release supports up to {ours}");
     assert!(stderr.contains(&why), "{stderr}");
     assert!(stderr.contains("try: run the release that wrote this directory"), "{stderr}");
 }
