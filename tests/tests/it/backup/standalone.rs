@@ -76,7 +76,11 @@ fn backups_of_two_servers_in_one_location_are_kept_apart() {
     let dir = path(folder.path(), "restored");
     let restore = format!("--dir {dir} restore {location}");
     for mode in ["--dry-run", "-w"] {
-        fails(&format!("{restore} {mode}"), 2, &format!("newest are {}, {}", ids[2], ids[0]));
+        let origin = second.data().canonicalize().unwrap();
+        let newest = format!("newest are {} (from ", ids[2]);
+        for words in [newest, format!("{}), {} (from ", origin.display(), ids[0])] {
+            fails(&format!("{restore} {mode}"), 2, &words);
+        }
     }
     run(&format!("backup prune {location} --keep 1 -w --yes"));
     let verified = run(&format!("backup verify {location}"));

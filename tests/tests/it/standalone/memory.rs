@@ -70,7 +70,7 @@ fn large_values_do_not_use_up_the_address_space() {
                 clients.map(|(key, client)| scope.spawn(move || write(key, client))).collect();
             writers.into_iter().filter_map(|it| it.join().unwrap().then_some(())).count()
         });
-        assert!(written > 0);
+        assert!(written > 0, "every write failed: {}", server.log());
     }
     assert_eq!(text(&server.connect().unwrap().words("PING").unwrap()), "PONG");
 }
