@@ -104,6 +104,7 @@ pub mod guard;
 pub mod health;
 #[doc(hidden)]
 pub mod input;
+mod leadership;
 #[doc(hidden)]
 pub mod learn;
 #[doc(hidden)]

@@ -30,6 +30,7 @@ pub use crate::compat::command_line::Carried;
 use crate::concurrent::each;
 use crate::error::{CliError, missing};
 use crate::input;
+use crate::leadership;
 use crate::output::GLOBAL;
 use crate::output::header::{Header, StoreHeader};
 use crate::redis::tls;
@@ -37,6 +38,9 @@ use crate::replay;
 
 /// Interval between queries to the meta servers while a Region has no known leader.
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How many such intervals a read waits for the successor of a deposed leader.
+const SUCCESSOR_POLLS: usize = 10;
 
 /// Where answers come from.
 #[derive(Clone, Debug, Args)]
@@ -316,6 +320,23 @@ impl Target {
         })
     }
 
+    /// Opens again for a moment while a deposed leader answers, as just after a leader transfer.
+    fn prefer_current<T>(
+        &self,
+        open: impl Fn() -> Result<T, CliError>,
+        header: impl Fn(&T) -> &Header,
+    ) -> Result<T, CliError> {
+        for _ in 0..SUCCESSOR_POLLS {
+            let opened = open()?;
+            if !leadership::is_stale(header(&opened)) || self.surveyed().is_some() {
+                return Ok(opened);
+            }
+            drop(opened);
+            std::thread::sleep(LEADER_POLL_INTERVAL);
+        }
+        open()
+    }
+
     pub(crate) fn session_with(
         &self,
         known: &DescribeReply,
@@ -338,13 +359,26 @@ impl Target {
     /// # Errors
     /// Those of [`Target::session`], or the directory cannot be opened.
     pub fn open(&self, about: About, now_ms: u64) -> Result<(Source, Header), CliError> {
-        let (source, replayed) = match self.session(about)? {
+        self.prefer_current(|| self.open_once(about, now_ms, true), |opened| &opened.1)
+    }
+
+    /// One attempt of [`Target::open`], with or without the check of a key's leader.
+    pub(crate) fn open_once(
+        &self,
+        about: About,
+        now_ms: u64,
+        checks_leader: bool,
+    ) -> Result<(Source, Header), CliError> {
+        let (mut source, replayed) = match self.session(about)? {
             Some(session) => (Source::online(&session, now_ms)?, None),
             None if self.replay => {
                 replay::open(&self.dir, now_ms).map(|(source, entries)| (source, Some(entries)))?
             }
             None => (Source::open(&self.dir, now_ms)?, None),
         };
+        if let (About::Slot(slot), true) = (about, checks_leader && self.asks_cluster()?) {
+            leadership::check(&mut source, [slot])?;
+        }
         let region = match about {
             About::Store => None,
             About::Region(region) => region,
@@ -367,7 +401,7 @@ impl Target {
                 parts: Parts::new([(0, source)].into(), vec![(0, slots)]),
             });
         }
-        self.with_leader(|| self.leaders_of(slots, now_ms))
+        self.prefer_current(|| self.with_leader(|| self.leaders_of(slots, now_ms)), |it| &it.header)
     }
 
     fn leaders_of(&self, slots: SlotRange, now_ms: u64) -> Result<Keyspace, CliError> {
@@ -404,8 +438,12 @@ impl Target {
                 .find_map(Result::err)
                 .unwrap_or(CliError::NoLeader { region }));
         }
-        let sources: BTreeMap<_, _> =
+        let mut sources: BTreeMap<_, _> =
             opened.into_iter().filter_map(|(store, source)| Some((store, source.ok()?))).collect();
+        for (store, source) in &mut sources {
+            let led = parts.iter().filter(|(leader, _)| leader == store);
+            leadership::check(source, led.map(|(_, part)| part.start))?;
+        }
         let stores = sources.values().map(|source| StoreHeader::new(source, None)).collect();
         let gaps = gaps.iter().map(|(slots, region)| {
             format!("skipped slots {slots}: Region {region} has no reachable leader")

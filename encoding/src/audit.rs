@@ -103,6 +103,22 @@ impl Trail {
         self.trim(share);
     }
 
+    /// Whether it records the removal of this namespace.
+    #[doc(hidden)]
+    pub fn has_removal(&self, namespace: u32) -> bool {
+        let detail = format!("namespace {namespace}");
+        self.records.iter().any(|it| it.action == "namespace remove" && it.detail == detail)
+    }
+
+    /// Whether it records that removal, or may have evicted the record.
+    #[doc(hidden)]
+    pub fn may_have_removal(&self, namespace: u32) -> bool {
+        // `evicted` counts all shares, but one that has evicted a record stays nearly full.
+        let of_tools = self.records.iter().filter(|record| record.share().is_none());
+        let is_filled = of_tools.map(Record::bytes).sum::<usize>() > SHARE_BYTES / 2;
+        (self.evicted > 0 && is_filled) || self.has_removal(namespace)
+    }
+
     /// Puts the records of an earlier trail before these. Doing that twice changes nothing.
     pub(crate) fn prepend(&mut self, earlier: &Trail) {
         let known: std::collections::BTreeSet<&Record> = self.records.iter().collect();
@@ -158,6 +174,7 @@ mod tests {
             assert!(first.map(|it| it.actor.namespace).eq(others));
             assert_eq!(trail.records.last(), Some(&record(400, flooder)));
             assert_eq!(trail.records.len() as u64 + trail.evicted, 404);
+            assert_eq!(trail.may_have_removal(7), flooder.is_none());
             assert!((SHARE_BYTES..SHARE_BYTES + 3000).contains(&trail.encoded_len()));
         }
     }

@@ -5,7 +5,7 @@
 //! functions of it, which is how they are tested. A fact that nobody measured is absent from the
 //! structs here, rather than a zero that looks like a measurement.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use neokv_engine::EngineStats;
 
@@ -76,6 +76,8 @@ pub struct Activity {
     pub scripts: usize,
     /// Whether some keys could not be counted.
     pub(crate) is_keyspace_incomplete: bool,
+    /// The databases with keys that other stores have counted, without saying how many expire.
+    pub(crate) partial_expires: BTreeSet<u8>,
     /// By the index of each database but 0: its keys, and how many of them expire.
     pub databases: BTreeMap<u8, (u64, u64)>,
     /// By the index of each database: its hashes that have expiring fields.

@@ -243,6 +243,11 @@ impl Schema {
         self.version.fetch_max(before.version + 1, Ordering::Release);
     }
 
+    /// The sum of a namespace's token.
+    pub(crate) fn token(&self, namespace: u32) -> Option<TokenSum> {
+        self.known.load().token(namespace)
+    }
+
     /// Whether any client can be asked for a password or a token.
     #[must_use]
     pub fn has_secrets(&self) -> bool {

@@ -143,7 +143,8 @@ pub(super) fn run(
     credentials.warn(environment);
     let request = Request { words, command, first, is_write, flush, credentials, token };
 
-    let (mut source, mut header) = args.target.open(about, environment.now_ms)?;
+    // The command itself confirms the leader.
+    let (mut source, mut header) = args.target.open_once(about, environment.now_ms, false)?;
     let mut redirects = Vec::new();
     let traced = loop {
         let traced = request.send(args, &source, environment)?;

@@ -5,6 +5,7 @@ use neoctl::capture::Capture;
 use neoctl::playground::until;
 use neoctl::survey::Surveyor;
 use neoctl::target::About;
+use neokv_encoding::slot::SlotRange;
 
 use crate::real::{Real, column};
 
@@ -264,6 +265,38 @@ fn keys_of_a_leader_that_is_gone_are_marked_and_the_others_are_listed() {
     let page = capture.page("keys list", 0).unwrap();
     assert!(page.contains("Region 8 has no reachable leader"), "{page}");
     assert_eq!(["\"b\"", "\"c\"", "\"a\""].map(|key| page.contains(key)), [true, false, true]);
+}
+
+#[test]
+fn keys_of_a_leader_that_is_deposed_or_has_no_quorum_are_marked() {
+    let mut real = Real::cluster(1);
+    real.transfer(1);
+    // The target keeps the leader of its last survey.
+    let target = real.0.target();
+    let mut surveyor = Surveyor::new(&target).unwrap();
+    let mut survey_until_led_by = |store: u64| {
+        until("the leader", || {
+            Ok(surveyor.survey(0)?.region(4)?.leader().filter(|it| *it == store))
+        })
+        .unwrap();
+    };
+    let until_marked = |expected: bool| {
+        until("the expected marks", || {
+            let headers =
+                [target.open(About::Slot(0), 0)?.1, target.keyspace(SlotRange::ALL, 0)?.header];
+            let marks = headers.map(|it| it.problems().concat().contains("may be out of date"));
+            Ok((marks == [expected; 2]).then_some(()))
+        })
+        .unwrap();
+    };
+    survey_until_led_by(1);
+    real.transfer(2);
+    until_marked(true);
+    survey_until_led_by(2);
+    until_marked(false);
+    real.kill(1);
+    real.kill(3);
+    until_marked(true);
 }
 
 #[test]

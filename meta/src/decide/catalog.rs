@@ -119,8 +119,28 @@ pub(crate) fn close_feed(draft: &mut Draft<'_>, id: u32, now_ms: u64) -> Result<
     Ok(())
 }
 
+/// Makes up for [`close_feed`] when an id is used again that release 0.1.4 may have removed. That
+/// release left only an audit record.
+///
+/// # Errors
+///
+/// Those of [`close_feed`].
+pub(crate) fn close_old_feed(draft: &mut Draft<'_>, id: u32, now_ms: u64) -> Result<(), Refusal> {
+    let records = draft.records();
+    let is_new = records.namespaces().all(|(known, _)| known != id);
+    let is_open = |catalog: Catalog| {
+        catalog.feed_start(id).is_none()
+            && catalog.trail.as_ref().is_some_and(|trail| trail.may_have_removal(id))
+    };
+    if is_new && records.catalog().is_ok_and(is_open) {
+        close_feed(draft, id, now_ms)?;
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
+    use neokv_encoding::audit::Actor;
     use neokv_encoding::catalog::USERS;
     use neokv_encoding::meta::Stored;
 
@@ -167,6 +187,23 @@ mod tests {
         assert_eq!(decide(&mut records, |it| replace(it, 7, new, 200)), Ok(None));
         let second = decide(&mut records, |it| replace(it, 7, first, 50)).unwrap();
         assert_eq!(second.unwrap().version, 101);
+    }
+
+    #[test]
+    fn a_removal_that_left_only_an_audit_record_closes_the_feed_at_reuse() {
+        let mut records = cluster(level::JOURNAL);
+        for detail in ["namespace 1", "namespace 23"] {
+            let record = Record::new(0, &Actor::default(), "namespace remove", detail);
+            decide(&mut records, |it| audit(it, record));
+        }
+        // Namespace 1 is in use again, 2 has never existed, and a start that is set stays.
+        let start = Some(Id::before_ms(16_000));
+        for (id, now_ms, expected) in
+            [(1, 1000, None), (2, 1000, None), (23, 1000, start), (23, 2000, start)]
+        {
+            decide(&mut records, |it| close_old_feed(it, id, now_ms)).unwrap();
+            assert_eq!(read(&records, 7).unwrap().feed_start(id), expected, "{id}");
+        }
     }
 
     #[test]

@@ -305,7 +305,8 @@ impl MetaService {
             Change::Leave(store) => stores::leave(draft, *store),
             Change::PutNamespace(put) => {
                 let namespace = put.namespace.clone().ok_or("the request contains no namespace")?;
-                namespaces::put(draft, put.id, namespace)
+                namespaces::put(draft, put.id, namespace)?;
+                catalog::close_old_feed(draft, put.id, self.registry.now_ms())
             }
             Change::Restore(asked) => restore::advance(draft, asked),
             Change::EndRestore(ended) => restore::end(draft, ended),

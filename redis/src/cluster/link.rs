@@ -303,12 +303,11 @@ impl Talk {
         self.adopt_routes();
         let version = reply.namespaces.as_ref().map(|message| message.version.clone());
         let version = version.unwrap_or_else(|| self.namespaces.version());
-        let has_users = self.catalog.follow(version, asked).await;
-        // A restore must not end here before its users have arrived.
-        if let Some(message) =
-            reply.namespaces.filter(|_| has_users || !self.namespaces.is_loading())
-        {
-            self.namespaces.replace(&message).await;
+        let has_catalog = self.catalog.follow(version, asked).await;
+        match reply.namespaces {
+            Some(message) if has_catalog => self.namespaces.replace(&message).await,
+            Some(message) => self.namespaces.replace_without_catalog(message).await,
+            None => {}
         }
         let routes = self.routes.load();
         if routes.stores.contains_key(&self.announcement.store) {

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::kept::KeptFile;
 use crate::clients::Unblock;
-use crate::schema::Namespace;
+use crate::schema::{Namespace, OPEN_NAMESPACE, Schema, TokenSum};
 use crate::server::Context;
 
 /// Name of the file in the data directory.
@@ -53,7 +53,7 @@ impl NamespaceTable {
     }
 
     /// Whether a restore keeps clients out.
-    pub(super) fn is_loading(&self) -> bool {
+    fn is_loading(&self) -> bool {
         self.context.schema.is_loading()
     }
 
@@ -71,6 +71,14 @@ impl NamespaceTable {
         } else {
             // The next heartbeat brings the message again.
             self.version.send_replace(Some(String::new()));
+        }
+    }
+
+    /// Like [`NamespaceTable::replace`], while the catalog that goes with them is missing.
+    pub(super) async fn replace_without_catalog(&self, message: api::Namespaces) {
+        // A restore must not end here before its users have arrived.
+        if !self.is_loading() {
+            self.replace(&without_new_tokens(message, &self.context.schema)).await;
         }
     }
 
@@ -115,5 +123,48 @@ impl NamespaceTable {
         let mut version = self.version.subscribe();
         // The sender is in `self`.
         let _known = version.wait_for(Option::is_some).await;
+    }
+}
+
+/// Keeps new tenants out, and still revokes old tokens. Only the catalog says where a tenant's
+/// change feed begins.
+fn without_new_tokens(mut message: api::Namespaces, schema: &Schema) -> api::Namespaces {
+    for known in message.namespaces.iter_mut().filter(|known| known.id != OPEN_NAMESPACE) {
+        if let Some(record) = &mut known.namespace
+            && schema.token(known.id).is_none_or(|sum| record.token_sha256 != sum.as_slice())
+        {
+            // No token has this sum.
+            record.token_sha256 = TokenSum::default().to_vec().into();
+            // The next heartbeat brings the message again.
+            message.version.clear();
+        }
+    }
+    message
+}
+
+#[cfg(test)]
+mod tests {
+    use neokv_encoding::meta::proto;
+
+    use super::*;
+
+    fn message(version: &str, sums: [u8; 4]) -> api::Namespaces {
+        let known = |(id, sum): (u32, u8)| {
+            let token_sha256 = vec![sum; 32].into();
+            let namespace = Some(proto::Namespace { token_sha256, ..Default::default() });
+            api::KnownNamespace { id, namespace }
+        };
+        let namespaces = (0..).zip(sums).map(known).collect();
+        api::Namespaces { version: version.into(), namespaces, restoring: String::new() }
+    }
+
+    #[test]
+    fn a_new_token_of_a_tenant_waits_for_the_catalog() {
+        let schema = Schema::new(None);
+        let known = |id, sum| Namespace { token: Some([sum; 32]), ..Namespace::closed(id) };
+        schema.learn([known(1, 1), known(2, 2)]);
+        // Namespace 1 is unchanged, 2 has another token, and 3 is new.
+        let learned = without_new_tokens(message("v2", [7, 1, 8, 9]), &schema);
+        assert_eq!(learned, message("", [7, 1, 0, 0]));
     }
 }

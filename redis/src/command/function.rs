@@ -9,7 +9,7 @@ use neokv_resp::Reply;
 
 use super::container::subcommand_help;
 use super::declare::{SessionCx, session, specs};
-use super::script::{ARGS, NUMKEYS, keys_and_args};
+use super::script::{ARGS, NUMKEYS, keys_and_args, kill_elsewhere};
 use super::{Args, CommandResult, CommandSpec, args};
 use crate::error::{CommandError, shown};
 use crate::functions::{self, Change, Entry, Function, Policy};
@@ -248,12 +248,9 @@ fn describe(entry: &Entry<'_>) -> Reply {
 
 fn kill(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     let (services, namespace) = (cx.host.services(), cx.session.namespace());
-    let here = services.scripts.kill_kind(namespace, true);
-    let others = services.peers.ask(Question::KillFunctions(namespace).into(), |_| true);
-    cx.session.defer(async move {
-        let is_killed_elsewhere = others.await.iter().any(Response::has_effect);
-        (if is_killed_elsewhere { Ok(()) } else { here }).map(|()| Reply::Ok)
-    })
+    let here = services.scripts.kill_kind(namespace, true).map(|()| Reply::Ok);
+    let killing = kill_elsewhere(&services.peers, Question::KillFunctions(namespace).into(), here);
+    cx.session.defer(killing)
 }
 
 fn stats(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {

@@ -16,6 +16,8 @@ use crate::error::CommandError;
 use crate::machine::Statement;
 use crate::notice::Notice;
 use crate::number;
+use crate::peers::Peers;
+use crate::rpc::{Body, Response};
 use crate::scripts::Scripts;
 
 pub(super) const NUMKEYS: Argument = integer("numkeys");
@@ -232,6 +234,29 @@ fn kill(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     let namespace = cx.session.namespace();
     cx.session.broadcast = Some(Notice::KillScripts { namespace });
     cx.host.services().scripts.kill_kind(namespace, false).map(|()| Reply::Ok)
+}
+
+/// Sends SCRIPT KILL or FUNCTION KILL to the other stores that are up. `here` is this store's
+/// reply. The command succeeds if a script was running anywhere.
+pub(crate) fn kill_elsewhere(
+    peers: &Peers,
+    request: Body,
+    here: CommandResult,
+) -> impl Future<Output = CommandResult> + Send + use<> {
+    let stores = peers.up();
+    let expected = stores.len();
+    let answers = peers.ask_each(request, stores);
+    async move {
+        let answers = answers.await;
+        match expected.saturating_sub(answers.len()) {
+            _ if answers.iter().any(Response::has_effect) => Ok(Reply::Ok),
+            missing @ 1.. if here.is_err() => Err(CommandError::custom(format!(
+                "ERR outcome unknown: {missing} of the stores did not answer; no script was \
+                 killed on the rest"
+            ))),
+            _ => here,
+        }
+    }
 }
 
 fn load(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {

@@ -84,6 +84,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         denials: services.admin.denials.totals(namespace),
         scripts: services.scripts.count(namespace),
         is_keyspace_incomplete,
+        partial_expires: Default::default(),
         databases: others
             .map(|(index, [keys, expiring, _])| (*index, (*keys, *expiring)))
             .collect(),

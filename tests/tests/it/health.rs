@@ -352,6 +352,20 @@ fn client_kill_says_when_it_has_missed_a_store() {
 }
 
 #[test]
+fn script_kill_says_when_it_has_missed_a_store_and_script_load_goes_on() {
+    let mut cluster = Scenario::start(1, &["--proxy"]);
+    until("all stores answer", || cluster.reply(0, "SCRIPT KILL").starts_with("-NOTBUSY"));
+    cluster.kill(2).unwrap();
+    for line in ["SCRIPT KILL", "FUNCTION KILL"] {
+        let reply = cluster.reply(0, line);
+        assert!(reply.starts_with("-ERR outcome unknown: 1 of the stores"), "{line}: {reply}");
+    }
+    for line in ["SCRIPT LOAD return(7)", "SCRIPT FLUSH"] {
+        assert!(!cluster.reply(0, line).starts_with('-'), "{line}");
+    }
+}
+
+#[test]
 fn info_says_when_it_has_not_counted_all_keys() {
     let mut cluster = Scenario::start(1, &["--proxy"]);
     assert_eq!(cluster.call("SET k v"), "OK");
@@ -360,6 +374,8 @@ fn info_says_when_it_has_not_counted_all_keys() {
         let info = cluster.reply(outsider, "INFO keyspace");
         info.contains("db0:keys=1") && !info.contains("incomplete")
     });
+    assert!(cluster.reply(outsider, "INFO keyspace").contains("avg_ttl=0,expires_partial=1"));
+    assert!(!cluster.reply(0, "INFO keyspace").contains("partial"));
     (0..3).for_each(|store| cluster.kill(store).unwrap());
     let info = cluster.reply(outsider, "INFO keyspace");
     assert_eq!(info, r##""# Keyspace\r\nkeyspace_incomplete:1\r\n""##);

@@ -151,20 +151,24 @@ pub(super) fn prepare_reuse(
     id: u32,
     environment: &mut Environment<'_>,
 ) -> Result<(), CliError> {
-    let is_new = known.namespaces.iter().all(|namespace| namespace.id != id);
+    let is_new = id != 0 && known.namespaces.iter().all(|namespace| namespace.id != id);
     let Some(cluster) = known.cluster.as_ref().filter(|it| is_new && it.level >= JOURNAL) else {
         return Ok(());
     };
-    if meta.catalog(cluster.id)?.feed_start(id).is_none() {
+    let catalog = meta.catalog(cluster.id)?;
+    // A removal by release 0.1.4 has left only an audit record.
+    let trail = catalog.trail.as_ref();
+    if catalog.feed_start(id).is_some() || trail.is_some_and(|it| it.has_removal(id)) {
+        environment.note(&format!(
+            "namespace {id} has existed before; its clients will see any keys that were left in it"
+        ));
+    } else if !trail.is_some_and(|it| it.may_have_removal(id)) {
         return Ok(());
     }
-    environment.note(&format!(
-        "namespace {id} has existed before; its clients will see any keys that were left in it"
-    ));
     let start = match Feed::open(target).and_then(|mut feed| feed.now(false)) {
         Ok(Ok(now)) => now,
         Ok(Err(FeedError::Off)) => Id::OLDEST,
-        // The start that the removal has set stays in force.
+        // The start that the meta servers set by time applies.
         _ => return Ok(()),
     };
     meta.record(cluster.id, |catalog| catalog.set_feed_start(id, start))

@@ -85,7 +85,12 @@ pub(super) fn list(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     cx.session.publish();
     let here = Bytes::from(lines(&filter, cx.host.clients(), Some(cx.session.client.id)));
     let mut limit = ReplyLimit::new(cx.host.max_reply_bytes());
-    with_answers(cx, (Question::ListClients, args), &filter, move |answers, _| {
+    with_answers(cx, (Question::ListClients, args), &filter, move |answers, missing| {
+        if missing > 0 {
+            return Err(CommandError::custom(format!(
+                "TRYAGAIN failed to list all clients: {missing} of the stores did not answer"
+            )));
+        }
         let lines = answers.iter().filter_map(Response::data).chain([&here]);
         let lines = lines.flat_map(|text| text.split_inclusive(|byte| *byte == b'\n'));
         let id =

@@ -386,6 +386,9 @@ fn keyspace(facts: &Facts, activity: &Activity, out: &mut Lines) {
         if let Some(&hashes @ 1..) = activity.expiring_hashes.get(index) {
             line += &format!(",keys_with_volatile_items={}", hashes.min(keys));
         }
+        if activity.partial_expires.contains(index) {
+            line += ",expires_partial=1";
+        }
         if keys > 0 {
             out.put(&format!("db{index}"), line);
         }

@@ -105,6 +105,9 @@ async fn add_other_stores(
             activity.is_keyspace_incomplete = true;
             continue;
         };
+        if keys > 0 {
+            activity.partial_expires.insert(index);
+        }
         let sum = match index {
             0 => &mut facts.keys,
             _ => &mut activity.databases.entry(index).or_default().0,

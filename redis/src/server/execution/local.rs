@@ -9,9 +9,10 @@ use super::swap;
 use crate::command::declare::{CommandGroup, Role, SessionCx};
 use crate::command::replication::WaitRequest;
 use crate::command::table::Declared;
-use crate::command::{Args, CommandResult, Handler, table};
+use crate::command::{Args, CommandResult, Handler, script, table};
 use crate::error::CommandError;
 use crate::notice::Notice;
+use crate::rpc::{Body, Notices};
 use crate::server::Context;
 use crate::server::admission::dispatch::Call;
 use crate::server::admission::quota;
@@ -129,9 +130,14 @@ async fn broadcast(
     notice: Notice,
     outcome: CommandResult,
 ) -> Result<CommandResult, CloseReason> {
-    let has_effect = link.while_open(link.context.services.peers.broadcast(&notice)).await?;
-    // SCRIPT KILL succeeds if a script was running anywhere.
-    Ok(if has_effect && outcome.is_err() { Ok(Reply::Ok) } else { outcome })
+    let peers = &link.context.services.peers;
+    if matches!(notice, Notice::KillScripts { .. }) {
+        let request = Body::Notices(Notices { first: None, items: vec![(&notice).into()] });
+        return link.while_open(script::kill_elsewhere(peers, request, outcome)).await;
+    }
+    // A store that misses a change of the script cache still runs no wrong script.
+    link.while_open(peers.broadcast(&notice)).await?;
+    Ok(outcome)
 }
 
 /// Tells the leaders to forget the watches that the client has given up.

@@ -206,7 +206,7 @@ async fn a_hung_store_is_not_waited_for_again_and_a_silent_one_is_not_counted() 
         }
     };
     tokio::time::timeout(Duration::from_secs(120), publishing).await.unwrap();
-    assert_eq!(client.ask("CLIENT LIST").await.lines().count(), 2);
+    client.check(&[("CLIENT LIST", "TRYAGAIN failed to list all clients: 1 of…")]).await;
     cluster.network.join(3, cluster.endpoint(3));
     drop(hung);
 
