@@ -191,3 +191,6 @@ impl<S: Sides> Comparison<S> {
         Ok(differing)
     }
 }
+
+#[cfg(test)]
+mod tests;

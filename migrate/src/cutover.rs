@@ -100,6 +100,11 @@ pub fn run(
     let mut comparison = Comparison::new(import, rules);
     let pause = comparison.run(lister)?;
     let is_cut_over = pause.is_some() && !comparison.differs();
+    if is_cut_over && !options.keep_source_writable {
+        // An earlier restart breaks the connections, but nothing uses them while the import ends.
+        let masters = &comparison.sides.source.masters;
+        masters.iter().try_for_each(|master| fence::confirm(live, &master.address))?;
+    }
     let was_fenced = comparison.sides.source.masters.iter().any(|it| it.was_fenced);
     Ok(Outcome {
         is_cut_over,

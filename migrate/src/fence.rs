@@ -22,6 +22,23 @@ pub(crate) fn expect_none(live: &Live, address: &str) -> Result<(), MigrateError
     if is_set(live, address)? { Err(already_cut_over(address)) } else { Ok(()) }
 }
 
+/// Fails unless this master still has its fence, after the import has ended.
+pub(crate) fn confirm(live: &Live, address: &str) -> Result<(), MigrateError> {
+    let why = match is_set(live, address) {
+        Ok(true) => return Ok(()),
+        Ok(false) => "it has restarted, or its min-replicas-to-write was reset".to_owned(),
+        Err(error) => format!("it may be restarting: {}", error.why()),
+    };
+    Err(MigrateError::Failed {
+        code: ErrorKind::Redis,
+        what: "the import has ended, but the source may take writes again",
+        place: address.to_owned(),
+        why,
+        hint: "stop the application; if it has written nothing since, point it at the target, and \
+               otherwise start over with --follow --full-copy",
+    })
+}
+
 /// The error for a fenced source that no import follows.
 pub(crate) fn already_cut_over(place: &str) -> MigrateError {
     MigrateError::Failed {

@@ -10,10 +10,11 @@ use std::time::Duration;
 use crate::aof::Aof;
 use crate::error::MigrateError;
 use crate::file;
+use crate::listing::Lister;
 use crate::live::Live;
 use crate::loader::{Counts, Loader, Output};
 use crate::options::Options;
-use crate::preflight::Preflight;
+use crate::preflight::{Preflight, occupied};
 use crate::redis::tls;
 use crate::sender::{Batch, Sender, Stores};
 use crate::status::{Progress, Status};
@@ -109,6 +110,22 @@ impl Job {
     /// Reads the whole input, and writes nothing.
     pub fn check(&self, io: &mut Io<'_>) -> Result<Counts, MigrateError> {
         self.read(None, io)
+    }
+
+    /// Notes that the selected database is merged into one that has keys. That is no error, because
+    /// they may be those of an interrupted run.
+    pub fn note_merge(&self, lister: &mut Lister, progress: &mut dyn Progress) {
+        let Options { database, keep_existing, follow, is_aof, full_copy, .. } = self.options;
+        if database.is_none() || keep_existing || follow || is_aof || full_copy {
+            return;
+        }
+        // The import itself needs no right to SCAN, and reports any other failure.
+        if let Ok(Some(database)) = occupied(lister, &self.options) {
+            progress.note(&format!(
+                "database {database} of the target already has keys, and those of the same names \
+                 are REPLACED; to keep several databases apart, give each its own namespace"
+            ));
+        }
     }
 
     /// Imports the input into the stores that `survey` has found.

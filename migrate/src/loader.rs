@@ -6,20 +6,16 @@
 //! | any other small value | RESTORE, in a batch |
 //! | a large value | RESTORE and then RESTORE … APPEND under a temporary name; RENAME |
 //! | a function library | FUNCTION LOAD |
-//!
-//! The temporary name follows from the key, so a repeated import replaces what an interrupted one
-//! left. It also expires, in case the import is not repeated.
 
 mod size;
+mod temporary;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::sync::mpsc::SyncSender;
 
-use neokv_encoding::slot::slot_of;
 use neokv_inspect::show::{self, Size};
 use neokv_rdb::{Difference, DumpBuilder, Element, Item, KeyHead, Reader, Unsupported, ValueType};
-use sha2::{Digest as _, Sha256};
 
 pub(crate) use self::size::element_bytes;
 use crate::error::{ErrorKind, MigrateError};
@@ -430,10 +426,12 @@ impl<'k> Value<'k> {
         let payload = self.builder.cut()?;
         (self.bytes, self.row_bytes) = (0, 0);
         let is_first = self.name.is_none();
-        let name = self.name.get_or_insert_with(|| match options.in_place {
-            true => key.to_vec(),
-            false => temporary_name(key),
-        });
+        let name = match self.name.take() {
+            Some(name) => output.renew_claim(self.database, key, &name).map(|()| name)?,
+            None if options.in_place => key.to_vec(),
+            None => output.claim(self.database, key)?,
+        };
+        let name = self.name.insert(name);
         let ttl: &[u8] = if options.in_place { b"0" } else { TEMPORARY_TTL };
         let mut words = vec![b"RESTORE".as_slice(), name.as_slice(), ttl, payload.as_slice()];
         if is_first {
@@ -468,13 +466,15 @@ impl<'k> Value<'k> {
         if self.name.is_none() && payload.len() <= QUEUED_BYTES {
             return Ok(output.enqueue(database, key, &words)?);
         }
+        output.renew_claim(database, key, name)?;
         let kept = output.call(database, key, &words)?;
         output.kept += kept;
         if name != key {
+            output.renew_claim(database, key, name)?;
             let rename: &[u8] = if options.keep_existing { b"RENAMENX" } else { b"RENAME" };
             let renamed = output.call(database, key, &[rename, name, key]);
             // The temporary key has the real expiry by now, and so may have none.
-            let deleted = output.call(database, key, &[b"DEL".as_slice(), name]);
+            let deleted = output.release(database, key, name);
             output.kept += renamed?;
             deleted?;
         }
@@ -484,14 +484,6 @@ impl<'k> Value<'k> {
 
 fn key_in_words(database: u64, name: &[u8]) -> String {
     format!("key {} of database {database}", show::quoted(name))
-}
-
-/// A name in the slot of `key`. The key itself cannot be the hash tag, as it may contain braces.
-fn temporary_name(key: &[u8]) -> Vec<u8> {
-    let slot = slot_of(key);
-    let tag = (0..=u32::MAX).find(|tag| slot_of(tag.to_string().as_bytes()) == slot).unwrap_or(0);
-    let digest = hex::encode(Sha256::digest(key));
-    format!("neoctl:import:{{{tag}}}:{digest:.20}").into_bytes()
 }
 
 #[cfg(test)]

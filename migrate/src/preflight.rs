@@ -142,15 +142,23 @@ impl<'a> Preflight<'a> {
 
 /// Fails if the target has keys in a database that the import writes to.
 fn expect_empty(lister: &mut Lister, options: &Options) -> Result<(), MigrateError> {
+    occupied(lister, options)?.map_or(Ok(()), |database| Err(follow::not_empty(database)))
+}
+
+/// The first database that the import writes to and that already has keys.
+pub(crate) fn occupied(
+    lister: &mut Lister,
+    options: &Options,
+) -> Result<Option<u64>, MigrateError> {
     let selected = options.into_database.or(options.database);
     for database in selected.map_or_else(|| lister.databases(), |it| Ok([it].into()))? {
         for mut scan in lister.scans(database)? {
             while let Some(names) = scan.next()? {
                 if names.iter().any(|name| !name.starts_with(follow::KEY_PREFIX.as_bytes())) {
-                    return Err(follow::not_empty(database));
+                    return Ok(Some(database));
                 }
             }
         }
     }
-    Ok(())
+    Ok(None)
 }

@@ -215,7 +215,7 @@ pub struct Export {
     /// Compare both sides, make the source refuse writes, and end the export
     #[arg(long, group = "stage", requires = "to", help_heading = TO)]
     pub(crate) cut_over: bool,
-    /// Time into which the last comparison must fit twice, before --cut-over stops the writes
+    /// Maximum time for which --cut-over stops the source's writes to compare the last keys
     #[arg(long, default_value = "30s", value_name = "TIME")]
     #[arg(value_parser = crate::cluster::duration, conflicts_with = "follow", help_heading = TO)]
     pub(crate) max_pause: Duration,

@@ -44,7 +44,10 @@ pub(super) fn of_payload(
                 hash(&[field, value, &expire_ms.unwrap_or(0).to_be_bytes()])
             }
             Element::Entry(id, words) => hash(&[&id_bytes(id), &hash(words).to_be_bytes()]),
-            Element::Stream(stream) => hash(&[&id_bytes(stream.last_id)]),
+            // The change feed cannot always reproduce the greatest deleted ID.
+            Element::Stream(stream) => {
+                hash(&[&id_bytes(stream.last_id), &stream.entries_added.to_be_bytes()])
+            }
             Element::Group(group) => of_group(group),
         };
         (sum, elements) = (sum.wrapping_add(term), elements.saturating_add(1));

@@ -210,12 +210,14 @@ impl<S: Sides> Pages<'_, S> {
             let Some(last) = last else { break };
             start = [b"(", last].concat();
         }
-        let last_ids = self.info("STREAM")?.map(|it| field(&it, "last-generated-id").cloned());
+        let counters = self
+            .info("STREAM")?
+            .map(|it| ["last-generated-id", "entries-added"].map(|name| field(&it, name).cloned()));
         let [theirs, ours] = self.info("GROUPS")?.map(|groups| {
             let group = |it| ["name", "last-delivered-id"].map(|name| field(it, name).cloned());
             items(&groups).iter().map(group).collect::<Vec<_>>()
         });
-        if last_ids[0] != last_ids[1] || theirs != ours {
+        if counters[0] != counters[1] || theirs != ours {
             return Ok(false);
         }
         for name in theirs.iter().filter_map(|[name, _]| bytes(name.as_ref()?)) {

@@ -132,8 +132,8 @@ impl Rules {
     }
 }
 
-/// Keys and fields that expire by this time are not compared. Call it after both sides were read,
-/// however long that took.
+/// Keys and fields that expire by this time may be missing on one side. Call it after both sides
+/// were read, however long that took.
 pub(crate) fn horizon_ms() -> u64 {
     now_ms().saturating_add(EXPIRY_MARGIN_MS)
 }

@@ -74,8 +74,11 @@ impl<S: Sides> Values<'_, S> {
             if source == target {
                 continue;
             }
-            let source = self.found((Side::Source, key), source, horizon_ms)?;
-            let difference = match (source, self.found((Side::Target, key), target, horizon_ms)?) {
+            // Expiry explains a missing key, but no difference in one that both sides still have.
+            let is_on_both = matches!((source, target), ([_, Value::Bulk(_)], [_, Value::Bulk(_)]));
+            let source = self.found((Side::Source, key), source, horizon_ms, is_on_both)?;
+            let target = self.found((Side::Target, key), target, horizon_ms, is_on_both)?;
+            let difference = match (source, target) {
                 (None, None) => None,
                 (Some(_), None) => Some(Difference::OnlyInSource),
                 (None, Some(_)) => Some(Difference::OnlyInTarget),
@@ -134,12 +137,13 @@ impl<S: Sides> Values<'_, S> {
         (side, key): (Side, &[u8]),
         replies: &[Value],
         horizon_ms: u64,
+        is_on_both: bool,
     ) -> Result<Option<(Content, Option<u64>)>, S::Error> {
         let [expiry, Value::Bulk(payload)] = replies else { return Ok(None) };
         let rules = self.rules;
         let deadline = |ms| rules.deadline(side, ms);
         let expire_ms = unsigned(expiry).map(deadline);
-        if expire_ms.is_some_and(|expire_ms| expire_ms <= horizon_ms) {
+        if !is_on_both && expire_ms.is_some_and(|expire_ms| expire_ms <= horizon_ms) {
             return Ok(None);
         }
         let content =

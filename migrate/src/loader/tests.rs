@@ -1,6 +1,8 @@
 //! The names of temporary keys.
 
-use super::*;
+use neokv_encoding::slot::slot_of;
+
+use super::temporary::temporary_name;
 
 #[test]
 fn a_temporary_name_is_in_the_slot_of_its_key() {

@@ -16,7 +16,7 @@ use neokv_redis::fence;
 use super::deadline;
 use super::expiring::Expiring;
 use super::exporter::{Exporter, FEED_WAIT};
-use super::halt::{Halt, Result, not_cut_over};
+use super::halt::{Halt, Result, not_cut_over, too_slow};
 use super::nodes::Request;
 use super::record::{MARKER, Phase, Record};
 use super::sides::Export;
@@ -29,6 +29,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Clone, Copy)]
 pub enum Stop {
     /// The cut-over makes the source refuse them, once a round takes at most half of this time.
+    /// It lifts the fence again if the last round takes longer than all of it.
     Fence(Duration),
     /// The operator stops the clients, and the source stays writable.
     Quiet(Quiet),
@@ -150,7 +151,10 @@ impl Comparison<Export<'_, '_, '_>> {
         // A store may have failed during the comparison.
         exporter.origin.check_fence().map_err(unstoppable)?;
         let was_fenced = fence::is_set(&exporter.origin.catalog()?, exporter.scope.namespace);
-        let outcome = exporter.fence().and_then(|()| self.last_round());
+        if !was_fenced && let Stop::Fence(limit) = stop {
+            self.sides.pause_end = Instant::now().checked_add(limit);
+        }
+        let outcome = self.sides.exporter.fence().and_then(|()| self.last_round());
         if !was_fenced && (outcome.is_err() || self.differs()) {
             self.sides.exporter.lift_fence();
         }
@@ -164,7 +168,8 @@ impl Comparison<Export<'_, '_, '_>> {
         // A repeated cut-over checks the source from the oldest position on.
         exporter.target.apply(&[], replay.applied, Idle::All)?;
         let catalog = exporter.origin.catalog()?;
-        exporter.load_libraries(&catalog)
+        exporter.load_libraries(&catalog)?;
+        self.sides.check_pause()
     }
 }
 
@@ -204,6 +209,12 @@ impl Exporter<'_, '_> {
         self.retry(|it| it.end(record, expiring.as_ref(), is_fenced))?;
         self.target.commit(record)?;
         let pause = is_fenced.then(|| stopped.elapsed());
+        if matches!(stop, Stop::Fence(limit) if pause > Some(limit)) {
+            self.target.status.note(
+                "the pause was longer than --max-pause, because ending the export and restoring \
+                 the deadlines cannot be interrupted",
+            );
+        }
         Ok(CutOver { pause, ..CutOver::new(true, record, compared) })
     }
 
@@ -221,12 +232,9 @@ impl Exporter<'_, '_> {
             && let Stop::Fence(limit) = stop
             && let Some((keys, took)) = comparison.converge(limit)?
         {
-            return Err(not_cut_over(
-                "failed to cut over within the pause",
-                "the source",
-                format!("comparing the {keys} keys written last takes {took:.1?}"),
-                "keep the application on the source; try at a quieter time, or raise --max-pause",
-            ));
+            return Err(too_slow(&format!(
+                "comparing the {keys} keys written last takes {took:.1?}"
+            )));
         }
         if !is_dry_run && !comparison.differs() {
             let began = Instant::now();

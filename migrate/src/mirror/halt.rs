@@ -98,3 +98,9 @@ pub(super) fn not_cut_over(
     let (place, why) = (place.to_owned(), why.to_string());
     MigrateError::Failed { code: ErrorKind::CutOver, what, place, why, hint }.into()
 }
+
+/// The cut-over does not fit into `--max-pause`.
+pub(super) fn too_slow(why: &str) -> Halt {
+    let hint = "keep the application on the source; try at a quieter time, or raise --max-pause";
+    not_cut_over("failed to cut over within the pause", "the source", why, hint)
+}

@@ -11,7 +11,7 @@ use neokv_resp::client::{Value, decode};
 use super::deadline;
 use super::expiring::Expiring;
 use super::exporter::{Exporter, FEED_WAIT, Replay};
-use super::halt::{Halt, Result, failed, not_cut_over};
+use super::halt::{Halt, Result, failed, not_cut_over, too_slow};
 use super::nodes;
 use super::origin::each_key;
 use crate::compare::sides::{KEY_BYTES, Key, MAX_WRITTEN_BYTES, Request, Rules, Side, Sides};
@@ -31,6 +31,8 @@ pub(super) struct Export<'e, 'o, 'a> {
     round_began: Instant,
     /// Set when the scan goes on after a round.
     next_round: Option<Instant>,
+    /// When the fence must be lifted, once this run has set it.
+    pub pause_end: Option<Instant>,
 }
 
 impl<'e, 'o, 'a> Comparison<Export<'e, 'o, 'a>> {
@@ -56,6 +58,7 @@ impl<'e, 'o, 'a> Comparison<Export<'e, 'o, 'a>> {
             expiring,
             round_began: Instant::now(),
             next_round: None,
+            pause_end: None,
         };
         let mut comparison = Comparison::new(sides, rules);
         comparison.scan_cut()?;
@@ -106,6 +109,14 @@ impl<'e, 'o, 'a> Comparison<Export<'e, 'o, 'a>> {
 }
 
 impl Export<'_, '_, '_> {
+    /// Fails if the source has refused writes for too long.
+    pub(super) fn check_pause(&self) -> Result<()> {
+        if self.pause_end.is_none_or(|end| Instant::now() < end) {
+            return Ok(());
+        }
+        Err(too_slow("--max-pause has passed during the last comparison"))
+    }
+
     fn read_source(&mut self, database: u64, requests: &[Request<'_>]) -> Result<Vec<Value>> {
         let Exporter { origin, scope, .. } = self.exporter;
         let stored = scope.databases.iter().find(|(_, index)| u64::from(**index) == database);
@@ -167,6 +178,7 @@ impl Sides for Export<'_, '_, '_> {
     type Error = Halt;
 
     fn read(&mut self, side: Side, database: u64, requests: &[Request<'_>]) -> Result<Vec<Value>> {
+        self.check_pause()?;
         match side {
             Side::Source => self.read_source(database, requests),
             Side::Target => {

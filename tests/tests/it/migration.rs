@@ -254,7 +254,7 @@ fn an_interrupted_import_shows_no_partial_key_and_can_be_repeated() {
         let mut stdin = import.stdin.take().unwrap();
         stdin.write_all(head).unwrap();
         let mut connection = server.connect().unwrap();
-        until("the first piece", || ask(&mut connection, "KEYS neoctl:import:*") != "[]");
+        until("the first piece", || array(&mut connection, "KEYS neoctl:import:*").len() == 2);
         if kills_server {
             server.kill().unwrap();
             let _closed = stdin.write_all(tail);
@@ -268,10 +268,49 @@ fn an_interrupted_import_shows_no_partial_key_and_can_be_repeated() {
             server.restart().unwrap();
         }
         let mut connection = server.connect().unwrap();
-        check(&mut connection, &[("EXISTS big", "0"), ("DBSIZE", "1")]);
+        check(&mut connection, &[("EXISTS big", "0"), ("DBSIZE", "2")]);
         succeed(&server, &["import", &saved(&redis), "-w"]);
         check(&mut connection, &[("KEYS *", r#"["big"]"#), ("LLEN big", "100"), ("TTL big", "-1")]);
         check(&mut connection, &[("DEL big", "1")]);
+    }
+}
+
+#[test]
+fn two_imports_of_one_large_key_do_not_mix_their_pieces() {
+    let server = neokv(&[]);
+    let mut connection = server.connect().unwrap();
+    let imports = ["a", "b"].map(|letter| {
+        let fill = "EVAL \"for i = 1, 100 do redis.call('append', 'big', ARGV[1]:rep(1e5)) end\" 0";
+        let fill = format!("{fill} {letter}");
+        let redis = redis_with(&["--rdbcompression", "no"], &[&[fill.as_str()]]);
+        let mut head = std::fs::read(saved(&redis)).unwrap();
+        let tail = head.split_off(7_000_000);
+        let mut command = neoctl(&server, &["import", "-", "-w", "--timeout=60s"]);
+        let mut import = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        import.stdin.as_mut().unwrap().write_all(&head).unwrap();
+        until("the first piece", || {
+            array(&mut connection, "KEYS neoctl:import:*").iter().any(|key| {
+                ask(&mut connection, &format!("GETRANGE {} 0 0", show(key))).contains(letter)
+            })
+        });
+        (import, tail)
+    });
+    let [first, second] = imports.map(|(mut import, tail)| {
+        let _closed = import.stdin.take().unwrap().write_all(&tail);
+        import.wait_with_output().unwrap()
+    });
+    assert!(!first.status.success() && stderr(&first).contains("another import"), "{first:?}");
+    assert!(second.status.success(), "{second:?}");
+    check(&mut connection, &[("DBSIZE", "1"), ("GETRANGE big -1 -1", "\"b\"")]);
+}
+
+#[test]
+fn a_database_that_is_merged_into_another_is_noted() {
+    let (redis, server) = (redis_with(&[], &[&["SET text first"], DATABASE_3]), neokv(&[]));
+    let file = saved(&redis);
+    for (database, is_noted) in [("--database=0", false), ("--database=3", true)] {
+        let (_, notes) = succeed(&server, &["import", &file, database, "--into-database=0", "-w"]);
+        assert_eq!(notes.contains("already has keys"), is_noted, "{notes}");
     }
 }
 

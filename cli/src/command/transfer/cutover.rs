@@ -124,7 +124,9 @@ impl Answer for CutOver {
             (true, true, _) => "Dry run: no difference was found, and nothing was changed.",
             (true, false, true) => {
                 "Both sides are equal, and the source refuses writes. Point the application at \
-                 NeoKV."
+                 NeoKV, and then shut the source down. Only min-replicas-to-write on its masters \
+                 stops the writes: a failover loses that setting, and so does a restart unless \
+                 you run CONFIG REWRITE there."
             }
             (true, false, false) => {
                 "Both sides are equal. Later writes to the source are not copied. Point the \

@@ -63,7 +63,8 @@ pub(super) fn run(
     let progress = &mut Stderr::new(environment.stderr, environment.stderr_is_terminal);
     let mut io = Io { stdin: environment.stdin, progress, now_ms: environment.now_ms };
     let (counts, header) = match target {
-        Some(Destination { stores, survey, header, lister }) => {
+        Some(Destination { stores, survey, header, mut lister }) => {
+            job.note_merge(&mut lister, io.progress);
             // Its sessions would stay open for as long as the import follows.
             drop(lister);
             (job.run(&stores, &survey, &mut io)?, Some(header))

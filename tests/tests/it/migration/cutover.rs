@@ -1,5 +1,6 @@
 //! The cut-over, and the whole live migration under faults.
 
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::time::Duration;
 
 use neokv_tests::migration::{Plan, Tool, run};
@@ -11,6 +12,7 @@ use crate::support::info;
 /// With [`LARGE`], a value of every type that is compared in pages.
 pub(super) const LARGE_SETS: &str = "EVAL \"for i = 1, 200 do local v = i .. ('x'):rep(25000) \
     redis.call('sadd', 'large:set', v) redis.call('zadd', 'large:zset', i / 7, v) end \
+    redis.call('copy', 'large:stream', 'large:counted') \
     redis.call('copy', 'large:stream', 'large:claimed')\" 0";
 
 /// A change of the target, and the key and the difference that it causes.
@@ -41,6 +43,8 @@ pub(super) const DAMAGE: &[(&str, &str, &str)] = &[
     ),
     ("XACK large:stream readers 2", "large:stream", "value"),
     ("XCLAIM large:claimed readers eve 0 2 JUSTID", "large:claimed", "value"),
+    ("XSETID vacant 0-0 ENTRIESADDED 7", "vacant", "value"),
+    ("XSETID large:counted 50-0 ENTRIESADDED 77", "large:counted", "value"),
     ("FUNCTION DELETE shop", "shop", "library"),
     ("SELECT 3", "", ""),
     ("SADD members b", "members", "value"),
@@ -175,6 +179,40 @@ fn a_cut_over_that_fails_at_its_end_is_completed_and_never_undone() {
         assert!(fail(&server, words, 6).contains("already been cut over"));
         check(&mut target, &[("IMPORTMODE", "0"), ("GET b", "\"newer\"")]);
     }
+}
+
+#[test]
+fn a_fence_that_is_lost_while_the_import_ends_is_reported() {
+    let (redis, server) = (redis_with(&[], &[]), neokv(&[]));
+    let relay = TcpListener::bind("127.0.0.1:0").unwrap();
+    let from = format!("--from=redis://{}", relay.local_addr().unwrap());
+    let (port, mut source) = (redis.port(), redis.connect().unwrap());
+    let _import = follow(&server, &redis, &format!("--from=redis://127.0.0.1:{port}"));
+    // Each new connection finds the setting as a restart leaves it.
+    std::thread::spawn(move || {
+        for near in relay.incoming().map(Result::unwrap) {
+            run_all(&mut source, &["CONFIG SET min-replicas-to-write 0"]);
+            let far = TcpStream::connect(("127.0.0.1", port)).unwrap();
+            let back = (far.try_clone().unwrap(), near.try_clone().unwrap());
+            for (mut input, mut output) in [(near, far), back] {
+                std::thread::spawn(move || {
+                    let _ended = std::io::copy(&mut input, &mut output);
+                    let _closed = output.shutdown(Shutdown::Both);
+                });
+            }
+        }
+    });
+    assert!(fail(&server, &patient(&from), 3).contains("the source may take writes again"));
+}
+
+#[test]
+fn a_cut_over_says_what_keeps_the_fence() {
+    let redis = redis_with(&[], &[]);
+    let (server, from) = (neokv(&[]), format!("--from=redis://127.0.0.1:{}", redis.port()));
+    let _import = follow(&server, &redis, &from);
+    let mut command = Command::new(built_binary("neoctl").unwrap());
+    let output = command.arg("--dir").arg(server.data()).args(patient(&from)).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("REWRITE"), "{output:?}");
 }
 
 #[test]

@@ -124,6 +124,21 @@ fn a_failure_behind_the_fence_lifts_it() {
 }
 
 #[test]
+fn a_last_round_that_exceeds_the_pause_lifts_the_fence() {
+    let ((source, mut client), target) = (source_with(&[], &[]), redis_with(&[], &[]));
+    drop(follow(&source, &target));
+    let mut theirs = target.connect().unwrap();
+    run_all(&mut theirs, &["CLIENT PAUSE 600000 WRITE"]);
+    let mut tool = start(&source, &target, &["--cut-over", "--max-pause=3s", "--timeout=60s"]);
+    wait_for(&mut tool, "the fence", |tool| tool.output().contains("stopping the source's"));
+    std::thread::sleep(Duration::from_secs(3));
+    run_all(&mut theirs, &["CLIENT UNPAUSE"]);
+    assert_fails(tool, "--max-pause has passed");
+    run_all(&mut client, &["SET a 1"]);
+    finish(start(&source, &target, CUT_OVER));
+}
+
+#[test]
 fn numbers_must_be_exact_unless_redisjson_has_parsed_them() {
     let (source, _) = source_with(&[], &[&[r#"JSON.SET j $ '{"score":13.600000000000001}'"#]]);
     let target = neokv(&[]);
