@@ -10,13 +10,13 @@ use neokv_redis::config::{ConfigOption, OptionGroup, OptionKind, Program};
 const INTRODUCTION: &str = include_str!("configuration.txt");
 
 /// One row of a Markdown table.
-fn row(cells: &[&str]) -> String {
+pub fn row(cells: &[&str]) -> String {
     let cells: Vec<String> = cells.iter().map(|cell| cell.replace('|', "\\|")).collect();
     format!("| {} |\n", cells.join(" | "))
 }
 
 /// The text as code, or a dash for none.
-fn code(text: &str) -> String {
+pub fn code(text: &str) -> String {
     if text.is_empty() { "-".to_owned() } else { format!("`{text}`") }
 }
 

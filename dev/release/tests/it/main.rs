@@ -17,6 +17,8 @@ mod interface;
 #[cfg(test)]
 mod machine;
 #[cfg(test)]
+mod neoctl_reference;
+#[cfg(test)]
 mod operate;
 #[cfg(test)]
 mod pages;
