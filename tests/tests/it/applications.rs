@@ -1,5 +1,6 @@
 //! Job queues, caches, sessions and locks, unmodified: on a standalone server, and on a cluster of
-//! one Region whose leader is killed while they work.
+//! one Region whose leader is killed while they work. With a hash tag, BullMQ and Celery also run
+//! on many Regions.
 //!
 //! Each program in `tests/applications` reads job numbers from its standard input. It and its
 //! worker append to the file `journal`, which does not depend on the server under test:
@@ -110,6 +111,17 @@ const STREAQ: Application = Application {
 
 const ALL: &[Application] =
     &[BULLMQ, CELERY, CONNECT_REDIS, DJANGO, DRAMATIQ, LOCK, RQ, SIDEKIQ, STREAQ];
+
+const TAGGED_BULLMQ: Application = Application {
+    program: "env HASH_TAG={bull} node bullmq_app.mjs",
+    worker: Some("env HASH_TAG={bull} node bullmq_app.mjs work"),
+    ..BULLMQ
+};
+const TAGGED_CELERY: Application = Application {
+    program: "env HASH_TAG={celery} python/bin/python celery_app.py",
+    worker: Some("env HASH_TAG={celery} python/bin/celery --app celery_app worker --concurrency 1"),
+    ..CELERY
+};
 
 /// These applications, or all in a long test. `NEOKV_TEST_APPLICATION=streaq` leaves only that one.
 fn chosen(short: &'static [Application]) -> impl Iterator<Item = &'static Application> {
@@ -291,6 +303,20 @@ fn applications_keep_their_jobs_when_the_leader_is_killed() {
         cluster.wait_until_whole().unwrap();
         cluster.compare_replicas().unwrap();
         assert_eq!(cluster.call("FLUSHALL"), "OK");
+    }
+}
+
+#[test]
+fn applications_with_a_hash_tag_run_on_many_regions() {
+    let cluster = Scenario::start(16, &["--proxy", "--cluster-mode=no"]);
+    let proxy = cluster.running()[0];
+    // Celery is installed only for the long tests.
+    for application in short_or_long(vec![TAGGED_BULLMQ], vec![TAGGED_BULLMQ, TAGGED_CELERY]) {
+        let folder = Folder::new(format!("redis://{}", cluster.address(proxy).unwrap()));
+        application.run(&folder, 0, || ());
+        for name in ["journal", "program.log", "worker.log"] {
+            assert!(!folder.read(name).contains("CROSSSLOT"), "{name}");
+        }
     }
 }
 
