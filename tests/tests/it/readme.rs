@@ -40,6 +40,17 @@ fn steps(section: &str) -> Vec<Step> {
     steps
 }
 
+/// Whether `expected` is what was printed. With a `…` it is an excerpt, whose lines with numbers
+/// and whose column widths differ from run to run.
+fn shows(expected: &str, printed: &str) -> bool {
+    if !expected.contains('…') {
+        return expected.is_empty() || expected == printed;
+    }
+    let varies = |c: char| c == '…' || c.is_ascii_digit();
+    let mut stable = expected.lines().filter(|line| !line.contains(varies));
+    stable.all(|line| printed.lines().any(|it| it.split_whitespace().eq(line.split_whitespace())))
+}
+
 /// A command for the cluster at this first port. In one pass: 27201 contains a port of the README.
 fn move_ports(command: &str, first: u16) -> String {
     let words = command.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
@@ -98,7 +109,7 @@ fn a_cluster_does_what_the_readme_says() {
         // Once, as if the whole section were pasted.
         let output = Command::new("bash").arg("-c").arg(format!("{before}{command}")).output();
         let output = output.unwrap();
-        let is_expected = expected.is_empty() || output.stdout == expected.as_bytes();
+        let is_expected = shows(&expected, &String::from_utf8_lossy(&output.stdout));
         assert!(output.status.success() && is_expected, "{command}: {output:?}");
     }
     let redis_cli = |line: &str| {
@@ -149,35 +160,43 @@ fn the_recipe_for_high_availability_replaces_one_redis_server() {
     }
 }
 
-/// The lowest and the highest ratio in a column of a section's first table, among the rows whose
-/// first cell `counts`.
-fn range(title: &str, column: &str, counts: impl Fn(&str) -> bool) -> String {
-    let section = section("docs/benchmarks.md", title);
+/// The cells of the first table of a section, row by row.
+fn table(section: &str) -> Vec<Vec<&str>> {
     let lines = section.lines().skip_while(|line| !line.starts_with('|'));
     let rows = lines.map_while(|line| line.strip_prefix("| ")?.strip_suffix(" |"));
-    let rows: Vec<Vec<&str>> = rows.map(|row| row.split(" | ").collect()).collect();
-    let column = rows[0].iter().position(|title| title.starts_with(column)).unwrap();
-    let cells = rows[2..].iter().filter(|row| counts(row[0])).map(|row| row[column]);
-    // A ratio stands alone, or in parentheses after a rate.
-    let ratios = cells.map(|cell| cell.rsplit('(').next().unwrap().trim_end_matches(')'));
-    let mut ratios: Vec<f64> = ratios.map(|ratio| ratio.parse().unwrap()).collect();
-    ratios.sort_by(f64::total_cmp);
-    format!("{:.2} to {:.2}", ratios[0], ratios[ratios.len() - 1])
+    rows.map(|row| row.split(" | ").collect()).collect()
+}
+
+/// Every result against a peer in the main benchmarks, as its ratio and the README's cells for it.
+fn results(peer: &str) -> Vec<(f64, String)> {
+    let title = match peer {
+        "etcd" => "A cluster against etcd",
+        _ => "One server against Redis, Valkey and Kvrocks",
+    };
+    let section = section("docs/benchmarks.md", title);
+    let rows = table(&section);
+    let [ours, theirs] =
+        ["NeoKV", peer].map(|name| rows[0].iter().position(|it| it.starts_with(name)).unwrap());
+    let mut results = Vec::new();
+    for row in &rows[2..] {
+        // A ratio is in parentheses after the rate, or in the next column.
+        let both = row[theirs].trim_end_matches(')').split_once(" (");
+        let (rate, ratio) = both.unwrap_or_else(|| (row[theirs], row[theirs + 1]));
+        let cells = [row[ours], peer, rate, ratio].join(" | ");
+        results.push((ratio.parse::<f64>().unwrap(), cells));
+    }
+    results
 }
 
 #[test]
-fn the_readme_gives_the_whole_range_of_the_benchmarks() {
+fn the_readme_quotes_the_benchmarks_with_the_worst_result_against_each_peer() {
     let readme = section("README.md", "Performance");
-    let server = "One server against Redis, Valkey and Kvrocks";
-    let peers = ["Redis", "Valkey", "Kvrocks"].map(|peer| (peer, server, peer));
-    for (peer, title, column) in
-        peers.into_iter().chain([("etcd", "A cluster against etcd", "Ratio")])
-    {
-        let [writes, reads] = [false, true]
-            .map(|reads| range(title, column, |row| ["`GET`", "read"].contains(&row) == reads));
-        let row = format!("| {peer} | {writes} | {reads} |");
-        assert!(readme.contains(&row), "{row}");
+    for row in &table(&readme)[2..] {
+        let quoted = row[1..].join(" | ");
+        assert!(results(row[2]).iter().any(|(_, cells)| *cells == quoted), "{quoted}");
     }
-    let applications = range("Transactions, scripts, queues and messages", "Ratio", |_| true);
-    assert!(readme.contains(&applications), "{applications}");
+    for peer in ["Redis", "Valkey", "Kvrocks", "etcd"] {
+        let (_, worst) = results(peer).into_iter().min_by(|a, b| a.0.total_cmp(&b.0)).unwrap();
+        assert!(readme.contains(&worst), "{worst}");
+    }
 }
