@@ -4,9 +4,8 @@
 pub(super) const GENERAL: &[(&str, &str)] = &[
     (
         "Multi-key commands",
-        "With `--cluster-mode`, the default in a cluster, all keys must be in one hash slot, as in \
-         Redis Cluster. Otherwise they must be in one Region; a standalone server has one by \
-         default. The same holds for [transactions and scripts](applications.md).",
+        "In a cluster, the keys of a command, transaction or script must [share a slot or a \
+         Region](applications.md#keys-that-can-be-used-together).",
     ),
     (
         "Unknown outcomes",
@@ -15,9 +14,8 @@ pub(super) const GENERAL: &[(&str, &str)] = &[
     ),
     (
         "Retryable errors",
-        "`TRYAGAIN`, `CLUSTERDOWN`, `BUSY` (too many queued writes, a slow script or disk), \
-         `OOM` (the disk is nearly full, or the memory for clients or scripts is used up) and \
-         `THROTTLED` (a namespace quota) mean that the command was not executed.",
+        "A command can be refused during a failover or under overload. [Errors and \
+         retries](errors.md#safe-to-retry) lists the replies that are safe to retry.",
     ),
     (
         "Large commands",

@@ -89,14 +89,9 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ("config|get", "Returns NeoKV's options and a subset of Redis's parameters."),
     (
         "config|set",
-        "`notify-keyspace-events` (without the class `m`), `journal-retention`, `journal-size` \
-         and Redis's tuning parameters are \
-         [kept for all stores](applications.md#settings). Most tuning parameters have no effect. \
-         Another option can only be set to its current value, except that `bind` can \
-         [gain loopback addresses](applications.md#settings) and `loglevel` \
-         [changes on this node](monitoring.md#the-log-level). `maxmemory` must be 0 and \
-         `maxmemory-policy` must be `noeviction`, so no command is refused for memory. Valkey's \
-         own parameters, such as `extended-redis-compatibility`, and those for tests are unknown.",
+        "Only [some parameters](applications.md#settings) can be changed, and their values are \
+         durable and apply to all stores. Valkey's own parameters, such as \
+         `extended-redis-compatibility`, and those for tests are unknown.",
     ),
     (
         "slowlog",
