@@ -4,10 +4,13 @@
 //!
 //! The scheduler gives a replica to any empty store that serves. So a step that needs to know where
 //! the replicas are runs with three serving stores.
+//!
+//! A second, short test takes a cluster through a split and a failover under writes.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::process::Command;
+use std::sync::Mutex;
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{self, RaftStateKind};
@@ -22,6 +25,7 @@ use neokv_tests::process::built_binary;
 use redis::{Commands, RedisResult};
 
 use crate::clients::assert_success;
+use crate::scenario::{Scenario, repeating};
 use crate::support::{self, until};
 
 /// Keys of the default namespace.
@@ -59,6 +63,58 @@ fn a_cluster_serves_while_stores_come_and_go() {
     move_a_store(&mut cluster, 2);
     stores_know_their_keys(&cluster, proxy);
     assert_eq!(cluster.compare_replicas().unwrap(), 2);
+}
+
+#[test]
+fn acknowledged_writes_survive_a_split_and_a_failover() {
+    // Their slots are 3300 and 15495, one on each side of the split.
+    const LISTS: [&str; 2] = ["b", "a"];
+    let mut cluster = Scenario::start(1, &[]);
+    let (mut writer, mut number) = (cluster.client(), 0u64);
+    let acknowledged = LISTS.map(|_| Mutex::new(Vec::<u64>::new()));
+    let write = || {
+        for (key, numbers) in LISTS.into_iter().zip(&acknowledged) {
+            number += 1;
+            match writer.call(key, &["RPUSH", key, &number.to_string()]) {
+                Outcome::Answered(Value::Integer(_)) => numbers.lock().unwrap().push(number),
+                Outcome::Answered(other) => panic!("{key}: {other:?}"),
+                Outcome::NotDone(_) | Outcome::Unknown(_) => {}
+            }
+        }
+    };
+    let both_lists_grow = || {
+        for numbers in &acknowledged {
+            let goal = numbers.lock().unwrap().len() + 20;
+            until("writes are acknowledged", || numbers.lock().unwrap().len() >= goal);
+        }
+    };
+    repeating(write, || {
+        both_lists_grow();
+        let region = cluster.descriptors().unwrap()[0].id;
+        until("the Region splits", || {
+            let _refused_while_busy = cluster.meta().split(region, Some(8192));
+            cluster.descriptors().is_ok_and(|all| all.len() == 2)
+        });
+        both_lists_grow();
+        let leader = cluster.busiest().unwrap();
+        cluster.kill(leader).unwrap();
+        both_lists_grow();
+        cluster.restart(leader).unwrap();
+        both_lists_grow();
+    });
+    for (key, numbers) in LISTS.into_iter().zip(acknowledged) {
+        let reply = cluster.client().insist(&["LRANGE", key, "0", "-1"]).unwrap();
+        let Value::Array(list) = &reply else { panic!("{key}: {reply:?}") };
+        let mut found: Vec<u64> =
+            list.iter().map(|it| support::text(it).parse().unwrap()).collect();
+        assert_eq!(BTreeSet::from_iter(&found).len(), found.len(), "{key} has a write twice");
+        // A write without an answer may be anywhere, or missing.
+        let numbers = numbers.into_inner().unwrap();
+        found.retain(|it| numbers.binary_search(it).is_ok());
+        assert_eq!(found, numbers, "{key}");
+    }
+    cluster.wait_until_whole().unwrap();
+    cluster.compare_replicas().unwrap();
 }
 
 fn connect(cluster: &Cluster, store: usize) -> Connection {
