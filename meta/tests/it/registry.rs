@@ -41,7 +41,7 @@ async fn furnish(registry: &Registry) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_acknowledged_survives_the_leader() {
-    let servers = Servers::begin().await;
+    let servers = Servers::steady().await;
     let old = servers.leader().await;
     furnish(&old.registry()).await;
     servers.network.isolate(old.id);
@@ -61,7 +61,7 @@ async fn what_was_acknowledged_survives_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_survive_a_restart_of_all_servers() {
-    let servers = Servers::begin().await;
+    let servers = Servers::steady().await;
     furnish(&servers.leader().await.registry()).await;
     servers.settle().await;
     let before = servers.leader().await.machine.records();
@@ -75,7 +75,7 @@ async fn records_survive_a_restart_of_all_servers() {
 /// Its log begins behind the first records, so they come as a snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_server_that_joins_gets_every_record() {
-    let mut servers = Servers::begin().await;
+    let mut servers = Servers::steady().await;
     furnish(&servers.leader().await.registry()).await;
     let id = servers.stranger().await.id;
     let leader = servers.leader().await;
@@ -96,7 +96,7 @@ async fn a_server_that_joins_gets_every_record() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_edit_changes_nothing() {
-    let servers = Servers::begin().await;
+    let servers = Servers::steady().await;
     let registry = servers.leader().await.registry();
     furnish(&registry).await;
     let before = registry.read().await.unwrap();
@@ -111,9 +111,11 @@ async fn a_refused_edit_changes_nothing() {
     servers.stop().await;
 }
 
-/// Moves the leadership several times while `work` runs on every server, each in several tasks.
+/// Moves the leadership while `work` runs on every server, each in several tasks: four times, and
+/// on a slow machine until enough work is done.
 async fn while_leaders_fail<F: Future<Output = ()> + Send + 'static>(
     servers: &Servers,
+    is_enough: impl Fn() -> bool,
     work: impl Fn(usize, Arc<AtomicBool>) -> F,
 ) {
     let stop = Arc::new(AtomicBool::new(false));
@@ -123,10 +125,8 @@ async fn while_leaders_fail<F: Future<Output = ()> + Send + 'static>(
             tasks.push(tokio::spawn(work(server, Arc::clone(&stop))));
         }
     }
-    let mut leaders = Vec::new();
-    for _ in 0..4 {
+    for _ in (0..60).take_while(|moves| *moves < 4 || !is_enough()) {
         let leader = servers.leader().await.id;
-        leaders.push(leader);
         tokio::time::sleep(Duration::from_millis(150)).await;
         servers.network.isolate(leader);
         let next = servers.leader().await.id;
@@ -138,7 +138,6 @@ async fn while_leaders_fail<F: Future<Output = ()> + Send + 'static>(
     for task in tasks {
         task.await.unwrap();
     }
-    assert_eq!(leaders.len(), 4);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -147,7 +146,8 @@ async fn no_id_is_given_out_twice() {
     let given: Arc<Mutex<Vec<u64>>> = Arc::default();
     let allocators: Vec<Arc<Ids>> =
         servers.all.iter().map(|server| Arc::new(Ids::new(server.registry()))).collect();
-    while_leaders_fail(&servers, |server, stop| {
+    let is_enough = || given.lock().unwrap().len() > 1000;
+    while_leaders_fail(&servers, is_enough, |server, stop| {
         let (ids, given) = (Arc::clone(&allocators[server]), Arc::clone(&given));
         async move {
             let mut count = 1;
@@ -178,7 +178,8 @@ async fn timestamps_never_go_back() {
         servers.all.iter().map(|server| Arc::new(Tso::new(server.registry()))).collect();
     let greatest = Arc::new(AtomicU64::new(0));
     let (answers, by) = (Arc::new(AtomicU64::new(0)), Arc::new(Mutex::new(BTreeSet::new())));
-    while_leaders_fail(&servers, |server, stop| {
+    let is_enough = || answers.load(Ordering::SeqCst) > 100 && by.lock().unwrap().len() > 1;
+    while_leaders_fail(&servers, is_enough, |server, stop| {
         let oracle = Arc::clone(&oracles[server]);
         let (greatest, answers, by) =
             (Arc::clone(&greatest), Arc::clone(&answers), Arc::clone(&by));
@@ -210,7 +211,8 @@ async fn edits_do_not_lose_each_other() {
     let servers = Servers::begin().await;
     let registries: Vec<Registry> = servers.all.iter().map(|server| server.registry()).collect();
     let (done, unknown) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
-    while_leaders_fail(&servers, |server, stop| {
+    let is_enough = || done.load(Ordering::SeqCst) > 50;
+    while_leaders_fail(&servers, is_enough, |server, stop| {
         let registry = registries[server].clone();
         let (done, unknown) = (Arc::clone(&done), Arc::clone(&unknown));
         async move {
@@ -243,7 +245,7 @@ async fn edits_do_not_lose_each_other() {
 /// As when leadership goes from one server to another, and back.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ids_grow_also_where_an_old_batch_is_left() {
-    let servers = Servers::begin().await;
+    let servers = Servers::steady().await;
     let registry = servers.leader().await.registry();
     let (first, second) = (Ids::new(registry.clone()), Ids::new(registry.clone()));
     let mut given = Vec::new();

@@ -27,19 +27,28 @@ pub struct Server {
     pub machine: Arc<MetaMachine>,
 }
 
+/// Chooses the timers of a server.
+type Timers = fn(Config) -> Config;
+
+fn quick(config: Config) -> Config {
+    Config {
+        heartbeat: Duration::from_millis(100),
+        election_min: Duration::from_millis(400),
+        election_max: Duration::from_millis(600),
+        read_timeout: Duration::from_millis(500),
+        propose_timeout: Duration::from_secs(2),
+        ..config
+    }
+}
+
 impl Server {
-    async fn open(id: u64, dir: TempDir, network: &LocalTransport) -> Server {
+    async fn open(id: u64, dir: TempDir, network: &LocalTransport, timers: Timers) -> Server {
         let options = Options { statistics: false, ..Options::default() };
         let engine = Engine::open(&dir.path().join("db"), &options).unwrap();
         let machine = Arc::new(MetaMachine::default());
         let config = Config {
-            heartbeat: Duration::from_millis(100),
-            election_min: Duration::from_millis(400),
-            election_max: Duration::from_millis(600),
-            read_timeout: Duration::from_millis(500),
-            propose_timeout: Duration::from_secs(2),
             fatal: Arc::new(|error| panic!("{error}")),
-            ..Config::new(id, dir.path().join("snapshots"))
+            ..timers(Config::new(id, dir.path().join("snapshots")))
         };
         let transport = network.for_store(id);
         let store = Store::open(engine, Arc::clone(&machine), config, transport).await.unwrap();
@@ -73,25 +82,36 @@ impl Server {
 pub struct Servers {
     pub network: LocalTransport,
     pub all: Vec<Server>,
+    timers: Timers,
 }
 
 impl Servers {
-    /// Three servers that have just begun.
+    /// Three servers that have just begun. They elect quickly, on a busy machine also unprovoked.
     pub async fn begin() -> Servers {
+        Servers::with_timers(quick).await
+    }
+
+    /// Three servers with the default timers, for a test that needs its leader to stay.
+    pub async fn steady() -> Servers {
+        Servers::with_timers(|config| config).await
+    }
+
+    async fn with_timers(timers: Timers) -> Servers {
         let network = LocalTransport::new();
         let mut all = Vec::new();
         for id in 1..=3 {
-            let server = Server::open(id, tempfile::tempdir().unwrap(), &network).await;
+            let server = Server::open(id, tempfile::tempdir().unwrap(), &network, timers).await;
             server.store.bootstrap(first()).await.unwrap();
             all.push(server);
         }
-        Servers { network, all }
+        Servers { network, all, timers }
     }
 
     /// A server more, which knows nothing yet.
     pub async fn stranger(&mut self) -> &Server {
         let id = u64::try_from(self.all.len()).unwrap() + 1;
-        let server = Server::open(id, tempfile::tempdir().unwrap(), &self.network).await;
+        let server =
+            Server::open(id, tempfile::tempdir().unwrap(), &self.network, self.timers).await;
         server.store.create_empty(REGION, id).await.unwrap();
         self.all.push(server);
         self.all.last().unwrap()
@@ -99,15 +119,15 @@ impl Servers {
 
     /// Stops all of them and starts them again.
     pub async fn restart(self) -> Servers {
-        let Servers { network, all } = self;
+        let Servers { network, all, timers } = self;
         let mut restarted = Vec::new();
         for server in all {
             server.store.shutdown().await;
             let Server { id, dir, store, machine } = server;
             drop((store, machine));
-            restarted.push(Server::open(id, dir, &network).await);
+            restarted.push(Server::open(id, dir, &network, timers).await);
         }
-        Servers { network, all: restarted }
+        Servers { network, all: restarted, timers }
     }
 
     /// The server that leads, confirmed by a majority, once there is one.

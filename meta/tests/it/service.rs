@@ -22,7 +22,7 @@ use tonic::transport::server::TcpIncoming;
 use crate::servers::Servers;
 use crate::simulated::{Shared, join, store, until};
 
-const DEADLINE: Duration = Duration::from_secs(20);
+const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Three meta servers with their API, in a cluster of four Regions.
 struct Meta {

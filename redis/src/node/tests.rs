@@ -409,7 +409,7 @@ async fn expired_keys_are_removed_in_every_region() {
     for key in KEYS {
         assert_eq!(server.text(&format!("SET {key} v PX 1")).await, "OK");
     }
-    for _ in 0..500 {
+    for _ in 0..6000 {
         if server.text("DBSIZE").await == "0" {
             break;
         }

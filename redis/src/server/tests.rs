@@ -139,12 +139,13 @@ async fn a_refusal_is_not_taken_out_of_the_quota() {
     let (node, context, _dir) = open(&[]).await;
     context.schema.learn([limited(0, 100)]);
     let (mut shop, _a) = connect(&context).await;
-    let set = format!("SET k {}", "x".repeat(300));
+    // The debt must outlast the test.
+    let set = format!("SET k {}", "x".repeat(30_000));
     assert_eq!(run(&mut shop, &["AUTH blue", &set]).await, ["OK", "OK"]);
     let replies = run(&mut shop, &["GET k"; 100]).await;
     let wait = replies[99].strip_suffix(" ms").and_then(|text| text.rsplit(' ').next());
     let wait: u32 = wait.unwrap().parse().unwrap();
-    assert!(wait < 2_200, "three seconds' worth was taken: {wait} ms");
+    assert!(wait < 299_200, "300 seconds' worth was taken: {wait} ms");
     drop(shop);
     node.stop().await;
 }

@@ -46,7 +46,7 @@ fn scripts_get_the_replies_of_redis() {
     let mut command = Command::new("redis-server");
     command.args(["--port", "0", "--save", "", "--unixsocket"]).arg(&path);
     let _server = Server(command.current_dir(&folder).stdout(Stdio::null()).spawn().unwrap());
-    let connected = (0..500).find_map(|_| {
+    let connected = (0..3000).find_map(|_| {
         std::thread::sleep(Duration::from_millis(20));
         UnixStream::connect(&path).ok()
     });

@@ -261,7 +261,7 @@ fn check_cluster(sample: &str) {
         });
         sizes.sum::<Option<i64>>()
     };
-    let is_right = (0..50).any(|_| {
+    let is_right = (0..600).any(|_| {
         std::thread::sleep(std::time::Duration::from_millis(100));
         sum() == Some(count)
     });

@@ -138,7 +138,8 @@ async fn trimmed_rows_that_a_store_has_kept_go_without_another_write() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reader_sees_its_namespace_and_the_keys_that_it_may_dump() {
     let (node, port, _dir) = standalone(1, ON).await;
-    node.context().schema.learn([limited(0, 10_000), namespace(2, "blog", "red")]);
+    // So many commands come with ample run time: only bytes can run out.
+    node.context().schema.learn([limited(1_000_000, 10_000), namespace(2, "blog", "red")]);
     let mut client = Client::connect(port).await;
     let user = "ACL SETUSER ada on >pw +xread +dump ~a* %R~__changes__";
     client.pipeline(&[user, "SELECT 3", "MSET a1 1 b 1 a2 1 c 1", "FLUSHDB"]).await;
