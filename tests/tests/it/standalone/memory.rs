@@ -57,7 +57,8 @@ fn a_transaction_of_300_mib_is_refused_and_one_that_fits_runs() {
 
 #[test]
 fn large_values_do_not_use_up_the_address_space() {
-    let server = confined();
+    // Only two or three writes of a round are admitted, so one slow sync would fail them all.
+    let server = limited("--as=1073741824", &[&THREADS[..], &["--write-timeout", "1h"]].concat());
     let value = "v".repeat(8 * MIB);
     // A write may be refused, or its connection closed.
     let write = |key: usize, mut client: Connection| {
