@@ -35,6 +35,7 @@ use neokv_engine::{Engine, EngineError, Options, identity};
 use neokv_raftstore::fence::{Fence, FenceError};
 use neokv_raftstore::inspection::WithInspection;
 use neokv_raftstore::monitor::Monitor;
+use neokv_raftstore::task;
 use neokv_raftstore::transport::grpc::{
     Addresses, GrpcError, GrpcServer, GrpcSettings, GrpcTransport,
 };
@@ -227,9 +228,9 @@ impl Node {
         if let Some(monitor) = &self.store.config().monitor {
             monitor.advertise(self.config.advertised(address));
         }
-        self.tasks.push(tokio::spawn(check_health(self.store.clone(), self.stop.subscribe())));
-        self.tasks.push(tokio::spawn(follow_level(self.store.clone(), self.stop.subscribe())));
-        self.tasks.push(tokio::spawn(service.run(self.stop.subscribe())));
+        self.tasks.push(task::spawn(check_health(self.store.clone(), self.stop.subscribe())));
+        self.tasks.push(task::spawn(follow_level(self.store.clone(), self.stop.subscribe())));
+        self.tasks.push(task::spawn(service.run(self.stop.subscribe())));
         Ok(address)
     }
 

@@ -1,10 +1,12 @@
 //! Work that blocks on the disk, away from the threads that keep heartbeats alive.
 
+use std::any::Any;
 use std::io;
 
+use futures_util::TryFutureExt;
 use neokv_engine::simulation::{self, Place, Simulator};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 
 /// Runs `work` on a thread that may block, and waits for it. On a runtime of one thread, which only
 /// tests that step through a history use, it runs at once: there nothing else runs meanwhile, and
@@ -16,30 +18,47 @@ use tokio::task::JoinHandle;
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> io::Result<T> {
+    let work = erase(work);
     if let Some(simulator) = simulation::simulator() {
-        return Ok(Box::pin(simulated(simulator, work)).await);
+        return Ok(restore(Box::pin(simulated(simulator, work)).await));
     }
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
-        return Ok(work());
+        return Ok(restore(work()));
     }
-    tokio::task::spawn_blocking(work).await.map_err(io::Error::from)
+    Ok(restore(start(work).await?))
 }
 
 /// Tokio's function of this name. A simulation runs `work` on a simulated thread.
 #[doc(hidden)]
-pub fn spawn_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> JoinHandle<T> {
-    if let Some(simulator) = simulation::simulator() {
-        return tokio::spawn(simulated(simulator, work));
-    }
-    tokio::task::spawn_blocking(work)
+pub fn spawn_blocking<T: Send + 'static, F: FnOnce() -> T + Send + 'static>(
+    work: F,
+) -> impl Future<Output = Result<T, JoinError>> + Unpin + Send + use<T, F> {
+    start(erase(work)).map_ok(restore)
 }
 
-async fn simulated<T: Send + 'static>(
-    simulator: &dyn Simulator,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> T {
+/// Work whose types are erased, so that Tokio's task machinery is compiled once for all of it.
+type Work = Box<dyn FnOnce() -> Erased + Send>;
+type Erased = Box<dyn Any + Send>;
+
+fn erase<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Work {
+    Box::new(move || Box::new(work()))
+}
+
+fn restore<T: 'static>(result: Erased) -> T {
+    match result.downcast() {
+        Ok(result) => *result,
+        Err(_) => unreachable!("work returns the type that was erased"),
+    }
+}
+
+fn start(work: Work) -> JoinHandle<Erased> {
+    match simulation::simulator() {
+        Some(simulator) => tokio::spawn(simulated(simulator, work)),
+        None => tokio::task::spawn_blocking(work),
+    }
+}
+
+async fn simulated(simulator: &dyn Simulator, work: Work) -> Erased {
     let (sender, result) = tokio::sync::oneshot::channel();
     simulator.spawn(Box::new(move || {
         simulation::with_stalls(|| simulation::stall(Place::Blocking));
@@ -69,7 +88,7 @@ pub async fn delay_at(place: Place) {
 pub(crate) fn in_background(work: impl FnOnce() + Send + 'static) {
     match Handle::try_current() {
         Ok(handle) if handle.runtime_flavor() != RuntimeFlavor::CurrentThread => {
-            drop(handle.spawn_blocking(work));
+            drop(handle.spawn_blocking(erase(work)));
         }
         _ => work(),
     }
@@ -79,7 +98,7 @@ pub(crate) fn in_background(work: impl FnOnce() + Send + 'static) {
 pub(crate) fn in_background_of(runtime: &Handle, work: impl FnOnce() + Send + 'static) {
     match runtime.runtime_flavor() {
         RuntimeFlavor::CurrentThread => work(),
-        _ => drop(runtime.spawn_blocking(work)),
+        _ => drop(runtime.spawn_blocking(erase(work))),
     }
 }
 

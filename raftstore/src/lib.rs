@@ -52,7 +52,7 @@
 //!
 //! | module | what it is |
 //! | --- | --- |
-//! | `mailbox`, `blocking`, `panics`, `random`, `metrics` | plumbing |
+//! | `mailbox`, `task`, `blocking`, `panics`, `random`, `metrics` | plumbing |
 //! | `backoff` | retries, also for the crates above |
 //! | `clock` | the one clock of a store |
 //! | `region_clock` | the time of one Region |
@@ -144,6 +144,8 @@ pub(crate) mod snapshot;
 mod space;
 pub mod state_file;
 mod store;
+#[doc(hidden)]
+pub mod task;
 pub mod transport;
 pub(crate) mod types;
 

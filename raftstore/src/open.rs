@@ -35,6 +35,7 @@ use crate::operation::{Dispatch, check_quorum, consistency, hibernate, step_down
 use crate::records::{self, Recorded};
 use crate::snapshot::{self, Broken};
 use crate::store::{Inner, Store, disk_work, janitor};
+use crate::task;
 use crate::transport::Transport;
 
 /// Regions that are started at the same time.
@@ -61,32 +62,38 @@ impl<M: StateMachine> Store<M> {
             store.shutdown().await;
             return Err(error);
         }
-        store.0.handle.spawn(janitor::run(Arc::downgrade(&store.0)));
-        store.0.handle.spawn(takeover::run(Arc::downgrade(&store.0)));
+        task::spawn_on(&store.0.handle, janitor::run(Arc::downgrade(&store.0)));
+        task::spawn_on(&store.0.handle, takeover::run(Arc::downgrade(&store.0)));
         let config = store.config();
         if config.execution == Execution::Threads && !config.stands_alone {
-            store.0.handle.spawn(check_quorum::run(Arc::downgrade(&store.0)));
+            task::spawn_on(&store.0.handle, check_quorum::run(Arc::downgrade(&store.0)));
         }
         if let Some(monitor) = &config.monitor {
-            store.0.handle.spawn(step_down::run(Arc::downgrade(&store.0), Arc::clone(monitor)));
+            task::spawn_on(
+                &store.0.handle,
+                step_down::run(Arc::downgrade(&store.0), Arc::clone(monitor)),
+            );
             if !config.stands_alone {
-                store.0.handle.spawn(hibernate::run(Arc::downgrade(&store.0), Arc::clone(monitor)));
+                task::spawn_on(
+                    &store.0.handle,
+                    hibernate::run(Arc::downgrade(&store.0), Arc::clone(monitor)),
+                );
             }
         }
         if config.fence.is_some() || !config.log_retention.is_zero() {
-            store.0.handle.spawn(disk_work::run(Arc::downgrade(&store.0)));
+            task::spawn_on(&store.0.handle, disk_work::run(Arc::downgrade(&store.0)));
         }
         if neokv_engine::simulation::is_active() {
-            store.0.handle.spawn(disk_work::simulate(Arc::downgrade(&store.0)));
+            task::spawn_on(&store.0.handle, disk_work::simulate(Arc::downgrade(&store.0)));
         }
         if let Some(interval) = config.reclaim_interval {
-            store.0.handle.spawn(disk_work::reclaim(Arc::downgrade(&store.0), interval));
+            task::spawn_on(&store.0.handle, disk_work::reclaim(Arc::downgrade(&store.0), interval));
         }
         // Replicas are compared where there are others.
         if let Some(interval) = store.config().consistency_interval
             && !store.config().stands_alone
         {
-            store.0.handle.spawn(consistency::run(Arc::downgrade(&store.0), interval));
+            task::spawn_on(&store.0.handle, consistency::run(Arc::downgrade(&store.0), interval));
         }
         Ok(store)
     }

@@ -16,7 +16,7 @@
 //! another leader may replace what this store does not know to be committed.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use neokv_encoding::region::{Applied, Descriptor, ReplicaState};
 use neokv_engine::Engine;
@@ -27,7 +27,7 @@ use crate::clock::Clock;
 use crate::error::StoreError;
 use crate::log::{GroupLog, TailBudget, TailLimits};
 use crate::machine::StateMachine;
-use crate::operation::Dispatch;
+use crate::operation::ApplyOnly;
 use crate::published::{Published, StartPoint};
 use crate::records::{self, Recorded};
 use crate::region_clock::RegionClock;
@@ -158,7 +158,7 @@ impl<M: StateMachine> Replay<'_, M> {
                 }
             }),
             // Without a store: nothing is started or removed.
-            operations: Dispatch::<M>::of(Weak::new()),
+            operations: Arc::new(ApplyOnly),
             creation: Arc::default(),
             apply_bytes: AT_ONCE,
         };

@@ -23,6 +23,7 @@ use std::time::Duration;
 use crate::config::format_bytes;
 use crate::error::CommandError;
 use crate::facts::DiskFacts;
+use neokv_raftstore::task;
 
 /// How often the free space is measured while there is much of it.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -138,7 +139,7 @@ impl Watcher {
         let mut interval = look();
         let (stop, stopped) = channel::<()>();
         if neokv_engine::simulation::is_active() {
-            tokio::spawn(async move {
+            task::spawn(async move {
                 while stopped.try_recv() == Err(TryRecvError::Empty) {
                     tokio::time::sleep(look()).await;
                 }

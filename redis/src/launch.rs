@@ -15,7 +15,9 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use neokv_meta::observe::health;
+use neokv_raftstore::task;
 
 use crate::config::{self, ConfigError, OptionValue, Program, Request, Settings};
 use crate::metrics;
@@ -69,7 +71,10 @@ where
     let program = settings.program;
     // Before the directory is opened, so that probes are answered while the log is replayed.
     let opened = settings.config.metrics_bind.map(metrics::open).transpose();
-    match opened.map_err(NodeError::from).and_then(|_| on_runtime(program, serve(settings))) {
+    match opened
+        .map_err(NodeError::from)
+        .and_then(|_| on_runtime(program, Box::pin(serve(settings))))
+    {
         Ok(()) => ExitCode::from(EXIT_OK),
         Err(error) => {
             eprintln!("{}", error.report(program));
@@ -98,7 +103,7 @@ fn fit_clients(settings: &mut Settings, OpenFiles { limit, clients, .. }: OpenFi
 /// so do the commands that other stores send, which may take a while.
 fn on_runtime(
     program: Program,
-    serve: impl Future<Output = Result<(), NodeError>>,
+    serve: LocalBoxFuture<'_, Result<(), NodeError>>,
 ) -> Result<(), NodeError> {
     let threads = match program {
         Program::Neokv => 1,
@@ -157,7 +162,7 @@ pub async fn serve_until_stopped(
     };
     services.admin.readiness.stop();
     health::stopping();
-    tokio::spawn(async move {
+    task::spawn(async move {
         signals.next().await;
         process::end_at_once();
     });

@@ -41,6 +41,7 @@ use neokv_engine::{Engine, EngineError};
 use neokv_meta::observe;
 use neokv_meta::observe::process::ThisProcess;
 use neokv_raftstore::inspection::Inspection;
+use neokv_raftstore::task;
 use neokv_raftstore::{ReadError, Region, Store, StoreError};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -191,27 +192,27 @@ impl Node {
             sample(Arc::clone(context), &facts).await;
             let export = metrics::scrape::export(context, facts.subscribe());
             observe::expose_metrics(|| {});
-            self.sampler = Some(tokio::spawn(keep_sampling(Arc::clone(context), facts, export)));
+            self.sampler = Some(task::spawn(keep_sampling(Arc::clone(context), facts, export)));
         }
         if context.store.config().stands_alone {
             let clock = context.store.config().clock.clone();
-            self.recorder = Some(tokio::spawn(last_run::keep_recording(config.dir.clone(), clock)));
+            self.recorder = Some(task::spawn(last_run::keep_recording(config.dir.clone(), clock)));
         }
         self.tasks.push(self.start_cleaner());
         let stop = || self.stop.subscribe();
-        self.tasks.push(tokio::spawn(cleaner::run_touched(Arc::clone(context), stop())));
-        self.tasks.push(tokio::spawn(feeds::run(Arc::clone(context), stop())));
-        self.tasks.push(tokio::spawn(park::watch_leaders(Arc::clone(context), stop())));
-        self.tasks.push(tokio::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
-        self.tasks.push(tokio::spawn(keeper::run(Arc::clone(context), stop())));
-        self.tasks.push(tokio::spawn(poller::run(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(cleaner::run_touched(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(feeds::run(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(park::watch_leaders(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
+        self.tasks.push(task::spawn(keeper::run(Arc::clone(context), stop())));
+        self.tasks.push(task::spawn(poller::run(Arc::clone(context), stop())));
         // So that the first write has a record.
         if context.store.config().stands_alone && context.has_journal() {
             context.services.feed().settle().await;
         }
         if context.proxy {
             let announcing = sentinel::announce(Arc::clone(context), self.stop.subscribe());
-            self.tasks.push(tokio::spawn(announcing));
+            self.tasks.push(task::spawn(announcing));
         }
         let threads = Threads::start(config.threads)
             .map_err(|source| NodeError::Runtime { what: "the client I/O threads", source })?;
@@ -263,7 +264,7 @@ impl Node {
         };
         // A purge during a restore would change rows and counts that are still arriving.
         let context = Some(Arc::clone(&self.context));
-        tokio::spawn(cleaner::run_in(context, store, pause, self.stop.subscribe(), count))
+        task::spawn(cleaner::run_in(context, store, pause, self.stop.subscribe(), count))
     }
 
     /// What connections, INFO and metrics see of the node.

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use neokv_encoding::level;
+use neokv_raftstore::task;
 use neokv_raftstore::transport::Transport;
 use neokv_raftstore::{ActiveLevel, Config};
 use parking_lot::Mutex;
@@ -120,7 +121,7 @@ impl Peers {
         let Some(cluster) = &self.cluster else { return };
         cluster.pubsub.get_or_init(|| Arc::downgrade(pubsub));
         let weak = Arc::downgrade(cluster);
-        cluster.runtime.spawn(keep_alive(weak.clone()));
+        task::spawn_on(&cluster.runtime, keep_alive(weak.clone()));
         pubsub.announce_with(move |count| {
             if let Some(cluster) = weak.upgrade().filter(|cluster| cluster.is_one_server()) {
                 let namespace = count.namespace;
@@ -290,7 +291,7 @@ impl Cluster {
             self.refresh(&mut outboxes);
         }
         for outbox in outboxes.by_store.values().filter(|outbox| visit(outbox)) {
-            self.runtime.spawn(Arc::clone(outbox).send());
+            task::spawn_on(&self.runtime, Arc::clone(outbox).send());
         }
     }
 

@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use neokv_meta::observe::logging;
 use neokv_raftstore::FatalError;
+use neokv_raftstore::task;
 use neokv_raftstore::transport::grpc::TlsFiles;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -51,7 +52,7 @@ static STOPS_IN_ORDER: AtomicBool = AtomicBool::new(false);
 /// What the operating system says when a handler cannot be installed.
 pub fn handle_signals() -> std::io::Result<()> {
     let (mut stop, mut hangup) = (StopSignals::listen()?, signal(SignalKind::hangup())?);
-    tokio::spawn(async move {
+    task::spawn(async move {
         loop {
             tokio::select! {
                 signal = stop.next() => if !STOPS_IN_ORDER.load(Ordering::Acquire) {

@@ -16,6 +16,7 @@ use openraft::async_runtime::WatchReceiver;
 use crate::machine::StateMachine;
 use crate::region::Region;
 use crate::store::Inner;
+use crate::task;
 
 /// How often the leaders are checked.
 const TICK: Duration = Duration::from_millis(250);
@@ -45,9 +46,9 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
             ticks.insert(region.id, tick);
             // Not at the first tick: a process that was paused has its answers a moment later.
             if tick % TICKS_PER_REQUEST == 1 {
-                inner
-                    .handle
-                    .spawn(async move { region.resign(tick / TICKS_PER_REQUEST, why).await });
+                task::spawn_on(&inner.handle, async move {
+                    region.resign(tick / TICKS_PER_REQUEST, why).await
+                });
             }
         }
         drop(inner);

@@ -21,6 +21,7 @@ use tokio::sync::oneshot;
 use crate::machine::StateMachine;
 use crate::records;
 use crate::store::Inner;
+use crate::task;
 
 /// The longest pause that a tool can ask for.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
@@ -37,7 +38,7 @@ impl<M: StateMachine> Inner<M> {
         let mut regions = self.directory.all_living();
         regions.retain(|region| region.is_serving());
         let ((tell_drained, drained), (resume, resumed)) = (oneshot::channel(), oneshot::channel());
-        self.handle.spawn(async move {
+        task::spawn_on(&self.handle, async move {
             let held: Vec<_> = regions.iter().filter_map(|region| region.proposer.hold()).collect();
             let paused = async {
                 for region in &held {

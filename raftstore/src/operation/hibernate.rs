@@ -38,6 +38,7 @@ use crate::monitor::Monitor;
 use crate::region::Region;
 use crate::sleep::Nap;
 use crate::store::Inner;
+use crate::task;
 use crate::transport::probe::probe;
 use crate::transport::wire::{Reader, Writer};
 use crate::transport::{Message, MessageKind, TransportError};
@@ -71,7 +72,9 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, monitor: Arc<Mon
         let (own, silence) = (inner.config.store_id, silence(&inner.config));
         for &leader in leaders.iter().filter(|it| !monitor.is_fit_to_lead(**it, PROBE_AFTER)) {
             let (transport, monitor) = (Arc::clone(&inner.transport), Arc::clone(&monitor));
-            inner.handle.spawn(async move { probe(&*transport, &monitor, own, leader).await });
+            task::spawn_on(&inner.handle, async move {
+                probe(&*transport, &monitor, own, leader).await
+            });
         }
         let is_round = tick % TICKS_PER_ROUND == 0;
         let mut fit: BTreeMap<u64, bool> =
@@ -116,7 +119,7 @@ fn round<M: StateMachine>(inner: &Inner<M>, region: Arc<Region<M>>) {
         && !region.is_hibernating()
         && inner.config.hibernate_after.is_some_and(is_idle)
     {
-        inner.handle.spawn(async move { region.hibernate().await });
+        task::spawn_on(&inner.handle, async move { region.hibernate().await });
     }
 }
 
@@ -215,7 +218,7 @@ impl<M: StateMachine> Region<M> {
         let delay = self.config.takeover_turn * 4 * place(own, others().count(), self.id);
         self.wake_within(delay + self.config.election_min);
         let region = Arc::clone(self);
-        tokio::spawn(async move { region.replace_leader(leader_store, delay).await });
+        task::spawn(async move { region.replace_leader(leader_store, delay).await });
     }
 
     /// Lets a follower that happens to be awake campaign with the sleeping ones, if its leader is

@@ -71,6 +71,7 @@ use crate::region::Region;
 use crate::shape::{self, Records};
 use crate::snapshot;
 use crate::store::{Inner, Store};
+use crate::task;
 use crate::types::Origin;
 
 /// Where every Region's log begins.
@@ -146,7 +147,7 @@ impl<M: StateMachine> Store<M> {
         region: u64,
         work: impl Future<Output = Result<T, StoreError>> + Send + 'static,
     ) -> Result<T, StoreError> {
-        let done = self.0.handle.spawn(work).await;
+        let done = task::spawn_on(&self.0.handle, work).await;
         done.unwrap_or_else(|error| Err(StoreError::Group { region, why: error.to_string() }))
     }
 }
@@ -359,7 +360,7 @@ pub(super) fn remove_peer_soon<M: StateMachine>(store: &Arc<Inner<M>>, region: u
         return;
     }
     let removing = Arc::clone(store);
-    store.handle.spawn(async move {
+    task::spawn_on(&store.handle, async move {
         if let Err(error) = removing.remove_peer(region, peer).await {
             tracing::error!(region, %error, "failed to clean up a removed replica");
         }

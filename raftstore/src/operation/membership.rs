@@ -45,6 +45,7 @@ use crate::machine::StateMachine;
 use crate::published::Published;
 use crate::region::Region;
 use crate::store::Inner;
+use crate::task;
 use crate::types::{CommittedLeaderId, LogId, StoreNode, TypeConfig, log_id_in};
 
 type Metrics = openraft::RaftMetrics<TypeConfig>;
@@ -196,7 +197,7 @@ impl<M: StateMachine> Region<M> {
         let raft = raft.clone();
         // In a task of its own: a change that ends between its two entries leaves the group with
         // two sets of voters.
-        let changing = tokio::spawn(async move {
+        let changing = task::spawn(async move {
             let _under_way = under_way;
             raft.change_membership_if(change, RETAIN, [unchanged]).await
         });
@@ -356,7 +357,7 @@ pub(super) fn unlisted<M: StateMachine>(
 /// Goes on from two sets of voters to the second one.
 pub(super) fn finish_soon<M: StateMachine>(store: &Arc<Inner<M>>, region: u64) {
     let Some(found) = store.directory.living(region) else { return };
-    store.handle.spawn(async move {
+    task::spawn_on(&store.handle, async move {
         // Nobody is added: only the second set stays.
         let change = ChangeMembers::AddVoterIds(BTreeSet::new());
         match found.change_peers(found.descriptor().epoch, change).await {

@@ -107,6 +107,32 @@ impl Rule {
     }
 }
 
+/// Applies changes and starts no work after them, for tools that have no store.
+pub(crate) struct ApplyOnly;
+
+impl Operations for ApplyOnly {
+    fn apply(
+        &self,
+        cx: &mut OperationContext<'_, '_>,
+        change: &Change,
+    ) -> Result<AdminOutcome, ApplyError> {
+        let old = Arc::clone(cx.descriptor);
+        let outcome = apply(cx, change)?;
+        invariants::assert_successor(&old, cx.descriptor, change, &outcome);
+        Ok(outcome)
+    }
+
+    fn applied(&self, _: &Arc<Descriptor>, _: &Change) {}
+
+    fn removed(&self, _: u64) {}
+
+    fn panicked(&self, _: u64) {}
+
+    fn half_changed(&self, _: u64) {}
+
+    fn unlisted(&self, _: u64, _: u64, _: u64) {}
+}
+
 /// Sends every change to the file of its operation.
 pub(crate) struct Dispatch<M: StateMachine> {
     store: Weak<Inner<M>>,
@@ -125,10 +151,7 @@ impl<M: StateMachine> Operations for Dispatch<M> {
         cx: &mut OperationContext<'_, '_>,
         change: &Change,
     ) -> Result<AdminOutcome, ApplyError> {
-        let old = Arc::clone(cx.descriptor);
-        let outcome = apply(cx, change)?;
-        invariants::assert_successor(&old, cx.descriptor, change, &outcome);
-        Ok(outcome)
+        ApplyOnly.apply(cx, change)
     }
 
     fn applied(&self, new: &Arc<Descriptor>, change: &Change) {

@@ -27,6 +27,7 @@ use crate::metrics;
 use crate::records::{self, Recorded};
 use crate::region::Region;
 use crate::store::Inner;
+use crate::task;
 
 /// Starts the replica of a Region again if its group has panicked and it is time.
 pub(super) fn restart_soon<M: StateMachine>(store: &Arc<Inner<M>>, region: u64) {
@@ -35,7 +36,7 @@ pub(super) fn restart_soon<M: StateMachine>(store: &Arc<Inner<M>>, region: u64) 
     }
     let Some(tries) = store.restarts.begin(region, Instant::now()) else { return };
     let restarting = Arc::clone(store);
-    store.handle.spawn(async move {
+    task::spawn_on(&store.handle, async move {
         metrics::restarted();
         match restarting.restart(region).await {
             Ok(()) => tracing::warn!(region, tries, "Region restarted after a panic"),

@@ -52,6 +52,7 @@ use crate::region::Region;
 use crate::shape;
 use crate::space::MayBeFull;
 use crate::store::Inner;
+use crate::task;
 
 /// Stands in the tombstone of a Region that never had a peer on this store. Any peer may follow it.
 const NO_PEER: u64 = 0;
@@ -241,7 +242,7 @@ pub(super) fn applied<M: StateMachine>(
     }
     metrics::split();
     let starting = Arc::clone(store);
-    store.handle.spawn(async move {
+    task::spawn_on(&store.handle, async move {
         if let Err(error) = starting.start_child(parent, child).await {
             tracing::error!(
                 region = child,

@@ -22,6 +22,7 @@ use crate::machine::StateMachine;
 use crate::monitor::{Ineligible, Monitor};
 use crate::region::Region;
 use crate::store::Inner;
+use crate::task;
 use crate::transport::probe::probe;
 use crate::transport::{MessageKind, wire};
 use crate::types::TypeConfig;
@@ -59,7 +60,9 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, monitor: Arc<Mon
             }
             if !was_suspended || region.published.is_relay.load(Ordering::Acquire) {
                 let monitor = Arc::clone(&monitor);
-                inner.handle.spawn(async move { region.ask_to_take_over(&monitor, why).await });
+                task::spawn_on(&inner.handle, async move {
+                    region.ask_to_take_over(&monitor, why).await
+                });
             }
         }
         drop(inner);
@@ -74,7 +77,10 @@ fn probe_all<M: StateMachine>(inner: &Inner<M>, monitor: &Arc<Monitor>) {
     stores.remove(&own);
     for store in stores {
         let (transport, monitor) = (Arc::clone(&inner.transport), Arc::clone(monitor));
-        inner.handle.spawn(async move { probe(&*transport, &monitor, own, store).await });
+        task::spawn_on(
+            &inner.handle,
+            async move { probe(&*transport, &monitor, own, store).await },
+        );
     }
 }
 

@@ -46,6 +46,7 @@ use crate::metrics;
 use crate::random::place_of;
 use crate::region::Region;
 use crate::store::Inner;
+use crate::task;
 use crate::types::Vote;
 
 /// How often it is looked which stores have replicas of the Regions here.
@@ -67,7 +68,7 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
         let others = neighbours(&inner);
         watched.retain(|other, _| others.contains(other));
         for other in others {
-            let start = || Watch(inner.handle.spawn(watch(Weak::clone(&store), other)));
+            let start = || Watch(task::spawn_on(&inner.handle, watch(Weak::clone(&store), other)));
             watched.entry(other).or_insert_with(start);
         }
         drop(inner);
@@ -115,7 +116,7 @@ fn take_over<M: StateMachine>(inner: &Inner<M>, lost: u64) {
         regions += 1;
         region.wake();
         region.published.events.record(EventKind::LeaderGone, 0, Some(succession.old));
-        inner.handle.spawn(async move { succession.run(&region).await });
+        task::spawn_on(&inner.handle, async move { succession.run(&region).await });
     }
     metrics::taken_over(regions);
     tracing::warn!(store = lost, regions, "store is down; electing new leaders for its Regions");

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Region;
 use crate::group;
 use crate::machine::StateMachine;
+use crate::task;
 use crate::transport::wire::Writer;
 use crate::transport::{Message, MessageKind};
 
@@ -53,7 +54,7 @@ impl<M: StateMachine> Region<M> {
         for peer in self.descriptor().peers.iter().filter(|peer| peer.id != self.peer) {
             let (link, body) =
                 (self.sender.link(peer.id, peer.store), Writer::new().u8(0).finish());
-            tokio::spawn(async move { link.ask(MessageKind::Hibernate, body).await });
+            task::spawn(async move { link.ask(MessageKind::Hibernate, body).await });
         }
     }
 

@@ -7,6 +7,7 @@ use neokv_encoding::raft::PeerRole;
 use super::Region;
 use crate::machine::StateMachine;
 use crate::monitor::{Ineligible, Monitor};
+use crate::task;
 
 impl<M: StateMachine> Region<M> {
     /// Suspends the replica if its store is ineligible, or lets it lead again.
@@ -31,7 +32,7 @@ impl<M: StateMachine> Region<M> {
         let Some(raft) = self.raft.get().cloned() else { return };
         let delay = self.config.election_max * 2;
         raft.runtime_config().elect(false);
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::time::sleep(delay).await;
             raft.runtime_config().elect(true);
         });

@@ -36,6 +36,7 @@ use crate::metrics;
 use crate::panics;
 use crate::region::Region;
 use crate::region::compact::DirtyRows;
+use crate::task;
 
 /// How many times its limit a log may reach while a follower needs it that is a little behind.
 const WHILE_BEHIND: u64 = 2;
@@ -115,7 +116,7 @@ impl<M: StateMachine> Inner<M> {
     fn look_after_store(self: &Arc<Self>, regions: &[Arc<Region<M>>], dirty: DirtyRows) {
         let receiver = Arc::clone(&self.receiver);
         // Removes directories.
-        self.handle.spawn(blocking(move || receiver.drop_stuck()));
+        task::spawn_on(&self.handle, blocking(move || receiver.drop_stuck()));
         self.compact_logs(regions, dirty);
         let stopped = regions.iter().filter(|region| region.published.stopped().is_some()).count();
         metrics::regions(regions.len(), stopped);
@@ -141,10 +142,16 @@ impl<M: StateMachine> Inner<M> {
             let live = followers.hold.filter(|_| may_retain || purge.times <= most);
             let absent = may_retain.then(|| region.hold_for_absent()).flatten();
             let upto = live.into_iter().chain(absent).fold(applied, u64::min);
-            tasks.push(self.handle.spawn(compact(Arc::clone(region), upto, purge, dirty)));
+            tasks.push(task::spawn_on(
+                &self.handle,
+                compact(Arc::clone(region), upto, purge, dirty),
+            ));
         }
         if !tasks.is_empty() {
-            self.handle.spawn(flush_log(tasks, self.engine.clone(), self.writer.clone()));
+            task::spawn_on(
+                &self.handle,
+                flush_log(tasks, self.engine.clone(), self.writer.clone()),
+            );
         }
     }
 

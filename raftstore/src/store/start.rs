@@ -28,6 +28,7 @@ use crate::region::{OperationTimeouts, Region};
 use crate::region_clock::RegionClock;
 use crate::shape::{Routes, Shape};
 use crate::snapshot::Snapshots;
+use crate::task;
 use crate::transport::link::Sender;
 use crate::types::is_sole_voter;
 
@@ -326,7 +327,7 @@ impl<M: StateMachine> Inner<M> {
         task: impl Future<Output = ()> + Send + 'static,
     ) {
         let failure_handler = region.failure_handler();
-        self.handle.spawn(async move {
+        task::spawn_on(&self.handle, async move {
             if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
                 failure_handler.panicked(what, &panics::message(&*panic));
             }
@@ -337,7 +338,7 @@ impl<M: StateMachine> Inner<M> {
     fn keep_quiet(&self, id: u64, raft: Raft) {
         let until = Instant::now() + self.config.quiet();
         self.quiet.write().insert(id, until);
-        self.handle.spawn(async move {
+        task::spawn_on(&self.handle, async move {
             tokio::time::sleep_until(until).await;
             raft.runtime_config().elect(true);
         });

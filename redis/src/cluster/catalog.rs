@@ -16,6 +16,7 @@ use std::time::Duration;
 use neokv_encoding::catalog::{Catalog, FILE, LEVEL};
 use neokv_meta::client::Client;
 use neokv_meta::registry::MetaError;
+use neokv_raftstore::task;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
@@ -86,7 +87,7 @@ impl Keeper for MetaCatalog {
             }
             let saving = catalog::save(self.dir.clone(), Arc::clone(&current));
             // A task of its own keeps the lock until the write ends, even if the caller leaves.
-            let saved = tokio::spawn(async move {
+            let saved = task::spawn(async move {
                 let saved = saving.await;
                 *cached = saved.is_ok().then_some(current.version);
                 saved.inspect_err(|error| tracing::warn!(%error, "failed to cache the catalog"))
@@ -154,7 +155,7 @@ impl CatalogFollower {
         *self.read_at.lock() = Some((now.0, newest.version));
         // Heartbeats must go on while the disk is stalled.
         let copy = Arc::clone(&self.copy);
-        let _goes_on = timeout(WAIT, tokio::spawn(async move { copy.cache().await })).await;
+        let _goes_on = timeout(WAIT, task::spawn(async move { copy.cache().await })).await;
         true
     }
 

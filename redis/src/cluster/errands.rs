@@ -12,6 +12,7 @@ use neokv_encoding::region::{Descriptor, Epoch};
 use neokv_meta::api;
 use neokv_meta::decide::operators::read_step;
 use neokv_meta::operator::{Cut, Step};
+use neokv_raftstore::task;
 use neokv_raftstore::{Region, SplitPlan, Store, StoreError};
 use parking_lot::Mutex;
 
@@ -76,7 +77,7 @@ impl Errands {
             }
             let Some(under_way) = UnderWay::begin(region, &self.under_way) else { continue };
             let (errands, errand) = (self.clone(), errand.clone());
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let _under_way = under_way;
                 match carry_out(&errands, &found, &descriptor, step, &errand).await {
                     Ok(()) => tracing::info!(region, %step, "scheduler step completed"),

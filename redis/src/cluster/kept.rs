@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use neokv_raftstore::state_file::StateFile;
+use neokv_raftstore::task;
 use parking_lot::Mutex;
 use prost::Message;
 
@@ -58,7 +59,7 @@ impl KeptFile {
             std::mem::replace(&mut pending.has_writer, true)
         };
         if !has_writer {
-            let writer = tokio::spawn(write(self.file.clone(), Arc::downgrade(&self.pending)));
+            let writer = task::spawn(write(self.file.clone(), Arc::downgrade(&self.pending)));
             let _goes_on = tokio::time::timeout(WAIT, writer).await;
         }
     }

@@ -20,6 +20,7 @@ use neokv_engine::Health;
 use neokv_meta::api;
 use neokv_meta::registry::MetaError;
 use neokv_raftstore::Store;
+use neokv_raftstore::task;
 use neokv_raftstore::transport::grpc::{GrpcServer, GrpcTransport};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -109,7 +110,7 @@ impl Link {
             disk: Arc::clone(&context.disk),
         };
         talk.adopt_routes();
-        let talk = tokio::spawn(talk.run(Arc::clone(context), has_joined, stopped));
+        let talk = task::spawn(talk.run(Arc::clone(context), has_joined, stopped));
         Link { transport, server, namespaces, catalog, has_routes, has_joined, stop, talk }
     }
 
@@ -316,7 +317,7 @@ impl Talk {
         // It writes to the disk, and heartbeats must go on while that is stalled.
         if let Ok(mut followed) = Arc::clone(&self.following).try_lock_owned() {
             let store = Arc::clone(&self.store);
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if is_due(&followed, &routes) {
                     replicas::follow(&store, &routes).await;
                     *followed = Some((Arc::downgrade(&routes), Instant::now()));

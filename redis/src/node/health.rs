@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use neokv_meta::observe::health::{self, Reason};
 use neokv_meta::observe::troubles::{self, Troubles};
 use neokv_raftstore::Trouble;
+use neokv_raftstore::task;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
@@ -61,7 +62,7 @@ impl Checker {
     /// Reports to the probes from now on, until `stop`.
     pub(super) fn start(mut self, mut stop: watch::Receiver<bool>) -> JoinHandle<()> {
         health::report(self.reasons.clone());
-        tokio::spawn(async move {
+        task::spawn(async move {
             loop {
                 tokio::select! {
                     biased;

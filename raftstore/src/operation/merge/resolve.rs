@@ -27,6 +27,7 @@ use crate::machine::StateMachine;
 use crate::published::Published;
 use crate::region::Region;
 use crate::store::Inner;
+use crate::task;
 use crate::transport::reshape::{Request, View};
 
 /// How long a store may take to have a merge aborted and to apply that.
@@ -37,7 +38,7 @@ pub(crate) fn resolve_soon<M: StateMachine>(store: &Arc<Inner<M>>, region: u64) 
     let Some(found) = store.directory.living(region) else { return };
     let Some(merging) = Published::merge(&found.published) else { return };
     let resolving = Arc::clone(store);
-    store.handle.spawn(async move {
+    task::spawn_on(&store.handle, async move {
         let _merging = merging;
         if let Err(error) = resolving.resolve(&found).await {
             tracing::info!(region, %error, "failed to resolve the pending merge; will retry");

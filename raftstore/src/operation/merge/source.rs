@@ -10,6 +10,7 @@ use crate::error::StoreError;
 use crate::inspection::EventKind;
 use crate::machine::StateMachine;
 use crate::store::{Inner, Store};
+use crate::task;
 use crate::{metrics, records};
 
 /// An admin command has given a Region the shape `new`.
@@ -42,7 +43,7 @@ pub(crate) fn applied<M: StateMachine>(store: &Arc<Inner<M>>, new: &Descriptor, 
 /// the janitor or the next start finishes it.
 pub(crate) fn remove_source_soon<M: StateMachine>(store: &Arc<Inner<M>>, region: u64) {
     let removing = Arc::clone(store);
-    store.handle.spawn(async move {
+    task::spawn_on(&store.handle, async move {
         if let Err(error) = removing.remove_source(region).await {
             tracing::error!(region, %error, "failed to remove a merged replica");
         }

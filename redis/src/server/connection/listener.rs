@@ -21,6 +21,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use neokv_raftstore::task;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{mpsc, watch};
@@ -107,12 +108,12 @@ impl Server {
         let acceptors =
             Acceptors { context: Arc::clone(&context), threads: Arc::clone(&threads), stopped };
         let mut tasks: Vec<_> =
-            listeners.into_iter().map(|it| tokio::spawn(acceptors.accept(it))).collect();
+            listeners.into_iter().map(|it| task::spawn(acceptors.accept(it))).collect();
         let (sender, requests) = mpsc::channel(1);
         context.services.admin.loopback.listener.get_or_init(|| sender);
         let ports_of_each = [(ports.plain, None), (ports.tls, tls)];
-        tasks.push(tokio::spawn(acceptors.keep_loopback(ports_of_each, requests)));
-        tasks.push(tokio::spawn(sample_rates(Arc::clone(&context), stop.subscribe())));
+        tasks.push(task::spawn(acceptors.keep_loopback(ports_of_each, requests)));
+        tasks.push(task::spawn(sample_rates(Arc::clone(&context), stop.subscribe())));
         context.evaluator.host.get_or_init(|| Arc::<Context>::downgrade(&context));
         Ok(Server { context, ports, stop, tasks, threads })
     }
@@ -124,7 +125,7 @@ impl Server {
         let socket = unix::Socket::open(path, mode, BACKLOG).await?;
         let (context, threads) = (Arc::clone(&self.context), Arc::clone(&self.threads));
         let stopped = self.stop.subscribe();
-        self.tasks.push(tokio::spawn(async move {
+        self.tasks.push(task::spawn(async move {
             let next = || async { Ok((socket.accept().await?, UNIX_PEER)) };
             let admit = |stream, peer| admit(&context, &threads, stream, peer, &None);
             accept(next, stopped, admit).await;
@@ -142,7 +143,7 @@ impl Server {
         let (port, listeners) = open_all(&context.settings.config.bind, port)?;
         context.clients.sentinel_port.get_or_init(|| port);
         let acceptors = Acceptors { context, threads, stopped: self.stop.subscribe() };
-        let accept = |listener| tokio::spawn(acceptors.accept((listener, tls.clone())));
+        let accept = |listener| task::spawn(acceptors.accept((listener, tls.clone())));
         self.tasks.extend(listeners.into_iter().map(accept));
         Ok(port)
     }

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use neokv_encoding::audit::Actor;
+use neokv_raftstore::task;
 
 use crate::command::declare::{Role, SessionCx};
 use crate::command::table::Declared;
@@ -44,7 +45,7 @@ async fn load(
     let (context, crashed) =
         (Arc::clone(context), |_| CommandError::custom("ERR internal error; see the log"));
     // In a task of its own, which keeps the turn until the work ends, also if the client leaves.
-    let loading = tokio::spawn(async move {
+    let loading = task::spawn(async move {
         let services = Arc::clone(&context.services);
         let places = &context.evaluator.read_only_scripts;
         let _turn = context.services.tenants().script_turn(namespace, places).await?;

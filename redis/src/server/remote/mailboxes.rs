@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use neokv_raftstore::task;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
@@ -50,7 +51,7 @@ impl Mailboxes {
         let (region, context) = (led_region(context, head)?, Arc::clone(context));
         let (sender, mut client) = watch::channel(());
         mailbox.state.lock().waiters.insert(token, sender);
-        tokio::spawn(async move {
+        task::spawn(async move {
             let (place, left) = ((&region, head.epoch), client.changed());
             let attempt = park::attempt(&context, place, &mut statement, &mut terms, left).await;
             let is_woken = matches!(attempt, Attempt::Ready);
@@ -84,7 +85,7 @@ impl Mailboxes {
         let mut all = self.0.lock();
         let mailbox = all.entry(session).or_insert_with(|| {
             let mailbox = Arc::<Mailbox>::default();
-            tokio::spawn(self.clone().expire(session, Arc::clone(&mailbox)));
+            task::spawn(self.clone().expire(session, Arc::clone(&mailbox)));
             mailbox
         });
         Arc::clone(mailbox)

@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use neokv_encoding::region::Descriptor;
 use neokv_raftstore::ProposeError;
+use neokv_raftstore::task;
 
 use super::attempt::{Attempt, WaitTerms};
 use super::leader::Answer;
@@ -48,7 +49,7 @@ impl RemoteLeader {
         for _ in 0..2 {
             let (ticket, is_new) = relays.join(leader.store, region.slots.start);
             if is_new {
-                tokio::spawn(leader.clone().keep_session(head, Arc::clone(&ticket.session)));
+                task::spawn(leader.clone().keep_session(head, Arc::clone(&ticket.session)));
             }
             let block = Some(requests::encode_block(statement, terms));
             let park = Park { session: ticket.session.id, token: ticket.token, block };

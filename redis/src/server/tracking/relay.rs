@@ -14,6 +14,7 @@ use crate::rpc::{Body, Invalidate, Response};
 use crate::server::Context;
 use crate::services::Services;
 use crate::tracking::Relay;
+use neokv_raftstore::task;
 
 /// The longest time between two calls.
 const KEEPALIVE: Duration = Duration::from_secs(1);
@@ -26,7 +27,7 @@ pub(super) async fn open(context: &Context, owner: &Arc<Client>, id: u64) -> Opt
         return None;
     }
     let (relay, services) = (Arc::<Relay>::default(), Arc::downgrade(&context.services));
-    tokio::spawn(run(services, Arc::clone(&relay), Arc::clone(owner), empty));
+    task::spawn(run(services, Arc::clone(&relay), Arc::clone(owner), empty));
     Some(relay)
 }
 
