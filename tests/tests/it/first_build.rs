@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::clients::assert_success;
 
 /// More than one translation unit.
-const SOURCES: usize = 30;
+const SOURCES: usize = 60;
 
 fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../dev/scripts").join(name)
@@ -23,7 +23,9 @@ fn write(path: &Path, text: &str) {
 fn build_and_run(home: &Path, options: &[&str], text: impl Fn(usize) -> String) -> usize {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    let names: Vec<String> = (0..SOURCES).map(|number| format!("part{number}.cc")).collect();
+    // The first source is one that NeoKV does not use.
+    let name = |number| format!("{}/part{number}.cc", if number == 0 { "tools" } else { "db" });
+    let names: Vec<String> = (0..SOURCES).map(name).collect();
     write(&folder.join("rocksdb_lib_sources.txt"), &(names.join("\n") + "\n"));
     let mut main = "#include <stdio.h>\n".to_owned();
     for (number, name) in names.iter().enumerate() {
@@ -40,7 +42,7 @@ fn build_and_run(home: &Path, options: &[&str], text: impl Fn(usize) -> String) 
     };
     let mut objects = vec!["main.cc".to_owned()];
     for name in &names {
-        let object = format!("{name}.o");
+        let object = format!("{}.o", objects.len());
         call(&["-o", &object, "-c", &format!("rocksdb/{name}")]);
         objects.push(object);
     }
@@ -69,6 +71,41 @@ fn sources_that_do_not_go_together_are_compiled_one_by_one() {
 }
 
 #[test]
+fn an_inline_function_is_taken_from_an_optimised_unit() {
+    let home = tempfile::tempdir().unwrap();
+    let header = "#pragma once\n#ifndef __OPTIMIZE__\n#define __OPTIMIZE__ 0\n#endif\n\
+                  inline int is_optimised() { return __OPTIMIZE__; }\n";
+    write(&home.path().join("shared.h"), header);
+    // Each part counts 1 if the shared function is optimised, and 100 if the part itself is not.
+    let text = |number| {
+        let body = "auto volatile call = is_optimised; return call() + 100 * !__OPTIMIZE__;";
+        format!("#include <shared.h>\nint part{number}() {{ {body} }}\n")
+    };
+    let sum = build_and_run(home.path(), &["-I", home.path().to_str().unwrap()], text);
+    assert_eq!(sum, SOURCES + 100);
+}
+
+#[test]
+fn jemalloc_is_compiled_once_and_again_after_a_change() {
+    let home = tempfile::tempdir().unwrap();
+    let home = home.path();
+    // Returns the symbols of the object, and the number of cached files.
+    let compile = |symbol: &str, object: &str, level: &str| {
+        write(&home.join("src/a.c"), &format!("int {symbol} = 1;\n"));
+        let mut compiler = Command::new(script("cc"));
+        compiler.args([level, "-c", "-o", object, "src/a.c"]).current_dir(home).env("HOME", home);
+        assert_success(&compiler.env("CARGO_PKG_NAME", "tikv-jemalloc-sys").output().unwrap());
+        let symbols = Command::new("nm").arg("-j").arg(home.join(object)).output().unwrap();
+        let cached = crate::support::files(&home.join(".cache/neokv/c"), "o").len();
+        (assert_success(&symbols).trim().to_owned(), cached)
+    };
+    assert_eq!(compile("first", "src/a.pic.o", "-O3"), ("first".into(), 1));
+    assert_eq!(compile("first", "src/a.pic.o", "-O1"), ("first".into(), 1));
+    assert_eq!(compile("first", "src/a.sym.o", "-O3"), (String::new(), 1));
+    assert_eq!(compile("second", "src/a.pic.o", "-O3"), ("second".into(), 2));
+}
+
+#[test]
 fn the_cache_serves_every_profile_but_no_other_header_or_flag() {
     let home = tempfile::tempdir().unwrap();
     let home = home.path();
@@ -80,10 +117,11 @@ fn the_cache_serves_every_profile_but_no_other_header_or_flag() {
         assert_eq!(sum, value * SOURCES);
         crate::support::files(&home.join(".cache/neokv/rocksdb"), "o").len()
     };
-    assert_eq!(build("release", 1, &["-O3"]), 2);
-    assert_eq!(build("debug", 1, &["-O1", "-g"]), 2);
-    assert_eq!(build("release", 2, &["-O3"]), 4);
-    assert_eq!(build("release", 2, &["-O3", "-fno-rtti"]), 6);
+    // Three units, and all of them linked together.
+    assert_eq!(build("release", 1, &["-O3"]), 4);
+    assert_eq!(build("debug", 1, &["-O1", "-g"]), 4);
+    assert_eq!(build("release", 2, &["-O3"]), 8);
+    assert_eq!(build("release", 2, &["-O3", "-fno-rtti"]), 12);
 }
 
 /// A workspace whose program prints `word`, with one crate from the registry.
