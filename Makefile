@@ -17,6 +17,9 @@ UNPUBLISHED := neokv-tests neokv-simulation neokv-release neokv-book neokv-labs
 WORKSPACE := --workspace --locked
 BUILD := $(CARGO) build --release $(WORKSPACE)
 
+# RocksDB's compiler reports its progress on this descriptor.
+PROGRESS := NEOKV_PROGRESS_FD=8 8>&2
+
 # nextest runs all test programs in one pool. Without it they run one after the other.
 ifeq ($(shell PATH="$(PATH)" command -v cargo-nextest),)
 RUN_TESTS := $(CARGO) test $(WORKSPACE) --tests
@@ -37,14 +40,14 @@ SKIP := $$(dev/scripts/skipped-tests)
 # before RocksDB compiles.
 .NOTPARALLEL:
 
-.PHONY: help setup client rocksdb build run cluster install dist test test-one test-long test-package lint fix \
-	record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
+.PHONY: help setup client rocksdb build run cluster install dist test test-system test-one test-long test-package \
+	lint fix record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
 	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab labs grade simulate-lab test-labs
 
 help: ## Show this list
 	@awk -F ':[a-z -]*## ' '/^[a-z-]+:[a-z -]*## / { printf "  make %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-setup: ## Install what tests and benchmarks need (with apt-get as root; otherwise list what is missing)
+setup: ## Install what all tests and benchmarks need (with apt-get as root; otherwise list what is missing)
 	@dev/scripts/setup
 
 client:
@@ -54,7 +57,9 @@ client:
 rocksdb:
 	@dev/scripts/setup build
 	@dev/scripts/target-dir prepare release
-	$(CARGO) build --release --locked --package rust-librocksdb-sys
+	@echo "Step 1 of 2: RocksDB. It takes minutes the first time, and is then cached for this machine."
+	@$(PROGRESS) $(CARGO) build --release --locked --package rust-librocksdb-sys
+	@echo "Step 2 of 2: the Rust crates. The last ones take longest."
 
 build: rocksdb ## Set up, and build the five programs into target/release
 	$(BUILD) $(PROGRAMS:%=--bin %)
@@ -75,7 +80,7 @@ install: build ## Install programs, man pages, completions and systemd units: ma
 dist: ## Build a tarball and a .deb into dist/, with link-time optimisation
 	@dev/scripts/setup build
 	@dev/scripts/target-dir prepare dist
-	$(CARGO) build --profile dist $(WORKSPACE) $(PROGRAMS:%=--bin %) --bin neokv-manuals
+	$(PROGRESS) $(CARGO) build --profile dist $(WORKSPACE) $(PROGRAMS:%=--bin %) --bin neokv-manuals
 	@dev/scripts/dist "$(CARGO_TARGET_DIR)/dist" dist
 
 book: ## Build the manual, the book and the labs into target/book; make book ARGS=--open also shows it in a browser
@@ -115,11 +120,15 @@ test-labs: lab-build ## Check that the labs pass when solved, and fail untouched
 screenshot: build ## Export docs/neotui.svg from a local cluster under load
 	@dev/scripts/screenshot "$(BIN_DIR)" $(ARGS)
 
-test: setup lint ## Set up, lint, and run the test suite
-	$(CARGO) test $(WORKSPACE) --no-run
-	@dev/scripts/target-dir save debug
-	$(RUN_TESTS) --no-fail-fast -- $(SKIP) --skip real_timers::
-	$(CARGO) test $(WORKSPACE) --doc
+test: ## Set up, and run the quick tests: every crate, the Redis oracle, a crash and a cluster
+	@dev/scripts/setup test
+	@dev/scripts/target-dir prepare debug
+	@$(PROGRESS) $(CARGO) build --locked --package rust-librocksdb-sys
+	@dev/scripts/test quick
+
+test-system: setup ## Set up, and run the other tests: processes, browser, frameworks and the Rust API
+	@dev/scripts/target-dir prepare debug
+	@dev/scripts/test system
 	$(CARGO) test $(WORKSPACE) --test rust_api
 	$(CARGO) package $(WORKSPACE) $(UNPUBLISHED:%=--exclude %) --no-verify --allow-dirty --quiet
 
@@ -146,7 +155,7 @@ lint: ## Check formatting, lints, documentation, shell scripts and the web conso
 		dev/release/tests/it/systemctl
 	dev/scripts/lint-web
 	$(CARGO) fmt --all --check
-	$(CARGO) build --locked --package rust-librocksdb-sys
+	@$(PROGRESS) $(CARGO) build --locked --package rust-librocksdb-sys
 	$(CARGO) clippy $(WORKSPACE) --all-targets --test rust_api -- -D warnings
 	$(CARGO) fmt --manifest-path dev/fuzz/Cargo.toml --check
 	@# Nothing is linked, so libFuzzer need not be compiled.

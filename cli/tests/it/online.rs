@@ -238,7 +238,7 @@ fn sessions_are_few_keep_their_state_and_do_not_hold_up_a_stop() {
 
 #[test]
 fn the_local_socket_takes_no_other_user() {
-    assert!(rustix::process::geteuid().is_root(), "needs root; `make test` skips this otherwise");
+    assert!(rustix::process::geteuid().is_root(), "needs root; `make` skips this otherwise");
     let real = Real::alone(&[]);
     let marker = real.0.target().dir.join("NEOKV").metadata().unwrap();
     let name = neokv_encoding::marker::socket_name(marker.dev(), marker.ino());

@@ -8,7 +8,7 @@
 //! tool twice and a leader once, measures the lag for 20 s (`--seconds`), and cuts over. It then
 //! compares both sides with plain reads, and prints the write rate, the lag, the client's longest
 //! pause and the tool's peak memory. It fails on a difference, a pause of 2 s, 200 MiB of memory,
-//! or under 95% of the rate. `make test` runs it with 2,000 keys, and checks only that both sides
+//! or under 95% of the rate. CI runs it with 2,000 keys, and checks only that both sides
 //! are equal.
 
 use std::process::ExitCode;

@@ -55,7 +55,7 @@
 //!
 //! During 50% of faults, a second fault hits another member: a kill, a pause, a partition, a slow
 //! disk or a power loss. The 10 s limit does not apply while stores of two zones are impaired.
-//! `make test` runs 11 of the faults, at least one of each category, with a limit of 30 s. `make
+//! CI runs 11 of the faults, at least one of each category, with a limit of 30 s. `make
 //! test-long` runs all.
 //!
 //! Network, disk and clock faults need Linux namespaces. A preloaded library

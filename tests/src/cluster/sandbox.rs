@@ -87,7 +87,7 @@ pub fn test(test: &str) -> bool {
             let is_fine = output.status.success() && said.contains("test result: ok. 1 passed");
             assert!(is_fine, "{test} ended with {}:\n{said}\n{complaint}", output.status);
         }
-        Ok(None) => panic!("{test} needs `unshare --map-root-user`; `make test` skips it here"),
+        Ok(None) => panic!("{test} needs `unshare --map-root-user`; `make` skips it here"),
         Err(error) => panic!("{test} did not start: {error}"),
     }
     false

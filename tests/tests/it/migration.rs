@@ -319,7 +319,7 @@ fn a_full_disk_stops_an_import() {
     let redis = redis_with(&[], &[&["SET a 1"]]);
     let space = rustix::fs::statvfs(redis.data()).unwrap();
     let is_small = space.f_bavail * space.f_frsize < 1_000_000_000_000;
-    assert!(is_small, "the disk has more free space than any reserve; `make test` skips this here");
+    assert!(is_small, "the disk has more free space than any reserve; `make` skips this here");
     let server = neokv(&["--disk-reserve", "1024gb"]);
     let mut connection = server.connect().unwrap();
     until("a refusal", || ask(&mut connection, "SET b 1").starts_with("-OOM"));

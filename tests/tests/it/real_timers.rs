@@ -1,6 +1,6 @@
 //! The replicas of lost stores are replaced, whatever else happens meanwhile.
 //!
-//! These tests wait until stores count as lost, so only `make test-long` runs them. `make test` has
+//! These tests wait until stores count as lost, so only `make test-long` runs them. CI has
 //! the same faults in simulated time: the plots `RestlessMeta` and `LostQuorum`.
 
 use std::time::Duration;

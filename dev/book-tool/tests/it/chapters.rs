@@ -25,7 +25,7 @@ pub fn path(name: &str) -> String {
 }
 
 fn run(name: &str) {
-    assert!(Shell::is_supported(), "the kernel refuses namespaces; `make test` skips this here");
+    assert!(Shell::is_supported(), "the kernel refuses namespaces; `make` skips this here");
     let programs = Path::new(env!("CARGO_BIN_EXE_neokv-book")).parent().unwrap();
     assert!(programs.join("neoctl").is_file(), "run `cargo build --workspace` first");
     let page = Page::read(root(), &path(name)).unwrap();

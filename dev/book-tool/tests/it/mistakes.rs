@@ -81,7 +81,7 @@ fn a_chapter_follows_the_template() {
 
 #[test]
 fn a_transcript_fails_at_the_command_that_differs() {
-    assert!(Shell::is_supported(), "the kernel refuses namespaces; `make test` skips this here");
+    assert!(Shell::is_supported(), "the kernel refuses namespaces; `make` skips this here");
     let run = |text: &str| {
         let page = Page::parse("a.md", &format!("```console\n{text}\n```\n"));
         transcript::run(&page, Path::new("/nonexistent"), |_, _| {}).err().map(|fault| fault.line)
