@@ -168,8 +168,14 @@ pub(super) fn prepare_reuse(
     let start = match Feed::open(target).and_then(|mut feed| feed.now(false)) {
         Ok(Ok(now)) => now,
         Ok(Err(FeedError::Off)) => Id::OLDEST,
-        // The start that the meta servers set by time applies.
-        _ => return Ok(()),
+        _ => {
+            // The start that the meta servers set by time applies.
+            environment.note(&format!(
+                "failed to read the change feed; to hide an earlier tenant's changes, the feed of \
+                 namespace {id} may leave out those of the next 15 seconds"
+            ));
+            return Ok(());
+        }
     };
     meta.record(cluster.id, |catalog| catalog.set_feed_start(id, start))
 }
