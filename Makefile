@@ -3,6 +3,10 @@ SHELL := /bin/bash
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 export CARGO_TARGET_DIR := $(shell CARGO_TARGET_DIR="$(CARGO_TARGET_DIR)" dev/scripts/target-dir path)
 export RUSTC_WRAPPER ?= $(CURDIR)/dev/scripts/rustc
+# jemalloc's build cannot call a compiler with a space in its path.
+ifneq ($(words $(CURDIR)),1)
+export CC ?= cc
+endif
 
 CARGO ?= cargo
 ARGS ?=

@@ -24,7 +24,7 @@
 //!
 //! # Writing a chapter
 //!
-//! `make test` checks the Markdown without mdBook:
+//! CI checks the Markdown without mdBook:
 //!
 //! | In a chapter | Check |
 //! | --- | --- |
@@ -75,7 +75,7 @@
 //! $ neoctl encode metadata-key foo
 //! ```
 //!
-//! The tool writes the fields below each command, and `make test` compares them with what `neoctl`
+//! The tool writes the fields below each command, and CI compares them with what `neoctl`
 //! reports. The numbers in other kinds of figure are not checked.
 //!
 //! ```text
