@@ -40,6 +40,7 @@
 //! | [`cluster`] | a live cluster, asked through its meta servers |
 //! | [`output`] | answers and their printers |
 //! | [`redis`] | a Redis client |
+//! | `leadership` | whether a store that is read as a leader still is one |
 //! | [`target`] | which store is asked |
 //! | [`recorded`] | a cluster as one meta server has recorded it |
 //! | `server_catalog` | one server's users, function libraries and settings |

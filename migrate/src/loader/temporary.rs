@@ -5,10 +5,10 @@
 //! that is still running learns that it must stop. Both keys expire, in case there is no later run.
 
 use neokv_encoding::slot::slot_of;
+use neokv_resp::client::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::{Output, TEMPORARY_TTL, key_in_words};
-use crate::compare::sides::bytes;
 use crate::error::{ErrorKind, MigrateError};
 use crate::sender::Batch;
 
@@ -62,7 +62,9 @@ impl Output<'_> {
         self.call(database, key, &[b"PEXPIRE".as_slice(), claim.as_slice(), TEMPORARY_TTL])?;
         batch.push(key, &[b"GET".as_slice(), claim.as_slice()]);
         let replies = self.sender.read(&batch)?;
-        name.extend_from_slice(replies.first().and_then(bytes).unwrap_or_default());
+        if let Some(Value::Bulk(suffix)) = replies.first() {
+            name.extend_from_slice(suffix);
+        }
         Ok(name)
     }
 }
