@@ -1,4 +1,4 @@
-//! The namespaces of the cluster, from the meta servers to [`Schema`](crate::schema::Schema).
+//! The namespaces of the cluster, from the meta servers to [`Schema`].
 //!
 //! A store that knows none of them must not serve clients: it would let everybody in, also where a
 //! token protects the keys. So a new store waits for the meta servers, and one that has been here
