@@ -246,6 +246,15 @@ fn replicated(reply: &Value) -> Value {
 }
 
 #[test]
+fn an_imported_trim_that_leaves_a_gap_is_replayed_exactly() {
+    Replay::new(Oracle::Redis).script(
+        "XADD x 1 a b; XADD x 2 a b; XADD x 3 a b; XGROUP CREATE x g 0
+        XREADGROUP GROUP g c STREAMS x >; XACK x g 2
+        IMPORTAPPLY p  1 16384 0 5 XTRIM x MAXLEN 0 ACKED; FLUSHALL",
+    );
+}
+
+#[test]
 fn the_feed_of_every_write_command_rebuilds_the_keyspace_elsewhere() {
     let writes = neokv_redis::command::table::all().filter(|command| command.is_write());
     let writes: BTreeSet<String> = writes.map(|command| command.name.to_owned()).collect();

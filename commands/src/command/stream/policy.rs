@@ -98,10 +98,9 @@ impl Policy {
         let first = stream.edge(&tx.view(), 1, Direction::Forward)?.pop();
         stream.state.first = first.unwrap_or_default();
         // The change journal spells a gap as XDEL, and then restores this id with XSETID, which
-        // ignores 0-0. The gap's own id would make the lag of groups unknown. An import keeps the
-        // value that its source has.
+        // ignores 0-0. The gap's own id would make the lag of groups unknown.
         let has_gap = first.is_some_and(|first| first < last_removed);
-        if has_gap && tx.level() >= level::REDIS_8 && !tx.takes_import_forms() {
+        if has_gap && tx.level() >= level::REDIS_8 {
             stream.state.max_deleted = stream.state.max_deleted.max(Id { ms: 0, seq: 1 });
         }
         Ok(removed)

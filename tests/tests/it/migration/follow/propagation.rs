@@ -85,7 +85,10 @@ fn differing(target: &Server, source: &Server) -> Vec<String> {
     let keys = &names(&mut ours, "KEYS *") | &names(&mut theirs, "KEYS *");
     let difference = |key: &String| {
         let [ours, theirs] = [&mut ours, &mut theirs].map(|it| contents(it, key).join(" "));
-        (ours != theirs).then(|| format!("{key}: {ours:.2000} instead of {theirs:.2000}"))
+        // NeoKV marks the gap that an ACKED trim leaves, so that its journal can be replayed.
+        let marked = theirs.replace(r#"deleted-entry-id""0-0""#, r#"deleted-entry-id""0-1""#);
+        (ours != theirs && ours != marked)
+            .then(|| format!("{key}: {ours:.2000} instead of {theirs:.2000}"))
     };
     keys.iter().filter(|key| !key.starts_with("neoctl:")).filter_map(difference).collect()
 }
