@@ -1,7 +1,7 @@
 //! FUNCTION and FCALL. Libraries are in the catalog (`functions`), the connection changes them
 //! (`server::execution::libraries`), and their functions run as scripts do (`evaluate::script`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use neokv_encoding::catalog::{LEVEL, LIBRARIES, MAX_BYTES};
@@ -262,14 +262,24 @@ fn stats(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     ]);
     let here = services.scripts.running_function(namespace);
     // The functions of a proxy's clients run on other stores.
-    let is_proxy = cx.host.is_proxy();
-    let others = services.peers.ask(Question::RunningFunction(namespace).into(), move |_| is_proxy);
+    let stores = if cx.host.is_proxy() { services.peers.up() } else { BTreeSet::new() };
+    let expected = stores.len();
+    let answers = services.peers.ask_each(Question::RunningFunction(namespace).into(), stores);
     cx.session.defer(async move {
-        let others = others.await.into_iter().filter_map(|response| match response {
+        let answers = answers.await;
+        let missing = expected.saturating_sub(answers.len());
+        let others = answers.into_iter().filter_map(|response| match response {
             Response::RunningFunction(it) if !it.words.is_empty() => Some(it),
             _ => None,
         });
         let longest = others.chain(here).max_by_key(|it| it.duration_ms);
+        // One answer proves that a function runs, but it takes all to prove that none does.
+        if longest.is_none() && missing > 0 {
+            return Err(CommandError::custom(format!(
+                "TRYAGAIN failed to check for running functions: {missing} of the stores did not \
+                 answer"
+            )));
+        }
         let running = longest.map_or(Reply::Nil, |RunningFunction { duration_ms, words }| {
             Reply::Map(map([
                 ("name", words.get(1).cloned().map_or(Reply::Nil, Reply::Bulk)),

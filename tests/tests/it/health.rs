@@ -366,6 +366,15 @@ fn script_kill_says_when_it_has_missed_a_store_and_script_load_goes_on() {
 }
 
 #[test]
+fn function_stats_says_when_it_has_missed_a_store() {
+    let mut cluster = Scenario::start(1, &["--proxy"]);
+    until("all stores answer", || cluster.reply(0, "FUNCTION STATS").contains("running_script"));
+    cluster.kill(2).unwrap();
+    let reply = cluster.reply(0, "FUNCTION STATS");
+    assert!(reply.starts_with("-TRYAGAIN") && reply.contains("1 of the stores"), "{reply}");
+}
+
+#[test]
 fn info_says_when_it_has_not_counted_all_keys() {
     let mut cluster = Scenario::start(1, &["--proxy"]);
     assert_eq!(cluster.call("SET k v"), "OK");
