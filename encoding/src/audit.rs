@@ -18,6 +18,9 @@ const DETAIL_BYTES: usize = 512;
 /// Maximum length of its other texts.
 const TEXT_BYTES: usize = 128;
 
+/// Upper bound of a record's size in the trail.
+const RECORD_BYTES: usize = DETAIL_BYTES + 4 * TEXT_BYTES + 64;
+
 /// Who has asked for a change.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
 pub struct Actor {
@@ -106,17 +109,38 @@ impl Trail {
     /// Whether it records the removal of this namespace.
     #[doc(hidden)]
     pub fn has_removal(&self, namespace: u32) -> bool {
-        let detail = format!("namespace {namespace}");
-        self.records.iter().any(|it| it.action == "namespace remove" && it.detail == detail)
+        self.removal_ms(namespace).is_some()
     }
 
     /// Whether it records that removal, or may have evicted the record.
     #[doc(hidden)]
     pub fn may_have_removal(&self, namespace: u32) -> bool {
-        // `evicted` counts all shares, but one that has evicted a record stays nearly full.
-        let of_tools = self.records.iter().filter(|record| record.share().is_none());
-        let is_filled = of_tools.map(Record::bytes).sum::<usize>() > SHARE_BYTES / 2;
-        (self.evicted > 0 && is_filled) || self.has_removal(namespace)
+        self.latest_removal_ms(namespace).is_some()
+    }
+
+    /// The latest time at which this namespace may have been removed; `None` if it never was.
+    pub(crate) fn latest_removal_ms(&self, namespace: u32) -> Option<u64> {
+        self.removal_ms(namespace).or_else(|| {
+            // `evicted` counts all shares, but one that has evicted a record stays nearly full.
+            let has_evicted = self.evicted > 0 && self.tool_bytes() > SHARE_BYTES - RECORD_BYTES;
+            self.tool_records().next().filter(|_| has_evicted).map(|oldest| oldest.time_ms)
+        })
+    }
+
+    fn removal_ms(&self, namespace: u32) -> Option<u64> {
+        let detail = format!("namespace {namespace}");
+        let is_removal = |it: &&Record| it.action == "namespace remove" && it.detail == detail;
+        self.records.iter().filter(is_removal).map(|it| it.time_ms).max()
+    }
+
+    /// The records of the tools' share, oldest first.
+    pub(crate) fn tool_records(&self) -> impl Iterator<Item = &Record> {
+        self.records.iter().filter(|record| record.share().is_none())
+    }
+
+    /// The size of the tools' share.
+    pub(crate) fn tool_bytes(&self) -> usize {
+        self.tool_records().map(Record::bytes).sum()
     }
 
     /// Puts the records of an earlier trail before these. Doing that twice changes nothing.

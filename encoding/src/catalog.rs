@@ -14,7 +14,7 @@ use std::fmt;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::audit::{Record, Trail};
+use crate::audit::{Record, SHARE_BYTES, Trail};
 use crate::error::DecodeError;
 use crate::journal::Id;
 use crate::level;
@@ -61,6 +61,17 @@ const HISTORY: &str = "backup/history";
 
 /// How the entries of [`Catalog::feed_start`] begin. The id of a namespace follows.
 const FEED_START: &str = "feed-start/";
+
+/// How the entries begin that hold the time of the newest audit record that a start accounts for.
+const FEED_AUDITED: &str = "feed-start/audited/";
+
+/// The entry that [`Catalog::pin_feed_starts`] leaves.
+const FEED_PINNED: &str = "feed-start/pinned";
+
+/// How long after its removal a namespace may still get changes. Covers the heartbeat that tells
+/// the stores, and twice the default `--max-clock-offset`.
+#[doc(hidden)]
+pub const REMOVAL_MARGIN_MS: u64 = 15_000;
 
 /// A namespace's section for the write fence of an export's cut-over.
 #[doc(hidden)]
@@ -220,6 +231,46 @@ impl Catalog {
     #[doc(hidden)]
     pub fn set_feed_start(&mut self, namespace: u32, start: Id) {
         self.global.insert(format!("{FEED_START}{namespace}"), start.to_string().into());
+        let records = self.trail.iter().flat_map(|trail| trail.tool_records());
+        if let Some(time_ms) = records.map(|it| it.time_ms).max() {
+            self.global.insert(format!("{FEED_AUDITED}{namespace}"), time_ms.to_string().into());
+        }
+    }
+
+    /// [`Catalog::feed_start`], unless the namespace may have been removed since that was set.
+    /// Release 0.1.4 sets no start, and leaves only an audit record.
+    #[doc(hidden)]
+    pub fn effective_feed_start(&self, namespace: u32) -> Option<Id> {
+        self.feed_start_from_trail(namespace).or_else(|| self.feed_start(namespace))
+    }
+
+    fn feed_start_from_trail(&self, namespace: u32) -> Option<Id> {
+        if namespace == 0 || self.global.contains_key(FEED_PINNED) {
+            return None;
+        }
+        let removal_ms = self.trail.as_ref()?.latest_removal_ms(namespace)?;
+        let audited = self.global.get(&format!("{FEED_AUDITED}{namespace}"));
+        let audited_ms = audited.and_then(|it| str::from_utf8(it).ok()?.parse::<u64>().ok());
+        let start = Id::before_ms(removal_ms.saturating_add(REMOVAL_MARGIN_MS));
+        audited_ms.is_none_or(|it| it < removal_ms).then_some(start)
+    }
+
+    /// Stores the starts that the trail implies, once it is half full. Otherwise its evictions
+    /// would move the start of every tenant. Each later removal must set a start.
+    #[doc(hidden)]
+    pub fn pin_feed_starts(&mut self, existing: impl Iterator<Item = u32>) {
+        let is_half_full = |trail: &Trail| trail.tool_bytes() > SHARE_BYTES / 2;
+        if self.global.contains_key(FEED_PINNED) || !self.trail.as_ref().is_some_and(is_half_full) {
+            return;
+        }
+        let id_of = |name: &String| name.strip_prefix(FEED_START)?.parse::<u32>().ok();
+        let namespaces: Vec<u32> = self.global.keys().filter_map(id_of).chain(existing).collect();
+        for namespace in namespaces {
+            if let Some(start) = self.feed_start_from_trail(namespace) {
+                self.set_feed_start(namespace, start);
+            }
+        }
+        self.global.insert(FEED_PINNED.into(), "on".into());
     }
 
     /// Leaves out what it says about backups, the journal and exports, which a restored copy does

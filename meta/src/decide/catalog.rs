@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use neokv_encoding::audit::Record;
-use neokv_encoding::catalog::{Catalog, LEVEL, RECORD};
+use neokv_encoding::catalog::{Catalog, LEVEL, RECORD, REMOVAL_MARGIN_MS};
 use neokv_encoding::journal::Id;
 use neokv_encoding::level;
 use neokv_encoding::meta::Name;
@@ -53,6 +53,7 @@ pub(crate) fn replace(
     new.retain_namespaces(|id| id == 0 || known.contains(&id));
     new.namespaces().for_each(|id| draft.expect(Name::Namespace(id)));
     new.check_size(&old)?;
+    pin_feed_starts(draft.records(), &mut new);
     // Only a restore brings a later mark.
     if new.oracle_ms > old.oracle_ms {
         draft.put(Name::Time, Kind::Time(proto::Time { until_ms: new.oracle_ms }));
@@ -73,11 +74,19 @@ pub(crate) fn audit(draft: &mut Draft<'_>, record: Record) {
     match Catalog::from_record(draft.outcome(RECORD)) {
         Ok(mut catalog) => {
             catalog.version = catalog.version.saturating_add(1).max(record.time_ms);
+            pin_feed_starts(draft.records(), &mut catalog);
             catalog.audit(record);
             draft.put(RECORD, catalog.to_record());
         }
         // A corrupt catalog must not stop a recovery.
         Err(error) => tracing::error!(%error, "failed to add to the audit trail"),
+    }
+}
+
+/// Makes the feed starts independent of the audit trail, once release 0.1.4 cannot run any more.
+fn pin_feed_starts(records: &Records, catalog: &mut Catalog) {
+    if levels::active(records) >= level::JOURNAL_HISTORY {
+        catalog.pin_feed_starts(records.namespaces().map(|(id, _)| id));
     }
 }
 
@@ -107,13 +116,11 @@ pub(super) fn remove_namespace(draft: &mut Draft<'_>, id: u32) -> Result<(), Ref
 ///
 /// The record is corrupt.
 pub(crate) fn close_feed(draft: &mut Draft<'_>, id: u32, now_ms: u64) -> Result<(), Refusal> {
-    /// Covers the heartbeat that tells the stores, and twice the default `--max-clock-offset`.
-    const MARGIN_MS: u64 = 15_000;
     if id == 0 || levels::active(draft.records()) < level::JOURNAL {
         return Ok(());
     }
     let mut catalog = Catalog::from_record(draft.outcome(RECORD)).map_err(|it| it.to_string())?;
-    catalog.set_feed_start(id, Id::before_ms(now_ms.saturating_add(MARGIN_MS)));
+    catalog.set_feed_start(id, Id::before_ms(now_ms.saturating_add(REMOVAL_MARGIN_MS)));
     catalog.version = catalog.version.saturating_add(1);
     draft.put(RECORD, catalog.to_record());
     Ok(())
@@ -203,6 +210,28 @@ mod tests {
         {
             decide(&mut records, |it| close_old_feed(it, id, now_ms)).unwrap();
             assert_eq!(read(&records, 7).unwrap().feed_start(id), expected, "{id}");
+        }
+    }
+
+    #[test]
+    fn audit_evictions_move_feed_starts_only_while_the_old_release_may_run() {
+        let (exact, guessed) = (Some(Id::before_ms(16_000)), Some(Id::before_ms(17_000)));
+        for (level, expected) in [
+            (level::JOURNAL, [None, guessed, guessed]),
+            (level::JOURNAL_HISTORY, [None, exact, None]),
+        ] {
+            let (mut records, actor) = (cluster(level), Actor::default());
+            let never_removed = Kind::Namespace(proto::Namespace::default());
+            set(&mut records, Name::Namespace(2), Some(never_removed));
+            let removal = Record::new(1000, &actor, "namespace remove", "namespace 1");
+            decide(&mut records, |it| audit(it, removal));
+            for _ in 0..300 {
+                let record = Record::new(2000, &actor, "store label", &"x".repeat(500));
+                decide(&mut records, |it| audit(it, record));
+            }
+            let catalog = read(&records, 7).unwrap();
+            assert!(!catalog.trail.as_ref().unwrap().has_removal(1));
+            assert_eq!([0, 1, 2].map(|id| catalog.effective_feed_start(id)), expected);
         }
     }
 

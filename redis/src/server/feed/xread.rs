@@ -168,7 +168,7 @@ async fn collect(
 
 /// The cursor after the changes of any earlier tenant with this client's namespace id.
 fn start_of_tenant(context: &Context, session: &Session) -> Result<Id, FeedError> {
-    let start = context.schema.catalog().current().feed_start(session.namespace());
+    let start = context.schema.catalog().current().effective_feed_start(session.namespace());
     let start = start.unwrap_or(Id::OLDEST);
     // Before that time, `$` would have to skip writes that come after it.
     if start.generation == 0 && context.store.config().clock.now_ms() < start.position.ms() {

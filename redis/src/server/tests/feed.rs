@@ -1,7 +1,9 @@
 //! XREAD on `__changes__`.
 
+use neokv_encoding::audit::{Actor, Record};
+use neokv_encoding::catalog::{Catalog, REMOVAL_MARGIN_MS};
 use neokv_encoding::family::Family;
-use neokv_encoding::journal::record_bounds;
+use neokv_encoding::journal::{Id, record_bounds};
 use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Direction, Durability, KeyRange, Read};
@@ -176,6 +178,43 @@ async fn a_reader_sees_its_namespace_and_the_keys_that_it_may_dump() {
     let read = (FROM_START, "[[__changes__ …");
     let long = ("EVAL \"return redis.call('set', 'k', ('v'):rep(60000))\" 0", "OK");
     shop.check(&[("AUTH blue", "OK"), read, long, read, (FROM_START, "THROTTLED…")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reuse_that_left_only_an_audit_record_hides_the_earlier_tenant() {
+    let (node, port, _dir) = standalone(1, ON).await;
+    node.context().schema.learn([namespace(7, "shop", "blue"), namespace(2, "blog", "red")]);
+    let (mut shop, mut blog) = (Consumer::new(port, "0").await, Consumer::new(port, "0").await);
+    blog.client.check(&[("AUTH red", "OK"), ("SET a 1", "OK"), ("SET b 2", "OK")]).await;
+    assert_eq!(blog.read("COUNT 1").await, ["db 0 key a op set 1 1"]);
+    shop.client.check(&[("AUTH blue", "OK"), ("SET card secret", "OK")]).await;
+    assert_eq!(shop.read("").await, ["db 0 key card op set 1 secret"]);
+    let start_ms = shop.cursor.parse::<Id>().unwrap().position.ms() + 1;
+    while node.context().store.config().clock.now_ms() < start_ms + 10 {
+        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+    }
+    shop.client.check(&[("SET post hello", "OK")]).await;
+
+    let (copy, stale) = (node.context().schema.catalog(), shop.line(""));
+    let (original, removal_ms) = (copy.current(), start_ms - REMOVAL_MARGIN_MS);
+    // After a rollback, the ID may have a start from an earlier reuse.
+    for has_start in [false, true] {
+        let mut catalog = Catalog::clone(&original);
+        let removal = |ms| Record::new(ms, &Actor::default(), "namespace remove", "namespace 7");
+        if has_start {
+            catalog.audit(removal(removal_ms - 60_000));
+            catalog.set_feed_start(7, Id::OLDEST);
+        }
+        catalog.audit(removal(removal_ms));
+        catalog.version = copy.current().version + 1;
+        copy.adopt(catalog, None);
+        shop.client.check(&[(stale.as_str(), "CHANGESLOST …")]).await;
+        shop.cursor = "0".into();
+        assert_eq!(shop.read("").await, ["db 0 key post op set 1 hello"]);
+    }
+    assert_eq!(blog.read("").await[0], "db 0 key b op set 1 2");
+    drop(copy);
     node.stop().await;
 }
 
