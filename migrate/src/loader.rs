@@ -7,6 +7,7 @@
 //! | a large value | RESTORE and then RESTORE … APPEND under a temporary name; RENAME |
 //! | a function library | FUNCTION LOAD |
 
+mod in_place;
 mod size;
 mod temporary;
 
@@ -148,6 +149,8 @@ struct Value<'k> {
     row_bytes: usize,
     /// The name under which the pieces so far are stored.
     name: Option<Vec<u8>>,
+    /// The claim on a key that is built in place.
+    claim: Option<Vec<u8>>,
 }
 
 impl Loader<'_, '_> {
@@ -386,8 +389,8 @@ impl Output<'_> {
 
 impl<'k> Value<'k> {
     fn new(key: &'k KeyHead, database: u64) -> Value<'k> {
-        let builder = DumpBuilder::of(key.kind);
-        Value { key, database, short: None, builder, bytes: 0, row_bytes: 0, name: None }
+        let (builder, claim) = (DumpBuilder::of(key.kind), None);
+        Value { key, database, short: None, builder, bytes: 0, row_bytes: 0, name: None, claim }
     }
 
     fn is_full(&self, options: &Options) -> bool {
@@ -428,7 +431,10 @@ impl<'k> Value<'k> {
         let is_first = self.name.is_none();
         let name = match self.name.take() {
             Some(name) => output.renew_claim(self.database, key, &name).map(|()| name)?,
-            None if options.in_place => key.to_vec(),
+            None if options.in_place => {
+                self.claim = output.claim_in_place(self.database, key, options)?;
+                key.to_vec()
+            }
             None => output.claim(self.database, key)?,
         };
         let name = self.name.insert(name);
@@ -439,7 +445,7 @@ impl<'k> Value<'k> {
         } else {
             words.extend([b"APPEND".as_slice(), offset.as_bytes()]);
         }
-        output.call(self.database, key, &words)?;
+        output.call_claimed(self.database, key, self.claim.as_deref(), &words)?;
         Ok(())
     }
 
@@ -467,7 +473,7 @@ impl<'k> Value<'k> {
             return Ok(output.enqueue(database, key, &words)?);
         }
         output.renew_claim(database, key, name)?;
-        let kept = output.call(database, key, &words)?;
+        let kept = output.call_claimed(database, key, self.claim.as_deref(), &words)?;
         output.kept += kept;
         if name != key {
             output.renew_claim(database, key, name)?;
@@ -477,6 +483,8 @@ impl<'k> Value<'k> {
             let deleted = output.release(database, key, name);
             output.kept += renamed?;
             deleted?;
+        } else if let Some(claim) = &self.claim {
+            output.release(database, key, claim)?;
         }
         Ok(())
     }

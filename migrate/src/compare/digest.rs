@@ -1,5 +1,7 @@
 //! The digest of a DUMP payload. It is the same for equal values, whatever their encodings.
 
+use std::collections::BTreeMap;
+
 use neokv_rdb::{Dump, Element, Error, Group, Id, ValueType};
 use sha2::{Digest as _, Sha256};
 
@@ -10,12 +12,35 @@ const HLL_REGISTERS: usize = 1 << 14;
 /// A value in the form in which it is compared.
 pub(super) enum Content {
     Digest(ValueType, u128),
+    Hash(Fields),
     /// The text of a document, which may equal another one whose numbers are rounded differently.
     Json(Vec<u8>),
 }
 
+/// The digests of the fields of a hash.
+pub(super) struct Fields {
+    /// The sum for those that outlive the horizon, if any do.
+    lasting: Option<u128>,
+    /// Each of the others, by the digest of its name.
+    expiring: BTreeMap<u128, u128>,
+}
+
+impl Fields {
+    /// Whether the hashes are equal, apart from expiring fields that only one of them has.
+    pub(super) fn matches(&self, other: &Fields) -> bool {
+        let mut expiring = self.expiring.iter();
+        self.lasting == other.lasting
+            && expiring.all(|(name, term)| other.expiring.get(name).is_none_or(|it| it == term))
+    }
+
+    /// Whether the whole hash may have expired on the other side.
+    pub(super) fn are_all_expiring(&self) -> bool {
+        self.lasting.is_none()
+    }
+}
+
 /// The content of a value. `deadline` translates the times of hash fields. Those that then expire
-/// by `horizon_ms` are left out, and a hash that has no others is `None`.
+/// by `horizon_ms` are kept apart.
 pub(super) fn of_payload(
     payload: &[u8],
     limit: usize,
@@ -26,10 +51,10 @@ pub(super) fn of_payload(
     let (kind, mut string) = (dump.value_type(), Vec::new());
     // A sum does not depend on the order. Where that matters, the terms include their positions.
     let (mut sum, mut elements) = (0_u128, 0_u64);
+    let mut expiring = BTreeMap::new();
     dump.elements_with_expiry(|element, expire_ms| {
         let expire_ms = expire_ms.map(&deadline);
         let term = match element {
-            _ if expire_ms.is_some_and(|expire_ms| expire_ms <= horizon_ms) => return Ok(()),
             Element::Bytes(part) => {
                 string.extend_from_slice(part);
                 0
@@ -41,7 +66,12 @@ pub(super) fn of_payload(
             // Adding zero turns -0 into 0, as NeoKV does.
             Element::Scored(member, score) => hash(&[member, &(score + 0.0).to_be_bytes()]),
             Element::Field(field, value) => {
-                hash(&[field, value, &expire_ms.unwrap_or(0).to_be_bytes()])
+                let term = hash(&[field, value, &expire_ms.unwrap_or(0).to_be_bytes()]);
+                if expire_ms.is_some_and(|expire_ms| expire_ms <= horizon_ms) {
+                    expiring.insert(hash(&[field]), term);
+                    return Ok(());
+                }
+                term
             }
             Element::Entry(id, words) => hash(&[&id_bytes(id), &hash(words).to_be_bytes()]),
             // The change feed cannot always reproduce the greatest deleted ID.
@@ -59,6 +89,10 @@ pub(super) fn of_payload(
     }
     if kind == ValueType::Json {
         return Ok(Some(Content::Json(string)));
+    }
+    if kind == ValueType::Hash {
+        let lasting = (elements > 0).then_some(sum);
+        return Ok(Some(Content::Hash(Fields { lasting, expiring })));
     }
     Ok((elements > 0).then_some(Content::Digest(kind, sum)))
 }

@@ -10,6 +10,8 @@ const MAX_PAGE_ELEMENTS: u64 = 2048;
 
 /// What HPEXPIRETIME says of a field that does not expire.
 const NO_EXPIRY: i64 = -1;
+/// What PEXPIRETIME says of a missing key.
+const MISSING: i64 = -2;
 
 /// One key on both sides.
 pub(super) struct Pages<'p, S> {
@@ -25,39 +27,49 @@ impl<S: Sides> Pages<'_, S> {
     /// How the key differs, if it does.
     pub(super) fn compare(&mut self) -> Result<Option<Difference>, S::Error> {
         let kinds = self.both("TYPE", &[])?;
-        let [their_expiry, our_expiry] = self.both("PEXPIRETIME", &[])?.each_ref().map(unsigned);
+        let expiries = self.both("PEXPIRETIME", &[])?;
+        let [their_expiry, our_expiry] = expiries.each_ref().map(unsigned);
         let our_expiry = our_expiry.map(self.rules.target_deadline);
-        let horizon = horizon_ms();
-        let kind_of = |kind: &'_ Value, expiry: Option<u64>| match expiry {
-            Some(expire_ms) if expire_ms <= horizon => "none".to_owned(),
+        // The key may have expired between the two reads.
+        let kind_of = |kind: &Value, expiry: &Value| match expiry {
+            Value::Integer(MISSING) => "none".to_owned(),
             _ => kind.as_text().unwrap_or_default().to_owned(),
         };
-        let (theirs, ours) = (kind_of(&kinds[0], their_expiry), kind_of(&kinds[1], our_expiry));
+        let (theirs, ours) = (kind_of(&kinds[0], &expiries[0]), kind_of(&kinds[1], &expiries[1]));
         let is_supported = ["string", "list", "hash", "set", "zset", "stream"].contains(&&*theirs);
         let is_equal = match (theirs.as_str(), ours.as_str()) {
             ("none", "none") => return Ok(None),
+            (_, "none") if is_expiring(their_expiry) => return Ok(None),
+            ("none", _) if is_expiring(our_expiry) => return Ok(None),
             // A hash ends with its last field, which may have expired on one side only.
-            ("hash", "none") | ("none", "hash") if kinds[0] != kinds[1] && self.hash()? => {
-                return Ok(None);
-            }
+            ("hash", "none") | ("none", "hash") if self.hash()? => return Ok(None),
             (_, "none") if self.rules.skips_unsupported && !is_supported => return Ok(None),
             (_, "none") => return Ok(Some(Difference::OnlyInSource)),
             ("none", _) => return Ok(Some(Difference::OnlyInTarget)),
-            ("string", "string") => self.ranges("STRLEN", "GETRANGE", PAGE_BYTES)?,
-            ("list", "list") => self.ranges("LLEN", "LRANGE", MAX_PAGE_ELEMENTS)?,
-            ("hash", "hash") => self.hash()?,
-            ("set", "set") => self.set()?,
-            ("zset", "zset") => self.sorted_set()?,
-            ("stream", "stream") => self.stream()?,
+            ("string", "string") => self.ranges("STRLEN", "GETRANGE", PAGE_BYTES),
+            ("list", "list") => self.ranges("LLEN", "LRANGE", MAX_PAGE_ELEMENTS),
+            ("hash", "hash") => self.hash(),
+            ("set", "set") => self.set(),
+            ("zset", "zset") => self.sorted_set(),
+            ("stream", "stream") => self.stream(),
             _ => return Ok(Some(Difference::Type)),
         };
-        let has_expired = |expiry: Option<u64>| expiry.is_some_and(|ms| ms <= horizon_ms());
-        if has_expired(their_expiry) && has_expired(our_expiry) {
+        // A key that expires meanwhile has empty pages, and makes XINFO and XPENDING fail.
+        let may_be_gone = is_expiring(their_expiry) && is_expiring(our_expiry);
+        if !matches!(is_equal, Ok(true)) && may_be_gone && self.is_gone(&theirs)? {
             return Ok(None);
-        } else if !is_equal {
+        } else if !is_equal? {
             return Ok(Some(Difference::Value));
         }
         Ok((their_expiry != our_expiry).then_some(Difference::Expiry))
+    }
+
+    /// Whether a key that had the type `kind` on both sides is now missing on at least one.
+    fn is_gone(&mut self, kind: &str) -> Result<bool, S::Error> {
+        let replies = self.both("TYPE", &[])?;
+        let kinds = replies.each_ref().map(|reply| reply.as_text().unwrap_or_default());
+        // Anything else may be the late reply to a read that has failed.
+        Ok([["none", "none"], ["none", kind], [kind, "none"]].contains(&kinds))
     }
 
     fn both(&mut self, name: &str, rest: &[&[u8]]) -> Result<[Value; 2], S::Error> {
@@ -141,8 +153,11 @@ impl<S: Sides> Pages<'_, S> {
             };
             persistent += times.iter().filter(|time| **time == Some(NO_EXPIRY)).count() as u64;
             let values = items(&ours).iter().map(bytes).zip(theirs).zip(times);
-            let equal =
-                values.filter(|((ours, theirs), time)| time.is_none() || *ours == Some(theirs));
+            let equal = values.filter(|((ours, theirs), time)| match time {
+                None => true,
+                Some(ms) if ours.is_none() => is_expiring(u64::try_from(*ms).ok()),
+                Some(_) => *ours == Some(theirs),
+            });
             Ok(equal.count() == fields.len())
         })?;
         if !is_in_target || !has_field_expiry || lengths == [persistent; 2] {
@@ -155,7 +170,7 @@ impl<S: Sides> Pages<'_, S> {
         })
     }
 
-    /// When each field expires, if both sides agree. One that is gone, or nearly so, is `None`.
+    /// When each field expires, if both sides agree. One that has expired on a side is `None`.
     fn field_times(
         &mut self,
         fields: &[&[u8]],
@@ -167,17 +182,25 @@ impl<S: Sides> Pages<'_, S> {
         let count = fields.len().to_string();
         let replies =
             self.both("HPEXPIRETIME", &[&[b"FIELDS", count.as_bytes()], fields].concat())?;
-        let horizon = horizon_ms();
         let times = |side: Side, reply: &Value| {
             let time = |reply: &Value| match unsigned(reply).map(|ms| self.rules.deadline(side, ms))
             {
-                Some(ms) => (ms > horizon).then_some(ms.cast_signed()),
+                Some(ms) => Some(ms.cast_signed()),
                 None => (*reply == Value::Integer(NO_EXPIRY)).then_some(NO_EXPIRY),
             };
             items(reply).iter().map(time).collect::<Vec<_>>()
         };
         let (theirs, ours) = (times(Side::Source, &replies[0]), times(Side::Target, &replies[1]));
-        Ok((theirs == ours).then_some(theirs))
+        if theirs.len() != ours.len() {
+            return Ok(None);
+        }
+        let agreed = theirs.into_iter().zip(ours).map(|times| match times {
+            (Some(ms), None) | (None, Some(ms)) => {
+                is_expiring(u64::try_from(ms).ok()).then_some(None)
+            }
+            (theirs, ours) => (theirs == ours).then_some(theirs),
+        });
+        Ok(agreed.collect())
     }
 
     fn set(&mut self) -> Result<bool, S::Error> {
@@ -248,6 +271,11 @@ impl<S: Sides> Pages<'_, S> {
             }
         }
     }
+}
+
+/// Whether a key or a field with this deadline may be missing on one side.
+fn is_expiring(expire_ms: Option<u64>) -> bool {
+    expire_ms.is_some_and(|ms| ms <= horizon_ms())
 }
 
 /// The value after a name in a reply of XINFO.

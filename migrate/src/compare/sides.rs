@@ -13,8 +13,8 @@ pub(crate) const MAX_WRITTEN_BYTES: usize = 96 << 20;
 /// What a remembered key takes besides its name.
 pub(crate) const KEY_BYTES: usize = 96;
 
-/// What expires within this time counts as expired: the two sides are not read at one instant, and
-/// have different clocks.
+/// What expires within this time may be missing on one side: the two sides are not read at one
+/// instant, and have different clocks.
 const EXPIRY_MARGIN_MS: u64 = 2000;
 
 /// A database of the source, and a name.

@@ -110,6 +110,7 @@ impl<S: Sides> Values<'_, S> {
     fn difference(&mut self, key: &[u8], source: Content, target: Content) -> Option<Difference> {
         let is_equal = match (source, target) {
             (Content::Digest(kind, a), Content::Digest(other, b)) if kind == other => a == b,
+            (Content::Hash(source), Content::Hash(target)) => source.matches(&target),
             (Content::Json(source), Content::Json(target)) => {
                 let likeness = match json::compare(&source, &target) {
                     Likeness::Rounded if !self.rules.allows_rounding => Likeness::Different,
@@ -148,6 +149,7 @@ impl<S: Sides> Values<'_, S> {
         }
         let content =
             match digest::of_payload(payload, rules.max_element_size, horizon_ms, deadline) {
+                Ok(Some(Content::Hash(fields))) if !is_on_both && fields.are_all_expiring() => None,
                 Ok(content) => content,
                 Err(neokv_rdb::Error::Unsupported(_)) if rules.skips_unsupported => None,
                 // Redis 8.8 dumps a document in a binary form.

@@ -277,8 +277,31 @@ fn an_interrupted_import_shows_no_partial_key_and_can_be_repeated() {
 
 #[test]
 fn two_imports_of_one_large_key_do_not_mix_their_pieces() {
+    race_two_imports(&[], "neoctl:import:*", "+eval");
+}
+
+#[test]
+fn two_in_place_imports_of_one_large_key_do_not_mix_their_pieces() {
+    for rule in ["+eval", "-eval"] {
+        race_two_imports(&["--in-place"], "big", rule);
+    }
+}
+
+#[test]
+fn an_in_place_import_needs_no_access_to_other_keys() {
+    let (redis, server) = (redis_with(&[], &[LARGE]), neokv(&[]));
+    let mut connection = server.connect().unwrap();
+    run_all(&mut connection, &["ACL SETUSER default resetkeys ~large:*"]);
+    succeed(&server, &["import", &saved(&redis), "-w", "--in-place"]);
+    check(&mut connection, &[("DBSIZE", "4"), ("LLEN large:list", "50")]);
+}
+
+/// Starts a second import once the first has a piece in a key that matches `pattern`. Their user
+/// has the ACL `rule`.
+fn race_two_imports(flags: &[&str], pattern: &str, rule: &str) {
     let server = neokv(&[]);
     let mut connection = server.connect().unwrap();
+    run_all(&mut connection, &[format!("ACL SETUSER default {rule}").as_str()]);
     let imports = ["a", "b"].map(|letter| {
         let fill = "EVAL \"for i = 1, 100 do redis.call('append', 'big', ARGV[1]:rep(1e5)) end\" 0";
         let fill = format!("{fill} {letter}");
@@ -286,10 +309,11 @@ fn two_imports_of_one_large_key_do_not_mix_their_pieces() {
         let mut head = std::fs::read(saved(&redis)).unwrap();
         let tail = head.split_off(7_000_000);
         let mut command = neoctl(&server, &["import", "-", "-w", "--timeout=60s"]);
+        command.args(flags);
         let mut import = command.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         import.stdin.as_mut().unwrap().write_all(&head).unwrap();
         until("the first piece", || {
-            array(&mut connection, "KEYS neoctl:import:*").iter().any(|key| {
+            array(&mut connection, &format!("KEYS {pattern}")).iter().any(|key| {
                 ask(&mut connection, &format!("GETRANGE {} 0 0", show(key))).contains(letter)
             })
         });
