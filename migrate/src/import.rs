@@ -168,8 +168,13 @@ impl Job {
             let workers: Vec<_> = std::iter::repeat_n(Arc::new(Mutex::new(batches)), WORKERS)
                 .map(|batches| scope.spawn(move || stores.work(&batches)))
                 .collect();
-            let output =
-                Output { sender: Sender::new(stores), queue, batches: BTreeMap::new(), kept: 0 };
+            let output = Output {
+                sender: Sender::new(stores),
+                queue,
+                batches: BTreeMap::new(),
+                kept: 0,
+                is_unclaimed: false,
+            };
             let counts = self.read(Some(output), io).inspect_err(|_| stores.abort());
             let mut kept = 0;
             for worker in workers {

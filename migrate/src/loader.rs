@@ -7,6 +7,7 @@
 //! | a large value | RESTORE and then RESTORE … APPEND under a temporary name; RENAME |
 //! | a function library | FUNCTION LOAD |
 
+mod failure;
 mod in_place;
 mod size;
 mod temporary;
@@ -18,6 +19,7 @@ use std::sync::mpsc::SyncSender;
 use neokv_inspect::show::{self, Size};
 use neokv_rdb::{Difference, DumpBuilder, Element, Item, KeyHead, Reader, Unsupported, ValueType};
 
+pub(crate) use self::failure::{BadGzip, Failure};
 pub(crate) use self::size::element_bytes;
 use crate::error::{ErrorKind, MigrateError};
 use crate::options::Options;
@@ -39,62 +41,9 @@ const QUEUED_BYTES: usize = 1 << 20;
 /// Milliseconds that a temporary key outlives its latest piece.
 const TEMPORARY_TTL: &[u8] = b"3600000";
 
-/// The cause of an I/O error that is a fault of compressed data, and not of the system.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum BadGzip {
-    #[error("the gzip data is truncated")]
-    Truncated,
-    #[error("the gzip data is corrupt: {0}")]
-    Corrupt(std::io::Error),
-}
-
 /// What to do instead of importing one part of an append-only file.
 pub(crate) const INSTEAD_OF_AOF: &str = "name the appendonlydir, or the whole append-only file, \
     uncompressed and not through a pipe; or run SAVE on the server and import its dump.rdb";
-
-/// Why a source was not read to its end.
-pub(crate) enum Failure {
-    /// Its bytes are wrong, or cannot be read.
-    Input(neokv_rdb::Error),
-    Other(MigrateError),
-}
-
-impl From<neokv_rdb::Error> for Failure {
-    fn from(error: neokv_rdb::Error) -> Failure {
-        Failure::Input(error)
-    }
-}
-
-impl From<MigrateError> for Failure {
-    fn from(error: MigrateError) -> Failure {
-        Failure::Other(error)
-    }
-}
-
-impl Failure {
-    /// The error for the source `place`. `at` says how far that was read.
-    pub(crate) fn locate(self, place: &str, at: &str) -> MigrateError {
-        use neokv_rdb::Error::{Io, NotRdb, TooLarge, UnknownType, Version};
-        let error = match self {
-            Failure::Input(error) => error,
-            Failure::Other(error) => return error,
-        };
-        let (code, hint): (ErrorKind, &'static str) = match error {
-            Io(ref error) if error.get_ref().is_some_and(|cause| cause.is::<BadGzip>()) => {
-                (ErrorKind::Rdb, "check the file with gzip -t, or copy the source again")
-            }
-            NotRdb => (ErrorKind::Rdb, "unpack an archive, or any compression but gzip, first"),
-            Io(_) => (ErrorKind::System, "fix the cause above, then run the import again"),
-            TooLarge(_) => (ErrorKind::Rdb, "if the source is intact, raise --max-element-size"),
-            Version(_) | UnknownType(_) => {
-                (ErrorKind::Rdb, "use data of Redis 8.8, Valkey 9.1 or an earlier release")
-            }
-            _ => (ErrorKind::Rdb, "check a file with redis-check-rdb, or copy the source again"),
-        };
-        let (place, why) = (place.to_owned(), format!("{at}: {error}"));
-        MigrateError::Failed { code, what: "failed to read the RDB data", place, why, hint }
-    }
-}
 
 /// The receiver of a value's elements, and of the expiry of each hash field that has one.
 pub(crate) type Visit<'v> = &'v mut dyn FnMut(Element<'_>, Option<u64>) -> Result<(), Failure>;
@@ -125,6 +74,8 @@ pub(crate) struct Output<'a> {
     pub batches: BTreeMap<u64, Batch>,
     /// Existing keys that `sender` has kept.
     pub kept: u64,
+    /// The target has refused a claim, for lack of permission.
+    pub is_unclaimed: bool,
 }
 
 /// Takes the keys of one or more sources.
@@ -335,7 +286,11 @@ impl Loader<'_, '_> {
                 }
                 if value.is_full(options) && element.size() > 0 {
                     status.show(|| format!("importing the large key {}", show::quoted(&key.name)));
+                    let was_unclaimed = output.is_unclaimed;
                     value.send_piece(output, options)?;
+                    if output.is_unclaimed && !was_unclaimed {
+                        status.note(in_place::UNCLAIMED);
+                    }
                 }
                 value.push((element, expire_ms), std::mem::take(&mut is_empty))
             })?

@@ -435,7 +435,13 @@ impl<'a> Applier<'a> {
             let ((queue, batches), detour) = (mpsc::sync_channel::<Batch>(1), &detour);
             let worker = scope.spawn(move || batches.into_iter().try_for_each(|it| detour(&it)));
             let sender = Sender::new(stores).with_detour(detour);
-            let output = Some(Output { sender, queue, batches: BTreeMap::new(), kept: 0 });
+            let output = Some(Output {
+                sender,
+                queue,
+                batches: BTreeMap::new(),
+                kept: 0,
+                is_unclaimed: false,
+            });
             let counts = Counts::default();
             let mut loader = Loader { options: &options, status, now_ms: 0, output, counts };
             let mut outcome = read(&mut loader);

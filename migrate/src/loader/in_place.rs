@@ -1,17 +1,17 @@
 //! Building a large value under its own name.
 //!
-//! Such an import takes the same claim as one with a temporary key. As two imports write to one key
-//! here, a script checks the claim and stores a piece atomically. Otherwise a piece that was in
-//! flight when its import lost the claim could end up in the other import's value.
+//! Such an import takes the same claim as one with a temporary key. But here two imports write to
+//! one key, so a piece that is in flight when its import loses the claim can end up in the other
+//! one's value. Its sender finds that out afterwards, and deletes the claim, so that both fail.
 
-use super::temporary::{claim_key, claim_lost, temporary_name};
-use super::{Output, TEMPORARY_TTL};
+use super::Output;
+use super::temporary::temporary_name;
 use crate::error::MigrateError;
 use crate::options::Options;
 
-/// Runs the command from `ARGV[3]` on if the claim `KEYS[2]` is `ARGV[1]`, and else returns 0.
-const IF_CLAIMED: &[u8] = b"if redis.call('GET', KEYS[2]) ~= ARGV[1] then return 0 end \
-    redis.call('PEXPIRE', KEYS[2], ARGV[2]) return redis.call(unpack(ARGV, 3))";
+/// The note for a user who may not take claims.
+pub(super) const UNCLAIMED: &str = "this user may not write neoctl:import:*, so another import of \
+    the same keys would go unnoticed; make sure that none is running";
 
 impl Output<'_> {
     /// Takes `key` over from any other import. The result identifies the claim, if there is one.
@@ -21,8 +21,8 @@ impl Output<'_> {
         key: &[u8],
         options: &Options,
     ) -> Result<Option<Vec<u8>>, MigrateError> {
-        // Their position keys already fence off every other run.
-        if options.follow || options.is_aof {
+        // The position keys of the first two already fence off every other run.
+        if options.follow || options.is_aof || self.is_unclaimed {
             return Ok(None);
         }
         // The DEL keeps a user who could not release a claim from taking one.
@@ -30,7 +30,10 @@ impl Output<'_> {
         let deleted = self.call(database, key, &[b"DEL".as_slice(), stem.as_slice()]);
         match deleted.and_then(|_| self.claim(database, key)) {
             // The right to RESTORE the imported keys is enough for `--in-place`.
-            Err(MigrateError::Failed { why, .. }) if why.contains(": NOPERM ") => Ok(None),
+            Err(MigrateError::Failed { why, .. }) if why.contains(": NOPERM ") => {
+                self.is_unclaimed = true;
+                Ok(None)
+            }
             claim => claim.map(Some),
         }
     }
@@ -44,18 +47,12 @@ impl Output<'_> {
         words: &[&[u8]],
     ) -> Result<u64, MigrateError> {
         let Some(claim) = claim else { return self.call(database, key, words) };
-        let stem = temporary_name(key);
-        let (holder, suffix) = (claim_key(&stem), claim.get(stem.len()..).unwrap_or_default());
-        let eval: [&[u8]; 7] = [b"EVAL", IF_CLAIMED, b"2", key, &holder, suffix, TEMPORARY_TTL];
-        match self.call(database, key, &[eval.as_slice(), words].concat()) {
-            Ok(0) => Ok(0),
-            Ok(_) => Err(claim_lost(database, key)),
-            // Scripts have their own permission and limits. Any other failure happens again here.
-            Err(_) => {
-                self.renew_claim(database, key, claim)?;
-                let kept = self.call(database, key, words)?;
-                self.renew_claim(database, key, claim).map(|()| kept)
-            }
+        self.renew_claim(database, key, claim)?;
+        let kept = self.call(database, key, words)?;
+        if let Err(error) = self.renew_claim(database, key, claim) {
+            self.release(database, key, claim)?;
+            return Err(error);
         }
+        Ok(kept)
     }
 }

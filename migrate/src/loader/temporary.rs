@@ -35,7 +35,14 @@ impl Output<'_> {
             return Ok(());
         }
         self.call(database, key, &[b"DEL".as_slice(), name])?;
-        Err(claim_lost(database, key))
+        Err(MigrateError::Failed {
+            code: ErrorKind::Redis,
+            what: "failed to import a key",
+            place: key_in_words(database, key),
+            why: "another import has written to it, or its keys under neoctl:import: are gone"
+                .to_owned(),
+            hint: "run the import again once no other one is running",
+        })
     }
 
     /// Deletes the temporary key `name`, and its claim.
@@ -63,19 +70,7 @@ impl Output<'_> {
     }
 }
 
-/// The error of an import whose claim on `key` was taken over, or has expired.
-pub(super) fn claim_lost(database: u64, key: &[u8]) -> MigrateError {
-    MigrateError::Failed {
-        code: ErrorKind::Redis,
-        what: "failed to import a key",
-        place: key_in_words(database, key),
-        why: "another import has written to it, or its temporary key is gone".to_owned(),
-        hint: "run the import again once no other one is running",
-    }
-}
-
-/// The key that holds the latest suffix of the temporary name `stem`.
-pub(super) fn claim_key(stem: &[u8]) -> Vec<u8> {
+fn claim_key(stem: &[u8]) -> Vec<u8> {
     [stem, b":claim".as_slice()].concat()
 }
 

@@ -277,14 +277,12 @@ fn an_interrupted_import_shows_no_partial_key_and_can_be_repeated() {
 
 #[test]
 fn two_imports_of_one_large_key_do_not_mix_their_pieces() {
-    race_two_imports(&[], "neoctl:import:*", "+eval");
+    race_two_imports(&[], "neoctl:import:*");
 }
 
 #[test]
 fn two_in_place_imports_of_one_large_key_do_not_mix_their_pieces() {
-    for rule in ["+eval", "-eval"] {
-        race_two_imports(&["--in-place"], "big", rule);
-    }
+    race_two_imports(&["--in-place"], "big");
 }
 
 #[test]
@@ -292,16 +290,15 @@ fn an_in_place_import_needs_no_access_to_other_keys() {
     let (redis, server) = (redis_with(&[], &[LARGE]), neokv(&[]));
     let mut connection = server.connect().unwrap();
     run_all(&mut connection, &["ACL SETUSER default resetkeys ~large:*"]);
-    succeed(&server, &["import", &saved(&redis), "-w", "--in-place"]);
+    let (_, notes) = succeed(&server, &["import", &saved(&redis), "-w", "--in-place"]);
+    assert_eq!(notes.matches("would go unnoticed").count(), 1, "{notes}");
     check(&mut connection, &[("DBSIZE", "4"), ("LLEN large:list", "50")]);
 }
 
-/// Starts a second import once the first has a piece in a key that matches `pattern`. Their user
-/// has the ACL `rule`.
-fn race_two_imports(flags: &[&str], pattern: &str, rule: &str) {
+/// Starts a second import once the first has a piece in a key that matches `pattern`.
+fn race_two_imports(flags: &[&str], pattern: &str) {
     let server = neokv(&[]);
     let mut connection = server.connect().unwrap();
-    run_all(&mut connection, &[format!("ACL SETUSER default {rule}").as_str()]);
     let imports = ["a", "b"].map(|letter| {
         let fill = "EVAL \"for i = 1, 100 do redis.call('append', 'big', ARGV[1]:rep(1e5)) end\" 0";
         let fill = format!("{fill} {letter}");
