@@ -49,9 +49,16 @@ pub async fn assert_same(leader: &Node, other: &Node) {
     // same entry, so that is waited for. A difference in the other rows fails at once.
     let at_one_entry = || {
         let (expected, found) = (leader.contents(1), other.contents(1));
-        (expected.last() == found.last()).then_some(expected == found)
+        (expected.last() == found.last()).then_some((expected, found))
     };
-    assert!(wait_for("equal applied records", at_one_entry).await, "store {}", other.store.id());
+    let (expected, found) = wait_for("equal applied records", at_one_entry).await;
+    assert!(
+        expected == found,
+        "store {} lacks {:?} and has {:?}",
+        other.store.id(),
+        Vec::from_iter(expected.iter().filter(|row| !found.contains(row)).take(8)),
+        Vec::from_iter(found.iter().filter(|row| !expected.contains(row)).take(8)),
+    );
     other.check_memory();
 }
 

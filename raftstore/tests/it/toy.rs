@@ -87,10 +87,13 @@ pub fn slot(key: u8) -> u16 {
 
 fn rows(key: u8, number: u64) -> [(Family, Vec<u8>); 4] {
     let user = user_key(key);
+    // Ahead of the Region's clock, so the orphan filter keeps these rows after a `Clear`. It would
+    // drop them at another time on each replica, and tests compare replicas byte by byte.
+    let version = (1 << 62) | number;
     [
         (Family::Metadata, user.metadata()),
-        (Family::Subkey, user.subkey(number, b"field")),
-        (Family::ZsetScore, user.score(number, 1.5, b"member")),
+        (Family::Subkey, user.subkey(version, b"field")),
+        (Family::ZsetScore, user.score(version, 1.5, b"member")),
         (Family::Expire, user.expire(number)),
     ]
 }
