@@ -2,7 +2,8 @@
 //!
 //! Such an import takes the same claim as one with a temporary key. But here two imports write to
 //! one key, so a piece that is in flight when its import loses the claim can end up in the other
-//! one's value. Its sender finds that out afterwards, and deletes the claim, so that both fail.
+//! one's value. Its sender finds that out afterwards and fails. It also deletes the claim, which
+//! stops the other import if that is still at this key.
 
 use super::Output;
 use super::temporary::temporary_name;
@@ -48,11 +49,12 @@ impl Output<'_> {
     ) -> Result<u64, MigrateError> {
         let Some(claim) = claim else { return self.call(database, key, words) };
         self.renew_claim(database, key, claim)?;
-        let kept = self.call(database, key, words)?;
+        // A piece may have arrived even if its call fails.
+        let kept = self.call(database, key, words);
         if let Err(error) = self.renew_claim(database, key, claim) {
-            self.release(database, key, claim)?;
+            let _released = self.release(database, key, claim);
             return Err(error);
         }
-        Ok(kept)
+        kept
     }
 }

@@ -314,6 +314,11 @@ fn race_two_imports(flags: &[&str], pattern: &str) {
                 ask(&mut connection, &format!("GETRANGE {} 0 0", show(key))).contains(letter)
             })
         });
+        // In place, the piece counts as in flight until its claim was read for the third time.
+        if letter == "a" && flags.contains(&"--in-place") {
+            let has_checked = || ask(&mut connection, "INFO commandstats").contains("_get:calls=3");
+            until("the check after the piece", has_checked);
+        }
         (import, tail)
     });
     let [first, second] = imports.map(|(mut import, tail)| {
