@@ -28,7 +28,7 @@ fn a_piece_that_was_in_flight_when_its_claim_was_lost_stops_both_imports() {
     let server = std::thread::spawn(move || {
         let (mut client, _) = listener.accept().unwrap();
         let (ours, theirs) = (":1\r\n$2\r\n:a\r\n", ":1\r\n$2\r\n:b\r\n");
-        write!(client, "{ours}+OK\r\n{theirs}:0\r\n:1\r\n").unwrap();
+        write!(client, "+PONG\r\n{ours}+OK\r\n{theirs}:0\r\n:1\r\n").unwrap();
         std::io::read_to_string(client).unwrap()
     });
     let stores = Stores::at(vec![address], Credentials::default(), Duration::from_secs(60));
