@@ -81,9 +81,28 @@ impl ReadProbe {
     fn waits_for_core_or_lock(&self) -> bool {
         let Some(task) = self.task.get() else { return false };
         let read = |name: &str| std::fs::read_to_string(task.join(name)).unwrap_or_default();
-        // `stat` begins with `id (name) state`, and `wchan` names the function that it sleeps in.
-        let is_runnable = || read("stat").contains(") R ");
-        // The lock may be released between the first two reads.
-        is_runnable() || read("wchan").contains("futex") || is_runnable()
+        // A lock may be released between two reads, so the state is read on both sides.
+        let (before, wchan, after) = (read("stat"), read("wchan"), read("stat"));
+        is_core_or_lock(&before, &wchan) || is_core_or_lock(&after, &wchan)
+    }
+}
+
+/// `stat` begins with `id (name) state`, and `wchan` names the function that the thread sleeps in.
+fn is_core_or_lock(stat: &str, wchan: &str) -> bool {
+    // On a busy core a thread stays in the run queue for a while after it fell asleep, and has no
+    // `wchan` yet. Its state then decides: a wait for a disk is `D`.
+    stat.contains(") R ") || wchan.contains("futex") || (wchan == "0" && stat.contains(") S "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_core_or_lock;
+
+    #[test]
+    fn a_sleeper_without_a_wait_channel_is_judged_by_its_state() {
+        assert!(is_core_or_lock("7 (disk-read) S 1", "0"));
+        assert!(!is_core_or_lock("7 (disk-read) D 1", "0"));
+        assert!(!is_core_or_lock("7 (disk-read) S 1", "request_wait_answer"));
+        assert!(!is_core_or_lock("", ""));
     }
 }
