@@ -74,7 +74,7 @@ pub(crate) struct Output<'a> {
     pub batches: BTreeMap<u64, Batch>,
     /// Existing keys that `sender` has kept.
     pub kept: u64,
-    /// The target has refused a claim, for lack of permission.
+    /// The target has refused a claim, or its atomic check.
     pub is_unclaimed: bool,
 }
 
@@ -439,7 +439,7 @@ impl<'k> Value<'k> {
             output.kept += renamed?;
             deleted?;
         } else if let Some(claim) = &self.claim {
-            output.release(database, key, claim)?;
+            output.release_in_place(database, key, claim)?;
         }
         Ok(())
     }

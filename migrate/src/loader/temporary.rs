@@ -70,7 +70,7 @@ impl Output<'_> {
     }
 }
 
-fn claim_key(stem: &[u8]) -> Vec<u8> {
+pub(super) fn claim_key(stem: &[u8]) -> Vec<u8> {
     [stem, b":claim".as_slice()].concat()
 }
 

@@ -291,7 +291,7 @@ fn an_in_place_import_needs_no_access_to_other_keys() {
     let mut connection = server.connect().unwrap();
     run_all(&mut connection, &["ACL SETUSER default resetkeys ~large:*"]);
     let (_, notes) = succeed(&server, &["import", &saved(&redis), "-w", "--in-place"]);
-    assert_eq!(notes.matches("would go unnoticed").count(), 1, "{notes}");
+    assert_eq!(notes.matches("could go unnoticed").count(), 1, "{notes}");
     check(&mut connection, &[("DBSIZE", "4"), ("LLEN large:list", "50")]);
 }
 
@@ -314,20 +314,17 @@ fn race_two_imports(flags: &[&str], pattern: &str) {
                 ask(&mut connection, &format!("GETRANGE {} 0 0", show(key))).contains(letter)
             })
         });
-        // In place, the piece counts as in flight until its claim was read for the third time.
-        if letter == "a" && flags.contains(&"--in-place") {
-            let has_checked = || ask(&mut connection, "INFO commandstats").contains("_get:calls=3");
-            until("the check after the piece", has_checked);
-        }
         (import, tail)
     });
+    // The first import goes on first, so its next piece fits the other one's value.
     let [first, second] = imports.map(|(mut import, tail)| {
         let _closed = import.stdin.take().unwrap().write_all(&tail);
         import.wait_with_output().unwrap()
     });
     assert!(!first.status.success() && stderr(&first).contains("another import"), "{first:?}");
     assert!(second.status.success(), "{second:?}");
-    check(&mut connection, &[("DBSIZE", "1"), ("GETRANGE big -1 -1", "\"b\"")]);
+    check(&mut connection, &[("DBSIZE", "1"), ("STRLEN big", "10000000")]);
+    assert!(!ask(&mut connection, "GET big").contains('a'));
 }
 
 #[test]
