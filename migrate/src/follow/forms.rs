@@ -93,6 +93,22 @@ fn drop_comparison(words: &mut Vec<Bytes>) {
     }
 }
 
+/// Whether a translated command is an XADD or XTRIM with the option ACKED.
+pub(super) fn is_acked_trim(name: &str, words: &[Bytes]) -> bool {
+    if !matches!(name, "xadd" | "xtrim") {
+        return false;
+    }
+    let mut at = 2;
+    loop {
+        at += match one_of(words.get(at), &["ACKED", "NOMKSTREAM", "MAXLEN", "MINID"]) {
+            None => return false,
+            Some("ACKED") => return true,
+            Some("NOMKSTREAM") => 1,
+            Some(_) => 2 + usize::from(one_of(words.get(at + 1), &["=", "~"]).is_some()),
+        };
+    }
+}
+
 /// XADD and XTRIM. A source makes a trim with `~` exact, but leaves its LIMIT for replicas to
 /// ignore.
 fn drop_stream_options(words: &mut Vec<Bytes>) -> Option<&'static str> {

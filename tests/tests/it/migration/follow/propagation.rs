@@ -87,7 +87,8 @@ fn differing(target: &Server, source: &Server) -> Vec<String> {
         let [ours, theirs] = [&mut ours, &mut theirs].map(|it| contents(it, key).join(" "));
         // NeoKV marks the gap that an ACKED trim leaves, so that its journal can be replayed.
         let marked = theirs.replace(r#"deleted-entry-id""0-0""#, r#"deleted-entry-id""0-1""#);
-        (ours != theirs && ours != marked)
+        let has_gap = key.starts_with("{gap:");
+        (ours != if has_gap { &marked } else { &theirs }.as_str())
             .then(|| format!("{key}: {ours:.2000} instead of {theirs:.2000}"))
     };
     keys.iter().filter(|key| !key.starts_with("neoctl:")).filter_map(difference).collect()
@@ -109,7 +110,8 @@ fn run_cases(client: &mut Connection, cases: &str) {
     for (index, case) in cases.split('|').enumerate() {
         let is_named = |key: &str| case.split([' ', ';', '\n']).any(|word| word == key);
         let keys = cases::KEYS.iter().filter(|(key, _)| is_named(key)).map(|(_, lines)| *lines);
-        let prefix = format!("{{{index}:{}}}", case.split_whitespace().next().unwrap());
+        let gap = if cases::GAPS.contains(&case.trim()) { "gap:" } else { "" };
+        let prefix = format!("{{{gap}{index}:{}}}", case.split_whitespace().next().unwrap());
         for line in keys.chain([case]).flat_map(|lines| lines.split(';')) {
             run_all(client, &[line.replace('#', &prefix).trim()]);
         }

@@ -97,3 +97,7 @@ pub const REDIS_8: &str = "
 /// The write commands that an import cannot apply.
 pub const UNSUPPORTED: &str = "swapdb restore-asking trimslots cluster|flushslot \
     ardel ardelrange arinsert armset arring arseek arset";
+
+/// The cases whose trim removes entry 3 and leaves entry 2.
+pub const GAPS: [&str; 3] =
+    ["XADD #x ACKED MAXLEN ~ 0 * f v", "XTRIM #x MAXLEN 6 ACKED", "XTRIM #x MINID 5 ACKED"];

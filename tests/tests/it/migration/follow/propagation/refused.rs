@@ -156,3 +156,21 @@ fn a_refusal_that_is_not_about_the_command_is_never_skipped() {
     run_all(&mut source.connect().unwrap(), &["SELECT 20", "SET a 1"]);
     assert!(failure(tool).contains("out of range"));
 }
+
+#[test]
+fn a_trim_that_the_journal_cannot_record_is_copied_with_redis_8() {
+    let (source, target) = (redis_8(&[]), older_target());
+    let mut tool = following(&target, &source, &[]);
+    for (retention, case, is_copied) in [
+        ("0", "XTRIM #x MAXLEN = 6 ACKED", false),
+        ("1h", "XADD #x MAXLEN 9 * state ACKED", false),
+        ("1h", "XLEN #x; XTRIM #x MAXLEN = 6 ACKED", true),
+    ] {
+        let set = format!("CONFIG SET journal-retention {retention}");
+        run_all(&mut target.connect().unwrap(), &[set.as_str()]);
+        run_cases(&mut source.connect().unwrap(), case);
+        catch_up(&mut tool, &source);
+        assert_same(&target, &source);
+        assert_eq!(tool.output().contains("copying the result"), is_copied, "{case}");
+    }
+}
