@@ -37,6 +37,9 @@ endif
 DOCUMENTED := --lib --example wire \
 	$(addprefix --bin ,neokv neostore neometa 'bench*' chaos crash migration oracle relay)
 
+# Benchmarks look for Valkey and Kvrocks in PATH.
+WITH_PEERS := PATH="$$PATH:$$HOME/.cache/neokv/valkey/bin:$$HOME/.cache/neokv/kvrocks/bin"
+
 # The tests that cannot run on this machine.
 SKIP := $$(dev/scripts/skipped-tests)
 
@@ -46,6 +49,7 @@ SKIP := $$(dev/scripts/skipped-tests)
 
 .PHONY: help setup client rocksdb build run cluster install dist test test-system test-one test-long test-package \
 	lint fix record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
+	bench-sustained \
 	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab labs grade simulate-lab test-labs
 
 help: ## Show this list
@@ -183,7 +187,7 @@ previous-release: ## Build the previous release from git history, for the tests 
 bench: setup build ## Compare NeoKV with Redis, or also with Valkey and Kvrocks: make bench ARGS=--peers
 	@dev/scripts/setup kvrocks
 	$(BUILD) --bin $@
-	@PATH="$$PATH:$$HOME/.cache/neokv/valkey/bin:$$HOME/.cache/neokv/kvrocks/bin" "$(BIN_DIR)/$@" $(ARGS)
+	@$(WITH_PEERS) "$(BIN_DIR)/$@" $(ARGS)
 
 bench-cluster: build ## Compare a cluster with etcd in one run: make bench-cluster ARGS='--rtt 2ms'
 	@dev/scripts/setup etcd
@@ -193,6 +197,12 @@ bench-cluster: build ## Compare a cluster with etcd in one run: make bench-clust
 bench-cost: setup build ## Count instructions, allocations and system calls per command: make bench-cost ARGS='--only set'
 	$(BUILD) --bin $@
 	@TMPDIR=/dev/shm "$(BIN_DIR)/$@" $(ARGS)
+
+bench-sustained: setup build ## Plot minutes of writes beside Kvrocks, Valkey and the last release
+	@dev/scripts/setup kvrocks
+	$(if $(filter --previous --servers,$(ARGS)),,-dev/scripts/previous-release release)
+	$(BUILD) --bin $@
+	@$(WITH_PEERS) "$(BIN_DIR)/$@" $(ARGS)
 
 bench-tui: setup build ## Measure what neotui and the web console cost a busy server or cluster
 	@dev/scripts/bench-tui "$(BIN_DIR)" $(ARGS)

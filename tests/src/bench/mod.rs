@@ -35,6 +35,7 @@
 //! | [`journal`] | the change journal, its feed, and the tools that follow it |
 //! | [`cluster`] | a cluster beside etcd |
 //! | [`cost`] | instructions and other counts that repeat |
+//! | [`sustained`] | minutes of writes beside paced clients, with plots |
 
 pub mod applications;
 pub mod arguments;
@@ -59,6 +60,7 @@ pub mod ranks;
 pub mod regions;
 pub mod restart;
 pub mod single;
+pub mod sustained;
 pub mod syscalls;
 pub mod table;
 pub mod tenants;

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::process::Server;
@@ -53,6 +54,16 @@ pub fn written_at_rest(server: &Server) -> io::Result<u64> {
         }
         last = now;
     }
+}
+
+/// Total size of the files below a directory. Files that are deleted meanwhile count as 0.
+pub(super) fn bytes_in(dir: &Path) -> u64 {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    let size = |entry: std::fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
+        other => other.map_or(0, |metadata| metadata.len()),
+    };
+    entries.map(size).sum()
 }
 
 /// Processor time in the program and in the kernel since the start.

@@ -5,6 +5,7 @@ use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use super::machine::Machine;
 use super::network::Place;
@@ -13,6 +14,9 @@ use crate::process::{Server, built_binary};
 
 /// Where `dev/scripts/previous-release` puts its programs, below the home directory.
 const PREVIOUS: &str = ".cache/neokv/releases/d9b886b";
+
+/// Overrides [`PREVIOUS`].
+static CHOSEN_PREVIOUS: OnceLock<PathBuf> = OnceLock::new();
 
 /// A member of a cluster, by its number in the order of first starts, from 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,7 +61,17 @@ impl Release {
 
     /// The folder with the programs of the previous release, if `make previous-release` has run.
     pub fn previous_folder() -> Option<PathBuf> {
-        Some(Path::new(&std::env::var_os("HOME")?).join(PREVIOUS)).filter(|it| it.is_dir())
+        CHOSEN_PREVIOUS.get().cloned().or_else(|| folder_in_home(PREVIOUS))
+    }
+
+    /// The folder of its optimised programs, if `dev/scripts/previous-release release` has run.
+    pub(crate) fn optimised_previous_folder() -> Option<PathBuf> {
+        folder_in_home(&format!("{PREVIOUS}-release"))
+    }
+
+    /// Makes [`Release::Previous`] run the programs in `folder`. Only the first call has an effect.
+    pub(crate) fn choose_previous_folder(folder: &Path) {
+        CHOSEN_PREVIOUS.get_or_init(|| folder.into());
     }
 
     /// The command that starts a node at a place, and its arguments.
@@ -77,6 +91,10 @@ impl Release {
         };
         Ok((place.command(program.into()), arguments.iter().map(String::as_str).collect()))
     }
+}
+
+fn folder_in_home(path: &str) -> Option<PathBuf> {
+    Some(Path::new(&std::env::var_os("HOME")?).join(path)).filter(|it| it.is_dir())
 }
 
 /// A process of the cluster.

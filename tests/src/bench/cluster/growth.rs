@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 use neokv_encoding::region::Descriptor;
 
 use super::super::figures::Figure;
+use super::super::procfs::bytes_in;
 use super::super::workloads::scaled;
 use super::client::Client;
 use super::elastic::{QUIET, figure, start};
@@ -105,14 +105,4 @@ fn unevenness(values: &[u64]) -> f64 {
 /// Bytes in the directories of all stores.
 fn disk_bytes(cluster: &Cluster) -> io::Result<u64> {
     cluster.running().into_iter().map(|store| Ok(bytes_in(cluster.server(store)?.data()))).sum()
-}
-
-/// Files come and go meanwhile: what cannot be read counts nothing.
-fn bytes_in(dir: &Path) -> u64 {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    let size = |entry: std::fs::DirEntry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => bytes_in(&entry.path()),
-        other => other.map_or(0, |metadata| metadata.len()),
-    };
-    entries.map(size).sum()
 }
