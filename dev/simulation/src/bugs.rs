@@ -420,6 +420,11 @@ pub const BUGS: &[Bug] = &[
         ]],
     },
     Bug {
+        name: "compaction drops every row of a collection",
+        seeds: (10, ""),
+        edits: &[["engine/src/orphans.rs", "view.is_dead(&row).unwrap_or(false)", "true"]],
+    },
+    Bug {
         name: "a claimed waiter is cancelled",
         seeds: (100, "queues"),
         edits: &[[

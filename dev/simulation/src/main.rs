@@ -36,6 +36,7 @@
 //! | network | delays, partitions in one or both directions, resets |
 //! | processes | kills, pauses, shutdowns, the loss of a zone, the loss of a store for good, also in a staggered power failure |
 //! | threads | apply, evaluation, write-behind, loads and the blocking pool are coroutines |
+//! | compaction | never automatic; some seeds compact all data after a write-behind |
 //! | limits | often a row cache of 8 KiB, tiny entries and short logs |
 //! | disks | slow log writes, full disks, restored copies, power losses that cut the write-ahead log |
 //! | operator | drains, evictions, splits, merges, moves, leader transfers and `recover` |
