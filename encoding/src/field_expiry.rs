@@ -17,7 +17,9 @@ use crate::error::DecodeError;
 use crate::layout::{self, Field, Reader, Result, Trace, evidence, show};
 
 const BY_FIELD: u8 = 3;
-const BY_TIME: u8 = 4;
+/// The tag of [`Row::ByTime`].
+#[doc(hidden)]
+pub const BY_TIME: u8 = 4;
 
 /// Times are below this.
 const TIME_LIMIT: u64 = 1 << 63;

@@ -26,6 +26,7 @@
 use std::io::IoSlice;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use neokv_encoding::family::Family;
 use rocksdb::{ReadOptions, WriteBatch};
@@ -33,6 +34,7 @@ use rocksdb::{ReadOptions, WriteBatch};
 use crate::cursor::Cursor;
 use crate::db::Db;
 use crate::error::{EngineError, Result};
+use crate::families::is_deadline;
 use crate::fetch::{RowKeys, fetch};
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
@@ -96,11 +98,17 @@ impl<'a> Batch<'a> {
 
     /// Sets `key` to `value`.
     pub fn put(&mut self, family: Family, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
+        if is_deadline(family, key.as_ref()) {
+            self.table.deadlines.added.fetch_add(1, Ordering::Relaxed);
+        }
         self.table.write(&mut self.pending, family, key.as_ref(), Some(value.as_ref()));
     }
 
     /// Removes `key`; nothing happens if it is absent.
     pub fn delete(&mut self, family: Family, key: impl AsRef<[u8]>) {
+        if is_deadline(family, key.as_ref()) {
+            self.table.deadlines.removed.fetch_add(1, Ordering::Relaxed);
+        }
         self.table.write(&mut self.pending, family, key.as_ref(), None);
     }
 

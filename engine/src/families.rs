@@ -53,8 +53,10 @@
 //! collection may ask it (`in_one_collection`); all others use total order.
 
 use neokv_encoding::family::Family;
+use neokv_encoding::field_expiry::BY_TIME;
 use neokv_encoding::key::{ScoreRef, SubkeyFamilyRef, prefix_end};
 use neokv_encoding::side;
+use neokv_encoding::slot::SLOTS;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, BlockBasedPinningTier, Cache, DBCompactionPri,
     DBCompressionType, DBRecoveryMode, DataBlockIndexType, EnvOptions, LogLevel, SliceTransform,
@@ -240,8 +242,10 @@ fn levels(cf: &mut rocksdb::Options) {
     cf.set_max_bytes_for_level_base(u64_of(256 * MIB));
     cf.set_target_file_size_base(u64_of(32 * MIB));
     cf.set_level_zero_file_num_compaction_trigger(4);
-    cf.set_level_zero_slowdown_writes_trigger(20);
-    cf.set_level_zero_stop_writes_trigger(36);
+    // RocksDB's stalls would hit the Raft log, so they lie beyond the range of `crate::debt`. The
+    // small families get a file with each write-behind, also during a long compaction.
+    cf.set_level_zero_slowdown_writes_trigger(80);
+    cf.set_level_zero_stop_writes_trigger(96);
     cf.set_compaction_pri(DBCompactionPri::MinOverlappingRatio);
     cf.set_compression_per_level(&[
         DBCompressionType::None,
@@ -258,12 +262,9 @@ fn levels(cf: &mut rocksdb::Options) {
 fn metadata(cf: &mut rocksdb::Options, table: &mut BlockBasedOptions) {
     // Hashed slots spread every file over all keys, so each compaction of level 0 rewrites the
     // whole next level. Twice the files at once halve that, and cost a look-up only more filters.
-    // The level's size must admit them, and a larger one would make a compaction so long that
-    // writers time out. RocksDB slows the log's writer down only if write-back did not wait.
+    // The level's size must admit them.
     cf.set_level_zero_file_num_compaction_trigger(level0_trigger(Family::Metadata).into());
     cf.set_max_bytes_for_level_base(u64_of(512 * MIB));
-    cf.set_level_zero_slowdown_writes_trigger(40);
-    cf.set_level_zero_stop_writes_trigger(48);
     // Nearly every read is of one record, for which a whole block is decompressed.
     cf.set_bottommost_compression_type(DBCompressionType::Lz4);
     cf.set_memtable_whole_key_filtering(true);
@@ -382,6 +383,26 @@ pub(crate) fn has_version_in(family: Family, key: &[u8], versions: &std::ops::Ra
     let version = || key.get(..collection_length(key)?)?.last_chunk().copied();
     let is_inside = |version| versions.contains(&side::owner(u64::from_be_bytes(version)));
     has_prefix_filter(family) && version().is_some_and(is_inside)
+}
+
+/// Whether a row is an entry of an index of keys or fields by their expiry time.
+#[inline]
+pub(crate) fn is_deadline(family: Family, key: &[u8]) -> bool {
+    match family {
+        // The change journal has the keys after the last slot.
+        Family::Expire => key.first_chunk().is_some_and(|slot| u16::from_be_bytes(*slot) < SLOTS),
+        Family::Subkey => is_field_deadline(key),
+        _ => false,
+    }
+}
+
+#[inline]
+fn is_field_deadline(key: &[u8]) -> bool {
+    let parts = collection_length(key).and_then(|length| key.split_at_checked(length));
+    parts.is_some_and(|(collection, subkey)| {
+        subkey.first() == Some(&BY_TIME)
+            && collection.last_chunk().is_some_and(|it| side::is_side(u64::from_be_bytes(*it)))
+    })
 }
 
 fn score_prefix(key: &[u8]) -> &[u8] {

@@ -43,6 +43,8 @@ pub(crate) struct HealthState {
     stopped: AtomicBool,
     /// How often RocksDB may have begun a new write-ahead log.
     logs_begun: AtomicU64,
+    /// See [`crate::debt::Debt::compaction_percent`].
+    pub(crate) compaction_debt: AtomicU64,
     /// Held by whoever tries to take writes again.
     pub(crate) resuming: Mutex<()>,
 }
@@ -70,6 +72,10 @@ impl HealthState {
     pub(crate) fn clear(&self) {
         *self.error.lock() = None;
         self.failed.store(false, Ordering::Release);
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failed.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -54,6 +54,7 @@
 //! | `engine` | all of them behind one type |
 //! | `cached_read`, `read_pool`, `dry_read` | leaving the wait for the disk to other threads |
 //! | [`identity`], `maintenance`, `prefetch`, `size`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
+//! | `debt` | postponed work, for flow control |
 //! | [`reclaim`] | giving back the space of deleted data |
 //! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
@@ -88,6 +89,8 @@ mod compat;
 mod copy;
 mod cursor;
 mod db;
+#[doc(hidden)]
+pub mod debt;
 mod deleted;
 pub mod digest;
 #[cfg(test)]

@@ -61,6 +61,7 @@ places! {
     Prefetch: "a prefetch",
     SmallBudget: "a read with a tiny budget",
     SmallEntry: "an entry with a tiny bound",
+    Overload: "a limit of flow control",
 }
 
 /// What the servers ask of a simulation.

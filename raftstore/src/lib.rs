@@ -63,6 +63,7 @@
 //! | [`monitor`] | what other stores report, and whether this one may lead |
 //! | `config`, `error` | settings, errors |
 //! | `changes` | what apply has changed, for an observer |
+//! | `flow` | the rate at which writes are admitted |
 //! | `loads` | waiting for the read pool |
 //! | `attachments` | what the evaluator must know of the clients of commands |
 //! | `machine`, `evaluator` | the seams to the state machine |
@@ -112,6 +113,8 @@ pub(crate) mod digest;
 mod error;
 mod evaluator;
 pub mod fence;
+#[doc(hidden)]
+pub mod flow;
 pub(crate) mod group;
 pub mod inspection;
 mod level;

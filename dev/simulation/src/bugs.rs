@@ -425,6 +425,16 @@ pub const BUGS: &[Bug] = &[
         edits: &[["engine/src/orphans.rs", "view.is_dead(&row).unwrap_or(false)", "true"]],
     },
     Bug {
+        name: "a write that got BUSY stays in the queue",
+        seeds: (100, "overloaded"),
+        edits: &[[
+            "raftstore/src/propose/proposer/admission.rs",
+            "refuse::<M>(shed, &ProposeError::Busy { region, waiting })",
+            "for mut it in shed { it.answer.send(Err(ProposeError::Busy { region, waiting })); \
+             self.queue.lock().push(it); }",
+        ]],
+    },
+    Bug {
         name: "a claimed waiter is cancelled",
         seeds: (100, "queues"),
         edits: &[[

@@ -167,6 +167,9 @@ impl Scenario {
         scenario.draw_blackout(rng);
         if mode != Mode::Plain {
             scenario.data_path = DataPath::draw(rng, scenario.is_proxy);
+            if seed % 20 == 8 {
+                scenario.data_path.percent.insert(Place::Overload, 50);
+            }
             if !is_rollback {
                 scenario.draw_aimed_faults(rng);
                 scenario.draw_aimed_commands(rng);

@@ -95,7 +95,7 @@ impl RowTable {
     pub(crate) fn wait_for_room(&self, mut give_up: impl FnMut() -> bool) {
         const LOOK: Duration = Duration::from_millis(10);
         let (mut order, mut began) = (self.order.lock(), None);
-        while self.dirty_in(&order) > self.bounds.dirty && !give_up() {
+        while self.dirty_bytes() > self.bounds.dirty && !give_up() {
             began.get_or_insert_with(Instant::now);
             self.wanted.notify_one();
             // Limited: what makes the caller give up tells nobody here.
@@ -114,21 +114,22 @@ impl RowTable {
 
     /// Whether there is room for more rows that RocksDB lacks.
     pub(crate) fn has_room(&self) -> bool {
-        self.dirty_in(&self.order.lock()) <= self.bounds.dirty
+        self.dirty_bytes() <= self.bounds.dirty
     }
 
     /// Whether writers will have to wait soon.
     pub(crate) fn is_filling(&self) -> bool {
-        self.dirty_in(&self.order.lock()) > self.bounds.dirty.midpoint(self.enough())
+        self.dirty_bytes() > self.bounds.dirty.midpoint(self.enough())
     }
 
-    fn dirty_in(&self, order: &Order) -> usize {
-        order.dirty_bytes + self.behind_bytes.load(Ordering::Relaxed)
+    /// Bytes of the rows that RocksDB lacks.
+    pub(crate) fn dirty_bytes(&self) -> usize {
+        self.dirty_total.load(Ordering::Relaxed)
     }
 
     /// So many dirty bytes are written behind: the more at once, the less often RocksDB merges them
     /// with what it has. The rest of the bound is for what is written meanwhile.
-    pub(super) fn enough(&self) -> usize {
+    pub(crate) fn enough(&self) -> usize {
         self.bounds.dirty / 4 * 3
     }
 
@@ -191,7 +192,6 @@ impl RowTable {
         let rows = std::mem::take(&mut order.dirty);
         let bytes = std::mem::take(&mut order.dirty_bytes);
         order.ages.cut();
-        self.behind_bytes.store(bytes, Ordering::Relaxed);
         let ticket = readers.mark();
         Cut { at: self.reads.open(ticket, || order.last), ticket, rows, bytes }
     }
@@ -201,7 +201,7 @@ impl RowTable {
         order.ages.put_back(is_written, !left.rows.is_empty());
         order.dirty.append(&mut left.rows);
         order.dirty_bytes += left.bytes;
-        self.behind_bytes.store(0, Ordering::Relaxed);
+        self.dirty_total.store(order.dirty_bytes, Ordering::Relaxed);
         self.drained.notify_all();
     }
 
@@ -448,7 +448,7 @@ impl RowTable {
         self.published.store(order.last, Ordering::Release);
         order.dirty.retain(|place| !gone.contains(place));
         if order.dirty.is_empty() {
-            order.dirty_bytes = 0;
+            self.dirty_total.fetch_sub(std::mem::take(&mut order.dirty_bytes), Ordering::Relaxed);
             order.ages.clear();
         }
         leaving.clean.retain(|place| !gone.contains(place));

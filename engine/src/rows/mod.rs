@@ -124,6 +124,13 @@ impl Bounds {
     }
 }
 
+/// Counts the writes to the indexes of expiring keys and fields, also those that are rolled back.
+#[derive(Debug, Default)]
+pub(crate) struct Deadlines {
+    pub(crate) added: AtomicU64,
+    pub(crate) removed: AtomicU64,
+}
+
 /// What is decided for one write after the other.
 #[derive(Debug, Default)]
 struct Order {
@@ -152,8 +159,8 @@ pub(crate) struct RowTable {
     gate: RwLock<()>,
     /// Numbers of batches.
     batches: AtomicU32,
-    /// Bytes of the rows that are being written behind.
-    behind_bytes: AtomicUsize,
+    /// Bytes of all dirty rows, with those that are being written behind. Changed under `order`.
+    dirty_total: AtomicUsize,
     /// Held by whoever writes behind.
     drain: Mutex<()>,
     /// Clean rows that are still in their groups.
@@ -166,6 +173,7 @@ pub(crate) struct RowTable {
     pub(crate) doorkeeper: Doorkeeper,
     counts: Counts,
     pub(crate) fetch_cost: FetchCost,
+    pub(crate) deadlines: Deadlines,
 }
 
 /// An open read: what it may look for stays. It ends when this is dropped.
@@ -218,7 +226,7 @@ impl RowTable {
             reads: OpenReads::default(),
             gate: RwLock::new(()),
             batches: AtomicU32::new(0),
-            behind_bytes: AtomicUsize::new(0),
+            dirty_total: AtomicUsize::new(0),
             drain: Mutex::default(),
             leaving: Mutex::default(),
             drained: Condvar::new(),
@@ -226,6 +234,7 @@ impl RowTable {
             ranges: Ranges::new(),
             doorkeeper: Doorkeeper::new(bounds.rows.most),
             counts: Counts::default(),
+            deadlines: Deadlines::default(),
             fetch_cost: FetchCost::default(),
         }
     }
@@ -354,6 +363,7 @@ impl RowTable {
         let at = order.last + 1;
         for pending in &*batches {
             order.dirty_bytes += pending.memory();
+            self.dirty_total.fetch_add(pending.memory(), Ordering::Relaxed);
             pending.ranges.end(at);
             self.shards.at_places(pending.places(), |shard, place| {
                 let Some(row) = shard.at(place.at) else { return };

@@ -3,7 +3,6 @@
 //! Look-ups are counted by each part of the table under the lock that they hold anyway, and added
 //! up when somebody asks. What happens a few times per second is counted for the whole table.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -156,8 +155,7 @@ impl RowTable {
     pub(crate) fn stats(&self) -> RowStats {
         let (dirty, oldest) = {
             let order = self.order.lock();
-            let behind = self.behind_bytes.load(Ordering::Relaxed);
-            (order.dirty_bytes + behind, order.ages.oldest())
+            (self.dirty_bytes(), order.ages.oldest())
         };
         let mut stats = RowStats {
             bytes: wide(self.shards.held()),

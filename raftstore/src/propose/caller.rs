@@ -13,7 +13,7 @@ use crate::attachments::Attachments;
 /// A client that times out closes its connection and sends the write again. If the first copy still
 /// waits in the queue, it must not take effect as well.
 #[derive(Debug, Clone, Default)]
-pub struct Caller(Arc<AtomicBool>, Attachments);
+pub struct Caller(Arc<AtomicBool>, Attachments, Option<u32>);
 
 impl Caller {
     /// How long a write may wait and still be proposed for a client that has left. A client may
@@ -28,6 +28,18 @@ impl Caller {
     /// Whether [`leave`](Self::leave) was called.
     pub fn has_left(&self) -> bool {
         self.0.load(Ordering::Acquire)
+    }
+
+    /// Puts the writes of this clone under flow control, in the share of a tenant. They may then
+    /// overtake each other. All other writes are the store's own, and go first.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of_tenant(self, tenant: u32) -> Caller {
+        Caller(self.0, self.1, Some(tenant))
+    }
+
+    pub(super) fn tenant(&self) -> Option<u32> {
+        self.2
     }
 
     /// Sets the attachments of the commands that are proposed with this clone.

@@ -25,6 +25,7 @@ use super::window::Window;
 use crate::blocking::delay_at;
 use crate::config::Config;
 use crate::error::ProposeError;
+use crate::flow::{Credit, FlowControl};
 use crate::group::{self, Raft};
 use crate::level::ActiveLevel;
 use crate::machine::{ApplyError, Outcome, StateMachine};
@@ -79,6 +80,7 @@ pub(crate) struct ProposerParts<M: StateMachine> {
     pub(crate) shape: Arc<Shape>,
     pub(crate) clock: RegionClock,
     pub(crate) quota: QueueQuota,
+    pub(crate) flow: Arc<FlowControl>,
 }
 
 impl<M: StateMachine> CommandTraits<M::Command> for M {
@@ -184,13 +186,21 @@ impl<M: StateMachine> Proposer<M> {
         rounds: Rounds,
         parts: EvaluationParts<M>,
     ) {
+        let (engine, mut credit) = (parts.engine.clone(), Credit::default());
         let (mut stamps, mut evaluations) = (Stamps::new(), Evaluations::new(parts));
         while let Some(bytes) = self.ready().await {
             if self.parts.published.sleep.is_asleep() {
                 Box::pin(group::wake_leader(&raft, &self.parts.published, self.timeout / 4)).await;
             }
-            let round = if self.window.is_eager(bytes) { None } else { rounds.next().await };
-            let Some((epoch, draft)) = self.cut() else { continue };
+            let balance = match self.parts.flow.limit(&engine) {
+                Some(limit) => Box::pin(self.throttle(&mut credit, limit)).await,
+                None => Some(usize::MAX),
+            };
+            let Some(balance) = balance else { continue };
+            let is_eager = self.window.is_eager(bytes.min(balance));
+            let round = if is_eager { None } else { rounds.next().await };
+            let Some((epoch, draft, cost)) = self.cut(balance) else { continue };
+            credit.spend(cost);
             if self.is_evaluated(&mut evaluations, &draft) {
                 let state = (&mut evaluations, &mut stamps);
                 Box::pin(self.evaluate(&raft, state, (epoch, draft, round))).await;
@@ -229,23 +239,25 @@ impl<M: StateMachine> Proposer<M> {
         }
     }
 
-    /// The next entry, if the window still has room. Submissions that were made for another shape
-    /// of the Region go back to their callers.
-    fn cut(&self) -> Option<(Epoch, DraftOf<M>)> {
+    /// The next entry and its cost, if the window still has room. Submissions that were made for
+    /// another shape of the Region go back to their callers.
+    fn cut(&self, credit: usize) -> Option<(Epoch, DraftOf<M>, usize)> {
         let mut queue = self.queue.lock();
         if !self.window.is_open(queue.bytes()) {
             return None;
         }
         // The epoch is read once: the entry carries the one that its commands fit.
         let epoch = self.parts.shape.descriptor().epoch;
-        let cut = queue.cut(epoch.version, &self.limits, &*self.parts.machine);
+        let shed = self.arbitrate(&mut queue, credit);
+        let cut = queue.cut(epoch.version, credit, &self.limits, &*self.parts.machine);
         let draft = cut.draft.inspect(|draft| self.window.proposed(draft.bytes));
         // Outside the lock: callers that are told may submit again.
         drop(queue);
+        self.refuse_shed(shed);
         let (abandoned, stale) = cut.stale.into_iter().partition(|one| one.answer.is_abandoned());
         self.refuse_waiting(abandoned, "the client disconnected while the write was pending");
         self.misrouted(stale);
-        Some((epoch, draft?))
+        Some((epoch, draft?, cut.cost))
     }
 
     /// An entry that is about to be handed to Raft; `None` if the disk is full or the replica is
@@ -443,6 +455,7 @@ fn undecodable(error: &ApplyError) -> ProposeError {
     ProposeError::Unknown { why: Arc::from(error.to_string()) }
 }
 
+mod admission;
 mod chain;
 mod evaluate;
 mod give_up;

@@ -1,5 +1,7 @@
 //! The submissions that wait for an entry, and how entries are cut from them.
 
+mod fair;
+
 use std::collections::VecDeque;
 
 use tokio::sync::oneshot;
@@ -85,6 +87,7 @@ pub(super) struct Submission<C, R> {
     pub(super) answer: AnswerSender<C, R>,
     /// Its bytes in the quota of the store.
     pub(super) share: Option<Share>,
+    turn: fair::Turn,
 }
 
 /// Commands that come back from an entry, all of their caller's.
@@ -106,8 +109,18 @@ impl<C, R> Submission<C, R> {
             heaviest = heaviest.max(bytes);
             has_alone |= commands.alone(command);
         }
-        let share = None;
-        Submission { commands: all, weight, heaviest, has_alone, version, deadline, answer, share }
+        let (share, turn) = (None, fair::Turn::New);
+        Submission {
+            commands: all,
+            weight,
+            heaviest,
+            has_alone,
+            version,
+            deadline,
+            answer,
+            share,
+            turn,
+        }
     }
 }
 
@@ -146,9 +159,11 @@ pub(super) struct Cut<C, R> {
     pub(super) draft: Option<Draft<C, R>>,
     /// Submissions that were made for another version of the Region, or were abandoned.
     pub(super) stale: Vec<Submission<C, R>>,
+    /// The credit that the entry takes.
+    pub(super) cost: usize,
 }
 
-/// The submissions of one Region, in the order of their arrival.
+/// The submissions of one Region, in the order of their arrival unless they compete.
 pub(super) struct Queue<C, R> {
     waiting: VecDeque<Submission<C, R>>,
     /// How many at the head were put back.
@@ -159,6 +174,7 @@ pub(super) struct Queue<C, R> {
     stalled: bool,
     /// Something came since [`Queue::release_memory`] looked last.
     busy: bool,
+    clock: fair::VirtualClock,
 }
 
 impl<C, R> Default for Queue<C, R> {
@@ -171,6 +187,7 @@ impl<C, R> Default for Queue<C, R> {
             closed: false,
             stalled: false,
             busy: false,
+            clock: fair::VirtualClock::default(),
         }
     }
 }
@@ -218,7 +235,8 @@ impl<C, R> Queue<C, R> {
     /// Puts submissions that were taken, in this order, back to the head, behind those that were
     /// put back before.
     pub(super) fn put_back(&mut self, submissions: Vec<Submission<C, R>>) {
-        for submission in submissions {
+        for mut submission in submissions {
+            submission.turn = fair::Turn::Paid;
             self.count_in(&submission);
             self.waiting.insert(self.returned, submission);
             self.returned += 1;
@@ -262,25 +280,31 @@ impl<C, R> Queue<C, R> {
 
     /// Takes out what has waited too long.
     pub(super) fn expired(&mut self, now: Instant) -> Vec<Submission<C, R>> {
-        // Deadlines grow from the head to the end, but for large submissions, which get longer.
-        // Those behind one wait with it.
-        let mut expired = Vec::new();
-        while self.waiting.front().is_some_and(|front| front.deadline <= now) {
-            expired.extend(self.pop());
-        }
-        expired
+        self.take_if(|submission| submission.deadline <= now)
     }
 
-    /// Cuts the next entry from the head, for this version of the Region.
+    fn take_if(&mut self, is_taken: impl Fn(&Submission<C, R>) -> bool) -> Vec<Submission<C, R>> {
+        if !self.waiting.iter().any(&is_taken) {
+            return Vec::new();
+        }
+        let returned = self.waiting.iter().take(self.returned).filter(|it| !is_taken(it)).count();
+        let (taken, kept): (Vec<_>, Vec<_>) = self.drain().into_iter().partition(is_taken);
+        kept.into_iter().for_each(|submission| self.push(submission));
+        self.returned = returned;
+        taken
+    }
+
+    /// Cuts the next entry from the head, for this version of the Region, within `credit`.
     pub(super) fn cut(
         &mut self,
         version: u64,
+        credit: usize,
         limits: &EntryLimits,
         traits: &impl CommandTraits<C>,
     ) -> Cut<C, R> {
         let mut draft = Draft { commands: Vec::new(), bytes: 0, waiters: Vec::new() };
-        let mut stale = Vec::new();
-        while let Some(next) = self.waiting.front() {
+        let (mut stale, mut cost) = (Vec::new(), 0);
+        while let Some(next) = self.waiting.front_mut() {
             if next.version != version || next.answer.is_abandoned() {
                 stale.extend(self.pop());
                 continue;
@@ -288,9 +312,14 @@ impl<C, R> Queue<C, R> {
             let fits = draft.bytes + next.weight <= limits.entry_bytes
                 && draft.commands.len() + next.commands.len() <= limits.entry_commands;
             let whole = fits && !next.has_alone;
-            if !whole && !draft.commands.is_empty() {
+            let with_next = cost + next.cost(limits);
+            if with_next > credit {
+                break;
+            } else if !whole && !draft.commands.is_empty() {
+                next.turn.keep_first();
                 break;
             }
+            cost = with_next;
             let Some(next) = self.pop() else { break };
             if whole {
                 join(&mut draft, next);
@@ -300,7 +329,8 @@ impl<C, R> Queue<C, R> {
             }
         }
         let draft = (!draft.commands.is_empty()).then_some(draft);
-        Cut { draft, stale }
+        self.clock.advance(cost);
+        Cut { draft, stale, cost }
     }
 
     fn count_in(&mut self, submission: &Submission<C, R>) {

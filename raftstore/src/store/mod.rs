@@ -35,6 +35,7 @@ use crate::config::{Config, Execution};
 use crate::digest::DigestLimits;
 use crate::error::StoreError;
 use crate::evaluator::Evaluator;
+use crate::flow::FlowControl;
 use crate::group::Periods;
 use crate::inspection::Sessions;
 use crate::log::writer::WriterParts;
@@ -95,6 +96,7 @@ pub(crate) struct Inner<M: StateMachine> {
     pub(crate) digesting: DigestLimits,
     tails: Arc<TailBudget>,
     quota: QueueQuota,
+    flow: Arc<FlowControl>,
     rounds: Rounds,
     evaluator: EvaluatorSlot<M>,
     pub(crate) changes: Arc<ChangeFeed>,
@@ -168,6 +170,12 @@ impl<M: StateMachine> Store<M> {
     #[inline]
     pub fn read_pool(&self) -> &ReadPool {
         self.0.prefetcher.pool()
+    }
+
+    /// The admission controller.
+    #[doc(hidden)]
+    pub fn flow(&self) -> &FlowControl {
+        &self.0.flow
     }
 
     /// The state machine.
@@ -304,6 +312,7 @@ impl<M: StateMachine> Inner<M> {
             sending,
             tails: TailBudget::new(config.tails_bytes),
             quota: QueueQuota::new(config.queue_bytes),
+            flow: Arc::default(),
             ownership: Ownership::default(),
             creation: Arc::default(),
             lifecycle: tokio::sync::Mutex::new(()),

@@ -200,6 +200,7 @@ impl<M: StateMachine> Inner<M> {
             shape: Arc::clone(&shape),
             clock: applier.parts().clock.clone(),
             quota: self.quota.clone(),
+            flow: Arc::clone(&self.flow),
         };
         let sender = Sender {
             transport: Arc::clone(&self.transport),

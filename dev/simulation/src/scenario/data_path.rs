@@ -22,8 +22,9 @@ const FLAGS: [(&str, u8); 8] = [
     ("--disconnect-on-unknown yes", 10),
 ];
 
-/// A delayed snapshot may cost a quorum for seconds, and an empty cache hides stale rows.
-const ONLY_IN_PLOTS: [Place; 2] = [Place::Received, Place::Eviction];
+/// A delayed snapshot may cost a quorum for seconds, an empty cache hides stale rows, and overload
+/// leaves fewer writes to check.
+const ONLY_IN_PLOTS: [Place; 3] = [Place::Received, Place::Eviction, Place::Overload];
 
 /// A module of [`crate::workloads`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,6 +187,7 @@ impl fmt::Display for DataPath {
                 write!(f, "; {what}: {list}")?;
             }
         }
+        f.write_str(if self.percent.contains_key(&Place::Overload) { "; overloaded" } else { "" })?;
         f.write_str(if self.journal.has_flushes { "; FLUSHALL" } else { "" })
     }
 }

@@ -9,22 +9,23 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use neokv_encoding::family::Family;
+use rocksdb::properties;
 
 use super::{Durability, Engine, Inner};
 use crate::error::{EngineError, Result};
-use crate::families::level0_trigger;
 use crate::rows::Behind;
 use crate::simulation::{self, Place};
 
-/// How long a row waits at most, if the disk takes it.
+/// How long a dirty row waits for others, in a small store and in a large one.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// How often the thread looks whether RocksDB has caught up.
-const WHILE_IT_LAGS: Duration = Duration::from_millis(20);
-/// Files of level 0 beyond a family's compaction trigger at which write-back waits.
-const MAX_BACKLOG_FILES: u64 = 16;
+const MAX_INTERVAL: Duration = Duration::from_secs(30);
+/// Between those, it waits a second for each this many bytes in files.
+const BYTES_PER_SECOND_OF_INTERVAL: u64 = 32 << 20;
+/// How often the compaction debt is measured while there is some.
+const DEBT_INTERVAL: Duration = Duration::from_millis(50);
 /// How often, and in which intervals, the thread looks whether clean rows may go.
 const LOOKS: u32 = 20;
 const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
@@ -62,10 +63,12 @@ impl Engine {
         self.0.rows.drain(&self.0.readers, write).map(drop)
     }
 
-    /// Whether RocksDB has more files to merge than it should.
-    fn lags(&self) -> bool {
-        let limit = |family| u64::from(level0_trigger(family)) + MAX_BACKLOG_FILES;
-        Family::DATA.into_iter().any(|family| self.level0_files(family) >= limit(family))
+    /// How long dirty rows wait. Each few files cost a rewrite of the next level, however small
+    /// they are, so a large store makes fewer of them.
+    fn write_behind_interval(&self) -> Duration {
+        let bytes = Family::DATA.map(|it| self.property(it, properties::LIVE_SST_FILES_SIZE));
+        let seconds = bytes.iter().sum::<u64>() / BYTES_PER_SECOND_OF_INTERVAL;
+        Duration::from_secs(seconds).clamp(INTERVAL, MAX_INTERVAL)
     }
 
     /// Writes rows of the table into RocksDB: all of them or nothing.
@@ -152,17 +155,25 @@ fn guarded(engine: &Engine, work: impl FnOnce()) {
 /// What the thread does.
 fn run(engine: &Engine, stopping: &AtomicBool) {
     let is_over = || stopping.load(Ordering::Acquire);
-    // A simulation drains by its own clock.
-    let interval = if simulation::is_active() { INTERVAL * 100_000 } else { INTERVAL };
+    let mut due = Instant::now();
     while !is_over() {
         let Inner { rows, readers, .. } = &**engine.0;
-        if !rows.wait_for_work(interval, is_over) {
-            // What a long read has held since the last time may go.
-            rows.release_clean(readers);
+        // A simulation drains and compacts by its own clock.
+        let debt = if simulation::is_active() { 0 } else { engine.measure_compaction_debt() };
+        if debt >= 100 {
+            // Flow control cannot prevent this on a follower, whose writes another store admits.
+            thread::sleep(DEBT_INTERVAL);
             continue;
         }
-        if engine.lags() {
-            thread::sleep(WHILE_IT_LAGS);
+        let wait = match debt {
+            _ if simulation::is_active() => INTERVAL * 100_000,
+            0 => INTERVAL,
+            _ => DEBT_INTERVAL,
+        };
+        let is_dirty = rows.wait_for_work(wait, is_over);
+        if !is_dirty || (Instant::now() < due && !rows.has_enough()) {
+            // What a long read has held since the last time may go.
+            rows.release_clean(readers);
             continue;
         }
         if let Err(error) = engine.drain_at_pace() {
@@ -174,6 +185,7 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
             thread::sleep(AFTER_FAILURE);
             continue;
         }
+        due = Instant::now() + engine.write_behind_interval();
         if let Some(call) = &*engine.0.on_write_back.lock() {
             call();
         }

@@ -1,4 +1,4 @@
-//! What waits for an entry while the disk becomes full, and what it takes of the store's quota.
+//! What waits for an entry under overload or on a full disk, and its part of the store's quota.
 
 use std::sync::{OnceLock, Weak};
 
@@ -8,6 +8,7 @@ use neokv_encoding::slot::SlotRange;
 use neokv_engine::KeyRange;
 
 use super::*;
+use crate::flow::{Cause, Limit};
 use crate::machine::{ApplyContext, Stamp};
 use crate::published::StartPoint;
 use crate::testing::{self, NoRoutes};
@@ -65,6 +66,7 @@ fn proposer() -> Arc<Proposer<Weights>> {
         shape: Arc::new(Shape::new(descriptor, testing::member(1), Arc::new(NoRoutes))),
         clock: RegionClock::new(config.clock.clone(), 0),
         quota: QueueQuota::new(1000),
+        flow: Arc::default(),
     };
     Proposer::new(parts, &config)
 }
@@ -90,14 +92,14 @@ async fn what_comes_while_the_disk_becomes_full_is_refused() {
 async fn an_entry_that_is_cut_while_the_disk_becomes_full_is_not_begun() {
     let proposer = proposer();
     let wait = proposer.submit(epoch(), vec![1], None).unwrap();
-    let (_, draft) = proposer.cut().unwrap();
+    let (_, draft, _) = proposer.cut(usize::MAX).unwrap();
     proposer.stall(true);
     assert!(proposer.begin(1, draft, None).is_none());
     assert_eq!(wait.await.unwrap(), Err(ProposeError::NoSpace));
     assert_eq!(proposer.in_flight(), 0, "the window is free");
     proposer.stall(false);
     let wait = proposer.submit(epoch(), vec![1], None).unwrap();
-    let (_, draft) = proposer.cut().unwrap();
+    let (_, draft, _) = proposer.cut(usize::MAX).unwrap();
     let entry = proposer.begin(1, draft, None).unwrap();
     proposer.stall(true);
     assert!(matches!(wait.await.unwrap(), Err(ProposeError::Unknown { .. })), "it is in the log");
@@ -110,7 +112,7 @@ async fn what_is_held_for_a_later_entry_keeps_its_share_of_the_quota() {
     let used = || proposer.parts.quota.used();
     let mut wait = proposer.submit(epoch(), vec![60, 30, 40, 50], None).unwrap();
     assert_eq!(used(), 180);
-    let (_, draft) = proposer.cut().unwrap();
+    let (_, draft, _) = proposer.cut(usize::MAX).unwrap();
     assert_eq!((draft.commands.len(), used()), (2, 90), "the others wait in the entry");
     let entry = proposer.begin(1, draft, None).unwrap();
     // The entry left all of them out: they are in the queue once more.
@@ -118,7 +120,7 @@ async fn what_is_held_for_a_later_entry_keeps_its_share_of_the_quota() {
     drop(entry);
     assert_eq!(used(), 180);
     assert!(wait.try_recv().is_err(), "nothing of it was done");
-    let (_, draft) = proposer.cut().unwrap();
+    let (_, draft, _) = proposer.cut(usize::MAX).unwrap();
     let entry = proposer.begin(1, draft, None).unwrap();
     entry.succeed(vec![Outcome::Reply(()), Outcome::Reply(())], Vec::new(), &shape());
     drop(entry);
@@ -138,7 +140,7 @@ async fn a_region_that_is_idle_between_two_looks_gives_its_memory_back() {
     drop(waits);
     proposer.stall(false);
     let _wait = proposer.submit(epoch(), vec![1], None).unwrap();
-    let (_, draft) = proposer.cut().unwrap();
+    let (_, draft, _) = proposer.cut(usize::MAX).unwrap();
     let entry = proposer.begin(1, draft, None).unwrap();
     let touched = proposer.capacity();
     assert!(touched.0 > 0 && touched.1 > 0, "{touched:?}");
@@ -156,7 +158,7 @@ async fn what_waits_in_a_region_that_leaves_its_store_goes_back_to_be_routed_aga
     let proposer = proposer();
     let waiting = proposer.submit(epoch(), vec![1], None).unwrap();
     let late = proposer.submit(epoch(), vec![2], None).unwrap();
-    let (_, draft) = proposer.cut().unwrap();
+    let (_, draft, _) = proposer.cut(usize::MAX).unwrap();
     assert_eq!(draft.commands, [1, 2]);
     let entry = proposer.begin(1, draft, None).unwrap();
     let queued = proposer.submit(epoch(), vec![3], None).unwrap();
@@ -191,6 +193,89 @@ async fn a_write_that_waited_for_a_client_that_has_left_is_not_proposed() {
     // A client that closes its sending side right after its command still gets it done.
     let _half_closed = proposer.submit(epoch(), vec![3], Some(&gone)).unwrap();
     gone.leave();
-    assert_eq!(proposer.cut().unwrap().1.commands, [2, 3]);
+    assert_eq!(proposer.cut(usize::MAX).unwrap().1.commands, [2, 3]);
     assert!(matches!(abandoned.await.unwrap(), Err(ProposeError::NotReady { .. })));
+}
+
+fn submit_as(
+    proposer: &Proposer<Weights>,
+    tenant: u32,
+    weight: usize,
+) -> oneshot::Receiver<SubmissionResult<Weights>> {
+    proposer.submit(epoch(), vec![weight], Some(&Caller::default().of_tenant(tenant))).unwrap()
+}
+
+/// Ends the next entry at once, and returns its commands.
+fn next_entry(proposer: &Arc<Proposer<Weights>>, credit: usize) -> Vec<usize> {
+    let (_, draft, _) = proposer.cut(credit).unwrap();
+    let commands = draft.commands.clone();
+    drop(proposer.begin(1, draft, None));
+    commands
+}
+
+#[tokio::test]
+async fn a_small_write_passes_a_bulk_load() {
+    let proposer = proposer();
+    (0..10).for_each(|_| drop(submit_as(&proposer, 0, 90)));
+    for _ in 0..100 {
+        drop(submit_as(&proposer, 0, 1));
+        assert_eq!(next_entry(&proposer, usize::MAX).iter().sum::<usize>(), 91);
+        drop(submit_as(&proposer, 0, 90));
+    }
+}
+
+#[tokio::test]
+async fn tenants_get_equal_bytes_whatever_their_connections_and_sizes() {
+    // Each tenant is named by the size of its writes.
+    for clients in [[(60, 15), (61, 1)], [(5, 100), (100, 2)]] {
+        let proposer = proposer();
+        let submit = |weight: usize| drop(submit_as(&proposer, weight.try_into().unwrap(), weight));
+        clients.iter().for_each(|&(weight, count)| (0..count).for_each(|_| submit(weight)));
+        let mut bytes = [0, 0];
+        for weight in (0..1000).flat_map(|_| next_entry(&proposer, usize::MAX)) {
+            bytes[usize::from(weight == clients[1].0)] += weight;
+            submit(weight);
+        }
+        assert!((35..=65).contains(&(100 * bytes[0] / (bytes[0] + bytes[1]))), "{bytes:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_leave_at_the_rate_of_the_limit() {
+    let (proposer, mut credit, began) = (proposer(), Credit::default(), Instant::now());
+    let limit = Limit { rate: 100, cause: Cause::Compaction };
+    (0..10).for_each(|_| drop(submit_as(&proposer, 0, 50)));
+    while !proposer.queue.lock().is_empty() {
+        if let Some(balance) = proposer.throttle(&mut credit, limit).await {
+            credit.spend(next_entry(&proposer, balance).iter().sum());
+        }
+    }
+    let stats = proposer.parts.flow.stats();
+    assert_eq!(began.elapsed(), Duration::from_millis(4990));
+    assert_eq!((stats.limit, stats.throttled[1]), (Some(limit), began.elapsed()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stop_refuses_clients_at_half_their_timeout_and_lets_the_store_pass() {
+    let (proposer, mut credit, began) = (proposer(), Credit::default(), Instant::now());
+    let stop = Limit { rate: 0, cause: Cause::WriteBehind };
+    let client = submit_as(&proposer, 0, 1);
+    drop(proposer.submit(epoch(), vec![70], None));
+    assert_eq!(proposer.throttle(&mut credit, stop).await, Some(0));
+    assert_eq!(next_entry(&proposer, 0), [70]);
+    while proposer.throttle(&mut credit, stop).await.is_none() {}
+    assert_eq!(client.await.unwrap(), Err(ProposeError::Busy { region: 1, waiting: 1 }));
+    assert_eq!((began.elapsed(), proposer.parts.quota.used()), (proposer.timeout / 2, 0));
+    assert!(proposer.cut(usize::MAX).is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn large_writes_survive_a_slow_command_and_a_stream_of_small_ones() {
+    let proposer = proposer();
+    drop(submit_as(&proposer, 0, 200));
+    tokio::time::advance(proposer.timeout * 3 / 4).await;
+    for expected in [1, 200] {
+        drop(submit_as(&proposer, 0, 1));
+        assert_eq!(next_entry(&proposer, usize::MAX), [expected]);
+    }
 }

@@ -123,7 +123,8 @@ impl Story {
 
     /// Cuts one entry; what did not fit is submitted again.
     fn cut(&mut self, version: u64, out: &mut String) -> Result<()> {
-        let Cut { draft, stale } = self.queue.cut(version, &entry_limits(), &ByValue);
+        let Cut { draft, stale, .. } =
+            self.queue.cut(version, usize::MAX, &entry_limits(), &ByValue);
         show_callers("misrouted", &stale, out)?;
         let Some(draft) = draft else {
             writeln!(out, "nothing to propose")?;

@@ -189,7 +189,8 @@ pub(crate) fn terms(writer: &Writer<'_>, spent: Duration) -> Result<Terms, Reply
     } else if spent >= timeout {
         Err(refusals::stalled())
     } else {
-        Ok(Terms { origin: writer.origin(), caller: writer.link.caller.clone(), timeout, spent })
+        let caller = writer.link.caller.clone().of_tenant(writer.session.namespace());
+        Ok(Terms { origin: writer.origin(), caller, timeout, spent })
     }
 }
 

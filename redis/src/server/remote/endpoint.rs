@@ -379,7 +379,8 @@ async fn write(
     let all = arrived.into_iter().zip(requesters).zip(&refusals);
     let allowed = all.filter(|(_, refusal)| refusal.is_none()).map(|(request, _)| request);
     let (commands, requesters): Arrived = allowed.unzip();
-    let mut caller = Caller::default();
+    let owner = context.services.databases.owner(head.namespace);
+    let mut caller = Caller::default().of_tenant(owner);
     caller.attach(Attachments::new(requesters));
     if commands.is_empty() && context.disk.refusing() && region.is_serving() {
         return Err(Refusal::NoSpace);
@@ -397,7 +398,6 @@ async fn write(
     };
     if may_publish {
         // The client's next message may take another way, and must not overtake these.
-        let owner = context.services.databases.owner(head.namespace);
         context.services.peers.acknowledged(owner).await;
     }
     let mut done = progress.done.into_iter().map(|done| match done {
