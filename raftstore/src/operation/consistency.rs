@@ -140,6 +140,9 @@ pub(super) fn applied<M: StateMachine>(store: &Arc<Inner<M>>, new: &Arc<Descript
 pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, interval: Duration) {
     /// How often it is asked whether the next one is due.
     const LOOK: Duration = Duration::from_secs(1);
+    /// A check is followed by a pause this many times as long. Otherwise a store with more data
+    /// than it can read in the interval would hash without end.
+    const REST: u32 = 9;
     let (mut last, mut began) = (0, Instant::now());
     loop {
         tokio::time::sleep(LOOK).await;
@@ -152,6 +155,8 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, interval: Durati
         if let Err(error) = region.check_consistency().await {
             tracing::debug!(region = last, %error, "failed to run the consistency check");
         }
+        drop(region);
+        tokio::time::sleep((began.elapsed() * REST).min(interval)).await;
     }
 }
 

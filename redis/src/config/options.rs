@@ -283,7 +283,7 @@ options! {
     consistency_interval: Duration = "consistency-interval", Cluster,
         Time { unit: Seconds, min: 0, max: 31_536_000 }, "3600", "consistency-interval",
         "Interval between replica consistency checks of each Region that this store leads, in \
-         seconds. 0 disables the checks.";
+         seconds. It is stretched if checks take over 10% of the time. 0 disables the checks.";
     cluster_secret: String = "cluster-secret", Cluster, Secret, "", "cluster-secret",
         "Shared secret that authenticates stores, meta servers and tools to each other. Prefer \
          --cluster-secret-file: flags are visible in ps.";
