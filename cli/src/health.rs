@@ -3,13 +3,14 @@
 //! It is [`Level::Healthy`] only if every server answers and is ready, and every slot has a Region
 //! with a leader and all its replicas.
 
+mod flow;
 pub(crate) mod meta;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use neokv_encoding::raft::{Peer, PeerRole};
 use neokv_inspect::doctor::{self, Severity, of_reads};
-use neokv_inspect::online::{DiskReads, Readiness};
+use neokv_inspect::online::{DiskReads, Readiness, WriteFlow};
 use neokv_inspect::region::uncovered;
 use neokv_meta::observe::troubles::name_regions;
 use serde::Serialize;
@@ -83,6 +84,8 @@ pub struct StoreSigns {
     pub is_out_of_space: bool,
     /// Its read pool.
     pub reads: Option<DiskReads>,
+    /// Its flow control.
+    pub flow: WriteFlow,
 }
 
 /// Everything that is wrong.
@@ -92,6 +95,8 @@ pub struct Verdict {
     pub level: Level,
     /// The worst first.
     pub findings: Vec<Finding>,
+    /// What limits the stores although nothing has failed.
+    pub notes: Vec<Finding>,
     pub(crate) without_quorum: Vec<u64>,
     pub(crate) without_leader: Vec<u64>,
     #[serde(skip)]
@@ -151,14 +156,18 @@ impl Verdict {
         verdict
     }
 
-    /// The findings, as `doctor` lists them.
+    /// The findings and notes, as `doctor` lists them.
     pub(crate) fn for_doctor(&self) -> Vec<doctor::Finding> {
-        let listed =
-            self.findings.iter().map(|Finding { what, next, is_error, detail, .. }| {
-                let severity = if *is_error { Severity::Error } else { Severity::Warning };
-                let detail = detail.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
-                severity.finding(format!("{what}{detail}"), next)
-            });
+        let all = self.findings.iter().chain(&self.notes);
+        let listed = all.map(|Finding { level, what, next, is_error, detail }| {
+            let severity = match level {
+                _ if *is_error => Severity::Error,
+                Level::Healthy => Severity::Note,
+                _ => Severity::Warning,
+            };
+            let detail = detail.as_ref().map(|it| format!(" ({it})")).unwrap_or_default();
+            severity.finding(format!("{what}{detail}"), next)
+        });
         listed.collect()
     }
 
@@ -188,6 +197,7 @@ impl Verdict {
             }
             let others_serve = survey.kind == SourceKind::Cluster || own.is_rejoining();
             self.add_running(id, own, others_serve);
+            self.add_flow(id, &own.flow);
         }
     }
 

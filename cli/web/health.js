@@ -39,7 +39,7 @@ function lostSlots({ health, regions }) {
 /** @param {State} state */
 export function verdict(state) {
   if (!state.health) return null;
-  const { level, findings } = state.health;
+  const { level, findings, notes = [] } = state.health;
   const [name = "", kind, meaning] = LEVELS[level];
   if (level === "offline") {
     const why = state.is_running ? "The server is not asked." : "No server is running.";
@@ -55,5 +55,6 @@ export function verdict(state) {
     h("p", {}, badge(name, kind), " ", lostSlots(state) || meaning),
     findings.length > 0 && h("ul", {}, findings.slice(0, LISTED).map(line)),
     more > 0 && h("p", { class: "muted" }, `${amount(more)} more; neoctl status lists them.`),
+    notes.length > 0 && h("ul", {}, notes.slice(0, LISTED).map(line)),
   );
 }

@@ -37,6 +37,8 @@ export interface Health {
   level: "healthy" | "degraded" | "unknown" | "offline" | "unavailable" | "unreachable";
   /** The worst first. */
   findings: Finding[];
+  /** What limits the stores although nothing has failed. */
+  notes?: Finding[];
   without_quorum: number[];
   without_leader: number[];
 }

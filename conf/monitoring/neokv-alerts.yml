@@ -148,6 +148,23 @@ groups:
           summary: "The disk of {{ $labels.instance }} does not complete writes."
           runbook: docs/alerts.md#neokvdiskstalled
 
+      - alert: NeoKVWritesShed
+        expr: increase(neokv_writes_shed_total[5m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded, and has refused writes with BUSY."
+          runbook: docs/alerts.md#neokvwritesshed
+
+      - alert: NeoKVExpiryBacklog
+        expr: neokv_expiry_lag_seconds > 60
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} removes expired keys {{ $value | humanizeDuration }} late."
+          runbook: docs/alerts.md#neokvexpirybacklog
+
       - alert: NeoKVClockOffset
         expr: abs(neokv_clock_offset_seconds) > 1
         for: 2m

@@ -76,7 +76,7 @@ pub fn examine(source: &Source) -> Vec<Finding> {
 /// How a running server's disk keeps up with the reads that miss memory.
 #[doc(hidden)]
 pub fn disk_reads(server: &str, session: &Session) -> Option<Finding> {
-    of_reads(server, &session.metrics_and_reads(false).ok()?.1?)
+    of_reads(server, &session.metrics_and_load(false).ok()?.1?)
 }
 
 /// The same, from what the server has reported.

@@ -50,6 +50,7 @@ pub struct Activity {
     /// Keys that have waiters in the Regions led here, and those with waiters of a consumer group.
     pub blocking_keys: [usize; 2],
     pub(crate) read_pool: neokv_engine::read_pool::ReadPoolStats,
+    pub(crate) flow: neokv_raftstore::flow::FlowStats,
     /// What the clients of the namespace track.
     pub(crate) tracking: crate::tracking::Counts,
     /// Requests refused because they need several Regions, and the age of the last one.

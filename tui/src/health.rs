@@ -13,7 +13,9 @@ pub(crate) const STALE: &str = "the data is stale: a poll is overdue";
 /// latest one, so that a pause hides no failure.
 pub(crate) fn summary(model: &Model) -> (Level, String) {
     let Some(latest) = model.surveys.last() else { return (Level::Unknown, String::new()) };
-    let mut all = findings(latest);
+    let verdict = Verdict::of(latest, &latest.sample.signs);
+    let mut all = verdict.findings;
+    all.extend(verdict.notes);
     if let Some(shown) = model.snapshot().filter(|_| model.paused.is_some()) {
         all.extend(findings(shown));
     }

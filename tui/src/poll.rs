@@ -13,7 +13,7 @@ use neoctl::target::{About, Target};
 use neokv_encoding::meta::proto::Step;
 use neokv_encoding::meta::proto::step::Kind;
 use neokv_encoding::region::Descriptor;
-use neokv_inspect::online::{DiskReads, Metrics, Readiness, Session, Usage};
+use neokv_inspect::online::{DiskReads, Metrics, Readiness, Session, Usage, WriteFlow};
 use neokv_inspect::storage;
 
 /// Counting a store's keys is repeated after this many times its own duration.
@@ -59,6 +59,7 @@ struct Connected {
     /// When to request the store's usage again, in milliseconds since 1970.
     usage_due_ms: u64,
     reads: Option<DiskReads>,
+    flow: WriteFlow,
     readiness: Readiness,
 }
 
@@ -98,7 +99,8 @@ impl Poller {
         };
         sample.reads = self.sessions.iter().filter_map(|(id, it)| Some((*id, it.reads?))).collect();
         for (id, connected) in &self.sessions {
-            sample.signs.stores.entry(*id).or_default().readiness = connected.readiness.clone();
+            let own = sample.signs.stores.entry(*id).or_default();
+            (own.readiness, own.flow) = (connected.readiness.clone(), connected.flow.clone());
         }
         if survey.kind == SourceKind::Cluster && survey.problem.is_none() {
             self.add_schedule(&mut sample);
@@ -166,8 +168,8 @@ fn measure(
 ) -> Option<(Connected, Option<Metrics>)> {
     let ask = |mut connected: Connected| {
         let (began, with_usage) = (Instant::now(), connected.usage_due_ms <= now_ms);
-        let (metrics, reads) = connected.session.metrics_and_reads(with_usage).ok()?;
-        connected.reads = reads;
+        let (metrics, reads, flow) = connected.session.metrics_and_load(with_usage).ok()?;
+        (connected.reads, connected.flow) = (reads, flow);
         connected.readiness = connected.session.readiness().ok()?.unwrap_or_default();
         if with_usage {
             let delay_ms = u64::try_from((began.elapsed() * USAGE_BACKOFF).as_millis());
@@ -180,6 +182,7 @@ fn measure(
             session: target.session(About::Store).ok()??,
             usage_due_ms: 0,
             reads: None,
+            flow: WriteFlow::default(),
             readiness: Readiness::default(),
         })
     })

@@ -239,7 +239,7 @@ impl Poller {
 
 fn counters(session: &Session) -> Option<(u64, Counted, Metrics, StoreSigns)> {
     let (status, counts) = session.slot_counts().ok()?;
-    let (metrics, reads) = session.metrics_and_reads(false).ok()?;
+    let (metrics, reads, flow) = session.metrics_and_load(false).ok()?;
     let metrics = metrics.unwrap_or_default();
     let signs = StoreSigns {
         failure: None,
@@ -247,6 +247,7 @@ fn counters(session: &Session) -> Option<(u64, Counted, Metrics, StoreSigns)> {
         silent_peers: metrics.silent_peers.clone(),
         is_out_of_space: status.disk.is_some_and(|disk| disk.low || disk.full),
         reads,
+        flow,
     };
     let counted = Counted { since_us: status.started_us, until_us: status.now_us, counts };
     Some((status.store, counted, metrics, signs))

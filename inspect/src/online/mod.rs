@@ -38,7 +38,7 @@ use crate::proto::inspection_client::InspectionClient;
 use crate::proto::question::Kind;
 use crate::proto::{Answer, Empty, Failure, Question, Range, ReadWal};
 #[doc(hidden)]
-pub use crate::proto::{AskProcess, DiskReads, ProcessReport, Readiness};
+pub use crate::proto::{AskProcess, DiskReads, ProcessReport, Readiness, WriteFlow};
 pub use crate::proto::{
     Bucket, Clients, Disk, Event, EventKind, Exchange, FamilyStats, Metrics, Outcome,
     ReplicaStatus, Request, Restore, SlotCounts, StoreStatus, Usage,
@@ -221,18 +221,18 @@ impl Session {
     /// # Errors
     /// There is no answer.
     pub fn metrics(&self, with_usage: bool) -> Result<Option<Metrics>, InspectError> {
-        Ok(self.metrics_and_reads(with_usage)?.0)
+        Ok(self.metrics_and_load(with_usage)?.0)
     }
 
-    /// The same, with the state of the store's read pool if its release has one.
+    /// The same, with the state of the store's read pool and flow control if its release has them.
     #[doc(hidden)]
-    pub fn metrics_and_reads(
+    pub fn metrics_and_load(
         &self,
         with_usage: bool,
-    ) -> Result<(Option<Metrics>, Option<DiskReads>), InspectError> {
+    ) -> Result<(Option<Metrics>, Option<DiskReads>, WriteFlow), InspectError> {
         let answer = self.exchange(Kind::Metrics(with_usage));
         let answer = answer.map_err(|error| error.of("the metrics", &self.place))?;
-        Ok((answer.metrics, answer.disk_reads))
+        Ok((answer.metrics, answer.disk_reads, answer.write_flow.unwrap_or_default()))
     }
 
     /// Has the server change its log level if that is asked, and describe its process.

@@ -2,12 +2,13 @@
 
 use neokv_encoding::catalog::Catalog;
 use neokv_engine::read_pool::ReadPoolStats;
+use neokv_raftstore::flow::{Cause, FlowStats};
 use neokv_raftstore::monitor::Ineligible;
 use neokv_raftstore::{StateMachine, Store};
 
 use super::certificates::Certificates;
 use super::replicas::Replicas;
-use super::table::Read::{Counter, Gauge, Gauges};
+use super::table::Read::{Counter, FloatCounters, Gauge, Gauges, WholeGauge};
 use super::table::{self, Metric, Series};
 use crate::observe::health;
 
@@ -19,6 +20,7 @@ pub struct ServerFacts {
     clock_offset_ms: i64,
     is_disk_stalled: bool,
     reads: ReadPoolStats,
+    flow: FlowStats,
     /// NaN if the file system does not answer.
     disk_used_ratio: f64,
     last_backup_ms: u64,
@@ -109,6 +111,32 @@ pub const METRICS: &[Metric<ServerFacts>] = &[
         read: Gauge(|f| f.disk_used_ratio),
     },
     Metric {
+        name: "neokv_writes_throttled_seconds_total",
+        help: "Time during which flow control made writes wait, by the backlog that set the \
+            limit: write-behind, compaction or expiry.",
+        read: FloatCounters("cause", |f| {
+            let times = Cause::ALL.into_iter().zip(f.flow.throttled);
+            times.map(|(cause, time)| (cause.name(), time.as_secs_f64())).collect()
+        }),
+    },
+    Metric {
+        name: "neokv_writes_shed_total",
+        help: "Commands refused with BUSY because they waited too long for admission.",
+        read: Counter(|f| f.flow.refused),
+    },
+    Metric {
+        name: "neokv_write_rate_limit_bytes",
+        help: "Bytes per second that flow control admits; 0 without a limit, that is if no write \
+            has waited within the last second. It is 1 while writes are stopped.",
+        read: WholeGauge(|f| f.flow.limit.map_or(0, |limit| limit.rate.max(1))),
+    },
+    Metric {
+        name: "neokv_expiry_lag_seconds",
+        help: "Time since the oldest key or field that the latest scans found has expired, among \
+            the Regions led here.",
+        read: Gauge(|f| f.flow.expiry_lag.as_secs_f64()),
+    },
+    Metric {
         name: "neokv_backup_timestamp_seconds",
         help: "Unix time that the last backup is as of; 0 if none was recorded.",
         read: Gauge(|f| f.last_backup_ms as f64 / 1000.0),
@@ -151,6 +179,7 @@ pub fn page<M: StateMachine>(
         is_disk_stalled: monitor.and_then(|it| it.ineligible()) == Some(Ineligible::StalledDisk)
             || reads.stalled > config.stall_timeout,
         reads,
+        flow: store.flow().stats(),
         disk_used_ratio: space.map_or(f64::NAN, ratio),
         last_backup_ms: catalog.last_backup_ms,
         archived_ms: catalog.archived_ms,

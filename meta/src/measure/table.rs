@@ -30,6 +30,8 @@ pub enum Read<T> {
     WholeGauges(&'static str, fn(&T) -> Series<u64>),
     /// A counter for each value of this label.
     Counters(&'static str, fn(&T) -> Series<u64>),
+    /// The same with fractions, such as of seconds.
+    FloatCounters(&'static str, fn(&T) -> Series<f64>),
     /// A histogram for each value of this label.
     Histograms(&'static str, fn(&T) -> Series<Histogram>),
 }
@@ -64,7 +66,7 @@ impl<T> Metric<T> {
         let (kind, label) = match self.read {
             Read::Gauge(_) | Read::WholeGauge(_) => ("gauge", None),
             Read::Counter(_) => ("counter", None),
-            Read::Counters(label, _) => ("counter", Some(label)),
+            Read::Counters(label, _) | Read::FloatCounters(label, _) => ("counter", Some(label)),
             Read::Gauges(label, _) | Read::WholeGauges(label, _) => ("gauge", Some(label)),
             Read::Histograms(label, _) => ("histogram", Some(label)),
         };
@@ -76,7 +78,9 @@ impl<T> Metric<T> {
         let series: String = match self.read {
             Read::Gauge(read) => format!("{name} {}\n", read(facts)),
             Read::Counter(read) | Read::WholeGauge(read) => format!("{name} {}\n", read(facts)),
-            Read::Gauges(label, read) => lines(name, label, read(facts)),
+            Read::Gauges(label, read) | Read::FloatCounters(label, read) => {
+                lines(name, label, read(facts))
+            }
             Read::WholeGauges(label, read) | Read::Counters(label, read) => {
                 lines(name, label, read(facts))
             }

@@ -61,6 +61,7 @@ pub(crate) trait Inspected: Send + Sync {
     fn id(&self) -> u64;
     fn engine(&self) -> &Engine;
     fn read_pool(&self) -> &neokv_engine::read_pool::ReadPool;
+    fn flow_stats(&self) -> crate::flow::FlowStats;
     fn sessions(&self) -> &Sessions;
     fn replicas(&self) -> Vec<ReplicaStatus>;
     /// The peers that do not answer the leaders on this store.

@@ -110,6 +110,7 @@ impl<'a> Session<'a> {
             Kind::Metrics(with_usage) => {
                 answer.metrics = Some(self.metrics(with_usage));
                 answer.disk_reads = Some(self.disk_reads());
+                answer.write_flow = Some(self.write_flow());
             }
             Kind::Process(asked) => self.report(&asked, answer)?,
             Kind::Readiness(_) => answer.readiness = Some(self.readiness()),
@@ -194,6 +195,13 @@ impl<'a> Session<'a> {
             oldest_us: micros(stats.oldest),
             refused_us: stats.last_refusal.map(micros),
         }
+    }
+
+    fn write_flow(&self) -> proto::WriteFlow {
+        let stats = self.store.flow_stats();
+        let (cause, rate) = stats.limit.map_or(("", 0), |limit| (limit.cause.name(), limit.rate));
+        let expiry_lag_ms = u64::try_from(stats.expiry_lag.as_millis()).unwrap_or(u64::MAX);
+        proto::WriteFlow { cause: cause.to_owned(), rate, shed: stats.refused, expiry_lag_ms }
     }
 
     fn pause_writes(&mut self, limit: Duration) {

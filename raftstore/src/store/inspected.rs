@@ -27,6 +27,10 @@ impl<M: StateMachine> Inspected for Inner<M> {
         self.prefetcher.pool()
     }
 
+    fn flow_stats(&self) -> crate::flow::FlowStats {
+        self.flow.stats()
+    }
+
     fn engine(&self) -> &Engine {
         &self.engine
     }

@@ -73,6 +73,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         tracking: services.tracking().counts(namespace),
         cross_region: services.admin.cross_region.seen(),
         read_pool: context.store.read_pool().stats(),
+        flow: context.store.flow().stats(),
         replica_of: crate::command::sentinel::replica_of(context),
         pubsub_clients: clients.iter().filter(|client| client.is_subscribed()).count(),
         channels: services.pubsub.names(namespace, ChannelKind::Channel).len(),

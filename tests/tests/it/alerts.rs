@@ -22,7 +22,7 @@ use crate::backup::archive::abandon_archive;
 use crate::length::short_or_long;
 use crate::prometheus::{Prometheus, shipped};
 use crate::scenario::{Scenario, repeating};
-use crate::support::{ask, certificates, http, neokv, until};
+use crate::support::{ask, certificates, http, info, neokv, until};
 
 const DAY: u64 = 86_400;
 const REGIONS: usize = 3;
@@ -265,6 +265,45 @@ impl Monitored {
         repeating(read, || prometheus.fires("NeoKVFeedStalled", &[&stores[0]]));
     }
 
+    /// Replaces the standalone server by an empty one, which has its machine's clock and syncs.
+    fn replace_standalone(&mut self, options: &[&str]) {
+        self.standalone.kill().unwrap();
+        let variables = self.machine.environment();
+        let variables = variables.each_ref().map(|(name, value)| (*name, value.as_os_str()));
+        let mut options = options.to_vec();
+        options.extend(["--metrics-bind", STANDALONE]);
+        self.standalone = Server::neokv_under(&variables, &options).unwrap();
+    }
+
+    /// The server is down for ten minutes, and then scans only once.
+    fn delay_expiry(&mut self) {
+        self.machine.set_clock(-600_000).unwrap();
+        self.replace_standalone(&["--expire-interval=1h"]);
+        assert_eq!(ask(&mut self.standalone.connect().unwrap(), "SET key v EX 100"), "OK");
+        self.standalone.terminate().unwrap();
+        self.machine.set_clock(0).unwrap();
+        self.standalone.restart().unwrap();
+        self.prometheus.fires("NeoKVExpiryBacklog", &[STANDALONE]);
+    }
+
+    fn overload(&mut self) {
+        self.replace_standalone(&["--write-behind=1mb", "--write-timeout=1s"]);
+        self.machine.delay_syncs(Duration::from_millis(30)).unwrap();
+        let mut clients = [(); 64].map(|()| self.standalone.connect().unwrap());
+        let padding = "v".repeat(512 << 10);
+        until("a shed write", || {
+            for (key, client) in clients.iter_mut().enumerate() {
+                client.send(&["SET", key.to_string().as_str(), padding.as_str()]).unwrap();
+            }
+            for client in &mut clients {
+                client.receive().unwrap();
+            }
+            info(&mut clients[0], "neokv", "writes_shed") > 0
+        });
+        self.machine.delay_syncs(Duration::ZERO).unwrap();
+        self.prometheus.fires("NeoKVWritesShed", &[STANDALONE]);
+    }
+
     fn corrupt_a_replica(&mut self) {
         self.cluster.stop(Node::Store(1)).unwrap();
         let dir = self.cluster.server(1).unwrap().data();
@@ -302,6 +341,8 @@ fn each_fault_fires_its_alert_and_a_healthy_cluster_none() {
     it.prometheus.has_data(&format!("count({BACKUP} > time() - 3600) == 7"));
     it.corrupt_a_replica();
     it.hinder_readers();
+    it.delay_expiry();
+    it.overload();
     it.standalone.kill().unwrap();
     it.cluster.kill_together(&[Node::Store(0)]).unwrap();
     it.prometheus.fires("NeoKVAllDown", &["main", STANDALONE]);

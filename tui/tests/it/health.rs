@@ -58,8 +58,18 @@ fn cut_off(survey: &Survey, sample: &mut Sample, followers: usize) {
 #[test]
 fn every_failure_shows_on_every_screen() {
     type Change = fn(&mut Survey, &mut Sample);
-    let cases: [(Change, &str, &str); 11] = [
+    let cases: [(Change, &str, &str); 13] = [
         (|_, _| {}, "HEALTHY", "LIVE"),
+        (
+            |_, it| it.signs.stores.entry(2).or_default().flow.cause = "expiry".into(),
+            "HEALTHY",
+            "expiry limits writes on store 2",
+        ),
+        (
+            |_, it| it.signs.stores.entry(2).or_default().flow.expiry_lag_ms = 61_000,
+            "DEGRADED",
+            "store 2 has an expiry backlog",
+        ),
         (|it, _| drop(it.stores.insert(4, None)), "DEGRADED", "store 4 is unreachable"),
         (|it, _| lose(it, 2), "UNAVAILABLE", "Region 2 has no leader"),
         (

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use neokv_encoding::raft::PeerRole;
 use neokv_encoding::region::Descriptor;
-use neokv_inspect::online::{DiskReads, Readiness, Session, StoreStatus};
+use neokv_inspect::online::{DiskReads, Readiness, Session, StoreStatus, WriteFlow};
 use neokv_meta::api::{DescribeReply, StatusReply};
 use neokv_meta::observe::troubles::name_regions;
 use neokv_meta::registry::MetaError;
@@ -89,14 +89,15 @@ struct Report {
     /// The peers that do not answer the leaders on it.
     silent_peers: Vec<u64>,
     reads: Option<DiskReads>,
+    flow: WriteFlow,
 }
 
 impl Report {
     fn ask(session: &Session) -> Result<Report, CliError> {
         let (status, _) = session.status(u64::MAX)?;
-        let (metrics, reads) = session.metrics_and_reads(false)?;
+        let (metrics, reads, flow) = session.metrics_and_load(false)?;
         let silent_peers = metrics.map(|it| it.silent_peers).unwrap_or_default();
-        Ok(Report { status, readiness: session.readiness()?, silent_peers, reads })
+        Ok(Report { status, readiness: session.readiness()?, silent_peers, reads, flow })
     }
 
     fn is_out_of_space(&self) -> bool {
@@ -110,6 +111,7 @@ impl Report {
             silent_peers: self.silent_peers.clone(),
             is_out_of_space: self.is_out_of_space(),
             reads: self.reads,
+            flow: self.flow.clone(),
         }
     }
 

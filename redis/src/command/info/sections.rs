@@ -4,6 +4,9 @@
 //! nothing but the [`InfoSource`], so that a test can hand them any state.
 
 use std::fmt::{Display, Write};
+use std::time::Duration;
+
+use neokv_raftstore::flow::FlowStats;
 
 use crate::command::module::{JSON_NAME, JSON_VERSION};
 use crate::command::{Args, args};
@@ -135,12 +138,22 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
             out.put("disk_read_running", reads.running);
             out.put("disk_read_queued", reads.queued);
             out.put("disk_read_refusals", reads.refusals);
+            flow(&activity.flow, out);
             out.put("ready", u8::from(activity.not_ready.is_empty()));
             out.put("not_ready_reasons", activity.not_ready.join(","));
         }
         "Keyspace" => keyspace(facts, activity, out),
         _ => {}
     }
+}
+
+fn flow(stats: &FlowStats, out: &mut Lines) {
+    out.put("write_limit_cause", stats.limit.map_or("none", |limit| limit.cause.name()));
+    // 0 means no limit, so a stop shows as 1.
+    out.put("write_limit_rate", stats.limit.map_or(0, |limit| limit.rate.max(1)));
+    out.put("writes_throttled_ms", stats.throttled.iter().sum::<Duration>().as_millis());
+    out.put("writes_shed", stats.refused);
+    out.put("expiry_lag_ms", stats.expiry_lag.as_millis());
 }
 
 /// The text so far. Writing to a string cannot fail.
@@ -397,10 +410,9 @@ fn keyspace(facts: &Facts, activity: &Activity, out: &mut Lines) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use bytes::Bytes;
     use neokv_engine::RowStats;
+    use neokv_raftstore::flow::{Cause, Limit};
 
     use super::*;
     use crate::config;
@@ -450,6 +462,16 @@ mod tests {
             "# CPU\r\nused_cpu_sys:0.000000\r\nused_cpu_user:0.000000\r\n\r\n\
              # Cluster\r\ncluster_enabled:0\r\n"
         );
+    }
+
+    #[test]
+    fn a_stop_of_writes_does_not_look_like_no_limit() {
+        assert!(text(&Facts::default(), "neokv").contains("cause:none\r\nwrite_limit_rate:0\r\n"));
+        let limit = Some(Limit { rate: 0, cause: Cause::WriteBehind });
+        let throttled = [1, 2, 4].map(Duration::from_millis);
+        let mut out = Lines(String::new());
+        flow(&FlowStats { limit, throttled, ..FlowStats::default() }, &mut out);
+        assert!(out.0.contains("write-behind\r\nwrite_limit_rate:1\r\nwrites_throttled_ms:7\r\n"));
     }
 
     #[test]

@@ -1,0 +1,64 @@
+//! The health rules for flow control. A store that paces a bulk load works as designed, so its
+//! limit is only a note.
+
+use neokv_inspect::online::WriteFlow;
+
+use super::{Finding, Level, Verdict};
+
+/// The alert `NeoKVExpiryBacklog` has the same threshold.
+const MAX_EXPIRY_LAG_MS: u64 = 60_000;
+
+impl Verdict {
+    /// Adds what limits a store's writes, and its backlog of expired keys.
+    pub(super) fn add_flow(&mut self, id: u64, flow: &WriteFlow) {
+        let WriteFlow { cause, rate, shed, expiry_lag_ms } = flow;
+        if !cause.is_empty() {
+            let remedy = match cause.as_str() {
+                "write-behind" => "raise --write-behind, use a faster disk",
+                "compaction" => "raise --background-io-limit, use a faster disk or more cores",
+                "expiry" => "write fewer keys that expire, raise --memory",
+                _ => "use a faster machine",
+            };
+            let what = format!("{cause} limits writes on store {id}");
+            let next = format!("this is normal in a bulk load; otherwise {remedy}, or add stores");
+            let mib = *rate >> 20;
+            let detail = Some(format!("to {mib} MiB/s; {shed} got BUSY since its start"));
+            self.notes.push(Finding { detail, ..Level::Healthy.finding(what, next) });
+        }
+        if *expiry_lag_ms > MAX_EXPIRY_LAG_MS {
+            let what = format!("store {id} has an expiry backlog");
+            let next = "after a mass expiry or downtime, wait; if it lasts, lower \
+                        --expire-interval, raise --memory, or add stores";
+            let detail = Some(format!("keys are removed {} s late", expiry_lag_ms / 1000));
+            self.add(Finding { detail, ..Level::Degraded.finding(what, next) });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use neokv_inspect::doctor::Severity;
+
+    use super::*;
+
+    fn check(cause: &str, expiry_lag_ms: u64) -> (Level, Vec<(Severity, String)>) {
+        let flow = WriteFlow { cause: cause.into(), rate: 16 << 20, shed: 3, expiry_lag_ms };
+        let mut verdict = Verdict::default();
+        verdict.add_flow(2, &flow);
+        (verdict.level, verdict.for_doctor().into_iter().map(|it| (it.severity, it.what)).collect())
+    }
+
+    #[test]
+    fn a_limit_is_only_a_note() {
+        let what = "compaction limits writes on store 2 (to 16 MiB/s; 3 got BUSY since its start)";
+        let expected = vec![(Severity::Note, what.to_owned())];
+        assert_eq!(check("compaction", 0), (Level::Healthy, expected));
+    }
+
+    #[test]
+    fn an_expiry_lag_above_a_minute_is_a_warning() {
+        assert_eq!(check("", 60_000), (Level::Healthy, Vec::new()));
+        let what = "store 2 has an expiry backlog (keys are removed 61 s late)".to_owned();
+        assert_eq!(check("", 61_000), (Level::Degraded, vec![(Severity::Warning, what)]));
+    }
+}
