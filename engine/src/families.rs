@@ -76,6 +76,15 @@ const MIB: usize = 1 << 20;
 /// Bits of bloom filter per key: one false positive in a hundred.
 const BLOOM_BITS: f64 = 10.0;
 
+/// The same for the files of write-behind: one in a thousand. A look-up consults dozens of them.
+const NEW_BLOOM_BITS: f64 = 16.0;
+
+/// The size of the files that a compaction writes.
+pub(crate) const FILE_BYTES: u64 = 32 << 20;
+
+/// The size of the level below level 0 in `metadata`, while the store is small.
+pub(crate) const BASE_LEVEL_BYTES: u64 = 512 << 20;
+
 /// What the families share.
 pub(crate) struct Shared {
     pub(crate) cache: Cache,
@@ -112,6 +121,8 @@ pub(crate) fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     db.set_skip_stats_update_on_db_open(true);
     db.set_keep_log_file_num(4);
     db.set_max_log_file_size(16 * MIB);
+    // Each write-behind adds to it, and each start reads it.
+    db.set_max_manifest_file_size(64 * MIB);
     db.set_log_level(LogLevel::Info);
     db.set_stats_dump_period_sec(0);
     if options.statistics {
@@ -162,10 +173,15 @@ fn background_work(db: &mut rocksdb::Options, options: &Options) {
 
 /// Options of one family. The orphan filter is added by [`crate::orphans`].
 pub(crate) fn family(family: Family, shared: &Shared) -> rocksdb::Options {
-    with_table(family, shared, table(shared))
+    with_table(family, shared, table(shared), BLOOM_BITS)
 }
 
-fn with_table(family: Family, shared: &Shared, mut table: BlockBasedOptions) -> rocksdb::Options {
+fn with_table(
+    family: Family,
+    shared: &Shared,
+    mut table: BlockBasedOptions,
+    bloom_bits: f64,
+) -> rocksdb::Options {
     let mut cf = rocksdb::Options::default();
     levels(&mut cf);
     // A simulation compacts by its own clock, because the files decide what a read costs.
@@ -185,6 +201,9 @@ fn with_table(family: Family, shared: &Shared, mut table: BlockBasedOptions) -> 
         Family::Expire => table.set_block_size(8 * KIB),
         Family::RaftLog => raft_log(&mut cf, &mut table),
         Family::Default | Family::RaftState | Family::Region | Family::SlotStats => {}
+    }
+    if family == Family::Metadata || has_prefix_filter(family) {
+        table.set_bloom_filter(bloom_bits, false);
     }
     memtable(&mut cf, family, shared.memtable_bytes);
     cf.set_block_based_table_factory(&table);
@@ -240,7 +259,7 @@ fn levels(cf: &mut rocksdb::Options) {
     cf.set_max_write_buffer_number(4);
     cf.set_level_compaction_dynamic_level_bytes(true);
     cf.set_max_bytes_for_level_base(u64_of(256 * MIB));
-    cf.set_target_file_size_base(u64_of(32 * MIB));
+    cf.set_target_file_size_base(FILE_BYTES);
     cf.set_level_zero_file_num_compaction_trigger(4);
     // RocksDB's stalls would hit the Raft log, so they lie beyond the range of `crate::debt`. The
     // small families get a file with each write-behind, also during a long compaction.
@@ -264,12 +283,11 @@ fn metadata(cf: &mut rocksdb::Options, table: &mut BlockBasedOptions) {
     // whole next level. Twice the files at once halve that, and cost a look-up only more filters.
     // The level's size must admit them.
     cf.set_level_zero_file_num_compaction_trigger(level0_trigger(Family::Metadata).into());
-    cf.set_max_bytes_for_level_base(u64_of(512 * MIB));
+    cf.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
     // Nearly every read is of one record, for which a whole block is decompressed.
     cf.set_bottommost_compression_type(DBCompressionType::Lz4);
     cf.set_memtable_whole_key_filtering(true);
     cf.set_memtable_prefix_bloom_ratio(0.1);
-    table.set_bloom_filter(BLOOM_BITS, false);
     table.set_block_size(4 * KIB);
     table.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
     table.set_data_block_hash_ratio(0.75);
@@ -286,7 +304,6 @@ fn collections(
     cf.set_prefix_extractor(SliceTransform::create(name, prefix, Some(in_domain)));
     cf.set_memtable_whole_key_filtering(true);
     cf.set_memtable_prefix_bloom_ratio(0.1);
-    table.set_bloom_filter(BLOOM_BITS, false);
     table.set_whole_key_filtering(true);
 }
 
@@ -315,11 +332,11 @@ pub(crate) fn for_new_rows(family: Family, shared: &Shared, bytes: usize) -> roc
     // Every look-up consults every such file. A whole filter costs one visit to the block cache
     // for a batch of keys, where partitions cost a search and a visit for each key. It is evicted
     // as a whole, though, so the cache must be large beside it.
-    if bytes <= shared.cache_bytes / 4 {
+    if bytes <= shared.cache_bytes / 3 {
         table.set_partition_filters(false);
         table.set_index_type(BlockBasedIndexType::BinarySearch);
     }
-    let mut options = with_table(family, shared, table);
+    let mut options = with_table(family, shared, table, NEW_BLOOM_BITS);
     options.set_compression_per_level(&[]);
     options.set_compression_type(DBCompressionType::None);
     options.set_bottommost_compression_type(DBCompressionType::None);

@@ -45,6 +45,10 @@ pub(crate) struct HealthState {
     logs_begun: AtomicU64,
     /// See [`crate::debt::Debt::compaction_percent`].
     pub(crate) compaction_debt: AtomicU64,
+    /// Whether `metadata` has the levels of a large store.
+    pub(crate) is_large: AtomicBool,
+    /// See [`crate::Engine::has_large_rows`].
+    pub(crate) has_large_rows: AtomicBool,
     /// Held by whoever tries to take writes again.
     pub(crate) resuming: Mutex<()>,
 }

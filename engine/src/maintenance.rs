@@ -61,7 +61,7 @@ impl Engine {
     #[doc(hidden)]
     pub fn compact_files(&self, family: Family, range: &KeyRange) {
         let mut options = CompactOptions::default();
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         options.set_exclusive_manual_compaction(false);
         let start = (!range.start.is_empty()).then_some(&range.start);
         let end = (!range.end.is_empty()).then_some(&range.end);

@@ -130,7 +130,7 @@ impl RowTable {
     /// So many dirty bytes are written behind: the more at once, the less often RocksDB merges them
     /// with what it has. The rest of the bound is for what is written meanwhile.
     pub(crate) fn enough(&self) -> usize {
-        self.bounds.dirty / 4 * 3
+        self.bounds.dirty / 5 * 4
     }
 
     /// Waits until enough is dirty to be written behind, `at_most` that long. False: nothing is.

@@ -367,7 +367,7 @@ options! {
     write_buffer: usize = "write-buffer", Storage,
         Bytes { min: 0, max: 64 * GIB }, "0", "write-buffer",
         "Total size of the memtables of all column families. Above it the largest memtable is \
-         flushed, without stalling writes. 0 uses 8% of --memory, up to 128 MiB.";
+         flushed, without stalling writes. 0 uses 11% of --memory, up to 128 MiB.";
     wal_limit: u64 = "wal-limit", Storage,
         Bytes { min: 4 * MIB, max: 64 * GIB }, "128mb", "wal-limit",
         "Maximum size of the write-ahead log that a restart has to replay. Above it the oldest \

@@ -4,11 +4,11 @@
 //! | --- | --- | --- |
 //! | row cache, dirty rows included | 35% | |
 //! | block cache, indexes and filters included | 25% | |
-//! | memtables | 8% | 128 MiB |
+//! | memtables | 11% | 128 MiB |
 //! | writes that wait for the log | 5% | 256 MiB |
 //! | recent log entries | 2% | 64 MiB |
 //!
-//! The other 25% are for the program itself, compactions, and the allocator's overhead. What
+//! The other 22% are for the program itself, compactions, and the allocator's overhead. What
 //! clients make the node keep comes on top: see [`budget`].
 
 use crate::budget;
@@ -62,7 +62,8 @@ impl Resources {
         let or = |configured: usize, share: usize| if configured == 0 { share } else { configured };
         let memory = budget::memory(config, limit);
         let percent = |share: usize| memory / 100 * share;
-        let write_buffer = or(config.write_buffer, percent(8).min(128 * MIB)).max(MIB);
+        // More than the dirty rows, so that their log entries are purged before they reach a file.
+        let write_buffer = or(config.write_buffer, percent(11).min(128 * MIB)).max(MIB);
         let raft_log = usize::try_from(config.raft_log_bytes).unwrap_or(usize::MAX);
         let workers = (cores / 2).clamp(2, 16);
         let background_jobs = or(config.background_jobs.into(), workers);
@@ -100,7 +101,7 @@ mod tests {
         let large = Resources::for_machine(&config, 64 << 30, 32);
         assert_eq!((small.memory, large.memory), (256 << 20, 32 << 30));
         assert!(
-            small.reserved() <= small.memory / 4 * 3 && large.reserved() <= large.memory / 4 * 3
+            small.reserved() <= small.memory / 100 * 78 && large.reserved() <= large.memory / 4 * 3
         );
         assert!(large.block_cache > 7 << 30 && large.raft_log > small.raft_log);
         let threads = |it: Resources| (it.raft_threads, it.apply_threads, it.background_jobs);

@@ -189,6 +189,9 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
         if let Some(call) = &*engine.0.on_write_back.lock() {
             call();
         }
+        if let Err(error) = engine.fit_levels() {
+            tracing::warn!(%error, "failed to change the compaction options");
+        }
         // What was written is in memory until those have ended who may look for it there.
         for _ in 0..LOOKS {
             if rows.release_clean(readers) || rows.has_enough() || is_over() {
