@@ -107,6 +107,10 @@ pub const JOURNAL_HISTORY: u32 = 7;
 #[doc(hidden)]
 pub const WRITE_FENCE: u32 = 7;
 
+/// From this level on, a follower reports its backlog when it acknowledges entries.
+#[doc(hidden)]
+pub const FOLLOWER_DEBT: u32 = 7;
+
 /// What `--version` prints after a program's name.
 #[doc(hidden)]
 pub fn version() -> String {

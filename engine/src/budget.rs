@@ -53,6 +53,11 @@ impl Remaining {
         Ok(())
     }
 
+    /// Takes bytes off the budget, or all that is left. Only the next charge fails.
+    pub(crate) fn overdraw(&self, bytes: usize) {
+        self.bytes.update(|left| left.saturating_sub(bytes));
+    }
+
     /// A look-up of a key of this length.
     #[inline]
     pub(crate) fn charge_look_up(&self, key: usize) -> Result<()> {
@@ -87,11 +92,16 @@ impl Remaining {
     /// records.
     pub(crate) fn refusal(&self, error: rocksdb::Error) -> EngineError {
         if error.kind() == ErrorKind::Incomplete {
-            self.is_incomplete.set(true);
-            self.exceeded()
+            self.miss()
         } else {
             EngineError::from_rocksdb(error)
         }
+    }
+
+    /// The refusal of a row that is not in memory.
+    pub(crate) fn miss(&self) -> EngineError {
+        self.is_incomplete.set(true);
+        self.exceeded()
     }
 
     #[cold]

@@ -25,6 +25,7 @@ use crate::cursor::Cursor;
 use crate::error::Result;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
+use crate::simulation::{self, Place};
 use crate::snapshot::Snapshot;
 use crate::source::Caching;
 
@@ -62,6 +63,9 @@ impl<'a> BudgetedRead<'a> {
 impl Read for BudgetedRead<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         self.remaining.charge_look_up(key.len())?;
+        if simulation::chooses(Place::Prefetch) {
+            return Err(self.remaining.miss());
+        }
         let found = self
             .snapshot
             .get_with(family, key, &self.snapshot.options)

@@ -8,6 +8,7 @@ use rocksdb::ErrorKind;
 use crate::cursor::Cursor;
 use crate::engine::{Engine, Inner};
 use crate::error::{EngineError, Result};
+use crate::fetch::{RowKeys, fetch};
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::simulation::{self, Place};
@@ -25,6 +26,21 @@ impl Engine {
     #[inline]
     pub fn cached_read(&self) -> CachedRead<'_> {
         CachedRead { engine: &self.0, needs_disk: Cell::new(false) }
+    }
+
+    /// Loads rows into the row cache, on this thread. See [`Batch::fetch`](crate::Batch::fetch).
+    pub fn fetch_all(&self, keys: &RowKeys) {
+        keys.by_family(|family, keys| {
+            fetch(&self.0.db, &self.0.reads, &self.0.rows, family, keys);
+        });
+    }
+
+    /// The same for those of the rows that need no disk read.
+    #[doc(hidden)]
+    pub fn fetch_cached(&self, keys: &RowKeys) {
+        keys.by_family(|family, keys| {
+            fetch(&self.0.db, &self.0.cached_reads, &self.0.rows, family, keys);
+        });
     }
 
     /// What the row cache knows of a row. It counts neither as a look-up nor as a use.

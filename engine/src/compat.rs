@@ -1,6 +1,7 @@
-//! Deprecated names of earlier releases. Each deprecation note names the replacement.
+//! What only earlier releases use. Each deprecation note names the replacement.
 
-use crate::{BudgetedRead, Engine, ReadBudget};
+use crate::read_pool::ReadPool;
+use crate::{BudgetedRead, Engine, ReadBudget, RowKeys};
 
 /// Former name of `neokv_engine::ReadBudget`.
 #[deprecated(note = "use `neokv_engine::ReadBudget`")]
@@ -15,6 +16,48 @@ impl Engine {
     #[deprecated(note = "use `budgeted_read`")]
     pub fn glance(&self, budget: ReadBudget) -> BudgetedRead<'_> {
         self.budgeted_read(budget)
+    }
+}
+
+/// A pool of prefetch threads, which start when they are first needed and end with it.
+pub struct Prefetcher(ReadPool);
+
+impl Prefetcher {
+    /// A pool of up to this many threads. With none it does nothing.
+    pub fn new(engine: &Engine, max_threads: usize) -> Prefetcher {
+        Prefetcher(ReadPool::new(engine, max_threads))
+    }
+
+    /// Whether enough look-ups miss the row cache for prefetching to pay.
+    pub fn is_worthwhile(&self) -> bool {
+        self.0.hints_pay()
+    }
+
+    /// Queues rows.
+    pub fn submit(&self, keys: RowKeys) {
+        self.0.hint(usize::MAX, |rows| *rows = keys);
+    }
+
+    /// Queues the rows that `source` names, which runs on one of the threads. `rows` estimates
+    /// their number.
+    pub fn submit_with(&self, rows: usize, source: impl FnOnce(&mut RowKeys) + Send + 'static) {
+        self.0.hint(rows, source);
+    }
+
+    /// Drops what is queued, and waits for the threads to exit.
+    pub fn stop(&self) {
+        self.0.stop();
+    }
+}
+
+// The implementation is part of the released interface. The pool stops when it is dropped.
+impl Drop for Prefetcher {
+    fn drop(&mut self) {}
+}
+
+impl std::fmt::Debug for Prefetcher {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Prefetcher").field(&self.0.stats()).finish()
     }
 }
 

@@ -1,7 +1,8 @@
-//! What a command reads from when it runs only to bring its rows into memory.
+//! What a command reads from when it runs on the read pool.
 //!
 //! A command looks its rows up one after the other. So after a few disk reads, a row that is not in
-//! memory is reported as absent and left to other threads. Its answers may therefore be wrong.
+//! memory is reported as absent and left to other threads. The run is then a dry one: its result
+//! may be wrong, and must be discarded.
 
 use std::cell::{Cell, RefCell};
 
@@ -17,6 +18,7 @@ use crate::misses::blocks_read;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::read_pool::Load;
+use crate::simulation::{self, Place};
 use crate::snapshot::Snapshot;
 use crate::source::Caching;
 
@@ -33,6 +35,7 @@ pub struct DryRead<'a> {
     /// Look-ups that have read a file.
     misses: Cell<u8>,
     deferred: RefCell<Vec<(Family, Vec<u8>)>>,
+    is_for_reply: bool,
 }
 
 impl<'a> DryRead<'a> {
@@ -43,7 +46,19 @@ impl<'a> DryRead<'a> {
             remaining: Remaining::new(budget),
             misses: Cell::new(0),
             deferred: RefCell::default(),
+            is_for_reply: false,
         }
+    }
+
+    /// Makes it refuse at once what cannot fit its budget. A dry run would load the first part.
+    #[must_use]
+    pub fn for_reply(self) -> DryRead<'a> {
+        DryRead { is_for_reply: true, ..self }
+    }
+
+    /// Whether it has shown every row that was asked for, so that the command's result counts.
+    pub fn is_exact(&self) -> bool {
+        !self.remaining.is_spent() && self.deferred.borrow().is_empty()
     }
 
     /// The loads of the rows that it has not waited for.
@@ -52,6 +67,11 @@ impl<'a> DryRead<'a> {
         rows.sort_unstable();
         let parts = rows.chunks(rows.len().div_ceil(MAX_PARTS).max(1));
         parts.map(|part| Load::of_rows(part.to_vec())).collect()
+    }
+
+    fn defer(&self, family: Family, key: &[u8]) -> Option<Slice<'_>> {
+        self.deferred.borrow_mut().push((family, key.to_vec()));
+        None
     }
 
     fn cached_options(&self) -> ReadOptions {
@@ -64,18 +84,23 @@ impl<'a> DryRead<'a> {
 impl Read for DryRead<'_> {
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         self.remaining.charge_look_up(key.len())?;
-        let found = if self.misses.get() < SERIAL_MISSES {
+        let found = if simulation::chooses(Place::SmallBudget) {
+            self.defer(family, key)
+        } else if self.misses.get() < SERIAL_MISSES {
             let (before, found) = (blocks_read(), self.snapshot.get(family, key)?);
             self.misses.update(|misses| misses + u8::from(blocks_read() != before));
             found
         } else {
-            self.snapshot.get_with(family, key, &self.cached_options()).unwrap_or_else(|_| {
-                self.deferred.borrow_mut().push((family, key.to_vec()));
-                None
-            })
+            let cached = self.snapshot.get_with(family, key, &self.cached_options());
+            cached.unwrap_or_else(|_| self.defer(family, key))
         };
-        self.remaining.charge(0, found.as_ref().map_or(0, |value| value.len()))?;
+        // A large row has been read by now. Refusing it would only have it read again.
+        self.remaining.overdraw(found.as_ref().map_or(0, |value| value.len()));
         Ok(found)
+    }
+
+    fn expect_rows(&self, rows: u64) -> Result<()> {
+        if self.is_for_reply { self.remaining.expect(rows) } else { Ok(()) }
     }
 
     fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {

@@ -70,11 +70,6 @@ impl RowKeys {
         other.bytes.extend(self.bytes.drain(start..));
     }
 
-    pub(crate) fn clear(&mut self) {
-        self.starts.clear();
-        self.bytes.clear();
-    }
-
     /// The keys, in order.
     pub fn iter(&self) -> impl Iterator<Item = &[u8]> {
         let ends = self.starts.iter().skip(1).map(|(_, start)| *start).chain([self.bytes.len()]);

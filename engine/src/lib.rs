@@ -53,7 +53,7 @@
 //! | [`orphans`], `health` | RocksDB's work in the background |
 //! | `engine` | all of them behind one type |
 //! | `cached_read`, `read_pool`, `dry_read` | leaving the wait for the disk to other threads |
-//! | [`identity`], `maintenance`, `prefetch`, `size`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
+//! | [`identity`], `maintenance`, `size`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
 //! | `debt` | postponed work, for flow control |
 //! | [`reclaim`] | giving back the space of deleted data |
 //! | `compat` | what earlier releases promised; other modules only re-export it |
@@ -121,7 +121,6 @@ mod padding;
 mod per_family;
 #[doc(hidden)]
 pub mod permissions;
-mod prefetch;
 mod range;
 mod read;
 #[doc(hidden)]
@@ -169,7 +168,6 @@ pub use orphans::{OrphanGuard, OrphanStats};
 #[doc(hidden)]
 pub use overlay::Unapplied;
 pub use overlay::{Overlay, Savepoint};
-pub use prefetch::Prefetcher;
 pub use range::{Direction, KeyRange};
 pub use read::{Read, Slice};
 #[doc(hidden)]

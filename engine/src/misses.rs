@@ -26,6 +26,12 @@ pub(crate) fn blocks_read() -> u64 {
     PERF.try_with(|perf| perf.metric(PerfMetric::BlockReadCount)).unwrap_or(0)
 }
 
+/// The bytes of those blocks, which may be compressed, and of the rows that RocksDB has returned.
+pub(crate) fn bytes_read() -> u64 {
+    let metrics = [PerfMetric::BlockReadByte, PerfMetric::GetReadBytes, PerfMetric::IterReadBytes];
+    PERF.try_with(|perf| metrics.map(|it| perf.metric(it)).iter().sum()).unwrap_or(0)
+}
+
 /// Runs `work`, and returns how long its reads of files took.
 ///
 /// The time of the whole work would include its waits for a core, and make the page cache of a

@@ -15,6 +15,7 @@ use crate::engine::Engine;
 use crate::error::{EngineError, Result};
 use crate::health::Health;
 use crate::range::KeyRange;
+use crate::read_probe::may_read_file;
 use crate::simulation;
 
 /// Room on the file system that holds the store. Sizes in bytes.
@@ -74,8 +75,8 @@ impl Engine {
     pub fn file_bytes(&self, ranges: &[(Family, KeyRange)]) -> Result<u64> {
         let sizes = ranges.iter().map(|(family, range)| {
             let part = rocksdb::Range::new(&range.start, range.closed_end());
-            let sizes =
-                self.0.db.raw().get_approximate_sizes_cf(self.0.db.handle(*family), &[part])?;
+            let (db, handle) = (self.0.db.raw(), self.0.db.handle(*family));
+            let sizes = may_read_file(|| db.get_approximate_sizes_cf(handle, &[part]))?;
             Ok(sizes.iter().sum::<u64>())
         });
         sizes.sum()

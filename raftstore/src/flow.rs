@@ -6,11 +6,13 @@
 //! | backlog | rate |
 //! | --- | --- |
 //! | dirty rows, while they are written behind | the room that is left, per `HORIZON` |
-//! | compaction, or expired keys | from `MAX_RATE` to `MIN_RATE`, halving in equal steps |
+//! | compaction, expiry or followers | from `MAX_RATE` to `MIN_RATE`, halving in equal steps |
 //!
 //! No rate needs to know the machine: a backlog grows until its rate is what the store manages.
 //! The Regions that have writes share the rate equally. Each collects its share as `Credit`, and
 //! its proposer spends that before the log, where a refusal is safe to retry.
+
+pub(crate) mod followers;
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -45,11 +47,14 @@ pub enum Cause {
     Compaction,
     /// Deleting expired keys and fields.
     Expiry,
+    /// Apply or compaction on the followers that a quorum needs.
+    Followers,
 }
 
 impl Cause {
     /// All causes.
-    pub const ALL: [Cause; 3] = [Cause::WriteBehind, Cause::Compaction, Cause::Expiry];
+    pub const ALL: [Cause; 4] =
+        [Cause::WriteBehind, Cause::Compaction, Cause::Expiry, Cause::Followers];
 
     /// Its name in metrics and tools.
     pub fn name(self) -> &'static str {
@@ -57,6 +62,7 @@ impl Cause {
             Cause::WriteBehind => "write-behind",
             Cause::Compaction => "compaction",
             Cause::Expiry => "expiry",
+            Cause::Followers => "followers",
         }
     }
 }
@@ -76,7 +82,7 @@ pub struct FlowStats {
     /// The last limit that made a write wait, if that was within the last second.
     pub limit: Option<Limit>,
     /// For how long any write was waiting, for each of [`Cause::ALL`].
-    pub throttled: [Duration; 3],
+    pub throttled: [Duration; 4],
     /// Commands that were refused after a wait.
     pub refused: u64,
     /// How long ago the oldest key that the latest scans found has expired.
@@ -106,13 +112,13 @@ impl FlowControl {
         self.expiry_percent.store(percent, Ordering::Relaxed);
     }
 
-    /// The current limit, if there is one.
+    /// The current limit, if there is one, of a Region whose quorum has this debt.
     #[inline]
-    pub(crate) fn limit(&self, engine: &Engine) -> Option<Limit> {
+    pub(crate) fn limit(&self, engine: &Engine, quorum_percent: u8) -> Option<Limit> {
         if simulation::chooses(Place::Overload) {
             return Some(Limit { rate: 1 << 10, cause: Cause::WriteBehind });
         }
-        limit(engine.debt(), self.expiry_percent.load(Ordering::Relaxed))
+        limit(engine.debt(), self.expiry_percent.load(Ordering::Relaxed), quorum_percent.into())
     }
 
     /// The part of a limit that is due to a Region.
@@ -155,9 +161,14 @@ struct Writers {
     since: Option<Instant>,
 }
 
-fn limit(debt: Debt, expiry_percent: u64) -> Option<Limit> {
-    let rates = [dirty_rate(debt), debt_rate(debt.compaction_percent), debt_rate(expiry_percent)];
-    if rates == [None; 3] {
+fn limit(debt: Debt, expiry_percent: u64, quorum_percent: u64) -> Option<Limit> {
+    let rates = [
+        dirty_rate(debt),
+        debt_rate(debt.compaction_percent),
+        debt_rate(expiry_percent),
+        debt_rate(quorum_percent),
+    ];
+    if rates == [None; 4] {
         return None;
     }
     let limits = rates.into_iter().zip(Cause::ALL);
@@ -215,7 +226,7 @@ mod tests {
     fn limit_at(dirty_mib: usize, compaction_percent: u64, expiry: u64) -> Option<(Cause, u64)> {
         let (dirty_bytes, dirty_trigger, dirty_limit) = (dirty_mib << 20, 48 << 20, 64 << 20);
         let debt = Debt { dirty_bytes, dirty_trigger, dirty_limit, compaction_percent };
-        limit(debt, expiry).map(|it| (it.cause, it.rate >> 20))
+        limit(debt, expiry, 0).map(|it| (it.cause, it.rate >> 20))
     }
 
     #[test]

@@ -64,7 +64,7 @@
 //! | `config`, `error` | settings, errors |
 //! | `changes` | what apply has changed, for an observer |
 //! | `flow` | the rate at which writes are admitted |
-//! | `loads` | waiting for the read pool |
+//! | `loader` | bringing the rows of commands into memory |
 //! | `attachments` | what the evaluator must know of the clients of commands |
 //! | `machine`, `evaluator` | the seams to the state machine |
 //! | `runtime` | the tasks, timers and channels that openraft runs on |
@@ -119,7 +119,7 @@ pub(crate) mod group;
 pub mod inspection;
 mod level;
 #[doc(hidden)]
-pub mod loads;
+pub mod loader;
 pub(crate) mod log;
 mod machine;
 mod mailbox;

@@ -155,9 +155,9 @@ pub trait StateMachine: Send + Sync + 'static {
     /// Adds the loads that bring this command's rows into memory. Apply waits for them while the
     /// disk is slow, but must not depend on them.
     #[doc(hidden)]
-    fn add_loads(&self, command: &Self::Command, loads: &mut crate::loads::Loads<'_>) {
+    fn add_loads(&self, command: &Self::Command, plan: &mut crate::loader::Plan<'_>) {
         let _ = command;
-        loads.add([]);
+        plan.add_hit();
     }
 
     /// The key ranges that hold the data of a Region of this shape, in every family of the machine.

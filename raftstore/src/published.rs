@@ -29,6 +29,7 @@ use neokv_engine::RowWrites;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::flow::followers::FollowerDebts;
 use crate::inspection::{EventKind, Recorder};
 use crate::machine::Leadership;
 use crate::monitor::Ineligible;
@@ -50,6 +51,7 @@ pub(crate) struct Published {
     is_suspended: AtomicBool,
     /// Whether the replica campaigns and replicates although it is suspended.
     pub(crate) is_relay: AtomicBool,
+    pub(crate) follower_debts: FollowerDebts,
     /// Index of the newest membership entry in the log: an older one that is applied later is
     /// ignored.
     membership: AtomicU64,
@@ -174,6 +176,7 @@ impl Published {
             own_membership: AtomicU64::new(0),
             changes: AtomicUsize::new(0),
             is_merging: AtomicBool::new(false),
+            follower_debts: FollowerDebts::default(),
             sleep: Sleep::default(),
             snapshots: WeakList::new(),
             evaluated: WeakList::new(),

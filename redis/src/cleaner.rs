@@ -35,9 +35,8 @@ use neokv_encoding::family::Family;
 use neokv_encoding::key::{ExpireKey, slot_bounds};
 use neokv_encoding::region::Epoch;
 use neokv_encoding::slot::{SlotRange, slot_of};
-use neokv_engine::read_pool::{Purpose, ReadPool};
 use neokv_engine::{Direction, KeyRange, Read};
-use neokv_raftstore::loads::LoadRequest;
+use neokv_raftstore::loader::{LoadRequest, Plan};
 use neokv_raftstore::{Done, Region, Store};
 use neokv_resp::Reply;
 use tokio::time::Instant;
@@ -382,16 +381,9 @@ impl Purge {
             commands.extend(keys.chunks(BATCH).map(purge));
         }
         if store.read_pool().loads_in_advance() {
-            let request = LoadRequest {
-                pool: store.read_pool(),
-                tenant: ReadPool::STORE,
-                purpose: Purpose::Apply,
-                now_ms: region.now_ms(),
-                level: store.config().level.get(),
-                deadline: tokio::time::Instant::now() + PROPOSAL,
-            };
-            let loading = request.run(|to| commands.iter().for_each(|it| add_request(to, it)));
-            if loading.await.is_err() {
+            let add = |plan: &mut Plan<'_>| commands.iter().for_each(|it| add_request(plan, it));
+            let request = LoadRequest::of_store(region.now_ms(), PROPOSAL);
+            if store.loader().load(request, add).await.is_err() {
                 return Vec::new();
             }
         }

@@ -172,6 +172,11 @@ impl Session {
         self.grant.as_ref()?.user.as_deref()
     }
 
+    /// The same, for a caller that cannot keep the session borrowed.
+    pub(crate) fn shared_user(&self) -> Option<Arc<User>> {
+        self.grant.as_ref()?.user.clone()
+    }
+
     /// What the client's namespace may ask for; `None`: as much as it likes.
     #[must_use]
     pub fn quota(&self) -> Option<&Quota> {

@@ -17,6 +17,7 @@ impl Verdict {
                 "write-behind" => "raise --write-behind, use a faster disk",
                 "compaction" => "raise --background-io-limit, use a faster disk or more cores",
                 "expiry" => "write fewer keys that expire, raise --memory",
+                "followers" => "give the other stores faster disks or more memory",
                 _ => "use a faster machine",
             };
             let what = format!("{cause} limits writes on store {id}");

@@ -1,26 +1,25 @@
-//! Which loads bring the rows of a command into memory.
+//! What a command reads, as the [loader](neokv_raftstore::loader) needs to know it.
 //!
-//! The records of its keys are loaded side by side. Unless they are all plain strings, a **dry
-//! run** follows: the handler runs on a snapshot, and its writes and its reply are discarded. So no
-//! command needs a rule for the elements that it reads.
+//! Unless its keys are all plain strings or absent, its handler runs on a snapshot. So no command
+//! needs a rule for the elements that it reads. The read that has missed gets its reply that way.
+//! For any other command it is a **dry run**, whose writes and reply are discarded.
 //!
 //! Scripts and reads of mode `Blocking` may run for long, and get no dry run. Of their keys, small
 //! collections are loaded whole, and of large ones the elements that an argument names.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
-use neokv_encoding::key::{SubkeyRef, UserKey};
+use neokv_encoding::key::{self, SubkeyRef, UserKey};
 use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::read_pool::Load;
 use neokv_engine::{
     Cursor, Direction, DryRead, Engine, EngineError, KeyRange, Read, ReadBudget, RowKeys, Slice,
 };
-use neokv_raftstore::loads::Loads;
+use neokv_raftstore::loader::{Plan, Run};
 
 use super::{EntryContext, LogCommand};
 use crate::command::declare::ReadMode;
@@ -41,73 +40,68 @@ const SMALL: u64 = 128;
 /// Maximum arguments that are tried as the names of elements. Bloom filters reject the others.
 const MAX_GUESSES: usize = 16;
 
-/// Adds the loads of all commands of a request.
-pub fn add_request(loads: &mut Loads<'_>, request: &LogCommand) {
+/// Maximum keys of one command whose elements are guessed.
+const MAX_GUESSED_KEYS: usize = 1024;
+
+/// Bytes of each argument that tell commands apart. Longer ones are rarely names.
+const HASHED_BYTES: usize = 4 << 10;
+
+/// A command in a stored namespace. Its arguments must fit its arity.
+pub type CallRef<'a> = (u32, &'static Command, &'a Args);
+
+/// Adds all commands of a request.
+pub fn add_request(plan: &mut Plan<'_>, request: &LogCommand) {
     let statements = match request {
         LogCommand::Client { namespace, command, args } => {
-            return add_call(loads, (*namespace, command, args), NOW);
+            return add_call(plan, (*namespace, command, args), NOW);
         }
         LogCommand::Purge { namespace, keys } => {
-            let rows = keys.iter().map(|it| UserKey::new(*namespace, it.key.clone()).metadata());
-            return loads.add(rows.map(|row| Load::of_rows(vec![(Family::Metadata, row)])));
+            return plan.add(records(*namespace, keys.iter().map(|it| &it.key)), |_, _| None);
         }
         LogCommand::Restore(_) => return,
         LogCommand::Transaction(transaction) => &transaction.statements[..],
         LogCommand::Blocking { statement, .. } => std::slice::from_ref(&**statement),
     };
-    statements.iter().for_each(|it| add_call(loads, (it.namespace, it.command, &it.args), NOW));
+    statements.iter().for_each(|it| add_call(plan, (it.namespace, it.command, &it.args), NOW));
 }
 
-/// Adds the loads of a command in a stored namespace. Its arguments must fit its arity.
-pub fn add_call(
-    loads: &mut Loads<'_>,
-    (namespace, command, args): (u32, &'static Command, &Args),
-    budget: ReadBudget,
-) {
-    let (engine, now_ms, level) = (loads.engine, loads.now_ms, loads.level);
-    let call = |has_rows: bool| {
-        let (args, has_rows) = (args.to_vec(), AtomicBool::new(has_rows));
-        Arc::new(Call { namespace, command, args, now_ms, level, budget, has_rows })
-    };
-    match command.handler {
-        _ if loads.is_full() => {}
-        _ if loads.tries_memory && call(true).is_in_memory(engine) => loads.add([]),
-        Handler::Evaluated | Handler::Read(_, ReadMode::Blocking) => {
-            let is_cached = |key: &Bytes| {
-                let row = UserKey::new(namespace, key.clone()).metadata();
-                engine.peek(Family::Metadata, &row).is_some_and(is_plain)
-            };
-            let (call, keys) = (call(true), keys(command.keys, args).filter(|key| !is_cached(key)));
-            loads.add(keys.map(|key| Arc::clone(&call).load_key(key.clone())));
-        }
-        Handler::Read(..) | Handler::Write(_) => {
-            let (mut records, mut has_rows) = (RowKeys::default(), false);
-            command.records(namespace, args, &mut records);
-            let mut missing = Vec::new();
-            for row in records.iter() {
-                match engine.peek(Family::Metadata, row) {
-                    Some(record) => has_rows |= !is_plain(record),
-                    None => missing.push(row),
-                }
-            }
-            if missing.is_empty() {
-                let call = has_rows.then(|| call(true));
-                loads.add(call.map(|call| Load::new(move |engine| call.dry_run(engine))));
-            } else {
-                let call = call(has_rows);
-                loads.add(missing.into_iter().map(|row| Arc::clone(&call).load_record(row.into())));
-            }
-        }
+/// Adds a command that will run later.
+pub fn add_call(plan: &mut Plan<'_>, call: CallRef<'_>, budget: ReadBudget) {
+    if plan.is_full() {
+        return;
+    }
+    let call = Call::new(plan, call, budget);
+    match call.command.handler {
+        _ if plan.tries_memory && call.is_in_memory(plan.engine) => plan.add_hit(),
+        Handler::Evaluated | Handler::Read(_, ReadMode::Blocking) => call.add(plan, Call::guesses),
+        Handler::Read(..) | Handler::Write(_) => call.add(plan, Call::dry_run),
         Handler::WriteAlone(_) | Handler::Session(_) | Handler::Container => {}
     }
 }
 
-/// Whether a record is all that there is to read of its key.
-fn is_plain(record: Option<Slice<'_>>) -> bool {
-    record.is_some_and(|it| matches!(KeyRecord::decode(&it), Ok(KeyRecord::Inline { .. })))
+/// Adds a read that has missed. If it needs more than its records, `finish` runs it.
+pub fn add_read(
+    plan: &mut Plan<'_>,
+    call: CallRef<'_>,
+    finish: impl FnOnce(&Args) -> Vec<Load> + Send + 'static,
+) {
+    Call::new(plan, call, NOW).add(plan, |call, _| finish(&call.args));
 }
 
-/// A command, as its loads share it.
+fn records<'a>(namespace: u32, keys: impl Iterator<Item = &'a Bytes>) -> RowKeys {
+    let mut rows = RowKeys::default();
+    keys.for_each(|key| rows.push(Family::Metadata, |out| key::put_metadata(namespace, key, out)));
+    rows
+}
+
+fn hash<'a>(namespace: u32, words: impl Iterator<Item = &'a Bytes>) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write_u32(namespace);
+    words.for_each(|word| word.get(..HASHED_BYTES).unwrap_or(word).hash(&mut hasher));
+    hasher.finish()
+}
+
+/// A command on its way to the read pool.
 struct Call {
     namespace: u32,
     command: &'static Command,
@@ -115,23 +109,49 @@ struct Call {
     now_ms: u64,
     level: u32,
     budget: ReadBudget,
-    /// Whether one of its records is not plain.
-    has_rows: AtomicBool,
 }
 
 impl Call {
-    /// Loads a record. The last of these loads goes on with the dry run.
-    fn load_record(self: Arc<Self>, row: Vec<u8>) -> Load {
-        Load::new(move |engine| {
-            if engine.get(Family::Metadata, &row).is_ok_and(|record| !is_plain(record)) {
-                self.has_rows.store(true, Ordering::Relaxed);
-            }
-            let last = Arc::into_inner(self).filter(|it| it.has_rows.load(Ordering::Relaxed));
-            last.map(|call| call.dry_run(engine)).unwrap_or_default()
-        })
+    fn new(plan: &Plan<'_>, (namespace, command, args): CallRef<'_>, budget: ReadBudget) -> Call {
+        let (args, now_ms, level) = (args.to_vec(), plan.now_ms, plan.level);
+        Call { namespace, command, args, now_ms, level, budget }
     }
 
-    fn dry_run(&self, engine: &Engine) -> Vec<Load> {
+    /// Adds its records, and `run` in case they do not suffice.
+    fn add(
+        self,
+        plan: &mut Plan<'_>,
+        run: impl FnOnce(Call, &Engine) -> Vec<Load> + Send + 'static,
+    ) {
+        let mut records = RowKeys::default();
+        self.command.records(self.namespace, &self.args, &mut records);
+        plan.add(records, move |engine, records| {
+            let suffice = records.iter().all(|row| self.suffices(engine, row) == Some(true));
+            (!suffice).then(|| Run {
+                key: hash(self.namespace, keys(self.command.keys, &self.args).take(1)),
+                command: hash(self.namespace, self.args.iter()),
+                load: Load::new(move |engine| run(self, engine)),
+            })
+        });
+    }
+
+    /// Whether all that the command reads of a key is in memory, judging by its record.
+    fn suffices(&self, engine: &Engine, row: &[u8]) -> Option<bool> {
+        let cached = engine.cached_read();
+        let get =
+            |family, row: &[u8]| engine.peek(family, row).or_else(|| cached.get(family, row).ok());
+        if let Some(record) = get(Family::Metadata, row)? {
+            return Some(matches!(KeyRecord::decode(&record), Ok(KeyRecord::Inline { .. })));
+        }
+        // An absent key is also looked up in the older format, and a new one is counted.
+        let user = UserKey::decode_metadata(row).ok()?;
+        if !matches!(self.command.handler, Handler::Read(..)) {
+            get(Family::SlotStats, &key::slot_stats(user.slot, user.namespace))?;
+        }
+        Some(get(Family::Subkey, &user.v1_string())?.is_none())
+    }
+
+    fn dry_run(self, engine: &Engine) -> Vec<Load> {
         let read = DryRead::new(engine, self.budget);
         self.run(&read, self.budget);
         read.finish()
@@ -148,7 +168,7 @@ impl Call {
         match self.command.handler {
             Handler::Evaluated | Handler::Read(_, ReadMode::Blocking) => {
                 let mut keys = keys(self.command.keys, &self.args);
-                drop(keys.try_for_each(|key| self.guess(&self.view(read), key)));
+                drop(keys.try_for_each(|key| self.guess(&self.view(read), key, None)));
             }
             _ if self.args.iter().map(Bytes::len).sum::<usize>() > budget.bytes => return false,
             Handler::Read(handler, _) => drop(handler(&self.view(read), &self.args)),
@@ -166,20 +186,36 @@ impl Call {
         true
     }
 
-    /// Loads what the command probably reads of a key.
-    fn load_key(self: Arc<Self>, key: Bytes) -> Load {
-        Load::new(move |engine| {
-            let read = DryRead::new(engine, AHEAD);
-            let _fails_again = self.guess(&self.view(&read), &key);
-            read.finish()
-        })
+    /// Loads what the command probably reads of each key. A failure repeats in the command.
+    fn guesses(self, engine: &Engine) -> Vec<Load> {
+        let call = std::sync::Arc::new(self);
+        let mut loads = keys(call.command.keys, &call.args).take(MAX_GUESSED_KEYS).map(|key| {
+            let (call, key) = (call.clone(), key.clone());
+            Load::new(move |engine| {
+                let (read, sizes) = (DryRead::new(engine, AHEAD), engine.has_large_rows());
+                drop(call.guess(&call.view(&read), &key, sizes.then_some(engine)));
+                read.finish()
+            })
+        });
+        let first = loads.next().map(|load| load.run(engine));
+        first.into_iter().flatten().chain(loads).collect()
     }
 
-    fn guess(&self, view: &View<'_>, key: &Bytes) -> Result<(), CommandError> {
+    /// With `sizes`, a collection is only loaded whole if it has few bytes in that engine's files.
+    fn guess(
+        &self,
+        view: &View<'_>,
+        key: &Bytes,
+        sizes: Option<&Engine>,
+    ) -> Result<(), CommandError> {
         let kind = view.type_and_expiry(key)?.map(|(kind, _)| kind).filter(|it| !it.is_blob());
         let Some(kind) = kind else { return Ok(()) };
         let Some(collection) = view.open(key, kind)? else { return Ok(()) };
-        if collection.size() > SMALL {
+        let is_heavy = |engine: &Engine| {
+            let rows = [(Family::Subkey, KeyRange::prefix(collection.prefix()))];
+            engine.file_bytes(&rows).is_ok_and(|bytes| bytes > AHEAD.bytes as u64)
+        };
+        if collection.size() > SMALL || sizes.is_some_and(is_heavy) {
             let mut names = self.args.iter().skip(2).rev().take(MAX_GUESSES);
             return names.try_for_each(|name| view.has_part(&collection, name).map(drop));
         }

@@ -158,8 +158,8 @@ impl StateMachine for RedisMachine {
         }
     }
 
-    fn add_loads(&self, command: &LogCommand, loads: &mut neokv_raftstore::loads::Loads<'_>) {
-        loads::add_request(loads, command);
+    fn add_loads(&self, command: &LogCommand, plan: &mut neokv_raftstore::loader::Plan<'_>) {
+        loads::add_request(plan, command);
     }
 
     fn apply(

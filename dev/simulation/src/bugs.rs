@@ -246,6 +246,11 @@ pub const BUGS: &[Bug] = &[
         ]],
     },
     Bug {
+        name: "the reply of a dry run is sent",
+        seeds: (20, ""),
+        edits: &[["engine/src/dry_read.rs", "self.deferred.borrow().is_empty()", "true"]],
+    },
+    Bug {
         name: "a read over its budget is answered",
         seeds: (100, "model"),
         edits: &[["redis/src/server/execution/region_read.rs", "!read.is_spent()", "true"]],

@@ -1,19 +1,21 @@
 //! The threads of a store that wait for the disk, so that no thread does that serves others.
 //!
-//! A [`Load`] only brings rows into the caches. The command that needs them runs afterwards, and
-//! reads whatever is still missing, so no result depends on the pool.
+//! Any [`Load`] may be dropped. Its command then reads what is missing itself.
 //!
 //! The number of threads follows the measured time of a read: one per core while files are in the
 //! page cache, and dozens on a network volume.
 
 mod disk_wait;
 mod gauge;
+mod hint;
+#[cfg(test)]
+mod hint_tests;
 mod queue;
 #[cfg(test)]
 mod tests;
 mod threads;
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -49,6 +51,15 @@ impl Load {
         })
     }
 
+    /// The same loads, and all that follow from them, one at a time.
+    fn in_series(mut loads: Vec<Load>) -> Vec<Load> {
+        let Some(next) = loads.pop() else { return loads };
+        vec![Load::new(move |engine| {
+            loads.extend(next.run(engine));
+            Load::in_series(loads)
+        })]
+    }
+
     /// Runs it on this thread, and returns the loads that follow.
     pub fn run(self, engine: &Engine) -> Vec<Load> {
         (self.work)(engine)
@@ -74,6 +85,8 @@ struct Group {
     purpose: Purpose,
     /// Whether a thread has taken one of its loads.
     has_begun: AtomicBool,
+    /// Whether its further loads are dropped.
+    is_cancelled: AtomicBool,
     _done: Box<dyn Send + Sync>,
 }
 
@@ -113,6 +126,18 @@ impl Engine {
     pub fn count_misses(&self) -> MissCounter<'_> {
         self.0.credit.counter()
     }
+
+    /// Notes that so many commands were loaded in advance, and needed no file.
+    #[doc(hidden)]
+    pub fn count_hits(&self, commands: u64) {
+        self.0.credit.record(commands, 0);
+    }
+
+    /// Whether a load has met a large row. A load that only guesses should then check sizes first.
+    #[doc(hidden)]
+    pub fn has_large_rows(&self) -> bool {
+        self.0.health.has_large_rows.load(Ordering::Relaxed)
+    }
 }
 
 impl ReadPool {
@@ -137,10 +162,6 @@ impl ReadPool {
         &self.0.engine
     }
 
-    pub(crate) fn cores(&self) -> usize {
-        self.0.cores
-    }
-
     /// Whether commands that cannot try memory first, such as writes, should wait for loads. That
     /// is so while they miss, unless the files are in the page cache.
     #[inline]
@@ -154,11 +175,6 @@ impl ReadPool {
     fn may_be_slow(&self) -> bool {
         let state = self.0.state.lock();
         state.max_threads > 0 && !state.gauge.is_fast(Instant::now())
-    }
-
-    /// Notes that so many commands have needed no load in advance.
-    pub fn count_hits(&self, commands: u64) {
-        self.engine().0.credit.record(commands, 0);
     }
 
     /// Notes that a request has given up waiting.
@@ -182,8 +198,9 @@ impl ReadPool {
         loads: Vec<Load>,
         done: impl Send + Sync + 'static,
     ) -> Ticket {
+        let (has_begun, is_cancelled) = Default::default();
         let group =
-            Arc::new(Group { tenant, purpose, has_begun: false.into(), _done: Box::new(done) });
+            Arc::new(Group { tenant, purpose, has_begun, is_cancelled, _done: Box::new(done) });
         if let Some(simulator) = simulation::simulator() {
             simulate(simulator, self.engine(), loads, &group);
         } else if let mut state = self.0.state.lock()
@@ -215,6 +232,7 @@ impl ReadPool {
     /// Drops the loads of a request that have not begun.
     pub fn cancel(&self, ticket: &Ticket) {
         if let Some(group) = ticket.0.upgrade() {
+            group.is_cancelled.store(true, Ordering::Relaxed);
             self.0.state.lock().class(group.tenant).queue.remove(&group);
         }
     }

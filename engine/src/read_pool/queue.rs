@@ -37,7 +37,7 @@ impl Queue {
         self.len += loads.len();
         let jobs = loads.into_iter().map(|load| (load, Arc::clone(group)));
         match self.lanes.iter_mut().find(|lane| lane.0 == group.tenant) {
-            Some((_, lane)) if has_begun => jobs.for_each(|job| lane.push_front(job)),
+            Some((_, lane)) if has_begun => jobs.rev().for_each(|job| lane.push_front(job)),
             Some((_, lane)) => lane.extend(jobs),
             None => self.lanes.push_back((group.tenant, jobs.collect())),
         }

@@ -108,7 +108,7 @@ fn a_request_ends_after_the_loads_that_follow_and_despite_a_panic() {
 #[test]
 fn threads_are_added_while_all_are_stuck() {
     let (_dir, pool) = pool(ReadPool::MAX_THREADS);
-    let hung: Vec<_> = (0..pool.cores() + 3).map(|_| hang(&pool)).collect();
+    let hung: Vec<_> = (0..pool.0.cores + 3).map(|_| hang(&pool)).collect();
     until(|| pool.waits_for_disk(0, None));
     let stats = pool.stats();
     assert_eq!(stats.running, hung.len());
@@ -194,16 +194,16 @@ fn only_the_read_of_a_load_counts_as_the_disks_time() {
 fn hits_end_loading_in_advance() {
     let (_dir, pool) = pool(1);
     pool.engine().0.credit.record(1, 2);
-    pool.count_hits(63);
+    pool.engine().count_hits(63);
     assert!(pool.loads_in_advance());
-    pool.count_hits(1);
+    pool.engine().count_hits(1);
     assert!(!pool.loads_in_advance());
 }
 
 #[test]
 fn one_miss_does_not_pay_for_a_large_batch() {
     let (_dir, pool) = pool(1);
-    pool.count_hits(320);
+    pool.engine().count_hits(320);
     pool.engine().0.credit.record(0, 9);
     pool.remind(ReadPool::STORE);
     assert!(!pool.loads_in_advance());
@@ -211,7 +211,7 @@ fn one_miss_does_not_pay_for_a_large_batch() {
     assert!(pool.loads_in_advance());
 
     // A client's wait for the disk cancels any debt.
-    pool.count_hits(u64::MAX);
+    pool.engine().count_hits(u64::MAX);
     pool.remind(0);
     assert!(pool.loads_in_advance());
 }

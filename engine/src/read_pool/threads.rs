@@ -20,7 +20,7 @@ use super::gauge::Gauge;
 use super::queue::{Job, Queue};
 use super::{Group, Load, Purpose, ReadPool};
 use crate::engine::Engine;
-use crate::misses::{blocks_read, timing_reads};
+use crate::misses::{blocks_read, bytes_read, timing_reads};
 use crate::read_probe::ReadProbe;
 
 /// A thread exits after this time without work.
@@ -31,6 +31,9 @@ const OVERDUE: Duration = Duration::from_millis(2);
 
 /// At the same priority, a hundred of them would keep the client threads from the cores.
 const NICENESS: i32 = 10;
+
+/// A load that reads this much has met a large row, because budgets stop all others earlier.
+const LARGE_BYTES: u64 = 1 << 20;
 
 const STACK_BYTES: usize = 512 << 10;
 
@@ -176,6 +179,9 @@ impl Shared {
     }
 
     fn run(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, id: u64, (load, group): Job) {
+        if group.is_cancelled.load(Ordering::Relaxed) {
+            return MutexGuard::unlocked(state, || drop((load, group)));
+        }
         state.class(group.tenant).taken_at = Some(Instant::now());
         group.has_begun.store(true, Ordering::Relaxed);
         state.set_running(id, Some(&group));
@@ -184,10 +190,18 @@ impl Shared {
         let (more, blocks, wait) = MutexGuard::unlocked(state, || {
             // A load that panics has only failed to bring rows into memory.
             let run = || catch_unwind(AssertUnwindSafe(|| work(&self.engine))).unwrap_or_default();
-            let before = blocks_read();
-            let (more, wait) =
+            let (before, bytes_before) = (blocks_read(), bytes_read());
+            let (mut more, wait) =
                 if purpose == Purpose::Hint { (run(), Duration::ZERO) } else { timing_reads(run) };
             let blocks = blocks_read().saturating_sub(before);
+            let bytes = bytes_read().saturating_sub(bytes_before);
+            if bytes >= LARGE_BYTES && purpose != Purpose::Hint {
+                // Each thread would hold such a row, and no cache would keep it. Reads can try
+                // again in their turn, but writes must not run into the disk.
+                group.is_cancelled.fetch_or(purpose == Purpose::Miss, Ordering::Relaxed);
+                more = Load::in_series(more);
+                self.engine.0.health.has_large_rows.store(true, Ordering::Relaxed);
+            }
             // Otherwise the group is dropped here, which may wake its caller.
             ((!more.is_empty()).then_some((more, group)), blocks, wait)
         });

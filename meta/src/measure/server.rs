@@ -113,7 +113,7 @@ pub const METRICS: &[Metric<ServerFacts>] = &[
     Metric {
         name: "neokv_writes_throttled_seconds_total",
         help: "Time during which flow control made writes wait, by the backlog that set the \
-            limit: write-behind, compaction or expiry.",
+            limit: write-behind, compaction, expiry or followers.",
         read: FloatCounters("cause", |f| {
             let times = Cause::ALL.into_iter().zip(f.flow.throttled);
             times.map(|(cause, time)| (cause.name(), time.as_secs_f64())).collect()

@@ -1,4 +1,4 @@
-//! Loads the rows of log entries, all at once, before the apply thread gets them.
+//! Hands the commands of log entries to the [loader](crate::loader).
 //!
 //! It serves followers and recovery. A leader's commands were loaded before they were proposed.
 //!
@@ -10,14 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use neokv_engine::Prefetcher;
-use neokv_engine::read_pool::{Purpose, ReadPool};
 use openraft::EntryPayload;
-use tokio::time::Instant;
 
 use super::Applier;
-use crate::level::ActiveLevel;
-use crate::loads::{LoadRequest, Loads};
+use crate::loader::{LoadRequest, Loader, Plan};
 use crate::log::GroupLog;
 use crate::machine::StateMachine;
 use crate::types::{Data, Entry};
@@ -29,12 +25,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 const WINDOW_BYTES: usize = 1 << 20;
 
 /// No entry is added after this many commands, so that the last one still fits.
-const WINDOW_COMMANDS: usize = Loads::MAX / 2;
+const WINDOW_COMMANDS: usize = Plan::MAX / 2;
+
+/// Bytes of an entry per row that it reads, as an estimate before it is decoded.
+const BYTES_PER_ROW: usize = 64;
 
 /// What a Region needs to load rows.
 pub(crate) struct Preloader {
-    prefetcher: Arc<Prefetcher>,
-    level: ActiveLevel,
+    loader: Arc<Loader>,
     log: Arc<GroupLog>,
     /// The index of the first entry that was not loaded. An entry that replaces a loaded one is
     /// passed over, so apply reads its rows itself.
@@ -44,15 +42,15 @@ pub(crate) struct Preloader {
 impl Preloader {
     /// Bytes of entries that are applied together. Of many more, the first rows would be evicted
     /// while the last ones are loaded.
-    pub(crate) const CHUNK_BYTES: usize = 32 * Loads::MAX;
+    pub(crate) const CHUNK_BYTES: usize = 32 * Plan::MAX;
 
-    pub(crate) fn new(prefetcher: Arc<Prefetcher>, level: ActiveLevel, log: Arc<GroupLog>) -> Self {
-        Preloader { prefetcher, level, log, next: 0 }
+    pub(crate) fn new(loader: Arc<Loader>, log: Arc<GroupLog>) -> Self {
+        Preloader { loader, log, next: 0 }
     }
 
     #[inline]
     pub(crate) fn is_wanted(&self) -> bool {
-        self.prefetcher.pool().loads_in_advance()
+        self.loader.pool.loads_in_advance()
     }
 
     /// Waits until the rows of a chunk are in memory, and those of some entries after it.
@@ -71,22 +69,34 @@ impl Preloader {
         // If the log cannot be read, Raft reports it.
         let entries = self.log.read(index, u64::MAX, WINDOW_BYTES).await.ok()?;
         let parts = applier.parts();
-        let request = LoadRequest {
-            pool: self.prefetcher.pool(),
-            tenant: ReadPool::STORE,
-            purpose: Purpose::Apply,
-            now_ms: neokv_encoding::hlc::ms(parts.published.clock()),
-            level: self.level.get(),
-            deadline: Instant::now() + TIMEOUT,
-        };
+        let now_ms = neokv_encoding::hlc::ms(parts.published.clock());
         let mut planned = 0;
-        request.run(|loads| planned = plan(&*parts.machine, &entries, loads)).await.ok()?;
+        let add = |loads: &mut Plan<'_>| planned = plan(&*parts.machine, &entries, loads);
+        self.loader.load(LoadRequest::of_store(now_ms, TIMEOUT), add).await.ok()?;
         Some(planned)
     }
 }
 
+impl<M: StateMachine> Applier<M> {
+    /// Hints at the rows of entries that are being appended. Raft's thread does not decode them.
+    pub(crate) fn hint(&self, loader: &Loader, entries: &[Entry]) {
+        let (mut payloads, mut bytes) = (Vec::new(), 0);
+        for payload in entries.iter().filter_map(payload) {
+            if bytes < WINDOW_BYTES {
+                bytes += payload.len();
+                payloads.push(payload.clone());
+            }
+        }
+        let machine = Arc::clone(&self.parts().machine);
+        loader.pool.hint(bytes.div_ceil(BYTES_PER_ROW), move |keys| {
+            let commands = payloads.iter().filter_map(|it| machine.decode(it).ok()).flatten();
+            commands.for_each(|command| machine.prefetch(&command, keys));
+        });
+    }
+}
+
 /// Adds the loads of the first entries, and returns the number of those.
-fn plan<M: StateMachine>(machine: &M, entries: &[Entry], loads: &mut Loads<'_>) -> u64 {
+fn plan<M: StateMachine>(machine: &M, entries: &[Entry], loads: &mut Plan<'_>) -> u64 {
     let (mut planned, mut commands) = (0, 0);
     for entry in entries {
         // Apply reports an entry that cannot be decoded.

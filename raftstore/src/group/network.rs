@@ -193,7 +193,12 @@ impl PeerConnection {
         }
         self.published.committed(request.leader_commit.map_or(0, |id| id.index));
         let answer = self.link.ask_gathered(self.appends, wire::append_parts(request)).await;
-        let answer = answer.and_then(wire::append_answer_in);
+        let answer = answer.and_then(wire::append_answer_in).map(|(answer, debt_percent)| {
+            if matches!(answer, AppendEntriesResponse::Success) {
+                self.published.follower_debts.report(self.peer, debt_percent);
+            }
+            answer
+        });
         sent.end(match &answer {
             Ok(AppendEntriesResponse::Conflict) => Outcome::Conflict,
             Ok(AppendEntriesResponse::HigherVote(_)) => Outcome::HigherVote,

@@ -326,6 +326,11 @@ impl GroupLog {
         (state.meter.bytes(), state.meter.entries())
     }
 
+    /// See [`Meter::bytes_after`].
+    pub(crate) fn bytes_after(&self, index: u64, most: u64) -> u64 {
+        self.state.lock().meter.bytes_after(index, most)
+    }
+
     /// Where to purge so that about so much remains; see [`Meter::cut`].
     pub(crate) fn cut(&self, bytes: u64, entries: u64, applied: u64) -> Option<u64> {
         self.state.lock().meter.cut(bytes, entries, applied)

@@ -111,6 +111,18 @@ impl Meter {
         self.bytes
     }
 
+    /// About the bytes of the entries after an index. It stops counting at `most`.
+    pub(crate) fn bytes_after(&self, index: u64, most: u64) -> u64 {
+        let mut bytes = 0;
+        for mark in self.marks.iter().rev() {
+            if mark.last <= index || bytes >= most {
+                break;
+            }
+            bytes += if mark.first > index { mark.bytes } else { mark.share(mark.last - index) };
+        }
+        bytes
+    }
+
     /// Entries held.
     pub(crate) fn entries(&self) -> u64 {
         match (self.marks.front(), self.marks.back()) {

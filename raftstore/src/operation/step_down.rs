@@ -43,7 +43,7 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, monitor: Arc<Mon
         if tick % TICKS_PER_PROBE == 0 {
             probe_all(&inner, &monitor);
         }
-        let reads = inner.prefetcher.pool().stats();
+        let reads = inner.loader.pool.stats();
         if inner.writer.overdue().max(reads.stalled) > inner.config.stall_timeout {
             monitor.disk_stalled();
         }

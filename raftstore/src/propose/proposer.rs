@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::region::{Epoch, RegionState};
+use neokv_engine::RowKeys;
 use neokv_engine::simulation::Place;
 use openraft::errors::{ClientWriteError, Fatal, ForwardReason, ForwardToLeader};
 use parking_lot::Mutex;
@@ -28,6 +29,7 @@ use crate::error::ProposeError;
 use crate::flow::{Credit, FlowControl};
 use crate::group::{self, Raft};
 use crate::level::ActiveLevel;
+use crate::loader::Loader;
 use crate::machine::{ApplyError, Outcome, StateMachine};
 use crate::metrics;
 use crate::overtaking::Overtaking;
@@ -81,6 +83,7 @@ pub(crate) struct ProposerParts<M: StateMachine> {
     pub(crate) clock: RegionClock,
     pub(crate) quota: QueueQuota,
     pub(crate) flow: Arc<FlowControl>,
+    pub(crate) loader: Arc<Loader>,
 }
 
 impl<M: StateMachine> CommandTraits<M::Command> for M {
@@ -186,13 +189,13 @@ impl<M: StateMachine> Proposer<M> {
         rounds: Rounds,
         parts: EvaluationParts<M>,
     ) {
-        let (engine, mut credit) = (parts.engine.clone(), Credit::default());
+        let mut credit = Credit::default();
         let (mut stamps, mut evaluations) = (Stamps::new(), Evaluations::new(parts));
         while let Some(bytes) = self.ready().await {
             if self.parts.published.sleep.is_asleep() {
                 Box::pin(group::wake_leader(&raft, &self.parts.published, self.timeout / 4)).await;
             }
-            let balance = match self.parts.flow.limit(&engine) {
+            let balance = match self.limit() {
                 Some(limit) => Box::pin(self.throttle(&mut credit, limit)).await,
                 None => Some(usize::MAX),
             };
@@ -201,6 +204,7 @@ impl<M: StateMachine> Proposer<M> {
             let round = if is_eager { None } else { rounds.next().await };
             let Some((epoch, draft, cost)) = self.cut(balance) else { continue };
             credit.spend(cost);
+            self.hint(&draft.commands);
             if self.is_evaluated(&mut evaluations, &draft) {
                 let state = (&mut evaluations, &mut stamps);
                 Box::pin(self.evaluate(&raft, state, (epoch, draft, round))).await;
@@ -220,6 +224,20 @@ impl<M: StateMachine> Proposer<M> {
             delay_at(Place::Stamped).await;
             Arc::clone(&self).offer_to_raft(raft.clone(), entry, offer).await;
         }
+    }
+
+    /// Has the rows of an entry looked up while it is on its way.
+    fn hint(&self, commands: &[M::Command]) {
+        if self.loader().wants_hints() {
+            let mut keys = RowKeys::default();
+            keys.reserve(commands.len());
+            commands.iter().for_each(|command| self.parts.machine.prefetch(command, &mut keys));
+            self.loader().pool.hint(keys.len(), |rows| *rows = keys);
+        }
+    }
+
+    pub(crate) fn loader(&self) -> &Loader {
+        &self.parts.loader
     }
 
     /// Waits until there is something to propose and the window has room; returns how many bytes

@@ -3,7 +3,7 @@
 //! What changes the Region itself (peers, splits, its end) is told in [`crate::operation`].
 
 pub(crate) mod compact;
-mod prefetch;
+mod debt;
 mod reads;
 mod sleep;
 mod status;
@@ -15,7 +15,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use neokv_encoding::region::{Descriptor, Epoch, RegionState, ReplicaState};
-use neokv_engine::{Engine, Prefetcher};
+use neokv_engine::Engine;
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::Fatal;
@@ -58,7 +58,6 @@ pub struct Region<M: StateMachine> {
     pub(crate) published: Arc<Published>,
     pub(crate) applier: Arc<Applier<M>>,
     pub(crate) proposer: Arc<Proposer<M>>,
-    pub(crate) prefetcher: Arc<Prefetcher>,
     pub(crate) reads: ReadRounds,
     pub(crate) snapshots: Arc<Snapshots<M>>,
     pub(crate) compacting: compact::Compacting,
@@ -189,7 +188,6 @@ impl<M: StateMachine> Region<M> {
     ) -> Result<oneshot::Receiver<SubmissionResult<M>>, ProposeError> {
         // One that has left this store serves nothing, but gives the commands back.
         let submitted = if self.published.serving() || self.shape.is_removed() {
-            self.prefetch_commands(&commands);
             self.proposer.submit(epoch, commands, caller)
         } else {
             Err(self.refusal(self.not_serving()))

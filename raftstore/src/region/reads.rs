@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use neokv_encoding::hlc;
 use neokv_encoding::region::{Epoch, RegionState};
-use neokv_engine::{BudgetedRead, CachedRead, Read, ReadBudget};
+use neokv_engine::{BudgetedRead, CachedRead, DryRead, Read, ReadBudget};
 use tokio::time::Instant;
 
 use super::Region;
@@ -268,6 +268,19 @@ impl<M: StateMachine> Region<M> {
     ) -> Result<T, ReadError> {
         let read = self.engine.budgeted_read(budget);
         let result = work(&read, self.instant(point));
+        self.confirm(point).map(|()| result)
+    }
+
+    /// Like [`read_budgeted`](Self::read_budgeted), for a thread of the read pool.
+    #[doc(hidden)]
+    pub fn read_on_pool<T>(
+        &self,
+        point: &ReadPoint,
+        budget: ReadBudget,
+        work: impl FnOnce(DryRead<'_>, u64) -> T,
+    ) -> Result<T, ReadError> {
+        let read = DryRead::new(&self.engine, budget).for_reply();
+        let result = work(read, self.instant(point));
         self.confirm(point).map(|()| result)
     }
 

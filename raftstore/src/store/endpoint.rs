@@ -280,7 +280,10 @@ impl<M: StateMachine> Handler<M> {
             if region.installs.load(Ordering::Acquire) > 0 {
                 return Err(self.refused(&"the replica is installing a snapshot"));
             }
-            region.prefetch_entries(&request.entries);
+            let loader = region.proposer.loader();
+            if loader.wants_hints() {
+                region.applier.hint(loader, &request.entries);
+            }
         }
         let answer = if message.kind == MessageKind::Heartbeat && request.entries.is_empty() {
             *region.heartbeat_at.lock() = Some(Instant::now());
@@ -288,7 +291,7 @@ impl<M: StateMachine> Handler<M> {
         } else {
             raft.append_entries(request).await.map_err(|error| self.refused(&error))?
         };
-        Ok(wire::append_answer_out(&answer))
+        Ok(wire::append_answer_out(&answer, region.debt_percent()))
     }
 
     /// openraft answers a heartbeat only after all earlier appends are synced, so a slow disk here

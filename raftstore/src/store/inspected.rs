@@ -24,7 +24,7 @@ impl<M: StateMachine> Inspected for Inner<M> {
     }
 
     fn read_pool(&self) -> &neokv_engine::read_pool::ReadPool {
-        self.prefetcher.pool()
+        &self.loader.pool
     }
 
     fn flow_stats(&self) -> crate::flow::FlowStats {

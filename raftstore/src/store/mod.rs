@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use neokv_encoding::region::{Descriptor, ReplicaState};
+use neokv_engine::Engine;
 use neokv_engine::read_pool::ReadPool;
-use neokv_engine::{Engine, Prefetcher};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::{Handle, Runtime};
 use tokio::time::Instant;
@@ -38,6 +38,7 @@ use crate::evaluator::Evaluator;
 use crate::flow::FlowControl;
 use crate::group::Periods;
 use crate::inspection::Sessions;
+use crate::loader::Loader;
 use crate::log::writer::WriterParts;
 use crate::log::{LogWriter, TailBudget};
 use crate::machine::StateMachine;
@@ -90,7 +91,7 @@ pub(crate) struct Inner<M: StateMachine> {
     confirmations: Arc<Confirmations>,
     pub(crate) space: Arc<SpaceAlarm>,
     pool: ApplyPool,
-    pub(crate) prefetcher: Arc<Prefetcher>,
+    pub(crate) loader: Arc<Loader>,
     pub(crate) receiver: Arc<Receiver>,
     sending: Arc<SendLimits>,
     pub(crate) digesting: DigestLimits,
@@ -169,7 +170,13 @@ impl<M: StateMachine> Store<M> {
     #[doc(hidden)]
     #[inline]
     pub fn read_pool(&self) -> &ReadPool {
-        self.0.prefetcher.pool()
+        &self.0.loader.pool
+    }
+
+    /// What brings the rows of commands into memory.
+    #[doc(hidden)]
+    pub fn loader(&self) -> &Loader {
+        &self.0.loader
     }
 
     /// The admission controller.
@@ -239,13 +246,13 @@ impl<M: StateMachine> Store<M> {
             self.0.engine.cancel_compactions();
         }
         let (pool, writer) = (self.0.pool.clone(), self.0.writer.clone());
-        let (fence, prefetcher) = (self.0.config.fence.clone(), Arc::clone(&self.0.prefetcher));
+        let (fence, loader) = (self.0.config.fence.clone(), Arc::clone(&self.0.loader));
         let runtime = self.0.runtime.lock().take();
         let threads = crate::blocking::spawn_blocking(move || {
             pool.stop();
             writer.stop();
             fence.as_deref().into_iter().for_each(disk_work::save_marks);
-            prefetcher.stop();
+            loader.pool.stop();
             // Waited for: its tasks hold the engine, and a process must not exit while another
             // thread closes it.
             if let Some(runtime) = runtime {
@@ -293,7 +300,7 @@ impl<M: StateMachine> Inner<M> {
         let space = space_alarm(&directory);
         let writer = writer(&engine, &config, &space)?;
         let (runtime, handle) = runtime(&config)?;
-        let (pool, prefetcher) = apply_threads(&engine, &config)?;
+        let (pool, loader) = apply_threads(&engine, &config)?;
         let sending = SendLimits::new(&config);
         // Both save messages between stores, and both need time to pass by itself.
         let (rounds, periods) = if config.stands_alone || config.execution == Execution::Stepped {
@@ -332,7 +339,7 @@ impl<M: StateMachine> Inner<M> {
             transport,
             space,
             pool,
-            prefetcher: Arc::new(prefetcher),
+            loader: Arc::new(loader),
             rounds,
             evaluator: Arc::default(),
             changes: Arc::default(),
@@ -350,12 +357,14 @@ impl<M: StateMachine> Drop for Inner<M> {
 }
 
 /// The threads that apply entries, and those that load their rows.
-fn apply_threads(engine: &Engine, config: &Config) -> Result<(ApplyPool, Prefetcher), StoreError> {
+fn apply_threads(engine: &Engine, config: &Config) -> Result<(ApplyPool, Loader), StoreError> {
+    let loader =
+        |threads| Loader { pool: ReadPool::new(engine, threads), level: config.level.clone() };
     if config.is_single_threaded() {
-        return Ok((ApplyPool::inline(engine, config.apply_bytes), Prefetcher::new(engine, 0)));
+        return Ok((ApplyPool::inline(engine, config.apply_bytes), loader(0)));
     }
     let pool = ApplyPool::start(config.apply_threads, engine, config.apply_bytes)?;
-    Ok((pool, Prefetcher::new(engine, ReadPool::MAX_THREADS)))
+    Ok((pool, loader(ReadPool::MAX_THREADS)))
 }
 
 /// The runtime of the groups: one of their own, or the caller's.

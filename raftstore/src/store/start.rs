@@ -201,6 +201,7 @@ impl<M: StateMachine> Inner<M> {
             clock: applier.parts().clock.clone(),
             quota: self.quota.clone(),
             flow: Arc::clone(&self.flow),
+            loader: Arc::clone(&self.loader),
         };
         let sender = Sender {
             transport: Arc::clone(&self.transport),
@@ -220,7 +221,6 @@ impl<M: StateMachine> Inner<M> {
             published,
             applier,
             proposer: Proposer::new(parts, config),
-            prefetcher: Arc::clone(&self.prefetcher),
             reads,
             snapshots: Arc::new(snapshots),
             compacting: Default::default(),
@@ -255,9 +255,8 @@ impl<M: StateMachine> Inner<M> {
         let (applier, snapshots) = (Arc::clone(&region.applier), Arc::clone(&region.snapshots));
         let lane = self.pool.lane(id).with_short_here(config.stands_alone);
         let writer = self.writer.clone();
-        let (prefetcher, level) = (Arc::clone(&self.prefetcher), config.level.clone());
         let adapter = Adapter::new(applier, snapshots, writer, lane, Some(alive))
-            .with_preloader(Preloader::new(prefetcher, level, Arc::clone(&region.log)));
+            .with_preloader(Preloader::new(Arc::clone(&self.loader), Arc::clone(&region.log)));
         let links = PeerConnections {
             sender: region.sender.clone(),
             sending: Arc::clone(&self.sending),

@@ -9,6 +9,7 @@
 //!   append          vote · optional previous log id · optional committed log id
 //!                   · count u32 · count × bytes (entry)
 //!   append answer   0 success | 1 partial · optional log id | 2 conflict | 3 higher vote · vote
+//!                   | 4 success · debt in percent u8 (from format level 7 on)
 //!   vote request    vote · optional last log id · transfer u8
 //!   vote answer     vote · granted u8 · optional last log id
 //!                   · optional conf_ver u64 (see VoteAnswer)
@@ -281,9 +282,13 @@ pub(crate) fn append_in(body: Bytes) -> Result<AppendEntriesRequest<TypeConfig>>
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-pub(crate) fn append_answer_out(answer: &AppendEntriesResponse<TypeConfig>) -> Bytes {
+pub(crate) fn append_answer_out(
+    answer: &AppendEntriesResponse<TypeConfig>,
+    debt_percent: u8,
+) -> Bytes {
     let mut out = Writer::new();
     match answer {
+        AppendEntriesResponse::Success if debt_percent > 0 => out.u8(4).u8(debt_percent),
         AppendEntriesResponse::Success => out.u8(0),
         AppendEntriesResponse::PartialSuccess(id) => out.u8(1).log_id(id.as_ref()),
         AppendEntriesResponse::Conflict => out.u8(2),
@@ -292,17 +297,19 @@ pub(crate) fn append_answer_out(answer: &AppendEntriesResponse<TypeConfig>) -> B
     out.finish()
 }
 
-pub(crate) fn append_answer_in(body: Bytes) -> Result<AppendEntriesResponse<TypeConfig>> {
+pub(crate) fn append_answer_in(body: Bytes) -> Result<(AppendEntriesResponse<TypeConfig>, u8)> {
     let mut from = Reader::new(body)?;
-    let answer = match from.u8()? {
-        0 => AppendEntriesResponse::Success,
+    let kind = from.u8()?;
+    let answer = match kind {
+        0 | 4 => AppendEntriesResponse::Success,
         1 => AppendEntriesResponse::PartialSuccess(from.log_id()?),
         2 => AppendEntriesResponse::Conflict,
         3 => AppendEntriesResponse::HigherVote(from.vote()?),
         other => return Err(garbled(format!("unknown append response type {other}"))),
     };
+    let debt_percent = if kind == 4 { from.u8()? } else { 0 };
     from.finish()?;
-    Ok(answer)
+    Ok((answer, debt_percent))
 }
 
 pub(crate) fn vote_out(request: &VoteRequest<TypeConfig>) -> Bytes {
@@ -477,8 +484,11 @@ mod tests {
             AppendEntriesResponse::Conflict,
             AppendEntriesResponse::HigherVote(vote(8)),
         ] {
-            assert_eq!(append_answer_in(append_answer_out(&answer)).unwrap(), answer);
+            assert_eq!(append_answer_in(append_answer_out(&answer, 0)).unwrap(), (answer, 0));
         }
+        let indebted = append_answer_out(&AppendEntriesResponse::Success, 37);
+        assert_eq!(indebted[..], [1, 4, 37]);
+        assert_eq!(append_answer_in(indebted).unwrap(), (AppendEntriesResponse::Success, 37));
         let answer = VoteResponse::new(vote(1), Some(log_id(1, 2)), true);
         for unlisted in [None, Some(7)] {
             let answer = VoteAnswer { vote: answer.clone(), unlisted };
@@ -526,7 +536,7 @@ mod tests {
         assert!(refused(|request| request.leader_commit = Some(log_id(1, u64::MAX))));
         assert!(refused(|request| request.entries[1].log_id = log_id(3, u64::MAX)));
         let answer = AppendEntriesResponse::PartialSuccess(Some(log_id(1, u64::MAX)));
-        assert!(append_answer_in(append_answer_out(&answer)).is_err());
+        assert!(append_answer_in(append_answer_out(&answer, 0)).is_err());
     }
 
     proptest! {

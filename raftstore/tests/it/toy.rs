@@ -14,7 +14,7 @@ use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::slot_of;
 use neokv_engine::read_pool::Load;
 use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read};
-use neokv_raftstore::loads::Loads;
+use neokv_raftstore::loader::{Plan, Run};
 use neokv_raftstore::{ApplyContext, ApplyError, Leadership, Outcome, Stamp, StateMachine};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -271,8 +271,9 @@ impl StateMachine for Toy {
         Ok(outcomes)
     }
 
-    fn add_loads(&self, command: &Command, loads: &mut Loads<'_>) {
-        loads.add(self.load_hook.get().map(|hook| hook(*command)));
+    fn add_loads(&self, command: &Command, plan: &mut Plan<'_>) {
+        let (load, key) = (self.load_hook.get().map(|hook| hook(*command)), 0);
+        plan.add(Default::default(), move |_, _| Some(Run { key, command: key, load: load? }));
     }
 
     fn ranges(&self, descriptor: &Descriptor) -> Vec<(Family, KeyRange)> {

@@ -352,7 +352,10 @@ impl Pipeline {
             let exchange = &mut self.exchange;
             let mut attempt = immediate::read_immediately(exchange.reader(call, how));
             if matches!(attempt, Attempt::Missed) {
-                attempt = Box::pin(immediate::read_after_load(exchange.reader(call, how))).await?;
+                let user = exchange.session.shared_user();
+                let loading =
+                    immediate::read_after_load(exchange.reader(call, how), user.as_deref());
+                attempt = Box::pin(loading).await?;
             }
             match attempt {
                 Attempt::Ran(result) => {

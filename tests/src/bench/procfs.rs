@@ -42,6 +42,11 @@ pub fn written_bytes(server: &Server) -> io::Result<u64> {
     understood(server, "io", |text| number_behind(text, "write_bytes:"))
 }
 
+/// Bytes that the process has read from files, cached or not.
+pub fn read_bytes(server: &Server) -> io::Result<u64> {
+    understood(server, "io", |text| number_behind(text, "rchar:"))
+}
+
 /// Bytes that the process handed to the disk, once it writes no more.
 pub fn written_at_rest(server: &Server) -> io::Result<u64> {
     let deadline = Instant::now() + PATIENCE;

@@ -2,8 +2,9 @@
 //! that have begun are those that overlap.
 
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use neokv_tests::bench::procfs::read_bytes;
 use neokv_tests::client::Connection;
 use neokv_tests::cluster::{Cluster, Node, Options};
 use neokv_tests::process::{Server, built_binary};
@@ -118,6 +119,64 @@ fn cached_writes_whose_loads_only_compute_are_not_refused() {
         let reply = receive(client, 1).concat();
         assert!(!reply.contains("the disk"), "{reply}");
     }
+}
+
+/// A server whose caches cannot keep the field `large` of the hash `h`, which has 2 MiB.
+fn cold_with_a_large_field() -> (SlowDisk, Server, Connection) {
+    let disk = SlowDisk::new().unwrap();
+    let mut server =
+        Server::neokv_under(&disk.environment(), &["--block-cache=1mb", PATIENT]).unwrap();
+    let large: String = std::iter::repeat_with(fastrand::alphanumeric).take(2 << 20).collect();
+    assert_eq!(ask(&mut server.connect().unwrap(), &format!("HSET h large {large} n 0")), "2");
+    server.terminate().unwrap();
+    server.restart().unwrap();
+    resume(&disk);
+    let connection = server.connect().unwrap();
+    (disk, server, connection)
+}
+
+#[test]
+fn a_large_row_is_read_once_for_each_read() {
+    let (_disk, server, mut connection) = cold_with_a_large_field();
+    let before = read_bytes(&server).unwrap();
+    send(&mut connection, vec!["HEXISTS h large".to_owned(); 40]);
+    assert_eq!(receive(&mut connection, 40), ["1"; 40]);
+    let times = (read_bytes(&server).unwrap() - before) / (2 << 20);
+    assert!(times < 50, "{times}");
+}
+
+#[test]
+fn scripts_do_not_load_a_large_row_that_they_never_read() {
+    let (_disk, server, mut connection) = cold_with_a_large_field();
+    let before = read_bytes(&server).unwrap();
+    for count in 1..=100 {
+        send(&mut connection, ["EVAL return(redis.call('HINCRBY',KEYS[1],'n',1)) 1 h".into()]);
+        assert_eq!(receive(&mut connection, 1), [count.to_string()]);
+    }
+    let times = (read_bytes(&server).unwrap() - before) / (2 << 20);
+    assert!(times < 10, "{times}");
+}
+
+#[test]
+fn a_blocking_command_waits_for_the_disk_as_long_as_any_other() {
+    let (disk, _server, mut connection) = cold("--write-timeout=1900ms");
+    hang(&disk);
+    let began = Instant::now();
+    assert!(ask(&mut connection, "BRPOP s1 1").contains("BUSY the disk"));
+    assert!(began.elapsed() >= Duration::from_secs(2), "{:?}", began.elapsed());
+    resume(&disk);
+}
+
+#[test]
+fn nothing_is_loaded_for_commands_that_the_user_may_not_run() {
+    let (disk, _server, mut connection) = cold(PATIENT);
+    assert_eq!(ask(&mut connection, "ACL SETUSER u on >p ~s* +@all"), "OK");
+    assert_eq!(ask(&mut connection, "AUTH u p"), "OK");
+    let (before, denied) = (disk.reads().unwrap(), (0..100).map(|at| format!("HGETALL h{at}")));
+    send(&mut connection, ["GET s500".to_owned()].into_iter().chain(denied));
+    assert!(receive(&mut connection, 101)[1..].iter().all(|reply| reply.contains("NOPERM")));
+    let reads = disk.reads().unwrap() - before;
+    assert!(reads < 30, "{reads}");
 }
 
 fn doctor(server: &Server) -> (bool, String) {

@@ -1,7 +1,8 @@
 //! What the loads of a command bring into memory.
 
+use neokv_engine::read_pool::Purpose;
 use neokv_engine::{Engine, Options};
-use neokv_raftstore::loads::Loads;
+use neokv_raftstore::loader::Plan;
 
 use crate::command::table;
 use crate::machine::loads::{NOW, add_call};
@@ -32,12 +33,13 @@ fn reopen(bench: &mut Bench) {
     bench.view().key_count().unwrap();
 }
 
-/// Runs the loads of a command, and returns how many could run at once in each step.
-fn load(bench: &Bench, line: &str) -> Vec<usize> {
-    let (args, mut steps) = (words(line), Vec::new());
-    let mut loads = Loads::new(&bench.engine, bench.now_ms, bench.level);
-    add_call(&mut loads, (bench.namespace, table::find(&args).unwrap().1, &args), NOW);
-    let mut loads = loads.into_list();
+/// Runs the loads of commands, and returns how many could run at once in each step.
+fn load(bench: &Bench, lines: &str) -> Vec<usize> {
+    let mut plan = Plan::new(&bench.engine, bench.now_ms, bench.level);
+    for args in lines.split(',').map(words) {
+        add_call(&mut plan, (bench.namespace, table::find(&args).unwrap().1, &args), NOW);
+    }
+    let (mut loads, mut steps) = (plan.into_loads(Purpose::Advance, None), Vec::new());
     while !loads.is_empty() {
         steps.push(loads.len());
         loads = loads.into_iter().flat_map(|load| load.run(&bench.engine)).collect();
@@ -72,7 +74,10 @@ fn after_its_loads_a_command_reads_no_file() {
     assert!(load(&bench, "SET s1 new").is_empty());
     let fields: String = (20..40).map(|at| format!(" f{}", at * 50)).collect();
     let steps = load(&bench, &format!("HDEL hash{fields}"));
-    assert!(matches!(steps[..], [1, 8..=16]), "{steps:?}");
+    assert!(matches!(steps[..], [1, 1, 8..=16]), "{steps:?}");
+    let pipeline = "ZADD zset 1 m1,ZADD zset 1 m1,ZREM zset m2,ZREM zset m3,LPOP list,LPOP list";
+    assert_eq!(load(&bench, pipeline)[..2], [2, 2], "each record once, then one run per key");
+    assert_eq!(load(&bench, pipeline), [2, 2], "equal commands share a run");
     assert!(bench.run("HLEN hash").contains("2001"), "a dry run writes nothing");
 }
 
@@ -86,4 +91,10 @@ fn the_elements_of_a_new_collection_are_not_looked_up() {
     });
     assert!(one > 0);
     assert_eq!(many, one);
+}
+
+#[test]
+fn a_batch_of_new_keys_takes_one_load() {
+    let lines = Vec::from_iter((0..200).map(|at| format!("SET new{at} value")));
+    assert_eq!(load(&Bench::new(), &lines.join(",")), [1]);
 }

@@ -12,12 +12,31 @@ use crate::machine::StateMachine;
 use crate::propose::queue::Queue;
 
 impl<M: StateMachine> Proposer<M> {
+    /// The rate at which the Region's writes are admitted, if there is a limit.
+    #[inline]
+    pub(super) fn limit(&self) -> Option<Limit> {
+        let quorum =
+            self.parts.published.follower_debts.of_quorum(|| self.parts.shape.descriptor());
+        self.parts.flow.limit(self.loader().pool.engine(), quorum)
+    }
+
+    /// Sheds load while the task waits for entries that an overloaded store is slow to apply.
+    pub(super) fn shed_behind_window(&self) {
+        let mut queue = self.queue.lock();
+        if !queue.is_empty() && !self.window.is_open(queue.bytes()) && self.limit().is_some() {
+            let shed = self.arbitrate(&mut queue, 0);
+            drop(queue);
+            self.refuse_shed(shed);
+        }
+    }
+
     /// Returns the credit for the next entry. If there is too little, it sleeps and returns `None`.
     pub(super) async fn throttle(&self, credit: &mut Credit, limit: Limit) -> Option<usize> {
         let now = Instant::now();
         let share = self.parts.flow.share(self.parts.region, limit, now);
         let (balance, needed, shed) = {
             let mut queue = self.queue.lock();
+            queue.keep_half_closed();
             let wanted = queue.bytes().min(self.limits.entry_bytes);
             let saved = credit.refill(now, share, wanted);
             let balance = if limit.rate == 0 { 0 } else { saved };

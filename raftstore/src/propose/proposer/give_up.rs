@@ -34,6 +34,7 @@ impl<M: StateMachine> Proposer<M> {
         if self.window.in_flight() > 0 {
             // A command that takes long to apply is no outage.
             if self.in_flight.is_applying() {
+                self.shed_behind_window();
                 let Some(earlier) = now.checked_sub(self.apply_grace) else { return };
                 now = earlier;
             }

@@ -5,7 +5,8 @@ use std::sync::{OnceLock, Weak};
 use neokv_encoding::family::Family;
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::SlotRange;
-use neokv_engine::KeyRange;
+use neokv_engine::read_pool::ReadPool;
+use neokv_engine::{Engine, KeyRange};
 
 use super::*;
 use crate::flow::{Cause, Limit};
@@ -59,7 +60,10 @@ fn proposer() -> Arc<Proposer<Weights>> {
     config.entry_bytes = 100;
     let start = StartPoint { term: 0, index: 0, clock: 0, sole: true };
     let descriptor = testing::descriptor(1, SlotRange::ALL);
+    // Nothing is written to it, so its directory need not last.
+    let engine = Engine::open(tempfile::tempdir().unwrap().path(), &Default::default()).unwrap();
     let parts = ProposerParts {
+        loader: Arc::new(Loader { pool: ReadPool::new(&engine, 0), level: config.level.clone() }),
         region: 1,
         machine: Arc::default(),
         published: Arc::new(Published::new(start, |_| {})),
@@ -277,5 +281,36 @@ async fn large_writes_survive_a_slow_command_and_a_stream_of_small_ones() {
     for expected in [1, 200] {
         drop(submit_as(&proposer, 0, 1));
         assert_eq!(next_entry(&proposer, usize::MAX), [expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_throttled_write_is_dropped_only_if_its_client_may_have_timed_out() {
+    let (proposer, mut credit, began) = (proposer(), Credit::default(), Instant::now());
+    let [half_closed, timed_out] = [1, 2].map(|weight| {
+        let caller = Caller::default().of_tenant(0);
+        drop(proposer.submit(epoch(), vec![weight], Some(&caller)));
+        caller
+    });
+    for (caller, until) in [(half_closed, Caller::GRACE / 2), (timed_out, Caller::GRACE)] {
+        caller.leave();
+        while began.elapsed() <= until {
+            proposer.throttle(&mut credit, Limit { rate: 0, cause: Cause::WriteBehind }).await;
+        }
+    }
+    assert_eq!(next_entry(&proposer, usize::MAX), [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_behind_a_full_window_get_busy_only_under_overload() {
+    let proposer = proposer();
+    proposer.window.proposed(proposer.window.limit());
+    let mut client = submit_as(&proposer, 0, 1);
+    for (debt, expected) in [(0, None), (50, Some(ProposeError::Busy { region: 1, waiting: 1 }))] {
+        proposer.parts.flow.set_expiry_debt(Duration::ZERO, debt);
+        proposer.shed_behind_window();
+        tokio::time::advance(proposer.timeout / 2).await;
+        proposer.shed_behind_window();
+        assert_eq!(client.try_recv().ok(), expected.map(Err));
     }
 }

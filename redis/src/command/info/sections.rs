@@ -468,7 +468,7 @@ mod tests {
     fn a_stop_of_writes_does_not_look_like_no_limit() {
         assert!(text(&Facts::default(), "neokv").contains("cause:none\r\nwrite_limit_rate:0\r\n"));
         let limit = Some(Limit { rate: 0, cause: Cause::WriteBehind });
-        let throttled = [1, 2, 4].map(Duration::from_millis);
+        let throttled = [1, 2, 4, 0].map(Duration::from_millis);
         let mut out = Lines(String::new());
         flow(&FlowStats { limit, throttled, ..FlowStats::default() }, &mut out);
         assert!(out.0.contains("write-behind\r\nwrite_limit_rate:1\r\nwrites_throttled_ms:7\r\n"));

@@ -205,8 +205,14 @@ async fn attempt(
         Replica::Here(region) => {
             let place = (region, to.descriptor.epoch);
             let interrupt = tracking::interrupted(writer.link, writer.session);
-            let attempt =
-                park::attempt(writer.context, place, statement, &mut terms, interrupt).await;
+            let attempt = park::attempt(
+                writer.context,
+                place,
+                statement,
+                (&mut terms, Default::default()),
+                interrupt,
+            )
+            .await;
             blocked.has_parked = terms.is_resumed;
             return attempt;
         }

@@ -7,21 +7,26 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::Either;
+use neokv_commands::machine::loads::add_request;
+use neokv_engine::read_pool::Purpose;
 use neokv_raftstore::Attachments;
 use neokv_raftstore::{Caller, ProposeError};
 use neokv_resp::Reply;
 use tokio::time::Instant;
 
 use super::read_only;
+use super::state::Writer;
 use crate::command::acl::check::ScriptUser;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
 use crate::rpc::Requester;
 use crate::server::admission::dispatch::Call;
+use crate::server::connection::link::CloseReason;
 use crate::server::remote::Origin;
 use crate::server::responder::Outcome;
 use crate::server::routing::Access;
 use crate::server::routing::destination::{Destination, WriteOutcome};
+use crate::server::routing::refusals;
 use crate::server::{Context, ServerLimits};
 use crate::session::Session;
 
@@ -63,12 +68,14 @@ pub struct Write {
     pub slots: Vec<u16>,
     /// Its reply, once there is one.
     pub answer: Option<WriteAnswer>,
+    /// Whether an earlier round has loaded its rows.
+    pub is_loaded: bool,
 }
 
 impl Write {
     /// A write that is not routed yet.
     pub fn new(call: Call, access: Access) -> Write {
-        Write { call, access, slot: 0, slots: Vec::new(), answer: None }
+        Write { call, access, slot: 0, slots: Vec::new(), answer: None, is_loaded: false }
     }
 }
 
@@ -236,6 +243,37 @@ impl WritesInOrder {
     /// The commands that have neither taken effect nor been refused.
     pub(crate) fn open(&self) -> impl Iterator<Item = &LogCommand> {
         self.open.iter().map(|(_, command)| command)
+    }
+
+    /// Loads the writes that this store will run, each once however many rounds it takes. The inner
+    /// error is the reply to all writes.
+    pub(super) async fn load(
+        &mut self,
+        writer: &mut Writer<'_>,
+        groups: &[Group],
+    ) -> Result<Result<(), Reply>, CloseReason> {
+        let (began, mut planned) = (Instant::now(), Vec::new());
+        let turn = (writer.context.keyspace(writer.session), Purpose::Advance);
+        let loading = writer.loaded.wait(writer.context, turn, |plan| {
+            planned.clear();
+            let here = groups.iter().filter(|group| !group.destination.is_elsewhere());
+            for (place, command) in here.flat_map(|it| it.places.iter().zip(&it.commands)) {
+                if !plan.is_full() && self.writes.get(*place).is_some_and(|it| !it.is_loaded) {
+                    add_request(plan, command);
+                    planned.push(*place);
+                }
+            }
+        });
+        let loaded = writer.link.while_open(loading).await?;
+        for place in planned {
+            if let Some(write) = self.writes.get_mut(place) {
+                write.is_loaded = true;
+            }
+        }
+        if began.elapsed() >= Caller::GRACE && writer.link.has_closed() {
+            return Ok(Err(refusals::abandoned()));
+        }
+        Ok(loaded.map_err(|error| error.reply()))
     }
 
     /// Takes the open commands out, in order.

@@ -15,6 +15,7 @@ use neokv_raftstore::{Done, ProposeError, Region};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::loads::Loaded;
 use crate::budget;
 use crate::command::declare::keys::keys;
 use crate::evaluate::{End, Waiter};
@@ -40,7 +41,7 @@ pub(crate) async fn attempt<I>(
     context: &Context,
     (region, epoch): (&Arc<Region<RedisMachine>>, Epoch),
     statement: &mut Statement,
-    terms: &mut WaitTerms,
+    (terms, mut loaded): (&mut WaitTerms, Loaded),
     interrupt: impl Future<Output = I>,
 ) -> Attempt<I> {
     let owner = context.services.databases.owner(statement.namespace);
@@ -61,7 +62,7 @@ pub(crate) async fn attempt<I>(
         return Attempt::Served { reply: error.reply(), waited: false };
     }
     let commands = vec![command];
-    if let Err(error) = super::loads::of_requests(context, statement.namespace, &commands).await {
+    if let Err(error) = loaded.requests(context, statement.namespace, &commands).await {
         let refused = Attempt::Served { reply: error.reply(), waited: false };
         return if takes && !is_resumed { refused } else { Attempt::Retry };
     }

@@ -8,7 +8,7 @@
 //!             └─ Blocking ─────────────────────────────────┴────► blocking pool, a few at a time
 //! ```
 //!
-//! A read that misses memory here waits for [`loads`], and tries once more.
+//! A read that misses memory here waits for [`loads`]. Unless it finishes there, it tries again.
 //!
 //! A Region with several voters asks its majority before it permits a read. The connection waits
 //! for the permission before it waits for a place on the blocking pool, so a Region without its
@@ -143,7 +143,9 @@ impl Reader<'_> {
         if self.mode != ReadMode::Blocking {
             let mut ran = read.run(self.mode, context, self.handler, self.request.args);
             if ran.as_ref().is_ok_and(|ran| ran.needs_disk) {
-                self.load(Purpose::Miss, &following()).await?;
+                if let Some(result) = self.load(&read, Purpose::Miss, &following()).await? {
+                    return Ok(Outcome::Reply(result));
+                }
                 ran = read.run(self.mode, context, self.handler, self.request.args);
             }
             let Ran { outcome, rows, .. } =
@@ -159,10 +161,16 @@ impl Reader<'_> {
 
     async fn load(
         &mut self,
+        read: &RegionRead,
         purpose: Purpose,
         following: &[(&'static Command, &Args)],
-    ) -> Result<(), Failed> {
-        Box::pin(loads::of_read(self.link, self.loaded, &self.request, purpose, following)).await
+    ) -> Result<Option<CommandResult>, Failed> {
+        let Request { context, call, args, .. } = &self.request;
+        let loading = self.loaded.read(context, (read, call.command, args), purpose, |add| {
+            following.iter().for_each(|(command, args)| add(command, args));
+        });
+        let loaded = Box::pin(self.link.while_open(loading)).await?;
+        Ok(loaded.map_err(|error| NoRoute::Refused(error.reply()))?)
     }
 
     /// Waits until Regions have answered, and notes how long they took if they refused.
@@ -180,7 +188,7 @@ impl Reader<'_> {
     /// Reads one Region on the blocking pool.
     async fn read_blocking(&mut self, mut read: RegionRead) -> Result<Outcome, Failed> {
         if loads::in_advance(self.request.context) {
-            self.load(Purpose::Advance, &[]).await?;
+            self.load(&read, Purpose::Advance, &[]).await?;
         }
         let _permit = permit(self.link, &self.request).await?;
         // Time has passed since the Region permitted the read, so the read sees newer rows, and

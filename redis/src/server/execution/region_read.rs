@@ -6,7 +6,9 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use neokv_commands::machine::loads::NOW;
 use neokv_encoding::region::{Descriptor, Epoch};
+use neokv_engine::read_pool::Load;
 use neokv_engine::simulation::{self, Place};
 use neokv_engine::{Read, ReadBudget};
 use neokv_raftstore::delay_at;
@@ -50,6 +52,13 @@ pub struct Ran {
     pub has_missed: bool,
     /// Whether it has no outcome because a row is not in memory.
     pub needs_disk: bool,
+}
+
+/// The result of a handler that ran on the read pool, before it is checked and counted.
+pub(crate) struct Finished {
+    outcome: CommandResult,
+    lookups: Lookups,
+    expired_by_ms: u64,
 }
 
 impl RegionRead {
@@ -163,6 +172,40 @@ impl RegionRead {
         })?;
         context.services.admin.keyspace.add(&lookups);
         self.found_expired(context, args, expired.into_inner()).map(|()| outcome)
+    }
+
+    /// Runs a handler on the read pool. Without a result, it returns the loads of further rows.
+    pub(crate) fn run_on_pool(
+        &self,
+        context: &Context,
+        handler: ReadHandler,
+        args: &Args,
+    ) -> Result<Finished, Vec<Load>> {
+        let own = context.services.tenants().cursors(self.namespace);
+        let cursors = own.as_deref().unwrap_or(&context.cursors);
+        let ran = self.region.read_on_pool(&self.point, NOW, |read, now| {
+            let (expired, lookups) = (AtomicU64::new(0), Lookups::default());
+            let view = self.view(context, cursors, &read, now);
+            let outcome = handler(&view.noting(&expired).counting(&lookups), args);
+            match read.is_exact() {
+                true => Ok(Finished { outcome, lookups, expired_by_ms: expired.into_inner() }),
+                false => Err(read.finish()),
+            }
+        });
+        // If the Region has changed, the next attempt finds that too.
+        ran.unwrap_or(Err(Vec::new()))
+    }
+
+    /// The outcome of a read that has finished on the pool, if it counts.
+    pub(crate) fn accept(
+        &self,
+        context: &Context,
+        args: &Args,
+        ran: Finished,
+    ) -> Option<CommandResult> {
+        self.found_expired(context, args, ran.expired_by_ms).ok()?;
+        context.services.admin.keyspace.add(&ran.lookups);
+        Some(ran.outcome)
     }
 
     /// Checks a read for which keys have expired by this deadline, if it is not 0, and has them

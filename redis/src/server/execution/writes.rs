@@ -132,10 +132,7 @@ async fn round(
     let mut groups = groups(writer, writes, is_last, spent);
     writes.attach_requesters(writer.session, &mut groups);
     if loads::in_advance(writer.context)
-        && let here = led_here(&groups)
-        && let namespace = writer.context.keyspace(writer.session)
-        && let Err(reply) =
-            Box::pin(loads::of_writes(writer.link, writer.loaded, namespace, &here)).await?
+        && let Err(reply) = Box::pin(writes.load(writer, &groups)).await?
     {
         let places = groups.into_iter().flat_map(|group| group.places);
         places.for_each(|place| writes.answer(place, WriteAnswer::Rejected(reply.clone())));
@@ -153,12 +150,6 @@ async fn round(
         }
     }
     Ok((!is_progress).then(|| began.elapsed()))
-}
-
-/// The commands that this store will run.
-fn led_here(groups: &[Group]) -> Vec<&[LogCommand]> {
-    let here = groups.iter().filter(|group| !group.destination.is_elsewhere());
-    here.map(|group| &group.commands[..]).collect()
 }
 
 /// Gives the Regions a moment to change, after a round without progress. Returns the time since

@@ -252,7 +252,7 @@ async fn read(
     let permitted = RegionRead::permitted(region(context, id)?, epoch, origin).await?;
     let mut seeds = SplitMix64::new(head.seed);
     let (mut replies, mut bytes) = (Vec::new(), 0);
-    let mut loaded = Loaded::default();
+    let mut loaded = Loaded::of_forwarded_reads(context);
     for at in 0..arrived.len() {
         let read = permitted.clone().of(0, seeds.next_u64());
         let outcome = read_one(context, read, (arrived, at), &mut loaded).await?;
@@ -290,11 +290,14 @@ async fn read_one(
         _ => loads::in_advance(context).then_some(Purpose::Advance),
     };
     if let Some(purpose) = purpose {
-        let calls = all.iter().skip(at).take(loaded.window(at));
-        let calls: Vec<_> = calls.flat_map(LogCommand::calls).collect();
-        let loading = loads::of_forwarded(context, (read.namespace, purpose), &calls, loaded);
-        if let Err(error) = loading.await {
-            return Ok(Err(error));
+        let count = if (at as u64) < loaded.until { 0 } else { loads::LOOK_AHEAD };
+        loaded.until = loaded.until.max((at + 1 + count) as u64);
+        let loading = loaded.read(context, (&read, command, args), purpose, |add| {
+            let following = all.iter().skip(at + 1).take(count).flat_map(LogCommand::calls);
+            following.for_each(|(command, args)| add(command, args));
+        });
+        if let Some(outcome) = loading.await.transpose() {
+            return Ok(outcome.flatten());
         }
         if let Some(outcome) = try_memory().transpose()?.and_then(|ran| ran.outcome) {
             return Ok(outcome);
@@ -319,7 +322,8 @@ async fn read_snapshot(
 ) -> Result<Outcomes, Refusal> {
     let origin = Origin { namespace, protocol, is_proxied: false, is_readonly: false };
     let region = region(context, id)?;
-    if let Err(error) = loads::of_requests(context, namespace, &requests).await {
+    let mut loaded = Loaded::of_forwarded_writes(context);
+    if let Err(error) = loaded.requests(context, namespace, &requests).await {
         return Ok(vec![Some(error.reply()); requests.len()]);
     }
     let replies = read_only::run_here(
@@ -340,8 +344,9 @@ async fn block(
     mut terms: WaitTerms,
 ) -> Result<Unencoded, Refusal> {
     let (region, never) = (led_region(context, head)?, std::future::pending::<()>);
+    let terms = (&mut terms, Loaded::of_forwarded_writes(context));
     let attempt =
-        park::attempt(context, (&region, head.epoch), &mut statement, &mut terms, never()).await;
+        park::attempt(context, (&region, head.epoch), &mut statement, terms, never()).await;
     if matches!(attempt, Attempt::Ready) {
         let context = Arc::downgrade(context);
         tokio::spawn(park::pass_on(context, head.region, statement.clone(), never()));
@@ -366,7 +371,8 @@ async fn write(
         Ok(share) => share,
         Err(error) => return Ok(vec![Some(error.reply()); arrived.len()]),
     };
-    if region.is_serving() && loads::of_requests(context, head.namespace, &arrived).await.is_err() {
+    let mut loaded = Loaded::of_forwarded_writes(context);
+    if region.is_serving() && loaded.requests(context, head.namespace, &arrived).await.is_err() {
         // Not an error reply, which would end the attempts to put back a popped element.
         return Err(Refusal::Busy(arrived.iter().map(LogCommand::weight).sum()));
     }

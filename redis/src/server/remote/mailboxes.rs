@@ -14,6 +14,7 @@ use super::requests;
 use crate::machine::Statement;
 use crate::rpc::{Head, Leave, PollWaiters, Refusal, WaitEnd, WaitEnds};
 use crate::server::Context;
+use crate::server::execution::loads::Loaded;
 use crate::server::execution::park;
 
 /// The sessions of all proxies, by id.
@@ -53,7 +54,8 @@ impl Mailboxes {
         mailbox.state.lock().waiters.insert(token, sender);
         task::spawn(async move {
             let (place, left) = ((&region, head.epoch), client.changed());
-            let attempt = park::attempt(&context, place, &mut statement, &mut terms, left).await;
+            let terms = (&mut terms, Loaded::of_forwarded_writes(&context));
+            let attempt = park::attempt(&context, place, &mut statement, terms, left).await;
             let is_woken = matches!(attempt, Attempt::Ready);
             if !matches!(attempt, Attempt::Interrupted(_)) {
                 let end = requests::encode_end(&attempt, &statement.args, head.protocol);

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 use neokv_encoding::family::Family;
 use tempfile::TempDir;
 
-use super::*;
-use crate::{Durability, Options};
+use crate::fetch::fetch;
+use crate::{Durability, Engine, Options, Prefetcher, RowKeys};
 
 const ROWS: u16 = 2000;
 
@@ -106,7 +106,7 @@ fn after_the_stop_nothing_holds_the_directory_or_starts_a_thread() {
     prefetcher.submit_with(ROWS.into(), name_all);
     prefetcher.stop();
     prefetcher.submit_with(ROWS.into(), |_| unreachable!());
-    assert_eq!(prefetcher.pool().stats().queued, 0);
+    assert!(format!("{prefetcher:?}").contains("queued: 0,"));
     drop((prefetcher, engine));
     Engine::open(dir.path(), &Options::default()).unwrap();
 }
