@@ -30,14 +30,43 @@ const MAX_IDLE_WAL_BYTES: u64 = 16 << 20;
 pub struct ReclaimState {
     /// RocksDB's last sequence number when the previous pass started.
     sequence: Option<u64>,
-    /// Whether that pass compacted something, so that the next one may find more.
-    has_compacted: bool,
+    /// If that pass compacted something, so that the next may find more: a mark among the readers.
+    compacted_at: Option<u64>,
 }
 
 /// A file, and how many of its bytes count as dead.
 struct Sample<'f> {
     file: &'f SstFile,
     dead_bytes: u64,
+}
+
+impl Sample<'_> {
+    /// Summed over files, it is negative if less than a third of their bytes are dead.
+    fn gain(&self) -> i128 {
+        3 * i128::from(self.dead_bytes) - i128::from(self.file.bytes)
+    }
+}
+
+/// One key of each file in order, with the gain of all files up to it.
+struct RunningSums<'f>(Vec<(&'f [u8], i128)>);
+
+impl<'f> RunningSums<'f> {
+    fn new(samples: &[Sample<'f>], key: fn(&SstFile) -> &[u8]) -> RunningSums<'f> {
+        let mut sums: Vec<_> = samples.iter().map(|it| (key(it.file), it.gain())).collect();
+        sums.sort_unstable();
+        let mut sum = 0;
+        for (_, gain) in &mut sums {
+            sum += *gain;
+            *gain = sum;
+        }
+        RunningSums(sums)
+    }
+
+    /// The gain of the files whose key is before some bound.
+    fn sum(&self, is_before: impl Fn(&[u8]) -> bool) -> i128 {
+        let (before, _) = self.0.split_at(self.0.partition_point(|(key, _)| is_before(key)));
+        before.last().map_or(0, |(_, sum)| *sum)
+    }
 }
 
 impl Engine {
@@ -54,9 +83,14 @@ impl Engine {
         let is_idle = std::mem::replace(&mut state.sequence, sequence) == sequence;
         if is_idle && self.wal_file_bytes() > MAX_IDLE_WAL_BYTES {
             self.flush()?;
-        } else if is_idle && !state.has_compacted {
+        } else if is_idle && state.compacted_at.is_none() {
             return Ok(0);
         }
+        // A long reader, such as a backup, has kept its rows through that pass, and would again.
+        if state.compacted_at.is_some_and(|mark| !self.0.readers.left_before(mark)) {
+            return Ok(0);
+        }
+        let mark = self.0.readers.mark();
         let (files, mut compacted) = (self.sst_files()?, 0);
         for family in Family::DATA.into_iter().chain([Family::RaftLog]) {
             let of_family = files.iter().filter(|file| file.family == family);
@@ -66,7 +100,7 @@ impl Engine {
                 compacted += 1;
             }
         }
-        state.has_compacted = compacted > 0;
+        state.compacted_at = (compacted > 0).then_some(mark);
         Ok(compacted)
     }
 
@@ -102,13 +136,11 @@ fn dead_ranges(samples: &[Sample<'_>]) -> Vec<KeyRange> {
     if samples.iter().map(|sample| sample.dead_bytes).sum::<u64>() < MIN_DEAD_BYTES {
         return Vec::new();
     }
+    let by_first = RunningSums::new(samples, |file| &file.first);
+    let by_last = RunningSums::new(samples, |file| &file.last);
+    // The files that overlap one begin before its end, and do not end before its beginning.
     let is_worth_it = |file: &&SstFile| {
-        let overlapping = samples
-            .iter()
-            .filter(|other| other.file.first <= file.last && file.first <= other.file.last);
-        let (dead, all) = overlapping
-            .fold((0, 0), |(dead, all), other| (dead + other.dead_bytes, all + other.file.bytes));
-        dead * 3 >= all
+        by_first.sum(|first| *first <= *file.last) >= by_last.sum(|last| *last < *file.first)
     };
     let dead = samples.iter().filter(|sample| sample.dead_bytes > 0).map(|sample| sample.file);
     let mut files: Vec<&SstFile> = dead.filter(is_worth_it).collect();
@@ -122,4 +154,32 @@ fn dead_ranges(samples: &[Sample<'_>]) -> Vec<KeyRange> {
         }
     }
     ranges
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_weighed_with_exactly_those_that_overlap_it() {
+        let file = |first: u8, last: u8, bytes: u64| SstFile {
+            name: String::new(),
+            family: Family::Metadata,
+            level: 0,
+            bytes: bytes * MIN_DEAD_BYTES,
+            entries: 0,
+            first: vec![first],
+            last: vec![last],
+            sequence: 0,
+        };
+        let dead = file(3, 5, 1);
+        let is_compacted_beside = |live: SstFile| {
+            let dead = Sample { file: &dead, dead_bytes: dead.bytes };
+            !dead_ranges(&[Sample { file: &live, dead_bytes: 0 }, dead]).is_empty()
+        };
+        for (first, last) in (0..9).flat_map(|first| (first..9).map(move |last| (first, last))) {
+            assert!(is_compacted_beside(file(first, last, 2)));
+            assert_eq!(is_compacted_beside(file(first, last, 3)), last < 3 || first > 5);
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use neokv_encoding::family::Family;
 use neokv_encoding::metadata::{Header, KeyType};
 use neokv_engine::reclaim::ReclaimState;
-use neokv_engine::{Durability, Engine, KeyRange};
+use neokv_engine::{Durability, Engine, FrozenEngine, KeyRange};
 
 use crate::log_bytes::Random;
 use crate::support::{del, open, put, set_clock, user};
@@ -63,4 +63,19 @@ fn a_collection_is_reclaimed_once_it_is_deleted() {
     assert_eq!(engine.reclaim(&mut ReclaimState::default()).unwrap(), 0);
     del(&engine, &user("large"));
     assert!(reclaim(&engine) < 100_000);
+}
+
+#[test]
+fn rows_that_a_snapshot_keeps_are_not_rewritten_again_and_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    load(&engine, Family::Metadata, key);
+    let (snapshot, state) = (FrozenEngine::new(&engine), &mut ReclaimState::default());
+    let range = KeyRange::new(key(0), key(ROWS));
+    engine.delete_range(Family::Metadata, &range, Durability::Synced).unwrap();
+    assert_eq!([(); 3].map(|()| engine.reclaim(state).unwrap()), [1, 0, 0]);
+    drop(snapshot);
+    engine.reclaim(state).unwrap();
+    engine.wait_for_background_work().unwrap();
+    assert!(engine.sst_files().unwrap().iter().all(|file| file.bytes < 100_000));
 }
