@@ -85,10 +85,16 @@ impl<M: StateMachine> Region<M> {
     /// Asks a peer until it has its digest, or there is a reason why it has none. One that fails
     /// its probes, or has not answered for as long as an election takes, is down.
     async fn digest_of(&self, peer: &Peer, index: u64) -> ReplicaDigest {
-        let mut answered = Instant::now();
-        let mut backoff = Backoff::exponential(SHORTEST_PAUSE, LONGEST_PAUSE)
-            .within(self.config.catch_up_timeout);
+        let began = Instant::now();
+        let (mut answered, mut timeout) = (began, self.config.catch_up_timeout);
+        let mut backoff = Backoff::exponential(SHORTEST_PAUSE, LONGEST_PAUSE);
         loop {
+            // A Region may have any size, so peers get twice the time that the leader needs.
+            let own = self.digests.answer(index, self.published.applied_index());
+            if own == DigestAnswer::Underway && self.is_serving() {
+                let needed = began.elapsed() + LONGEST_PAUSE;
+                timeout = self.config.catch_up_timeout.saturating_add(2 * needed);
+            }
             let answer = self.ask_digest(peer, index).await;
             if answer.is_ok() {
                 answered = Instant::now();
@@ -103,7 +109,8 @@ impl<M: StateMachine> Region<M> {
                 Ok(DigestAnswer::Underway) => ReplicaDigest::Unfinished,
                 Err(error) => ReplicaDigest::Unreachable { why: error.to_string() },
             };
-            let can_answer = !is_down && self.published.stopped().is_none();
+            let can_answer =
+                !is_down && began.elapsed() < timeout && self.published.stopped().is_none();
             let Some(pause) = backoff.next().filter(|_| can_answer) else { return found };
             tokio::time::sleep(pause).await;
         }
@@ -152,11 +159,15 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, interval: Durati
         };
         let Some(region) = next else { continue };
         (last, began) = (region.id, Instant::now());
-        if let Err(error) = region.check_consistency().await {
+        let found = region.check_consistency().await.inspect_err(|error| {
             tracing::debug!(region = last, %error, "failed to run the consistency check");
-        }
+        });
         drop(region);
-        tokio::time::sleep((began.elapsed() * REST).min(interval)).await;
+        // Time spent waiting for a digest that never came was no work.
+        let has_digest = |(_, it): &(Peer, ReplicaDigest)| matches!(it, ReplicaDigest::Digest(_));
+        let was_work = found.is_ok_and(|found| found.replicas.iter().all(has_digest));
+        let rest = began.elapsed() * REST;
+        tokio::time::sleep(if was_work { rest } else { rest.min(interval) }).await;
     }
 }
 

@@ -116,9 +116,10 @@ async fn send_files(
         let _place = place;
         source.export(dir.path(), &pace, &mut |file| queue_file(&finished, file))
     }));
-    let mut number = 0u32;
+    let (mut number, mut previous) = (0u32, 0);
     while let Some(file) = files.recv().await {
-        send_file(link, session, number, file).await?;
+        let unsynced = std::mem::replace(&mut previous, file.bytes);
+        send_file(link, session, number, file, unsynced).await?;
         number += 1;
     }
     // The channel is closed: the export has ended, with a manifest or an error.
@@ -141,12 +142,13 @@ fn queue_file(to: &mpsc::Sender<RangeFile>, file: RangeFile) -> Result<(), Store
     if sent { Ok(()) } else { Err(StoreError::Snapshot { region: 0, why: why() }) }
 }
 
-/// Sends one file in chunks and deletes it.
+/// Sends one file in chunks and deletes it. `unsynced` is the size of the file before it.
 async fn send_file(
     link: &Link,
     session: u64,
     number: u32,
     file: RangeFile,
+    mut unsynced: u64,
 ) -> Result<(), SendError> {
     let path = file.path;
     let mut open = blocking({
@@ -167,7 +169,10 @@ async fn send_file(
             break;
         }
         let body = Writer::new().u64(session).u32(number).u64(offset).bytes(&chunk).finish();
-        link.ask(MessageKind::SnapshotChunk, body).await?;
+        // The receiver syncs the previous file before it answers the first chunk of this one.
+        let work = body.len() as u64 + std::mem::take(&mut unsynced);
+        let timeout = link.config().answer_timeout(usize::try_from(work).unwrap_or(usize::MAX));
+        link.ask_within(MessageKind::SnapshotChunk, body, timeout).await?;
         offset += chunk.len() as u64;
     }
     Ok(blocking(move || std::fs::remove_file(path)).await??)

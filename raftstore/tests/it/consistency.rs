@@ -128,6 +128,20 @@ async fn a_replica_that_has_not_got_to_the_entry_is_no_difference() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_check_waits_for_as_long_as_the_rows_take_to_read() {
+    let cluster = Cluster::new(|config| {
+        config.catch_up_timeout = Duration::ZERO;
+        config.snapshot_bytes_per_second = std::num::NonZeroU64::new(100);
+    });
+    let cluster = cluster.await;
+    let rows: Vec<Command> = (0..8).map(|key| Command::Add(key, 1)).collect();
+    cluster.leader(0).await.write(&rows).await.unwrap();
+    let found = compare(&cluster).await;
+    assert_eq!(digests(&found), (vec![1, 2, 3], 1), "{found:?}");
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn replicas_are_compared_again_and_again() {
     let often = |config: &mut neokv_raftstore::Config| {
         config.consistency_interval = Some(Duration::from_millis(1));
