@@ -37,6 +37,11 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const TEMPORARY: [&str; 5] = ["TRYAGAIN", "BUSY ", "CLUSTERDOWN", THROTTLED, "ERR outcome unknown"];
 const THROTTLED: &str = "THROTTLED";
 
+/// Whether an error comes from a quota or from flow control. Such a target is slow, not stalled.
+fn is_pushback(why: &str) -> bool {
+    why.starts_with(THROTTLED) || why.starts_with("BUSY Region")
+}
+
 /// The reply to RENAME if an earlier attempt took effect, or if the key has expired meanwhile.
 const RENAMED: &str = "ERR no such key";
 
@@ -283,7 +288,7 @@ impl<'a> Sender<'a> {
             let Round { again, kept: more, failure: (address, why) } = self.round(batch, open)?;
             kept += more;
             let Some(first) = again.first() else { return Ok(kept) };
-            if again.len() < before || why.starts_with(THROTTLED) {
+            if again.len() < before || is_pushback(&why) {
                 stalled = None;
             } else if stalled.get_or_insert_with(Instant::now).elapsed() >= self.stores.timeout {
                 return Err(refused(address, &first.key, &why, AGAIN));

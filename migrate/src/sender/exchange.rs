@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use neokv_resp::client::Value;
 
-use super::{AGAIN, RETRY_INTERVAL, Sender, TEMPORARY, THROTTLED};
+use super::{AGAIN, RETRY_INTERVAL, Sender, TEMPORARY, is_pushback};
 use crate::error::{ErrorKind, MigrateError};
 use crate::redis;
 
@@ -29,7 +29,7 @@ impl Sender<'_> {
             let Some((place, why)) = self.attempt(requests, &mut replies)? else {
                 return Ok(replies.into_values().collect());
             };
-            if replies.len() > before || why.starts_with(THROTTLED) {
+            if replies.len() > before || is_pushback(&why) {
                 stalled = None;
             } else if stalled.get_or_insert_with(Instant::now).elapsed() >= patience {
                 let what = "the target does not answer";

@@ -77,6 +77,7 @@ pub fn write_refused(topology: &dyn Topology, slot: u16, error: &ProposeError) -
     match error {
         ProposeError::NotLeader { leader, .. } => moved(topology, slot, *leader),
         ProposeError::NotReady { .. } => Reply::error(format!("TRYAGAIN {error}")),
+        // `neoctl import` waits without a limit after "BUSY Region".
         ProposeError::Busy { .. } => {
             Reply::error(format!("BUSY {error}; its leader's disk or quorum does not keep up"))
         }
