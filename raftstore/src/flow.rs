@@ -29,6 +29,9 @@ const MAX_RATE: u64 = 256 << 20;
 /// Bytes per second at 100%. It is not zero, because other stores' leaders may cause the backlog.
 const MIN_RATE: u64 = 1 << 20;
 
+/// The debt of expiry goes on to 4 KiB/s, because a short script can create many deadlines.
+pub const MAX_EXPIRY_PERCENT: u64 = 200;
+
 /// Longer than the way from a proposal to apply, so that the writes in flight still find room.
 const HORIZON: Duration = Duration::from_millis(150);
 
@@ -106,7 +109,7 @@ impl FlowControl {
         FlowStats { limit: stats.limit.filter(|_| is_recent), ..stats }
     }
 
-    /// Reports the backlog of expired keys, and how much it should slow writes down, from 0 to 100.
+    /// Reports the backlog of expired keys, and how much it should slow writes down.
     pub fn set_expiry_debt(&self, lag: Duration, percent: u64) {
         self.stats.lock().0.expiry_lag = lag;
         self.expiry_percent.store(percent, Ordering::Relaxed);
@@ -162,11 +165,15 @@ struct Writers {
 }
 
 fn limit(debt: Debt, expiry_percent: u64, quorum_percent: u64) -> Option<Limit> {
+    // Write-behind has stopped, so the last of its room must stay free for entries in flight.
+    if debt.compaction_percent >= 100 && debt.dirty_bytes > debt.dirty_limit / 16 * 15 {
+        return Some(Limit { rate: 0, cause: Cause::Compaction });
+    }
     let rates = [
         dirty_rate(debt),
         debt_rate(debt.compaction_percent),
         debt_rate(expiry_percent),
-        debt_rate(quorum_percent),
+        debt_rate(quorum_percent.min(100)),
     ];
     if rates == [None; 4] {
         return None;
@@ -189,7 +196,7 @@ fn dirty_rate(Debt { dirty_bytes, dirty_trigger, dirty_limit, .. }: Debt) -> Opt
 fn debt_rate(percent: u64) -> Option<u64> {
     (percent > 0).then(|| {
         // In hundredths of a halving. Between two halvings the rate falls linearly.
-        let halvings = percent.min(100) * u64::from((MAX_RATE / MIN_RATE).ilog2());
+        let halvings = percent.min(MAX_EXPIRY_PERCENT) * u64::from((MAX_RATE / MIN_RATE).ilog2());
         (MAX_RATE >> (halvings / 100)) * (200 - halvings % 100) / 200
     })
 }
@@ -236,7 +243,9 @@ mod tests {
         assert_eq!(limit_at(54, 50, 25), Some((Cause::Compaction, 16)));
         assert_eq!(limit_at(54, 50, 100), Some((Cause::Expiry, 1)));
         assert_eq!(limit_at(64, 0, 0), Some((Cause::WriteBehind, 1)));
-        assert_eq!(limit_at(65, 100, 100), Some((Cause::WriteBehind, 0)));
+        assert_eq!(limit_at(65, 99, 100), Some((Cause::WriteBehind, 0)));
+        assert_eq!(limit_at(61, 100, 0), Some((Cause::Compaction, 0)));
+        assert_eq!(debt_rate(MAX_EXPIRY_PERCENT), Some(4 << 10));
         assert!((1..100).all(|percent| debt_rate(percent + 1) < debt_rate(percent)));
     }
 

@@ -6,6 +6,8 @@
 
 use std::time::Duration;
 
+use neokv_raftstore::flow::MAX_EXPIRY_PERCENT;
+
 use super::BATCH;
 
 /// The largest batch: as many keys as can be loaded ahead at once.
@@ -35,7 +37,7 @@ pub(super) struct Period {
 pub(super) struct Pace {
     /// Keys per round.
     pub(super) batch: usize,
-    /// For flow control, from 0 to 100.
+    /// For flow control, up to [`MAX_EXPIRY_PERCENT`].
     pub(super) debt_percent: u64,
     /// The deadlines that had been added and removed when the period began.
     counts: (u64, u64),
@@ -61,7 +63,7 @@ impl Pace {
         self.debt_percent = if !period.is_saturated {
             0
         } else if is_behind && is_losing && self.batch == MAX_BATCH {
-            (self.debt_percent + RISE_PERCENT).min(100)
+            (self.debt_percent + RISE_PERCENT).min(MAX_EXPIRY_PERCENT)
         } else {
             self.debt_percent.saturating_sub(FALL_PERCENT)
         };
@@ -89,8 +91,8 @@ mod tests {
         let pace = &mut Pace::default();
         assert_eq!(after(pace, 50, 10, 1000), (512, 0), "a mass expiry");
         assert_eq!(after(pace, 3, 2000, 1000), (4096, 0));
-        assert_eq!(after(pace, 50, 2000, 1000), (4096, 100));
-        assert_eq!(after(pace, 10, 900, 1000), (4096, 80));
+        assert_eq!(after(pace, 50, 2000, 1000), (4096, 200));
+        assert_eq!(after(pace, 10, 900, 1000), (4096, 180));
         assert_eq!(after(pace, 3, 2000, 0), (512, 0), "nothing can be removed");
     }
 }
