@@ -158,7 +158,9 @@ impl Shared {
         }
         let mut state = self.state.lock();
         while state.max_threads > 0 {
-            state.class(tenant).waking -= 1;
+            let class = state.class(tenant);
+            debug_assert!((1..=class.awake).contains(&class.waking), "a thread was not counted");
+            class.waking -= 1;
             while let Some(job) = state.class(tenant).queue.pop() {
                 self.run(&mut state, id, job);
             }

@@ -240,14 +240,15 @@ impl RowTable {
     /// The rows of a cut are in RocksDB. Returns those that were written again meanwhile.
     fn settle(&self, mut cut: Cut, readers: &Readers) -> Cut {
         // Before the mark: a survey either sees this, or holds the rows.
-        self.ranges.written_back.store(cut.at, Ordering::SeqCst);
+        let before = self.ranges.written_back.swap(cut.at, Ordering::SeqCst);
+        assert!(before <= cut.at, "write-behind has replaced rows with older ones");
         let (mark, needed) = (readers.mark(), self.needed());
         let round = self.leaving.lock().next_round();
         let rows = std::mem::take(&mut cut.rows);
         let mut left = Cut { rows: Vec::new(), bytes: 0, ..cut };
         let mut clean = Vec::with_capacity(rows.len());
         self.shards.at_places(rows, |shard, place| {
-            let Some(row) = shard.at(place.at) else { return };
+            let Some(row) = shard.at(place.at) else { unreachable!("a dirty row was evicted") };
             let freed = row.trim(&needed);
             if row.settle(cut.at) {
                 row.round = round;
