@@ -85,6 +85,9 @@ pub(crate) const FILE_BYTES: u64 = 32 << 20;
 /// The size of the level below level 0 in `metadata`, while the store is small.
 pub(crate) const BASE_LEVEL_BYTES: u64 = 512 << 20;
 
+/// From this limit on, background writes begin at 5% of it, and speed up while they use their rate.
+pub(crate) const MIN_TUNED_RATE: u64 = 2 << 30;
+
 /// What the families share.
 pub(crate) struct Shared {
     pub(crate) cache: Cache,
@@ -158,16 +161,22 @@ pub(crate) fn file_steps() -> EnvOptions {
 
 fn background_work(db: &mut rocksdb::Options, options: &Options) {
     db.set_max_background_jobs(i32::from(options.background_jobs.max(1)));
-    db.set_max_subcompactions(1);
+    // Only one compaction of level 0 runs at a time, so further threads must share it.
+    db.set_max_subcompactions(u32::from(options.background_jobs / 2).max(1));
     // Written pages go to the disk in small steps instead of in one burst that an fsync of the log
     // would wait behind.
     db.set_bytes_per_sync(u64_of(MIB));
     db.set_compaction_readahead_size(2 * MIB);
     // The limiter would mix the simulated clock with the real one of RocksDB's threads.
     if let Some(rate) = options.background_bytes_per_second.filter(|_| !simulation::is_active()) {
-        // Refilled ten times a second; a compaction gets every tenth turn even when flushes could
-        // use them all.
-        db.set_ratelimiter(i64::try_from(rate.get()).unwrap_or(i64::MAX), 100_000, 10);
+        // A compaction gets every tenth turn even when flushes could use them all.
+        let limit = i64::try_from(rate.get()).unwrap_or(i64::MAX);
+        if rate.get() >= MIN_TUNED_RATE {
+            // RocksDB adjusts the rate by 5% after 100 refills, so once a second.
+            db.set_auto_tuned_ratelimiter(limit, 10_000, 10);
+        } else {
+            db.set_ratelimiter(limit, 100_000, 10);
+        }
     }
 }
 

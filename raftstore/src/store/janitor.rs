@@ -23,6 +23,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use neokv_encoding::region::ReplicaState;
 use neokv_engine::Engine;
+use neokv_engine::debt::Debt;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
@@ -42,6 +43,8 @@ use crate::task;
 const WHILE_BEHIND: u64 = 2;
 /// The same while a follower gets a snapshot, and until it has caught up after that.
 const WHILE_FILLED: u64 = 16;
+/// The same while its rows gather for write-behind.
+const WHILE_DIRTY: u64 = 4;
 
 /// How often the deadlines of writes are checked.
 const TICK: Duration = Duration::from_millis(250);
@@ -129,10 +132,13 @@ impl<M: StateMachine> Inner<M> {
         let sizes: Vec<(u64, u64)> = regions.iter().map(|region| region.log.size()).collect();
         let total: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
         metrics::log_bytes(total);
-        let may_retain = self.may_retain(total);
         let are_replicated = regions.iter().any(|region| region.descriptor().peers.len() > 1);
         let limits = LogLimits::new(&self.config, are_replicated);
-        let mut tasks = Vec::new();
+        if dirty == DirtyRows::Drain && waits_for_write_behind(&sizes, &limits, self.engine.debt())
+        {
+            return;
+        }
+        let (may_retain, mut tasks) = (self.may_retain(total), Vec::new());
         for (number, purge) in purges(&sizes, &limits) {
             let Some(region) = regions.get(number) else { continue };
             // A snapshot that starts while the purge waits for the disk needs the log from here on.
@@ -213,6 +219,19 @@ impl LogLimits {
     }
 }
 
+/// Whether logs of so many bytes and entries wait for the next write-behind, and do not force one.
+///
+/// A forced one makes a small file, which costs compaction as much as a full one.
+fn waits_for_write_behind(sizes: &[(u64, u64)], limits: &LogLimits, debt: Debt) -> bool {
+    let total: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
+    let has_room = total / WHILE_DIRTY < limits.bytes
+        && sizes.iter().all(|(_, entries)| *entries <= limits.entries);
+    // Writes to few keys fill the log, but never a file.
+    let rows_gather = debt.dirty_bytes as u64 >= total / 3;
+    // At 100%, further files would make RocksDB stall the Raft log.
+    debt.compaction_percent >= 100 || (has_room && rows_gather)
+}
+
 /// What is to be purged of one log.
 #[derive(Debug, PartialEq, Eq)]
 struct Purge {
@@ -260,6 +279,18 @@ mod tests {
 
     fn purge(keep_bytes: u64, keep_entries: u64, times: u64) -> Purge {
         Purge { keep_bytes, keep_entries, times }
+    }
+
+    #[test]
+    fn a_purge_forces_no_small_file_while_a_full_one_gathers() {
+        let waits = |log, dirty_bytes, compaction_percent| {
+            let debt = Debt { dirty_bytes, compaction_percent, ..Debt::default() };
+            waits_for_write_behind(&[log], &LIMITS, debt)
+        };
+        assert!(waits((1100, 1), 600, 0));
+        assert!(!waits((1100, 1), 100, 0), "the same keys are written again");
+        assert!(!waits((4000, 1), 4000, 0) && !waits((1100, 101), 600, 0), "the log is too long");
+        assert!(waits((4000, 101), 0, 100));
     }
 
     #[test]

@@ -373,9 +373,10 @@ options! {
         "Maximum size of the write-ahead log that a restart has to replay. Above it the oldest \
          memtables are flushed.";
     background_io_limit: u64 = "background-io-limit", Storage,
-        Bytes { min: 0, max: 64 * GIB }, "128mb", "background-io-limit",
+        Bytes { min: 0, max: 64 * GIB }, "3gb", "background-io-limit",
         "Write rate limit for flushes and compactions, in bytes per second. Background write-back \
-         of dirty rows has a separate limit of the same size. 0 is unlimited.";
+         of dirty rows has a separate limit of the same size. From 2gb on, both use 5% of it until \
+         they need more. 0 is unlimited.";
 
     initial_regions: u16 = "initial-regions", Raft,
         Count { min: 1, max: 16_384 }, "1", "initial-regions",
@@ -385,8 +386,8 @@ options! {
         Bytes { min: 0, max: 1024 * GIB }, "0", "raft-log-bytes",
         "Maximum total size of the Raft logs of all Regions. Above it, the oldest applied entries \
          of the largest logs are purged, down to 50% of the limit (1/16 if no Region has \
-         followers). Entries that a follower still needs are kept while disk space allows. 0 uses \
-         25% of --write-buffer.";
+         followers). Entries that a follower still needs are kept while disk space allows, and \
+         those of dirty rows up to 4 times the limit. 0 uses 25% of --write-buffer.";
     raft_log_entries: u64 = "raft-log-entries", Raft,
         Count { min: 100, max: 100_000_000 }, "100000", "raft-log-entries",
         "Maximum number of Raft log entries per Region. The log is purged when either this limit \

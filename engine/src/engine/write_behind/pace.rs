@@ -11,6 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::super::Engine;
+use crate::families::MIN_TUNED_RATE;
 
 /// Bytes after which the pace is looked at.
 const STEP: usize = 256 << 10;
@@ -65,7 +66,8 @@ impl Pace<'_> {
         // A length of memory fits.
         self.moved += std::mem::take(&mut self.step) as u64;
         let Some(rate) = self.engine.options().background_bytes_per_second else { return };
-        let due = due(self.moved, rate);
+        // Like RocksDB, it uses 5% of a high limit until there is need for more.
+        let due = due(self.moved, rate) * if rate.get() >= MIN_TUNED_RATE { 20 } else { 1 };
         loop {
             let early = due.saturating_sub(self.begun.elapsed());
             if early.is_zero() || self.is_urgent() {
