@@ -85,7 +85,7 @@ pub(crate) const FILE_BYTES: u64 = 32 << 20;
 /// The size of the level below level 0 in `metadata`, while the store is small.
 pub(crate) const BASE_LEVEL_BYTES: u64 = 512 << 20;
 
-/// From this limit on, background writes begin at 5% of it, and speed up while they use their rate.
+/// From this limit on, the rate of background writes follows their demand, down to 5% of the limit.
 pub(crate) const MIN_TUNED_RATE: u64 = 2 << 30;
 
 /// What the families share.
