@@ -1,10 +1,10 @@
 //! The caller of a proposal, and the results that it gets back.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use neokv_encoding::region::Descriptor;
+use tokio::time::Instant;
 
 use crate::attachments::Attachments;
 
@@ -13,7 +13,7 @@ use crate::attachments::Attachments;
 /// A client that times out closes its connection and sends the write again. If the first copy still
 /// waits in the queue, it must not take effect as well.
 #[derive(Debug, Clone, Default)]
-pub struct Caller(Arc<AtomicBool>, Attachments, Option<u32>);
+pub struct Caller(Arc<OnceLock<Instant>>, Attachments, Option<u32>);
 
 impl Caller {
     /// How long a write may wait and still be proposed for a client that has left. A client may
@@ -22,12 +22,16 @@ impl Caller {
 
     /// The client has closed its connection, or the sending side of it.
     pub fn leave(&self) {
-        self.0.store(true, Ordering::Release);
+        self.0.get_or_init(Instant::now);
     }
 
     /// Whether [`leave`](Self::leave) was called.
     pub fn has_left(&self) -> bool {
-        self.0.load(Ordering::Acquire)
+        self.0.get().is_some()
+    }
+
+    pub(super) fn left_before(&self, time: Instant) -> bool {
+        self.0.get().is_some_and(|left| *left < time)
     }
 
     /// Puts the writes of this clone under flow control, in the share of a tenant. They may then

@@ -284,9 +284,10 @@ impl<C, R> Queue<C, R> {
     /// at once, as `nc` does. That is too early for a timeout, so it will not send them again.
     pub(super) fn keep_half_closed(&mut self) {
         for answer in self.waiting.iter_mut().map(|it| &mut it.answer) {
-            answer.is_kept |= answer.caller.as_ref().is_some_and(|(caller, since)| {
-                caller.has_left() && since.elapsed() < Caller::GRACE / 10
-            });
+            answer.is_kept |= answer
+                .caller
+                .as_ref()
+                .is_some_and(|(caller, since)| caller.left_before(*since + Caller::GRACE / 10));
         }
     }
 

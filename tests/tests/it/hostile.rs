@@ -11,7 +11,7 @@ use neokv_tests::bench::procfs;
 use neokv_tests::process::Server;
 
 use crate::length::short_or_long;
-use crate::support::{array, ask, check, info, neokv, noise, peak, resident, socket, until};
+use crate::support::{array, ask, check, info, neokv, noise, peak, resident, show, socket, until};
 
 const MB: u64 = 1 << 20;
 
@@ -25,6 +25,9 @@ fn answer(server: &Server, bytes: &[u8]) -> String {
     let _reset = stream.read_to_end(&mut reply);
     reply.escape_ascii().to_string()
 }
+
+/// For tests that write faster than a busy disk can follow, where the default would give BUSY.
+const PATIENT: &str = "--write-timeout=120s";
 
 /// Broken input, whose error Redis words.
 const BROKEN: &[&[u8]] = &[
@@ -217,7 +220,7 @@ fn a_client_beyond_its_output_limit_is_closed_and_others_are_not() {
 
 #[test]
 fn a_row_that_an_entry_rewrites_again_and_again_costs_bounded_memory() {
-    let server = neokv(&[]);
+    let server = neokv(&[PATIENT]);
     let mut c = server.connect().unwrap();
     check(&mut c, &[(&format!("SET k {}", "v".repeat(8 << 20)), "OK")]);
     let appends = "APPEND k x\r\n".repeat(100);
@@ -231,7 +234,7 @@ fn a_row_that_an_entry_rewrites_again_and_again_costs_bounded_memory() {
 fn small_commands_with_large_effects_cost_bounded_memory() {
     const STRINGS: u64 = 48;
     const MEMBERS: u64 = 64;
-    let server = neokv(&[]);
+    let server = neokv(&[PATIENT]);
     let mut c = server.connect().unwrap();
     // Not one member of 8 MB: RocksDB holds the first and the last key of each file in memory,
     // several times, so keys of that size would hide what the commands cost.
@@ -241,10 +244,16 @@ fn small_commands_with_large_effects_cost_bounded_memory() {
     for n in 0..STRINGS {
         check(&mut c, &[(&format!("SETRANGE k{n} {} x", 8 * MB - 1), &(8 * MB).to_string())]);
     }
-    let rewrites: String =
-        (0..STRINGS).map(|n| format!("SUNIONSTORE s{n} s\r\nINCR n\r\n")).collect();
-    let expected: String = (1..=STRINGS).map(|n| format!(r":{MEMBERS}\r\n:{n}\r\n")).collect();
-    let written = peak(&server, || assert_eq!(answer(&server, rewrites.as_bytes()), expected));
+    let written = peak(&server, || {
+        for n in 0..STRINGS {
+            c.queue(&["SUNIONSTORE", &format!("s{n}"), "s"]);
+            c.queue(&["INCR", "n"]);
+        }
+        c.flush().unwrap();
+        for expected in (1..=STRINGS).flat_map(|n| [MEMBERS, n]) {
+            assert_eq!(show(&c.receive().unwrap()), expected.to_string());
+        }
+    });
     // All of them in one write would be 1200 MB.
     assert!(written < 500 * MB, "{} MB to write {STRINGS} sets again", written / MB);
     check(&mut c, &[("DEL n", "1")]);

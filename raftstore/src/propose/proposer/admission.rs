@@ -24,6 +24,7 @@ impl<M: StateMachine> Proposer<M> {
     pub(super) fn shed_behind_window(&self) {
         let mut queue = self.queue.lock();
         if !queue.is_empty() && !self.window.is_open(queue.bytes()) && self.limit().is_some() {
+            queue.keep_half_closed();
             let shed = self.arbitrate(&mut queue, 0);
             drop(queue);
             self.refuse_shed(shed);

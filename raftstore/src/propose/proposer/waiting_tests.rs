@@ -294,6 +294,8 @@ async fn a_throttled_write_is_dropped_only_if_its_client_may_have_timed_out() {
     });
     for (caller, until) in [(half_closed, Caller::GRACE / 2), (timed_out, Caller::GRACE)] {
         caller.leave();
+        // The proposer may get no core, or wait for its window.
+        tokio::time::advance(Caller::GRACE / 4).await;
         while began.elapsed() <= until {
             proposer.throttle(&mut credit, Limit { rate: 0, cause: Cause::WriteBehind }).await;
         }
