@@ -18,7 +18,13 @@ const VALID_FOR: Duration = Duration::from_secs(1);
 /// The weight of a load in the moving averages is one in this many.
 const WINDOW: u32 = 64;
 
-/// The times of the loads that have read from files.
+/// What the loads in progress may hold together.
+const IN_FLIGHT_BYTES: u64 = 32 << 20;
+
+/// The average size follows faster than the times, because memory depends on it.
+const BYTES_WINDOW: u32 = 8;
+
+/// The times and sizes of the loads that have read from files.
 #[derive(Default)]
 pub(super) struct Gauge {
     pub(super) blocks: u64,
@@ -26,17 +32,21 @@ pub(super) struct Gauge {
     pub(super) wait: Duration,
     /// The same, of times that are cut at [`LONGEST`].
     bounded_wait: Duration,
+    /// The moving average per load.
+    bytes: u64,
     pub(super) measured_at: Option<Instant>,
 }
 
 impl Gauge {
     /// Adds a load that has read at least one block.
-    pub(super) fn record(&mut self, blocks: u64, time: Duration, now: Instant) {
+    pub(super) fn record(&mut self, blocks: u64, bytes: u64, time: Duration, now: Instant) {
         let sample = time / u32::try_from(blocks).unwrap_or(u32::MAX).max(1);
         let window = if self.is_current(now) { WINDOW } else { 1 };
         let add = |average: Duration, sample| (average * (window - 1) + sample) / window;
         self.wait = add(self.wait, sample);
         self.bounded_wait = add(self.bounded_wait, sample.min(LONGEST));
+        let window = u64::from(window.min(BYTES_WINDOW));
+        self.bytes = (self.bytes * (window - 1) + bytes) / window;
         self.blocks += blocks;
         self.measured_at = Some(now);
     }
@@ -44,6 +54,14 @@ impl Gauge {
     /// How many threads keep one core busy.
     pub(super) fn threads_per_core(&self) -> usize {
         (self.bounded_wait.subsec_micros() / WORK.subsec_micros()).max(1) as usize
+    }
+
+    /// Whether so many loads at once would hold too much memory. A row's size is unknown until it
+    /// is read, so recent loads stand for the next ones.
+    pub(super) fn is_too_many(&self, loads: usize) -> bool {
+        loads > 1
+            && self.bytes.saturating_mul(loads as u64) > IN_FLIGHT_BYTES
+            && self.is_current(Instant::now())
     }
 
     /// Whether reads are known to take microseconds.

@@ -149,7 +149,7 @@ fn a_request_is_judged_by_its_own_load_or_else_by_those_ahead() {
 #[test]
 fn a_slow_disk_gets_many_reads_at_once() {
     let (_dir, pool) = pool(ReadPool::MAX_THREADS);
-    pool.0.state.lock().gauge.record(1, Duration::from_micros(500), Instant::now());
+    pool.0.state.lock().gauge.record(1, 0, Duration::from_micros(500), Instant::now());
     let all = std::iter::repeat_n(Arc::new(Barrier::new(20)), 20);
     let loads = all.map(|all| load(move || _ = all.wait())).collect();
     let ended = submit(&pool, 0, loads).1.recv_timeout(Duration::from_secs(60));
@@ -160,11 +160,11 @@ fn a_slow_disk_gets_many_reads_at_once() {
 fn one_late_read_does_not_make_the_page_cache_slow() {
     let (mut gauge, now) = (Gauge::default(), Instant::now());
     assert!(!gauge.is_fast(now));
-    gauge.record(2, Duration::from_micros(20), now);
-    gauge.record(1, Duration::from_millis(100), now);
+    gauge.record(2, 0, Duration::from_micros(20), now);
+    gauge.record(1, 0, Duration::from_millis(100), now);
     assert_eq!((gauge.is_fast(now), gauge.threads_per_core()), (true, 1));
     assert!(!gauge.is_fast(now + Duration::from_secs(2)));
-    (0..500).for_each(|_| gauge.record(1, Duration::from_micros(500), now));
+    (0..500).for_each(|_| gauge.record(1, 0, Duration::from_micros(500), now));
     assert_eq!((gauge.is_fast(now), gauge.threads_per_core()), (false, 24));
 }
 
@@ -214,4 +214,24 @@ fn one_miss_does_not_pay_for_a_large_batch() {
     pool.engine().count_hits(u64::MAX);
     pool.remind(0);
     assert!(pool.loads_in_advance());
+}
+
+#[test]
+fn few_loads_run_at_once_while_rows_are_large() {
+    let (_dir, pool) = pool(64);
+    // A time in the future keeps the measurement current.
+    let later = Instant::now() + Duration::from_secs(600);
+    pool.0.state.lock().gauge.record(1, 15 << 20, Duration::from_millis(50), later);
+    let (row, (sender, copies)) = (Arc::new(()), mpsc::channel());
+    let reads = (0..40).map(|_| {
+        let (row, sender) = (Arc::downgrade(&row), sender.clone());
+        load(move || {
+            let _copy = row.upgrade();
+            std::thread::sleep(Duration::from_millis(5));
+            sender.send(row.strong_count() - 1).unwrap();
+        })
+    });
+    submit(&pool, 0, reads.collect());
+    let most = copies.iter().take(40).max().unwrap();
+    assert!(most <= 2, "{most}");
 }

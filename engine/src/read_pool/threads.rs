@@ -99,7 +99,8 @@ impl State {
 
     /// Whether a load of this tenant's class needs a thread, and the disk calls for one.
     fn needs_thread(&mut self, tenant: u32, cores: usize) -> bool {
-        let is_full = self.of_clients.awake + self.of_store.awake >= self.max_threads;
+        let awake = self.of_clients.awake + self.of_store.awake;
+        let is_full = awake >= self.max_threads || self.gauge.is_too_many(awake + 1);
         let wanted = cores * self.gauge.threads_per_core();
         let class = self.class(tenant);
         let is_overdue = || class.taken_at.is_some_and(|at| at.elapsed() > OVERDUE);
@@ -107,6 +108,12 @@ impl State {
         class.queue.len() > class.waking
             && (!is_full || class.awake == 0)
             && (class.awake < wanted || class.waking == 0 && is_overdue())
+    }
+
+    /// The next load for a thread that is awake. None if fewer threads should be.
+    fn next_job(&mut self, tenant: u32) -> Option<Job> {
+        let awake = self.class(tenant).awake;
+        if self.gauge.is_too_many(awake) { None } else { self.class(tenant).queue.pop() }
     }
 
     fn set_running(&mut self, id: u64, group: Option<&Arc<Group>>) {
@@ -161,7 +168,7 @@ impl Shared {
             let class = state.class(tenant);
             debug_assert!((1..=class.awake).contains(&class.waking), "a thread was not counted");
             class.waking -= 1;
-            while let Some(job) = state.class(tenant).queue.pop() {
+            while let Some(job) = state.next_job(tenant) {
                 self.run(&mut state, id, job);
             }
             let class = state.class(tenant);
@@ -189,7 +196,7 @@ impl Shared {
         state.set_running(id, Some(&group));
         self.wake(state, group.tenant);
         let (Load { work, is_first }, purpose) = (load, group.purpose);
-        let (more, blocks, wait) = MutexGuard::unlocked(state, || {
+        let (more, blocks, bytes, wait) = MutexGuard::unlocked(state, || {
             // A load that panics has only failed to bring rows into memory.
             let run = || catch_unwind(AssertUnwindSafe(|| work(&self.engine))).unwrap_or_default();
             let (before, bytes_before) = (blocks_read(), bytes_read());
@@ -205,11 +212,11 @@ impl Shared {
                 self.engine.0.health.has_large_rows.store(true, Ordering::Relaxed);
             }
             // Otherwise the group is dropped here, which may wake its caller.
-            ((!more.is_empty()).then_some((more, group)), blocks, wait)
+            ((!more.is_empty()).then_some((more, group)), blocks, bytes, wait)
         });
         state.set_running(id, None);
         if blocks > 0 && purpose != Purpose::Hint {
-            state.gauge.record(blocks, wait, Instant::now());
+            state.gauge.record(blocks, bytes, wait, Instant::now());
             state.missed_commands += u64::from(is_first && purpose != Purpose::Apply);
         }
         let credit = &self.engine.0.credit;
