@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use neokv_encoding::marker;
+use neokv_engine::permissions::KeepOwner;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -32,6 +33,9 @@ pub(crate) const JOURNAL: &str = "journal";
 
 /// The folder with the end of each history's archive.
 pub(crate) const TIPS: &str = "tips";
+
+/// The folder of the locks.
+pub(crate) const LOCKS: &str = "locks";
 
 /// One file in a folder of a location.
 #[derive(Clone, Debug)]
@@ -58,6 +62,7 @@ pub struct Location {
     store: Arc<dyn ObjectStore>,
     /// `None` for a bucket.
     dir: Option<PathBuf>,
+    owner: Option<KeepOwner>,
     runtime: Runtime,
 }
 
@@ -85,7 +90,8 @@ impl Location {
             Some(dir) => directory(dir, access).map_err(|why| failed(text.into(), &*why))?,
             None => bucket(text)?,
         };
-        Ok(Location { name: text.into(), store, dir, runtime })
+        let owner = dir.as_deref().map(KeepOwner::of);
+        Ok(Location { name: text.into(), store, dir, owner, runtime })
     }
 
     /// Whether reading a file is a download.
@@ -141,7 +147,17 @@ impl Location {
     /// Writes a file durably. Readers see all of it or nothing.
     pub(crate) fn put(&self, path: &str, bytes: Vec<u8>) -> Result<(), BackupError> {
         let written = self.runtime.block_on(self.store.put(&Path::from(path), bytes.into()));
-        written.map(drop).map_err(|error| self.failed(path, &error))
+        written.map_err(|error| self.failed(path, &error))?;
+        // Pruning may be the first to take a lock, and so create that folder.
+        self.give_to_owner(if path.starts_with(LOCKS) { LOCKS } else { path });
+        Ok(())
+    }
+
+    /// Keeps what root has written usable for the owner of the directory.
+    pub(crate) fn give_to_owner(&self, path: &str) {
+        if let Some(owner) = &self.owner {
+            owner.apply(path);
+        }
     }
 
     /// Deletes files of a folder. One that is gone already is no error.
@@ -231,10 +247,12 @@ fn directory(dir: &std::path::Path, access: Access) -> Result<Arc<dyn ObjectStor
                 format!("it is in the data directory {store}, and would be lost with it").into()
             );
         }
+        let owner = KeepOwner::of(dir);
         let of_archive = [JOURNAL, TIPS].into_iter().filter(|_| access == Access::Archive);
-        for folder in [DATA, MANIFESTS].into_iter().chain(of_archive) {
+        for folder in [DATA, MANIFESTS, LOCKS].into_iter().chain(of_archive) {
             // A backup holds every key of every namespace.
             DirBuilder::new().recursive(true).mode(0o700).create(dir.join(folder))?;
+            owner.apply(folder);
         }
         for parent in [dir, &dir.join("..")] {
             std::fs::File::open(parent)?.sync_all()?;

@@ -15,11 +15,10 @@ use object_store::path::Path;
 use tokio::task::JoinHandle;
 
 use crate::error::{BackupError, ErrorKind};
-use crate::location::{Location, Object};
+use crate::location::{LOCKS, Location, Object};
 use crate::now_ms;
 use crate::progress::{self, Progress};
 
-const LOCKS: &str = "locks";
 const CREATE: &str = "create-";
 const PRUNE: &str = "prune-";
 

@@ -6,6 +6,7 @@ use neokv_encoding::audit::{Actor, Record};
 use neokv_encoding::backup::rows;
 use neokv_encoding::catalog::LEVEL;
 use neokv_encoding::hlc;
+use neokv_engine::permissions::KeepOwner;
 use neokv_engine::staging::Staging;
 use neokv_engine::{Durability, Engine, EngineError, Options};
 use neokv_redis::node::deployment::establish_restored;
@@ -35,6 +36,7 @@ pub fn restore(
     _: &dyn WritePermit,
 ) -> Result<(), BackupError> {
     let failed = |error| failed(dir, error);
+    let _owner = KeepOwner::of(dir);
     let staging = Staging::begin(dir).map_err(failed)?;
     let engine = Engine::open(&staging.path(), &engine_options()).map_err(failed)?;
     // Files arrive in any order, so rows look like orphans until their metadata is there.

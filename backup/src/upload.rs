@@ -68,6 +68,7 @@ impl<'l> Uploader<'l> {
         {
             let written = self.location.join(task).transpose();
             written.map_err(|error| self.location.failed(&data_path(&file), &error))?;
+            self.location.give_to_owner(&data_path(&file));
             self.written += file.size;
             self.present.insert(data_name(&file), file.size);
         }

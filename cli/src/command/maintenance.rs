@@ -7,6 +7,7 @@
 use std::path::Path;
 
 use neokv_encoding::family::Family;
+use neokv_engine::permissions::{KeepOwner, restrict_umask};
 use neokv_engine::{Engine, EngineError, KeyRange, Options};
 use neokv_inspect::InspectError;
 use neokv_inspect::online::Maintenance;
@@ -69,7 +70,7 @@ fn run(
             session.maintain(Maintenance::Compact(*family, KeyRange::all()))
         })?;
     } else {
-        let engine = claim(&args.target.dir, &token)?;
+        let (_owner, engine) = claim(&args.target.dir, &token)?;
         let done = engine.flush().and_then(|()| {
             families.try_for_each(|family| engine.compact(*family, &KeyRange::all()))
         });
@@ -80,12 +81,14 @@ fn run(
 }
 
 /// Opens the directory of a stopped store for writing. The caller has seen that it holds one.
-pub(super) fn claim(dir: &Path, _: &WriteToken) -> Result<Engine, CliError> {
-    neokv_engine::permissions::restrict_umask(dir);
-    Engine::open(dir, &Options::default()).map_err(|source| match source {
+pub(super) fn claim(dir: &Path, _: &WriteToken) -> Result<(KeepOwner, Engine), CliError> {
+    restrict_umask(dir);
+    let owner = KeepOwner::of(dir);
+    let engine = Engine::open(dir, &Options::default()).map_err(|source| match source {
         EngineError::Locked { .. } => in_use(dir),
         source => InspectError::Open { place: dir.display().to_string(), source }.into(),
-    })
+    })?;
+    Ok((owner, engine))
 }
 
 /// Why a directory is not written to.

@@ -205,7 +205,7 @@ fn apply(
     fence: impl FnOnce() -> Result<(), CliError>,
 ) -> Result<(), CliError> {
     // Read again under the lock: the store may have run while the user thought about it.
-    let engine = maintenance::claim(dir, token)?;
+    let (_owner, engine) = maintenance::claim(dir, token)?;
     let (source, mut batch) = (Source::of_engine(&engine, 0)?, engine.log_batch());
     regions.iter().try_for_each(|region| append(&source, store, region, &mut batch))?;
     fence()?;

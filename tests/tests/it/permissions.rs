@@ -128,3 +128,28 @@ fn neoctl_says_which_user_can_read_a_private_directory() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.code() == Some(3) && said.contains("the user who owns"), "{said}");
 }
+
+#[test]
+fn what_root_writes_belongs_to_the_owner_of_the_directory() {
+    assert!(rustix::process::geteuid().is_root(), "needs root; `make` skips this otherwise");
+    let folder = tempfile::tempdir().unwrap();
+    let shell = |script: &str| {
+        let output = Command::new("sh").args(["-ec", script]).current_dir(&folder).output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    let of_root = || shell("find data saved restored -uid 0 | sort");
+    shell("install -d -o 65534 data saved restored");
+    write_to(&folder.path().join("data"));
+    assert_eq!(of_root(), "");
+    for line in [
+        "--dir data backup create saved",
+        "--dir restored restore saved -w",
+        "--dir restored compact -w",
+    ] {
+        neoctl(folder.path(), line);
+        assert_eq!(of_root(), "", "{line}");
+    }
+    shell("touch soft hard; ln -s ../soft restored; ln hard restored; touch -d @0 restored/old");
+    neoctl(folder.path(), "--dir restored flush -w");
+    assert_eq!(shell("stat -c %u soft hard restored/old"), "0\n0\n0\n", "these are not its files");
+}
