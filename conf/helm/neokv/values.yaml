@@ -5,6 +5,8 @@ image:
   repository: neokv
   # Empty: the chart's appVersion.
   tag: ""
+  # Always, IfNotPresent or Never. Empty: the default of Kubernetes.
+  pullPolicy: ""
   pullSecrets: []
 
 # Required: a Secret with the keys `cluster-secret` (for the internal ports) and `password` (for
@@ -36,6 +38,10 @@ onePerNode: true
 
 clusterDomain: cluster.local
 
+# For all pods. The values of the same name in meta, store and backup take precedence.
+podLabels: {}
+priorityClassName: ""
+
 # The service account of all pods. NeoKV does not use the Kubernetes API.
 serviceAccount:
   create: false
@@ -54,6 +60,8 @@ meta:
   extraEnv: []
   extraEnvFrom: []
   podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
 
@@ -70,6 +78,8 @@ store:
   extraEnv: []
   extraEnvFrom: []
   podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []
 
@@ -104,5 +114,7 @@ backup:
   # As its envFrom, such as [{secretRef: {name: neokv-s3}}].
   extraEnvFrom: []
   podAnnotations: {}
+  podLabels: {}
+  priorityClassName: ""
   nodeSelector: {}
   tolerations: []

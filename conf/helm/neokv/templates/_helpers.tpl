@@ -6,6 +6,18 @@ app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 app.kubernetes.io/component: neo{{ last . }}
 {{- end }}
 
+{{- define "neokv.podLabels" -}}
+{{- $ := first . -}}
+{{- $own := include "neokv.selector" . -}}
+{{ $own }}
+{{- range $name, $value := merge dict (default dict (get $.Values (last .)).podLabels) (default dict $.Values.podLabels) }}
+{{- if or (hasKey (fromYaml $own) $name) (eq $name "neokv/zone") }}
+{{- fail (printf "podLabels must not have %s, by which the chart selects its pods" $name) }}
+{{- end }}
+{{ quote $name }}: {{ quote $value }}
+{{- end }}
+{{- end }}
+
 {{/* What follows a pod's name in its DNS name. */}}
 {{- define "neokv.domain" -}}
 {{- $ := first . -}}
@@ -55,6 +67,9 @@ automountServiceAccountToken: false
 {{- with (get $.Values (last .)).serviceAccountName | default (include "neokv.serviceAccount" $) }}
 serviceAccountName: {{ quote . }}
 {{- end }}
+{{- with (get $.Values (last .)).priorityClassName | default $.Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 999
@@ -97,6 +112,9 @@ volumes:
 {{- $meta = append $meta (printf "%s-meta-%d.%s:8010" $.Release.Name . (include "neokv.domain" (list $ "meta"))) -}}
 {{- end -}}
 image: {{ printf "%s:%s" $.Values.image.repository (default $.Chart.AppVersion $.Values.image.tag) | quote }}
+{{- with $.Values.image.pullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
 resources: {{ toJson (get $.Values (last .)).resources }}
 securityContext:
   allowPrivilegeEscalation: false

@@ -17,7 +17,7 @@ spec:
     matchLabels: {{- include "neokv.selector" $archive | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "neokv.selector" $archive | nindent 8 }}
+      labels: {{- include "neokv.podLabels" $archive | nindent 8 }}
       annotations: {{ toJson .podAnnotations }}
     spec:
       {{- include "neokv.pod" $archive | nindent 6 }}

@@ -27,7 +27,7 @@ spec:
           {{- end }}
       template:
         metadata:
-          labels: {{- include "neokv.selector" $backup | nindent 12 }}
+          labels: {{- include "neokv.podLabels" $backup | nindent 12 }}
           annotations: {{ toJson .podAnnotations }}
         spec:
           {{- include "neokv.pod" $backup | nindent 10 }}

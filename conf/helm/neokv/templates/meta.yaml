@@ -27,7 +27,7 @@ spec:
     matchLabels: {{- include "neokv.selector" $meta | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "neokv.selector" $meta | nindent 8 }}
+      labels: {{- include "neokv.podLabels" $meta | nindent 8 }}
       annotations: {{ toJson .Values.meta.podAnnotations }}
     spec:
       {{- include "neokv.pod" $meta | nindent 6 }}

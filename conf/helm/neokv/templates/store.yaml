@@ -18,8 +18,11 @@ spec:
   selector: {{- include "neokv.selector" $store | nindent 4 }}
   ports:
     - {name: redis, port: 16379}
+{{- $names := dict }}
 {{- range $zone, $count := $zones }}
-{{- $name := include "neokv.setName" (printf "%s-store-%s" $.Release.Name $zone | trimSuffix "-") }}
+{{- $name := include "neokv.setName" (printf "%s-store-%s" $.Release.Name (regexReplaceAll "[_.]" (lower $zone) "-") | trimSuffix "-") }}
+{{- with get $names $name }}{{ fail (printf "the zones %s and %s would both get the StatefulSet %s" . $zone $name) }}{{ end }}
+{{- $names = set $names $name $zone }}
 {{- $nodes := deepCopy $.Values.store.nodeSelector }}
 {{- if $zone }}{{ $nodes = set $nodes $.Values.zoneLabel $zone }}{{ end }}
 ---
@@ -43,7 +46,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "neokv.selector" $store | nindent 8 }}
+        {{- include "neokv.podLabels" $store | nindent 8 }}
         neokv/zone: {{ quote $zone }}
       annotations: {{ toJson $.Values.store.podAnnotations }}
     spec:
