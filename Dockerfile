@@ -1,10 +1,4 @@
-# An image from the tarball of `make dist`:
-#
-#   make dist && docker build -t neokv .
-#   export NEOKV_REQUIREPASS=$(openssl rand -hex 16)
-#   docker run -e NEOKV_REQUIREPASS -p 127.0.0.1:16379:16379 -v neokv:/var/lib/neokv neokv
-#
-# The server listens on all addresses, so other containers reach it even if no port is published.
+# An image from the tarball of `make dist`: see docs/install.md.
 # The base needs a glibc at least as new as that of the machine that ran `make dist`.
 ARG BASE=debian:trixie-slim
 
@@ -20,10 +14,14 @@ RUN apt-get update \
 COPY --from=unpacked /unpacked/local/bin/ /usr/local/bin/
 COPY --from=unpacked /unpacked/local/share/doc/neokv/LICENSE \
     /unpacked/local/share/doc/neokv/THIRD-PARTY-NOTICES* /usr/local/share/doc/neokv/
-RUN useradd --system --user-group --home-dir /var/lib/neokv neokv \
+COPY dev/packaging/entrypoint /usr/local/bin/neokv-entrypoint
+# Volumes and the chart rely on these IDs.
+RUN groupadd --system --gid 999 neokv \
+    && useradd --system --uid 999 --gid 999 --home-dir /var/lib/neokv neokv \
+    && chmod 755 /usr/local/bin/neokv-entrypoint \
     && install -d -m 700 -o neokv -g neokv /var/lib/neokv
 USER neokv
 WORKDIR /var/lib/neokv
 VOLUME /var/lib/neokv
 EXPOSE 16379
-CMD ["neokv", "--bind", "0.0.0.0", "--dir", "/var/lib/neokv"]
+ENTRYPOINT ["neokv-entrypoint"]

@@ -49,7 +49,7 @@ SKIP := $$(dev/scripts/skipped-tests)
 
 .PHONY: help setup client rocksdb build run cluster install dist test test-system test-one test-long test-package \
 	lint fix record-release previous-release bench bench-cluster bench-cost bench-tui oracle crash chaos histories fuzz \
-	bench-sustained \
+	bench-sustained test-deploy \
 	migration simulate seeded-bugs book screenshot ci lab-tool lab-build lab labs grade simulate-lab test-labs
 
 help: ## Show this list
@@ -149,7 +149,18 @@ test-one: ## Run the tests whose name contains T: make test-one T=hash::tests
 test-long: setup build previous-release ## Run the suite at full length in the release profile, then the long fault runs
 	@dev/scripts/setup long
 	NEOKV_TEST_LONG=1 $(RUN_TESTS) --release --no-fail-fast -- $(SKIP)
-	$(MAKE) book test-package test-labs oracle crash histories simulate seeded-bugs chaos fuzz ARGS=
+	$(MAKE) book test-package test-labs oracle crash histories simulate seeded-bugs chaos fuzz test-deploy ARGS=
+
+DEPLOY := python3 -B dev/deploy/run.py "$(CARGO_TARGET_DIR)/deploy" $(ARGS)
+
+test-deploy: ## As root, test the package under systemd and the image under Docker: make test-deploy ARGS=image
+	@dev/scripts/setup deploy
+	@$(DEPLOY) --check
+	@dev/deploy/setup
+	@$(MAKE) build
+	$(BUILD) --bin neokv-manuals
+	@dev/deploy/packages "$(BIN_DIR)" "$(CARGO_TARGET_DIR)/deploy"
+	@$(DEPLOY)
 
 test-package: ## Check that every crate builds from its .crate file alone
 	@dev/scripts/setup build
@@ -160,7 +171,7 @@ lint: ## Check formatting, lints, documentation, shell scripts and the web conso
 	@dev/scripts/setup lint
 	@dev/scripts/target-dir prepare debug
 	shellcheck dev/scripts/* dev/fuzz/run .ci/run dev/packaging/deb/p* conf/helm/neokv/files/* \
-		dev/release/tests/it/systemctl
+		dev/packaging/entrypoint dev/deploy/{boot,packages,setup}
 	dev/scripts/lint-web
 	$(CARGO) fmt --all --check
 	@$(PROGRESS) $(CARGO) build --locked --package rust-librocksdb-sys

@@ -28,8 +28,15 @@ pub(crate) fn data_dir() -> impl TypedValueParser<Value = PathBuf> {
     path().map(find_store)
 }
 
-/// Returns `dir/data` if that holds a store and `dir` does not, and `dir` otherwise.
+/// The data directory of `neokv` without `--dir`.
+pub(crate) const DEFAULT_DIR: &str = "./neokv-data";
+
+/// Returns `dir/data` if that holds a store and `dir` does not. As for `neokv`, a store in the
+/// working directory takes the place of a missing default directory.
 pub(crate) fn find_store(dir: PathBuf) -> PathBuf {
+    if dir == Path::new(DEFAULT_DIR) && !dir.exists() && Path::new(FILE_NAME).is_file() {
+        return ".".into();
+    }
     let below = dir.join("data");
     // A store that has lost its marker still has RocksDB's file, and must be reported as corrupt.
     let is_store = [FILE_NAME, "CURRENT"].iter().any(|file| dir.join(file).exists());

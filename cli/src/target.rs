@@ -53,7 +53,7 @@ pub struct Target {
         value_name = "DIR",
         display_order = GLOBAL,
         value_parser = input::path(),
-        default_value = "./neokv-data"
+        default_value = input::DEFAULT_DIR
     )]
     pub dir: PathBuf,
     /// Read the files directly, even if a server is running on the directory

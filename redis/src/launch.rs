@@ -12,14 +12,15 @@
 //! stderr. With a Sentinel port, the line ends with `sentinel-port=S`.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use futures_util::future::LocalBoxFuture;
-use neokv_meta::observe::health;
+use neokv_meta::observe::{health, systemd};
 use neokv_raftstore::task;
 
-use crate::config::{self, ConfigError, OptionValue, Program, Request, Settings};
+use crate::config::{self, ConfigError, OptionValue, Program, Request, Settings, Source};
 use crate::metrics;
 use crate::node::{Node, NodeError};
 use crate::process::open_files::OpenFiles;
@@ -57,7 +58,9 @@ fn run_with<F>(mut settings: Settings, serve: impl FnOnce(Settings) -> F) -> Exi
 where
     F: Future<Output = Result<(), NodeError>>,
 {
+    prefer_current_store(&mut settings);
     neokv_engine::permissions::restrict_umask(&settings.config.dir);
+    let _owner = neokv_engine::permissions::KeepOwner::of(&settings.config.dir);
     process::init_logging(&settings.config);
     tracing::info!("starting {} {}", settings.program.name(), env!("CARGO_PKG_VERSION"));
     process::usage::return_memory_soon();
@@ -79,6 +82,26 @@ where
         Err(error) => {
             eprintln!("{}", error.report(program));
             ExitCode::from(if error.is_stop() { EXIT_STOPPED } else { EXIT_CANNOT_OPEN })
+        }
+    }
+}
+
+/// Opens the store in the working directory, instead of creating the default directory inside it.
+/// That would show an empty database, as in a container whose command has lost its `--dir`.
+fn prefer_current_store(settings: &mut Settings) {
+    if settings.program == Program::Neokv
+        && let Some(dir) = settings.list.iter_mut().find(|setting| setting.option.name == "dir")
+        && dir.source == Source::Default
+        && Path::new(neokv_encoding::marker::FILE_NAME).is_file()
+    {
+        if settings.config.dir.exists() {
+            settings.notes.push(format!(
+                "opening {}, but the working directory holds another store; choose with --dir",
+                settings.config.dir.display()
+            ));
+        } else {
+            settings.config.dir = ".".into();
+            dir.value = OptionValue::Path(".".into());
         }
     }
 }
@@ -171,6 +194,7 @@ pub async fn serve_until_stopped(
 
 /// Tells whoever started this process that clients may connect.
 fn announce(node: &Node) {
+    systemd::ready();
     let ports = node.ports();
     let mut stdout = std::io::stdout().lock();
     let word = |name: &str, port: Option<u16>| {

@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use neokv_meta::observe::health;
+use neokv_meta::observe::{health, systemd};
 
 use futures_util::future::BoxFuture;
 
@@ -76,7 +76,7 @@ pub async fn serve_in_cluster(mut settings: Settings) -> Result<(), NodeError> {
         }
     };
     let outcome = tokio::select! {
-        () = link.ready() => Ok(()),
+        () = systemd::waiting_for_cluster(link.ready()) => Ok(()),
         why = node.found_stale() => Err(NodeError::Stale { why }),
     };
     let stale = async |node: &Node| NodeError::FoundStale { why: node.found_stale().await };

@@ -46,6 +46,7 @@ fn main() -> ExitCode {
         Err(error) => error.exit(),
     };
     neokv_engine::permissions::restrict_umask(&config.dir);
+    let _owner = neokv_engine::permissions::KeepOwner::of(&config.dir);
     logging::init(config.log, options.logs_json(), logging::Program::Meta);
     tracing::info!("starting neometa {}", env!("CARGO_PKG_VERSION"));
     observe::process::keep_configuration(&options.printed);
@@ -159,6 +160,7 @@ impl Signals {
 
 /// Tells whoever started this process that it answers.
 fn announce(port: u16) {
+    observe::systemd::ready();
     let mut stdout = std::io::stdout().lock();
     // Nobody may be reading: the server serves all the same.
     let _nobody = writeln!(stdout, "NEOMETA_READY port={port}").and_then(|()| stdout.flush());

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use super::systemd;
+
 /// How old the last report may be before the process is not ready.
 const STALE: Duration = Duration::from_secs(10);
 /// How old the last report may be before the process is not live.
@@ -101,6 +103,7 @@ fn stalled(reported: Instant, now: Instant, limit: Duration) -> Option<Reason> {
 /// Names the step of the start that is in progress, such as "replaying the log".
 pub fn starting(step: &'static str) {
     PROCESS.set(State::Starting(step));
+    systemd::status(step);
 }
 
 /// Reports why the server is not ready; no reason means that it is. Repeat it every second or so.
@@ -111,6 +114,7 @@ pub fn report(reasons: Vec<Reason>) {
 /// Reports that the server is shutting down. It is never ready again.
 pub fn stopping() {
     PROCESS.set(State::Stopping);
+    systemd::status("shutting down");
 }
 
 /// Whether `/readyz` answers 200.

@@ -13,6 +13,7 @@ mod endpoint;
 pub mod health;
 pub mod logging;
 pub mod process;
+pub mod systemd;
 pub mod troubles;
 
 use std::net::{SocketAddr, TcpListener};

@@ -18,6 +18,7 @@ use neokv_encoding::level;
 use neokv_encoding::meta::proto::Label;
 use neokv_meta::api;
 use neokv_meta::client::Client;
+use neokv_meta::observe::systemd;
 use neokv_meta::registry::MetaError;
 use neokv_raftstore::Backoff;
 use neokv_raftstore::transport::grpc::{
@@ -31,6 +32,7 @@ use super::topology::ClusterTopology;
 use crate::config::Config;
 use crate::node::{Deployment, Directory, Node, NodeError};
 use crate::process::open_files::OpenFiles;
+use crate::server::ListenError;
 use crate::server::remote::NodeEndpoint;
 
 /// How long one question to the meta servers may take, all attempts together.
@@ -64,6 +66,9 @@ impl Membership {
     /// The cluster does not take the store, or its certificates or addresses cannot be used.
     pub async fn join(config: &mut Config, directory: &Directory) -> Result<Membership, NodeError> {
         choose_ports(config)?;
+        if systemd::is_listening() {
+            check_addresses(config)?;
+        }
         let tls = tls(config)?;
         let secret = ClusterSecret::new(&config.cluster_secret);
         let secret = secret.map(|secret| secret.required(!config.cluster_secret_optional));
@@ -139,6 +144,19 @@ impl Membership {
     }
 }
 
+/// Tries the addresses early, because a unit that waits for its cluster counts as started.
+fn check_addresses(config: &Config) -> Result<(), NodeError> {
+    let ports = config.port.into_iter().chain(config.redis_tls_port);
+    let of_clients = ports.flat_map(|port| config.bind.iter().map(move |ip| (*ip, port)));
+    for address in of_clients.map(SocketAddr::from) {
+        TcpListener::bind(address).map_err(|source| ListenError { address, source })?;
+    }
+    let address = SocketAddr::new(config.store_bind, config.store_port);
+    TcpListener::bind(address)
+        .map_err(|cause| GrpcError::Listen { address: address.to_string(), cause })?;
+    Ok(())
+}
+
 fn refused(error: MetaError) -> NodeError {
     NodeError::Cluster { why: error.to_string() }
 }
@@ -178,7 +196,8 @@ async fn ask_until_answered(
         }
         is_transient
     };
-    match Backoff::constant(PAUSE).retry(|| meta.join(announcement.clone()), is_transient).await {
+    let joining = Backoff::constant(PAUSE).retry(|| meta.join(announcement.clone()), is_transient);
+    match systemd::waiting_for_cluster(joining).await {
         Err(MetaError::Fenced(why)) => Err(stale(meta, why)),
         joined => joined.map_err(refused),
     }

@@ -19,8 +19,6 @@ mod machine;
 #[cfg(test)]
 mod neoctl_reference;
 #[cfg(test)]
-mod operate;
-#[cfg(test)]
 mod pages;
 #[cfg(test)]
 mod promised;

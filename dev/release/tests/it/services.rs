@@ -1,8 +1,7 @@
-//! The systemd units, the sample configuration and `compose.yaml` work as shipped.
+//! The backup unit's exit codes and the cluster's samples, which `make test-deploy` leaves out.
 //!
-//! Tests cannot count on systemd or Docker. They run each command line as those would: with a
-//! read-only file system but for its state directory. Each test has its own network, `/etc` and
-//! `/var/lib`, so the shipped ports and paths stay as they are.
+//! Each command line runs as under systemd, with only its state directory writable. Each test has
+//! its own network, `/etc` and `/var/lib`, so the shipped ports and paths stay as they are.
 
 use std::fs;
 use std::path::Path;
@@ -10,14 +9,11 @@ use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 use neokv_tests::cluster::sandbox;
-use neokv_tests::process::built_binary;
 
 use crate::installation::{install, run, sources};
 
 /// The sandbox has a `/run` of its own.
-pub const PREFIX: &str = "/run/prefix";
-
-const NOAUTH: &str = "NOAUTH Authentication required.";
+const PREFIX: &str = "/run/prefix";
 
 /// A process that is killed when it is dropped.
 struct Service(Child);
@@ -88,19 +84,6 @@ fn expect(services: &mut [Service], line: &str, expected: &str) {
 }
 
 #[test]
-fn the_standalone_unit_serves_and_survives_a_kill() {
-    if !sandbox::test("services::the_standalone_unit_serves_and_survives_a_kill") {
-        return;
-    }
-    install(Path::new(PREFIX));
-    isolate("");
-    shell(&format!("cp {PREFIX}/share/neokv/* /etc/neokv"));
-    expect(&mut [start_unit("neokv", "")], "-p 16379 SET greeting hello", "OK");
-    expect(&mut [start_unit("neokv", "")], "-p 16379 GET greeting", "hello");
-    assert!(Path::new("/run/volumes/neokv/NEOKV").exists(), "the data is not in /var/lib/neokv");
-}
-
-#[test]
 fn the_backup_unit_prunes_only_after_a_good_backup() {
     if !sandbox::test("services::the_backup_unit_prunes_only_after_a_good_backup") {
         return;
@@ -155,53 +138,5 @@ fn the_cluster_units_serve_with_installed_and_with_copied_samples() {
         let start = |first| [start_unit("neometa", first), start_unit("neostore", "")];
         expect(&mut start("--bootstrap"), "-p 16379 SET greeting hello", "OK");
         expect(&mut start(""), "-p 16379 GET greeting", "hello");
-    }
-}
-
-#[test]
-fn the_compose_file_starts_a_cluster_again_and_again() {
-    if !sandbox::test("services::the_compose_file_starts_a_cluster_again_and_again") {
-        return;
-    }
-    let compose = fs::read_to_string(sources().join("compose.yaml")).unwrap();
-    let compose: serde_json::Value = yaml_serde::from_str(&compose).unwrap();
-    let services = compose["services"].as_object().unwrap();
-    isolate(&services.keys().cloned().collect::<Vec<_>>().join(" "));
-    let bin = built_binary("neokv").unwrap().with_file_name("");
-    let start = |service: &serde_json::Value| {
-        let (volume, state) = service["volumes"][0].as_str().unwrap().split_once(':').unwrap();
-        let command = service["command"].as_str().unwrap();
-        // The shell expands `${NAME:?why}` as Compose does.
-        let variables = service["environment"].as_object().into_iter().flatten();
-        let variables = Vec::from_iter(variables.map(|(name, value)| format!("{name}={value}")));
-        let (variables, bin) = (variables.join(" "), bin.display());
-        let given = "NEOKV_REQUIREPASS=sesame NEOKV_CLUSTER_SECRET=0123456789abcdef";
-        confine(volume, state, &format!("{given}; exec env PATH='{bin}' {variables} {command}"))
-    };
-    let up = || services.values().map(start).collect::<Vec<_>>();
-    expect(&mut up(), "-a sesame -p 7001 SET greeting hello", "OK");
-    let mut running = up();
-    for port in [7001, 7002, 7003] {
-        expect(&mut running, &format!("-a sesame -p {port} GET greeting"), "hello");
-        expect(&mut running, &format!("-p {port} GET greeting"), NOAUTH);
-    }
-}
-
-#[test]
-fn the_image_gets_a_password_or_warns() {
-    if !sandbox::test("services::the_image_gets_a_password_or_warns") {
-        return;
-    }
-    let file = fs::read_to_string(sources().join("Dockerfile")).unwrap();
-    let after = |start: &str| file.lines().find_map(|line| line.strip_prefix(start)).unwrap();
-    let command = serde_json::from_str::<Vec<String>>(after("CMD ")).unwrap().join(" ");
-    let (variable, _) = after("#   docker run -e ").split_once(' ').unwrap();
-    let bin = built_binary("neokv").unwrap().with_file_name("");
-    isolate("");
-    for (given, reply) in [(format!("{variable}=sesame"), NOAUTH), (String::new(), "PONG")] {
-        let script = format!("exec env PATH='{}' {given} {command} 2>/run/log", bin.display());
-        expect(&mut [confine("image", "/var/lib/neokv", &script)], "-p 16379 PING", reply);
-        let log = fs::read_to_string("/run/log").unwrap();
-        assert_eq!(log.contains("without a password"), given.is_empty(), "{log}");
     }
 }
