@@ -97,6 +97,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Sets `key` to `value`.
+    #[inline]
     pub fn put(&mut self, family: Family, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         if is_deadline(family, key.as_ref()) {
             self.table.deadlines.added.fetch_add(1, Ordering::Relaxed);
@@ -105,6 +106,7 @@ impl<'a> Batch<'a> {
     }
 
     /// Removes `key`; nothing happens if it is absent.
+    #[inline]
     pub fn delete(&mut self, family: Family, key: impl AsRef<[u8]>) {
         if is_deadline(family, key.as_ref()) {
             self.table.deadlines.removed.fetch_add(1, Ordering::Relaxed);

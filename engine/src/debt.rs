@@ -41,7 +41,7 @@ impl Engine {
         }
         Debt {
             dirty_bytes: self.0.rows.dirty_bytes(),
-            dirty_trigger: self.0.rows.enough(),
+            dirty_trigger: self.0.rows.dirty_trigger(),
             dirty_limit: self.options().dirty_bytes,
             compaction_percent: self.0.health.compaction_debt.load(Ordering::Relaxed),
         }

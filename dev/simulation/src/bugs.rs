@@ -340,7 +340,7 @@ pub const BUGS: &[Bug] = &[
     Bug {
         name: "the cache outlives a range delete",
         seeds: (100, "flush"),
-        edits: &[["engine/src/rows/behind.rs", "!ranges.is_empty()", "false"]],
+        edits: &[["engine/src/rows/write_through.rs", "!ranges.is_empty()", "false"]],
     },
     Bug {
         name: "a late load overwrites a newer row",

@@ -38,13 +38,7 @@
 //!
 //! A row that a look-up has found in RocksDB is kept for the next. It must not hide a write that
 //! came in between: if there was one, then its row is here, or has left since
-//! ([`shard::Shard::departed`]), or it went past the table ([`RowTable::through`]).
-//!
-//! # What goes past the table
-//!
-//! Few writes must be in RocksDB at once: those that create, change or remove a Region or a range
-//! ([`RowTable::write_through`]). They wait until everything before them is there, and no read
-//! opens while they are made.
+//! ([`shard::Shard::departed`]), or it was a [`write_through`] ([`RowTable::through`]).
 //!
 //! # Complete ranges
 //!
@@ -66,6 +60,7 @@ pub(crate) mod needed;
 mod page;
 pub(crate) mod pending;
 mod ranges;
+mod release;
 pub(crate) mod room;
 mod row;
 mod shard;
@@ -74,6 +69,7 @@ mod sorted;
 mod stats;
 mod walk;
 mod warm;
+mod write_through;
 
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
@@ -84,8 +80,6 @@ use crate::families;
 use crate::range::{Direction, KeyRange};
 use crate::readers::{ReaderTicket, Readers};
 use crate::simulation;
-pub(crate) use behind::Direct;
-use behind::Leaving;
 pub(crate) use body::Value;
 use cost::FetchCost;
 use doorkeeper::Doorkeeper;
@@ -94,6 +88,7 @@ use page::Seen;
 use pending::Pending;
 use ranges::Ranges;
 pub(crate) use ranges::{Block, Scanner, SetName, Survey};
+use release::Unreleased;
 use room::{LOOKS, Room, RoomBounds};
 pub(crate) use row::Found;
 use row::{Made, Row, Version};
@@ -102,6 +97,7 @@ pub(crate) use sorted::Behind;
 pub use stats::RowStats;
 use stats::{Ages, Counts};
 pub(crate) use walk::TableWalk;
+pub(crate) use write_through::Direct;
 
 /// Longer rows, in bytes, are not kept once RocksDB has them: its cache serves them as well, and
 /// one of them would displace many others.
@@ -136,14 +132,14 @@ pub(crate) struct Deadlines {
 struct Order {
     /// The number of the last write.
     last: u64,
-    /// Rows that became dirty since the last cut.
+    /// Rows that became dirty since the last checkpoint.
     dirty: Vec<Place>,
     /// Bytes that were written since, about.
     dirty_bytes: usize,
     ages: Ages,
 }
 
-/// See the module.
+/// The row cache of one store.
 #[derive(Debug)]
 pub(crate) struct RowTable {
     shards: Shards,
@@ -152,23 +148,22 @@ pub(crate) struct RowTable {
     order: Mutex<Order>,
     /// The last write that readers see.
     published: AtomicU64,
-    /// The last write that went past the table.
+    /// The last write-through.
     through: AtomicU64,
     reads: OpenReads,
-    /// Shared by reads that open; held alone by a write that goes past the table.
+    /// Shared by reads that open, and held exclusively by a write-through.
     gate: RwLock<()>,
     /// Numbers of batches.
     batches: AtomicU32,
     /// Bytes of all dirty rows, with those that are being written behind. Changed under `order`.
     dirty_total: AtomicUsize,
-    /// Held by whoever writes behind.
+    /// Held from the beginning of a checkpoint to its end.
     drain: Mutex<()>,
-    /// Clean rows that are still in their groups.
-    leaving: Mutex<Leaving>,
-    /// Told when rows were written behind.
+    unreleased: Mutex<Unreleased>,
+    /// Signals the end of a checkpoint.
     drained: Condvar,
-    /// Told when rows should be.
-    wanted: Condvar,
+    /// Signals that one is due.
+    triggered: Condvar,
     ranges: Ranges,
     pub(crate) doorkeeper: Doorkeeper,
     counts: Counts,
@@ -228,9 +223,9 @@ impl RowTable {
             batches: AtomicU32::new(0),
             dirty_total: AtomicUsize::new(0),
             drain: Mutex::default(),
-            leaving: Mutex::default(),
+            unreleased: Mutex::default(),
             drained: Condvar::new(),
-            wanted: Condvar::new(),
+            triggered: Condvar::new(),
             ranges: Ranges::new(),
             doorkeeper: Doorkeeper::new(bounds.rows.most),
             counts: Counts::default(),
@@ -376,8 +371,8 @@ impl RowTable {
         if !order.dirty.is_empty() {
             order.ages.begin();
         }
-        if order.dirty_bytes > self.enough() {
-            self.wanted.notify_one();
+        if order.dirty_bytes > self.dirty_trigger() {
+            self.triggered.notify_one();
         }
         order.last = at;
         self.published.store(at, Ordering::Release);

@@ -303,7 +303,7 @@ impl RowTable {
         drop(shard);
         self.cut_taken_back(family, &key);
         if is_left && !is_written {
-            self.leaving.lock().clean.push(place);
+            self.unreleased.lock().clean.push(place);
         }
     }
 

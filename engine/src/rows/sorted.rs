@@ -1,7 +1,4 @@
-//! The rows of a cut, sorted: what RocksDB gets.
-//!
-//! The rows stay where they are. Only their keys are copied, for sorting, and each row is read when
-//! its turn comes: a copy of all of them would be a good part of the memory that they take.
+//! The rows of a checkpoint, sorted for RocksDB. To save memory, only their keys are copied.
 
 use neokv_encoding::family::Family;
 
@@ -9,7 +6,7 @@ use super::RowTable;
 use super::page::{Page, Seen};
 use super::shard::{Place, Shard};
 
-/// The rows of a cut, sorted by family and key. See the module.
+/// The rows of a checkpoint, by family and key.
 pub(crate) struct Behind<'a> {
     table: &'a RowTable,
     /// The last write that they show.
@@ -19,8 +16,8 @@ pub(crate) struct Behind<'a> {
     bytes: usize,
 }
 
-/// So many rows are read together.
-const TOGETHER: usize = 64;
+/// Rows that are read under one lock.
+const BATCH_ROWS: usize = 64;
 
 /// A row that is being sorted.
 struct Unsorted {
@@ -35,7 +32,7 @@ impl<'a> Behind<'a> {
     /// The rows at `places`, which are dirty, as of write `at`.
     pub(super) fn new(table: &'a RowTable, places: &[Place], at: u64) -> Behind<'a> {
         let (mut keys, mut rows, mut bytes) = (Vec::new(), Vec::with_capacity(places.len()), 0);
-        for places in places.chunks(TOGETHER) {
+        for places in places.chunks(BATCH_ROWS) {
             table.shards.touch(places.iter().copied());
             table.shards.at_places(places.iter().copied(), |shard, place| {
                 let (family, seen) = seen_as_of(shard, place, at);
@@ -90,7 +87,7 @@ impl<'a> Behind<'a> {
         };
         let mut page = Page::default();
         for rows in self.rows.chunk_by(in_one_part).filter(of_family) {
-            for rows in rows.chunks(TOGETHER) {
+            for rows in rows.chunks(BATCH_ROWS) {
                 let places = || rows.iter().map(|(_, place)| *place);
                 self.table.shards.touch(places());
                 self.table.shards.at_places(places(), |shard, place| {
@@ -108,7 +105,7 @@ impl<'a> Behind<'a> {
     }
 }
 
-/// A dirty row as of a cut, and its family.
+/// A dirty row as of a checkpoint, and its family.
 fn seen_as_of(shard: &mut Shard, place: Place, at: u64) -> (Family, Seen<'_>) {
     let seen = shard.at(place.at).and_then(|row| Some((row.family, row.see_as_of(at)?)));
     match seen {

@@ -1,23 +1,18 @@
-//! Many rows on their way into RocksDB: a file for each family.
+//! Writes a large checkpoint as SST files, one for each column family.
 //!
-//! Rows that are written as a batch go into the write-ahead log, then into a memtable, then into a
-//! file, and everybody who writes waits meanwhile. Where they are many they go into files at once:
+//! That bypasses the WAL and the memtables, so the Raft log waits only for the short steps 2 to 4.
+//! RocksDB ingests one column family at a time, so a **mark** makes the files atomic:
 //!
-//! ```text
-//! 1  files    the rows of each family, sorted, into behind/FAMILY.sst              synced
-//! 2  mark     a record says that these files belong together                       synced
-//! 3  take in  RocksDB makes each file one of its own, one family after the other
-//! 4  done     the mark is removed
-//! ```
+//! | step | synced | after a crash, the next start |
+//! | --- | --- | --- |
+//! | 1. write `behind/FAMILY.sst` | yes | deletes the files |
+//! | 2. set the mark | yes | goes on with step 3 ([`finish`]) |
+//! | 3. ingest each file | yes | ingests those that are left |
+//! | 4. remove the mark | before the next step 1 | |
 //!
-//! All of them or nothing: without the mark the next start removes the files, with it the next
-//! start does steps 3 and 4 again ([`finish`]). That may take in a file for a second time. It holds
-//! the same rows, and nothing was written after them: the mark is removed before anything else is.
-//! And no newer file gets the name of one that a mark still speaks of: that the mark is gone is
-//! synced before the next files are made.
-//!
-//! RocksDB takes a file in by giving it a second name; it removes the first one after its list of
-//! files is on the disk. So a file that is gone from the directory is in RocksDB.
+//! RocksDB ingests a file by linking it, and unlinks the first name once its manifest is durable.
+//! So a file that is gone has been ingested. One that is left may be ingested twice, which is
+//! harmless: no newer row is written until the mark is removed.
 //!
 //! A busy lane of the change journal gets a file of its own, `expire-SLOT.sst`. It overlaps no
 //! older file, so RocksDB puts it in the last level and never compacts it.
@@ -42,12 +37,12 @@ use crate::simulation::{self, Place};
 /// Bytes from which a lane is busy.
 const LANE_BYTES: usize = 512 << 10;
 
-/// Where the rows of a family are on their way.
+/// The path of a column family's file.
 fn path(engine: &Engine, family: Family) -> PathBuf {
     engine.dir().join(DIR).join(format!("{}.sst", family.name()))
 }
 
-/// Brings rows, which are sorted, into RocksDB.
+/// Writes and ingests the files of a checkpoint.
 ///
 /// # Errors
 /// Before the mark nothing has changed. After it the next start, or the next call, goes on.
@@ -64,7 +59,7 @@ pub(super) fn write(engine: &Engine, rows: &Behind<'_>) -> Result<()> {
     // be taken for one that RocksDB has.
     sync_dir(&dir)?;
     sync_dir(engine.dir())?;
-    mark(engine, true)?;
+    set_mark(engine, true)?;
     finish(engine)
 }
 
@@ -102,7 +97,7 @@ fn write_file(
         Ok::<_, EngineError>(())
     })?;
     writer.finish()?;
-    bring_back(&path(engine, family), pace)
+    warm_page_cache(&path(engine, family), pace)
 }
 
 /// The lane of a row of family `expire`, if it is a record of the journal.
@@ -128,10 +123,9 @@ fn busy_lanes(rows: &Behind<'_>) -> Result<Vec<u16>> {
 
 /// Reads a file, so that the page cache has it.
 ///
-/// RocksDB's writer tells the kernel to forget each page that has reached the disk, and offers no
-/// way to keep it from that. But the rows are young: look-ups come for them, and soon a compaction
-/// reads all of them. Each of these reads would wait for the disk.
-fn bring_back(path: &Path, pace: &mut Pace<'_>) -> Result<()> {
+/// RocksDB's writer evicts each page that has reached the disk, and has no option against that. But
+/// look-ups and the next compaction will soon read these rows.
+fn warm_page_cache(path: &Path, pace: &mut Pace<'_>) -> Result<()> {
     const STEP: usize = 256 << 10;
     let failed = |error| EngineError::from_io(path, error);
     let (mut file, mut buffer) = (File::open(path).map_err(failed)?, vec![0; STEP]);
@@ -144,7 +138,7 @@ fn bring_back(path: &Path, pace: &mut Pace<'_>) -> Result<()> {
     }
 }
 
-/// Does what the mark asks for, if there is one, and removes files without one.
+/// Ingests the files if the mark is set, and otherwise deletes them.
 ///
 /// # Errors
 /// The directory cannot be read, or RocksDB refuses a file.
@@ -159,12 +153,12 @@ pub(crate) fn finish(engine: &Engine) -> Result<()> {
         };
     }
     for family in Family::ALL {
-        take_in(engine, family, &path(engine, family))?;
+        ingest(engine, family, &path(engine, family))?;
     }
     for path in lane_files(&dir).map_err(|error| EngineError::from_io(&dir, error))? {
-        take_in(engine, Family::Expire, &path)?;
+        ingest(engine, Family::Expire, &path)?;
     }
-    mark(engine, false)
+    set_mark(engine, false)
 }
 
 /// The files of family `expire` after its first, in the order of their names.
@@ -177,8 +171,8 @@ fn lane_files(dir: &Path) -> std::io::Result<BTreeSet<PathBuf>> {
     Ok(found)
 }
 
-/// Hands a file to RocksDB, if it is there.
-fn take_in(engine: &Engine, family: Family, path: &Path) -> Result<()> {
+/// Ingests a file, if it exists.
+fn ingest(engine: &Engine, family: Family, path: &Path) -> Result<()> {
     if !path.exists() {
         return Ok(());
     }
@@ -192,7 +186,7 @@ fn take_in(engine: &Engine, family: Family, path: &Path) -> Result<()> {
 }
 
 /// Sets the mark, or removes it.
-fn mark(engine: &Engine, is_set: bool) -> Result<()> {
+fn set_mark(engine: &Engine, is_set: bool) -> Result<()> {
     let mut batch = engine.log_batch();
     if is_set {
         batch.put(Family::Default, key::BEHIND, b"");
@@ -298,14 +292,14 @@ mod tests {
                     write_file(&engine, rows, family, &mut Pace::new(&engine))?;
                 }
                 images.push((b"old", image(dir.path())));
-                mark(&engine, true)?;
+                set_mark(&engine, true)?;
                 for family in Family::ALL {
                     images.push((b"new", image(dir.path())));
                     // As if RocksDB had not come to remove the file's first name.
                     let path = path(&engine, family);
                     let kept = path.with_extension("kept");
                     let is_there = fs::hard_link(&path, &kept).is_ok();
-                    take_in(&engine, family, &path)?;
+                    ingest(&engine, family, &path)?;
                     images.push((b"new", image(dir.path())));
                     if is_there {
                         fs::rename(&kept, &path).unwrap();
@@ -313,7 +307,7 @@ mod tests {
                         fs::remove_file(&path).unwrap();
                     }
                 }
-                mark(&engine, false)
+                set_mark(&engine, false)
             })
             .unwrap();
         images.push((b"new", image(dir.path())));
@@ -340,7 +334,7 @@ mod tests {
             for family in rows.families() {
                 write_file(&engine, rows, family, &mut Pace::new(&engine))?;
             }
-            mark(&engine, true)?;
+            set_mark(&engine, true)?;
             Err(EngineError::Io { detail: "told to".into() })
         });
         failed.unwrap_err();

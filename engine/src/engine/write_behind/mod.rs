@@ -1,6 +1,6 @@
-//! Bringing rows of the table into RocksDB, and the thread that does.
+//! Write-behind: the thread that writes dirty rows to RocksDB.
 //!
-//! A few rows are one batch, through the write-ahead log. Many are [files], written at a [pace].
+//! A few rows go through the WAL, as one batch. Many become [files], written at a limited [pace].
 
 pub(crate) mod files;
 pub(crate) mod pace;
@@ -26,35 +26,33 @@ const MAX_INTERVAL: Duration = Duration::from_secs(30);
 const BYTES_PER_SECOND_OF_INTERVAL: u64 = 32 << 20;
 /// How often the compaction debt is measured while there is some.
 const DEBT_INTERVAL: Duration = Duration::from_millis(50);
-/// How often, and in which intervals, the thread looks whether clean rows may go.
-const LOOKS: u32 = 20;
-const BETWEEN_LOOKS: Duration = Duration::from_millis(5);
-/// How long after a failure it is tried again.
-const AFTER_FAILURE: Duration = Duration::from_millis(200);
+/// How often, and at which interval, the thread tries to release the rows that it has written.
+const RELEASE_ATTEMPTS: u32 = 20;
+const RELEASE_INTERVAL: Duration = Duration::from_millis(5);
+/// The pause after a failed write.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Up to so many bytes of keys and values, and so many rows, are a batch. Everybody who writes
-/// waits for one.
-const FEW_BYTES: usize = 256 << 10;
-const FEW_ROWS: usize = 1 << 11;
+/// The largest batch. The Raft log shares the WAL, and waits while a batch is written.
+const MAX_BATCH_BYTES: usize = 256 << 10;
+const MAX_BATCH_ROWS: usize = 1 << 11;
 
 impl Engine {
-    /// Brings everything that waits for it into RocksDB, as fast as it goes.
+    /// Writes all dirty rows to RocksDB, at full speed.
     ///
     /// # Errors
-    /// The write failed; the rows go on waiting.
+    /// The write failed, and the rows stay dirty.
     pub fn drain(&self) -> Result<()> {
         let _waits = self.0.waiting.enter();
         self.drain_at_pace()
     }
 
-    /// Sets what the write-back thread calls each time it has brought rows into RocksDB. It must
-    /// not block, nor hold the engine.
+    /// Sets what the thread calls after each write-behind. It must not block, nor hold the engine.
     #[doc(hidden)]
     pub fn on_write_back(&self, call: impl Fn() + Send + 'static) {
         *self.0.on_write_back.lock() = Some(Box::new(call));
     }
 
-    /// Drains at a pace at which others hardly notice, unless somebody waits.
+    /// Drains at a limited rate, unless a caller waits.
     fn drain_at_pace(&self) -> Result<()> {
         let write = |rows: &Behind<'_>| {
             simulation::stall(Place::WriteBehind);
@@ -71,15 +69,16 @@ impl Engine {
         Duration::from_secs(seconds).clamp(INTERVAL, MAX_INTERVAL)
     }
 
-    /// Writes rows of the table into RocksDB: all of them or nothing.
+    /// Writes a checkpoint to RocksDB, atomically.
     pub(crate) fn write_rows(&self, rows: &Behind<'_>) -> Result<()> {
         if self.0.health.is_full() {
             self.resume()?;
         }
         let note = |error: &EngineError| self.note_failure(error);
-        // What a failure has left half done comes first: it is older.
+        // Files that a failure has left behind are older, so they go first.
         files::finish(self).inspect_err(note)?;
-        if rows.bytes() > FEW_BYTES || rows.len() > FEW_ROWS || simulation::chooses(Place::Files) {
+        let is_large = rows.bytes() > MAX_BATCH_BYTES || rows.len() > MAX_BATCH_ROWS;
+        if is_large || simulation::chooses(Place::Files) {
             files::write(self, rows).inspect_err(note)?;
             return self.delete_discarded(rows.at);
         }
@@ -110,7 +109,7 @@ impl Engine {
     }
 }
 
-/// The running thread. It ends when this is dropped, after what waits is in RocksDB.
+/// The thread. When this is dropped, it writes the remaining dirty rows and exits.
 pub(crate) struct WriteBehind {
     engine: Engine,
     stopping: Arc<AtomicBool>,
@@ -143,8 +142,7 @@ impl Drop for WriteBehind {
     }
 }
 
-/// Does the work of the thread. A panic fails the store: nobody else would make room, and writers
-/// would wait for ever.
+/// Turns a panic into a failure of the store. Otherwise writers would wait for room for ever.
 fn guarded(engine: &Engine, work: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(work)).is_err() {
         let detail = "internal error: the row cache write-back thread has exited".into();
@@ -152,7 +150,7 @@ fn guarded(engine: &Engine, work: impl FnOnce()) {
     }
 }
 
-/// What the thread does.
+/// Writes behind whenever the trigger is reached or the interval has passed.
 fn run(engine: &Engine, stopping: &AtomicBool) {
     let is_over = || stopping.load(Ordering::Acquire);
     let mut due = Instant::now();
@@ -171,8 +169,8 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
             _ => DEBT_INTERVAL,
         };
         let is_dirty = rows.wait_for_work(wait, is_over);
-        if !is_dirty || (Instant::now() < due && !rows.has_enough()) {
-            // What a long read has held since the last time may go.
+        if !is_dirty || (Instant::now() < due && !rows.is_triggered()) {
+            // A long read may have ended meanwhile.
             rows.release_clean(readers);
             continue;
         }
@@ -182,7 +180,7 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
                 %error,
                 "failed to write back dirty rows; keeping them in the row cache"
             );
-            thread::sleep(AFTER_FAILURE);
+            thread::sleep(RETRY_INTERVAL);
             continue;
         }
         due = Instant::now() + engine.write_behind_interval();
@@ -192,12 +190,12 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
         if let Err(error) = engine.fit_levels() {
             tracing::warn!(%error, "failed to change the compaction options");
         }
-        // What was written is in memory until those have ended who may look for it there.
-        for _ in 0..LOOKS {
-            if rows.release_clean(readers) || rows.has_enough() || is_over() {
+        // Most reads that still need the rows end within milliseconds.
+        for _ in 0..RELEASE_ATTEMPTS {
+            if rows.release_clean(readers) || rows.is_triggered() || is_over() {
                 break;
             }
-            thread::sleep(BETWEEN_LOOKS);
+            thread::sleep(RELEASE_INTERVAL);
         }
     }
     if let Err(error) = engine.drain() {

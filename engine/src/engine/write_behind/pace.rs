@@ -1,9 +1,8 @@
-//! How fast rows go into files.
+//! The rate limit of write-behind's files.
 //!
-//! Nobody waits for rows to be written behind, as a rule, but everybody who writes waits for a sync
-//! of the log, and the two share a disk. So the files are written no faster than RocksDB's own in
-//! the background, in small steps; what is read back counts too. As soon as somebody does wait, or
-//! would soon because many rows are dirty, they are written as fast as it goes.
+//! They share the disk with the Raft log, whose syncs every client waits for. So they are written
+//! in small steps, at the rate of RocksDB's background work. The limit is lifted while a caller
+//! waits for the rows, or the dirty rows are close to their limit.
 
 use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,16 +12,16 @@ use std::time::{Duration, Instant};
 use super::super::Engine;
 use crate::families::MIN_TUNED_RATE;
 
-/// Bytes after which the pace is looked at.
+/// Bytes between two checks of the rate.
 const STEP: usize = 256 << 10;
-/// So long a sleep lasts at most before it is asked again whether somebody waits.
-const LONGEST_SLEEP: Duration = Duration::from_millis(5);
+/// How often a pause checks whether it has become urgent.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// How many wait until rows are in RocksDB.
+/// The number of callers that wait for write-behind.
 #[derive(Debug, Default)]
 pub(crate) struct Waiting(AtomicUsize);
 
-/// Somebody waits while this lives.
+/// Counts as one of them until it is dropped.
 pub(crate) struct Waits<'a>(&'a Waiting);
 
 impl Waiting {
@@ -46,9 +45,9 @@ impl Drop for Waits<'_> {
 pub(super) struct Pace<'a> {
     engine: &'a Engine,
     begun: Instant,
-    /// Bytes since, written and read.
+    /// Bytes written and read since then.
     moved: u64,
-    /// Bytes since the pace was looked at.
+    /// Bytes since the last check.
     step: usize,
 }
 
@@ -57,13 +56,12 @@ impl Pace<'_> {
         Pace { engine, begun: Instant::now(), moved: 0, step: 0 }
     }
 
-    /// Notes that so many bytes went to the disk or came from it, and waits if that was too fast.
+    /// Counts bytes that were written or read, and pauses if they exceed the rate.
     pub(super) fn moved(&mut self, bytes: usize) {
         self.step += bytes;
         if self.step < STEP {
             return;
         }
-        // A length of memory fits.
         self.moved += std::mem::take(&mut self.step) as u64;
         let Some(rate) = self.engine.options().background_bytes_per_second else { return };
         // Like RocksDB, it uses 5% of a high limit until there is need for more.
@@ -73,7 +71,7 @@ impl Pace<'_> {
             if early.is_zero() || self.is_urgent() {
                 return;
             }
-            thread::sleep(early.min(LONGEST_SLEEP));
+            thread::sleep(early.min(POLL_INTERVAL));
         }
     }
 
@@ -82,7 +80,7 @@ impl Pace<'_> {
     }
 }
 
-/// When so many bytes are due, from the beginning on.
+/// How long these bytes take at a rate.
 fn due(bytes: u64, rate: NonZeroU64) -> Duration {
     let nanos = u128::from(bytes) * Duration::from_secs(1).as_nanos() / u128::from(rate.get());
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))

@@ -1,0 +1,160 @@
+//! Writes that go straight to RocksDB: those that delete a range, or create or change a Region.
+//!
+//! RocksDB must always hold the state as of one write. So all dirty rows go first, and no read
+//! opens until the row cache agrees with RocksDB again.
+
+use std::collections::HashSet;
+use std::sync::atomic::Ordering;
+
+use neokv_encoding::family::Family;
+
+use super::group::GroupOf;
+use super::pending::Pending;
+use super::row::{Made, Version};
+use super::shard::Shard;
+use super::sorted::Behind;
+use super::{Place, RowTable};
+use crate::range::{FamilyRanges, KeyRange};
+use crate::readers::Readers;
+use crate::simulation;
+
+/// What a write-through changes.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Direct {
+    /// Rows that it writes or deletes.
+    pub(crate) rows: Vec<(Family, Vec<u8>, Option<Vec<u8>>)>,
+    /// Ranges that it deletes, before it writes its rows.
+    pub(crate) ranges: Vec<(Family, KeyRange)>,
+}
+
+impl Direct {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.rows.is_empty() && self.ranges.is_empty()
+    }
+
+    /// Deletes a range, including the rows that were added to it before.
+    pub(crate) fn delete_range(&mut self, family: Family, range: KeyRange) {
+        self.rows.retain(|(of, key, _)| *of != family || !range.contains(key));
+        self.ranges.push((family, range));
+    }
+}
+
+impl RowTable {
+    /// Writes `changed` and `batches` through `direct`, after the dirty rows through `drain`.
+    ///
+    /// # Errors
+    /// Those of the two. If `direct` fails, the outcome is unknown.
+    pub(crate) fn write_through<E>(
+        &self,
+        readers: &Readers,
+        changed: &Direct,
+        batches: &mut [Pending],
+        drain: impl Fn(&Behind<'_>) -> Result<(), E>,
+        direct: impl FnOnce() -> Result<(), E>,
+    ) -> Result<(), E> {
+        let _one_at_a_time = simulation::lock(&self.drain);
+        // Most rows are written while apply goes on. It is blocked only for the rest.
+        self.drain_locked(readers, &drain)?;
+        let mut order = self.order.lock();
+        let mut rest = self.begin_checkpoint(&mut order, readers);
+        let written = self.write_checkpoint(&mut rest, readers, &drain);
+        self.end_checkpoint(&mut order, rest, written.is_ok());
+        written?;
+        assert!(order.dirty.is_empty(), "a write-through would overtake dirty rows");
+        let no_read_opens = self.gate.write();
+        let at = order.last + 1;
+        self.through.store(at, Ordering::SeqCst);
+        direct()?;
+        self.update_cached(at, changed);
+        for pending in &*batches {
+            self.publish_clean(at, pending);
+        }
+        order.last = at;
+        self.published.store(at, Ordering::Release);
+        drop((no_read_opens, order));
+        self.forget_replaced(batches);
+        self.release_locked(readers);
+        Ok(())
+    }
+
+    /// Gives the cached rows that a write-through has changed a new version. Open reads keep theirs.
+    fn update_cached(&self, at: u64, changed: &Direct) {
+        let mut clean = Vec::new();
+        let ranges = FamilyRanges::new(&changed.ranges);
+        if !ranges.is_empty() {
+            self.forget_ranges(&ranges);
+            for (number, mut shard) in self.shards.each() {
+                for place in shard.places_in(&ranges) {
+                    add_version(&mut shard, place, None, at);
+                    clean.push(Place { shard: number, at: place });
+                }
+            }
+        }
+        for (family, key, value) in &changed.rows {
+            let number = self.shards.number(*family, GroupOf::of(*family, key));
+            let mut shard = self.shards.lock(number);
+            if let Some(place) = shard.find(*family, key, self.shards.hash(*family, key)) {
+                add_version(&mut shard, place, value.as_deref(), at);
+                clean.push(Place { shard: number, at: place });
+            }
+            drop(shard);
+            self.cut_key(*family, key);
+        }
+        // They have older versions, which the next release drops.
+        self.unreleased.lock().clean.append(&mut clean);
+    }
+
+    /// Publishes the rows of a batch that is already in RocksDB.
+    fn publish_clean(&self, at: u64, pending: &Pending) {
+        pending.ranges.end(at);
+        let mut clean = Vec::new();
+        self.shards.at_places(pending.places(), |shard, place| {
+            let Some(row) = shard.at(place.at) else { return };
+            row.stamp(at);
+            if RowTable::keeps(row.family) {
+                clean.push(place);
+            } else {
+                // The log writer changes these families without telling the cache.
+                shard.remove(place.at);
+            }
+        });
+        self.unreleased.lock().clean.append(&mut clean);
+    }
+
+    /// Drops all rows of ranges that are being replaced in RocksDB, even dirty ones. The caller
+    /// keeps writers out of the ranges, and discards concurrent reads of them.
+    pub(crate) fn forget(&self, ranges: &[(Family, KeyRange)]) {
+        let _no_drain = simulation::lock(&self.drain);
+        let mut order = self.order.lock();
+        // It counts as a write-through, so that a row that was read earlier is not cached.
+        let _no_read_opens = self.gate.write();
+        order.last += 1;
+        self.through.store(order.last, Ordering::SeqCst);
+        let mut unreleased = self.unreleased.lock();
+        let mut gone = HashSet::new();
+        let replaced = FamilyRanges::new(ranges);
+        for (number, mut shard) in self.shards.each() {
+            for place in shard.places_in(&replaced) {
+                shard.remove(place);
+                gone.insert(Place { shard: number, at: place });
+            }
+        }
+        self.forget_ranges(&replaced);
+        // Only now, or a scan could cache what the old rows have hidden from it.
+        self.published.store(order.last, Ordering::Release);
+        order.dirty.retain(|place| !gone.contains(place));
+        if order.dirty.is_empty() {
+            self.dirty_total.fetch_sub(std::mem::take(&mut order.dirty_bytes), Ordering::Relaxed);
+            order.ages.clear();
+        }
+        unreleased.retain(|place| !gone.contains(place));
+    }
+}
+
+fn add_version(shard: &mut Shard, place: u32, value: Option<&[u8]>, at: u64) {
+    let Some(row) = shard.at(place) else { return };
+    let weight = row.weight();
+    row.note(Version::new(row.key(), value, Made::by(at)));
+    let now = row.weight();
+    shard.weigh(weight, now);
+}
