@@ -71,11 +71,16 @@ pub fn add_call(plan: &mut Plan<'_>, call: CallRef<'_>, budget: ReadBudget) {
         return;
     }
     let call = Call::new(plan, call, budget);
-    match call.command.handler {
-        _ if plan.tries_memory && call.is_in_memory(plan.engine) => plan.add_hit(),
-        Handler::Evaluated | Handler::Read(_, ReadMode::Blocking) => call.add(plan, Call::guesses),
-        Handler::Read(..) | Handler::Write(_) => call.add(plan, Call::dry_run),
-        Handler::WriteAlone(_) | Handler::Session(_) | Handler::Container => {}
+    let run = match call.command.handler {
+        Handler::Evaluated | Handler::Read(_, ReadMode::Blocking) => Call::guesses,
+        Handler::Read(..) | Handler::Write(_) => Call::dry_run,
+        Handler::WriteAlone(_) | Handler::Session(_) | Handler::Container => return,
+    };
+    let records = call.records();
+    if plan.should_try(&records) && call.is_in_memory(plan.engine) {
+        plan.add_hit();
+    } else {
+        call.add(plan, records, run);
     }
 }
 
@@ -85,7 +90,9 @@ pub fn add_read(
     call: CallRef<'_>,
     finish: impl FnOnce(&Args) -> Vec<Load> + Send + 'static,
 ) {
-    Call::new(plan, call, NOW).add(plan, |call, _| finish(&call.args));
+    let call = Call::new(plan, call, NOW);
+    let records = call.records();
+    call.add(plan, records, |call, _| finish(&call.args));
 }
 
 fn records<'a>(namespace: u32, keys: impl Iterator<Item = &'a Bytes>) -> RowKeys {
@@ -117,14 +124,19 @@ impl Call {
         Call { namespace, command, args, now_ms, level, budget }
     }
 
+    fn records(&self) -> RowKeys {
+        let mut records = RowKeys::default();
+        self.command.records(self.namespace, &self.args, &mut records);
+        records
+    }
+
     /// Adds its records, and `run` in case they do not suffice.
     fn add(
         self,
         plan: &mut Plan<'_>,
+        records: RowKeys,
         run: impl FnOnce(Call, &Engine) -> Vec<Load> + Send + 'static,
     ) {
-        let mut records = RowKeys::default();
-        self.command.records(self.namespace, &self.args, &mut records);
         plan.add(records, move |engine, records| {
             let suffice = records.iter().all(|row| self.suffices(engine, row) == Some(true));
             (!suffice).then(|| Run {

@@ -19,6 +19,10 @@ use rustix::time::{ClockId, clock_gettime};
 const MIN_BATCH: usize = 8;
 const MAX_BATCH: usize = 256;
 
+/// Maximum records outside the row cache that a request tries on its own thread. In a large store
+/// each takes dozens of filters, and the thread's other clients wait meanwhile.
+const MAX_TRIED: usize = 16;
+
 /// Takes the processor time of a run out of a tenant's quota.
 pub type Charge = Arc<dyn Fn(Duration) + Send + Sync>;
 
@@ -51,6 +55,7 @@ pub struct Plan<'a> {
     pub level: u32,
     /// Whether a load would wait so long that a command should first be tried in memory.
     pub tries_memory: bool,
+    tried: usize,
     records: Vec<Record>,
     checks: Vec<Check>,
     /// Of the commands whose records are in memory.
@@ -64,13 +69,25 @@ impl<'a> Plan<'a> {
 
     /// An empty plan.
     pub fn new(engine: &'a Engine, now_ms: u64, level: u32) -> Plan<'a> {
-        let (records, checks, runs, commands) = Default::default();
-        Plan { engine, now_ms, level, tries_memory: false, records, checks, runs, commands }
+        let (tries_memory, tried, records, checks, runs, commands) = Default::default();
+        Plan { engine, now_ms, level, tries_memory, tried, records, checks, runs, commands }
     }
 
     /// Whether it ignores further commands.
     pub fn is_full(&self) -> bool {
         self.records.len() + self.runs.len() >= Self::MAX
+    }
+
+    /// Whether to try a command with these records in memory. That spares the request its wait for
+    /// the pool, so it is of no use once another command needs a load.
+    pub fn should_try(&mut self, records: &RowKeys) -> bool {
+        self.tries_memory &= self.records.is_empty() && self.runs.is_empty();
+        if self.tries_memory {
+            let is_missing = |key: &&[u8]| self.engine.peek(Family::Metadata, key).is_none();
+            self.tried += records.iter().filter(is_missing).take(MAX_TRIED + 1).count();
+            self.tries_memory = self.tried <= MAX_TRIED;
+        }
+        self.tries_memory
     }
 
     /// Adds a command that needs no load.

@@ -98,3 +98,25 @@ fn a_batch_of_new_keys_takes_one_load() {
     let lines = Vec::from_iter((0..200).map(|at| format!("SET new{at} value")));
     assert_eq!(load(&Bench::new(), &lines.join(",")), [1]);
 }
+
+/// How many commands of a request are tried on its own thread, while the pool is behind.
+fn tried(bench: &Bench, lines: impl Iterator<Item = String>) -> usize {
+    let mut plan = Plan::new(&bench.engine, bench.now_ms, bench.level);
+    plan.tries_memory = true;
+    let lookups = || bench.engine.stats().rows.hits + bench.engine.stats().rows.misses;
+    let is_tried = |line: &String| {
+        let (args, before) = (words(line), lookups());
+        add_call(&mut plan, (bench.namespace, table::find(&args).unwrap().1, &args), NOW);
+        lookups() > before
+    };
+    lines.filter(is_tried).count()
+}
+
+#[test]
+fn a_bulk_load_leaves_its_look_ups_to_the_pool() {
+    let mut bench = filled();
+    assert_eq!(tried(&bench, (0..200).map(|at| format!("HSET hash f{at} cached"))), 200);
+    assert_eq!(tried(&bench, (0..200).map(|at| format!("SET new{at} value"))), 16);
+    reopen(&mut bench);
+    assert_eq!(tried(&bench, (0..200).map(|at| format!("INCR s{at}"))), 1, "it waits anyway");
+}
