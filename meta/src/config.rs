@@ -44,6 +44,9 @@ const LOGS: &str = "Logs";
 const SECTIONS: [(&str, &str); 4] =
     [(NETWORK, "network"), (CLUSTER, "cluster"), (STORAGE, "storage"), (LOGS, "observe")];
 
+pub(crate) const DEFAULT_REPLICAS: u32 = 3;
+pub(crate) const DEFAULT_INITIAL_REGIONS: u32 = 1;
+
 /// NeoKV meta server: keeps the cluster's metadata and schedules replicas and leaders. Run three of
 /// them, on different machines.
 #[derive(Clone, Debug, Parser)]
@@ -125,7 +128,7 @@ pub struct Config {
         env = "NEOMETA_REPLICAS",
         value_name = "N",
         help_heading = CLUSTER,
-        default_value_t = 3
+        default_value_t = DEFAULT_REPLICAS
     )]
     pub replicas: u32,
 
@@ -136,7 +139,7 @@ pub struct Config {
         env = "NEOMETA_INITIAL_REGIONS",
         value_name = "N",
         help_heading = CLUSTER,
-        default_value_t = 1
+        default_value_t = DEFAULT_INITIAL_REGIONS
     )]
     pub initial_regions: u32,
 

@@ -91,6 +91,7 @@
 //! | [`service`] | the leader at work |
 //! | [`client`] | how stores and tools ask the meta servers |
 //! | [`config`] | the options of `neometa` |
+//! | `bootstrap` | those of a new cluster, kept until it has a leader |
 //! | [`node`] | a meta server: store, transport, API |
 //!
 //! # Promises
@@ -110,6 +111,7 @@
 
 pub mod agenda;
 pub mod api;
+mod bootstrap;
 pub mod client;
 pub mod cluster;
 pub mod config;

@@ -105,6 +105,21 @@ fn three_servers_survive_the_loss_of_any_one() {
 }
 
 #[test]
+fn the_options_of_a_bootstrap_outlast_a_run_without_a_quorum() {
+    let mut group = Group::new(Vec::new());
+    for id in 1..=3 {
+        group.start(id, &["--bootstrap", "--format-level=6", "--replicas=5", "--labels=zone"]);
+        assert_eq!(group.stop(), [Some(0)]);
+    }
+    (1..=3).for_each(|id| group.start(id, &["--labels=rack"]));
+    let describe = || group.client(None).describe().unwrap().cluster;
+    until("the bootstrap", || describe().is_some());
+    let cluster = describe().unwrap();
+    assert_eq!((cluster.level, cluster.replicas), (6, 5));
+    assert_eq!(cluster.labels, ["rack"], "a later option wins");
+}
+
+#[test]
 fn a_new_server_takes_the_place_of_a_lost_one() {
     let mut group = Group::begin(Vec::new());
     let first = group.client(None).timestamp().unwrap();
