@@ -43,6 +43,11 @@ pub(crate) fn find_store(dir: PathBuf) -> PathBuf {
     if !is_store && below.join(FILE_NAME).is_file() { below } else { dir }
 }
 
+/// Whether both `dir` and the working directory hold a store. A server may run on either.
+pub(crate) fn is_nested_store(dir: &Path) -> bool {
+    Path::new(FILE_NAME).is_file() && dir.join(FILE_NAME).is_file()
+}
+
 /// A file that holds a secret. It is read on first use and only once, so it may be a pipe.
 #[derive(Clone)]
 pub struct SecretFile {

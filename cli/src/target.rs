@@ -77,6 +77,9 @@ pub struct Target {
     /// What of it was on the command line
     #[arg(skip)]
     pub given: Given,
+    /// Whether `dir` is the default, and the working directory holds a store too.
+    #[arg(skip)]
+    is_dir_ambiguous: bool,
     /// What the meta servers have told the last survey. Clones share it, and so find the stores
     /// also while no meta server answers.
     #[arg(skip)]
@@ -131,6 +134,7 @@ impl Target {
             carried,
             redis,
             given: Given { dir: true, meta: false },
+            is_dir_ambiguous: false,
             surveyed,
         }
     }
@@ -180,6 +184,8 @@ impl Target {
             ["cluster_secret", "cluster_secret_file"].map(|id| matches.value_source(id));
         self.secret.cluster_secret.take_if(|_| file > secret);
         self.secret.cluster_secret_file.take_if(|_| secret > file);
+        self.is_dir_ambiguous = matches.value_source("dir") == Some(ValueSource::DefaultValue)
+            && input::is_nested_store(&self.dir);
         // The playground creates its stores below `--dir`.
         if matches.subcommand_name() != Some("playground") {
             self.dir = input::find_store(std::mem::take(&mut self.dir));
@@ -189,7 +195,7 @@ impl Target {
     /// Whether a command that both can answer asks the cluster as a whole, and not one store.
     ///
     /// # Errors
-    /// The options name several sources.
+    /// The options name several sources, or none where two are at hand.
     pub fn asks_cluster(&self) -> Result<bool, CliError> {
         let cluster::Options { meta, server, store, .. } = &self.cluster;
         let named = [self.given.dir, self.given.meta || store.is_some(), server.is_some()];
@@ -200,7 +206,20 @@ impl Target {
                 "use only one of --dir, --meta and --server",
             ));
         }
+        if self.is_dir_ambiguous && (self.given.dir || !self.names_source()) {
+            return Err(CliError::usage(
+                "ambiguous data directory",
+                "both the working directory and ./neokv-data hold a store",
+                "choose one with --dir . or --dir ./neokv-data",
+            ));
+        }
         Ok(!self.given.dir && !meta.is_empty() && server.is_none() && store.is_none())
+    }
+
+    /// Whether anything but the default directory is the source.
+    pub(crate) fn names_source(&self) -> bool {
+        let cluster::Options { meta, server, store, .. } = &self.cluster;
+        self.given.dir || !meta.is_empty() || server.is_some() || store.is_some()
     }
 
     /// Whether the source is named by an address, and not by a directory.

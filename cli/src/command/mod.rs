@@ -184,16 +184,16 @@ fn run_slot(
     slot: &Slot,
     environment: &mut Environment<'_>,
 ) -> Result<Exit, CliError> {
+    if let (Slot::Of { keys }, false) = (slot, args.target.names_source()) {
+        return print(&slot::of(keys, environment)?, None, &args.output, environment);
+    }
     match (slot, args.target.asks_cluster()?) {
         (Slot::Of { keys }, true) => {
             live::run_slots(args, slot::of(keys, environment)?, environment)
         }
-        (Slot::Of { keys }, false) if args.target.given.dir || args.target.is_remote()? => {
+        (Slot::Of { keys }, false) => {
             let slots = slot::of(keys, environment)?;
             answer(args, About::Store, environment, |source| Ok(slots.in_store(source)))
-        }
-        (Slot::Of { keys }, false) => {
-            print(&slot::of(keys, environment)?, None, &args.output, environment)
         }
         (Slot::Heat(heat), _) => {
             surveyed(args, environment, |survey| top::slots(*heat, &args.target, survey))

@@ -255,3 +255,21 @@ fn the_help_of_a_subcommand_is_short_and_global_options_still_work() {
         assert_eq!((read.target.cluster.store, read.guard.write), (Some(2), true), "{line}");
     }
 }
+
+#[test]
+fn a_store_inside_another_must_be_named() {
+    let home = tempfile::tempdir().unwrap();
+    drop(stores::small(home.path()));
+    assert_eq!(run(home.path(), &[], "keys count").0, 0);
+    drop(stores::small(&home.path().join("neokv-data")));
+    let location = tempfile::tempdir().unwrap();
+    let backup = format!("backup create {}", location.path().display());
+    for line in ["keys count --offline", "status", "wal", "compact -w", &backup] {
+        let (code, printed) = run(home.path(), &[], line);
+        assert!(code == 2 && printed.contains("--dir ./neokv-data"), "{line}: {printed}");
+    }
+    assert_eq!(run(home.path(), &[], "slot of key").0, 0);
+    for dir in [".", "./neokv-data"] {
+        assert_eq!(run(home.path(), &[], &format!("keys count --dir {dir}")).0, 0);
+    }
+}
