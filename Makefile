@@ -153,7 +153,7 @@ test-long: setup build previous-release ## Run the suite at full length in the r
 
 DEPLOY := python3 -B dev/deploy/run.py "$(CARGO_TARGET_DIR)/deploy" $(ARGS)
 
-test-deploy: ## As root, test the package under systemd and the image under Docker: make test-deploy ARGS=image
+test-deploy: ## As root, test the package, the image and the chart where they run: make test-deploy ARGS=image
 	@dev/scripts/setup deploy
 	@$(DEPLOY) --check
 	@dev/deploy/setup

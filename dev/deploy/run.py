@@ -1,4 +1,4 @@
-"""Tests the package under systemd, and the image under Docker."""
+"""Tests the package under systemd, the image under Docker and the chart under Kubernetes."""
 
 import argparse
 import os
@@ -11,6 +11,7 @@ import time
 import traceback
 from pathlib import Path
 
+import chart
 import image
 import package
 from machine import CACHE, ROOT_ID, SOURCES, Refused, cgroups, host
@@ -20,6 +21,8 @@ SCENARIOS = {
     "server": package.SERVER,
     "cluster": package.CLUSTER,
     "image": image.STEPS,
+    "chart": chart.CHART_STEPS,
+    "zones": chart.ZONE_STEPS,
 }
 NAMESPACES = "unshare --net --mount --pid --kill-child --mount-proc".split()
 
@@ -30,9 +33,9 @@ def check_host(names: list[str]) -> None:
     host(" ".join([*NAMESPACES, "unshare --user true"]))
     if "" not in cgroups():
         raise Refused("systemd needs a mounted cgroup v2 hierarchy")
-    if "memory" not in cgroups() and "image" in names:
+    if "memory" not in cgroups() and set(names) - {"server", "cluster"}:
         # With v2, the caller's cgroup would have to be changed to hand its controllers down.
-        raise Refused("the scenario image needs cgroup v1; use ARGS='server cluster'")
+        raise Refused("Docker and Kubernetes need cgroup v1 here; use ARGS='server cluster'")
 
 
 def run_steps(name: str, lab: Path, pause: bool) -> None:

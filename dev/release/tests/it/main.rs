@@ -15,8 +15,6 @@ mod installation;
 #[cfg(test)]
 mod interface;
 #[cfg(test)]
-mod machine;
-#[cfg(test)]
 mod neoctl_reference;
 #[cfg(test)]
 mod pages;

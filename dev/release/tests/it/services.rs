@@ -24,15 +24,15 @@ impl Drop for Service {
     }
 }
 
-pub fn shell(script: &str) {
+fn shell(script: &str) {
     run(Command::new("sh").args(["-ec", script]));
 }
 
-/// Gives the test an empty `/var/lib` and an `/etc` with these host names.
-pub fn isolate(hosts: &str) {
+/// Gives the test an empty `/var/lib` and `/etc`.
+fn isolate() {
     assert!(sandbox::is_inside());
     shell("mount -t tmpfs tmpfs /var/lib; mount -t tmpfs tmpfs /etc; mkdir /etc/neokv");
-    fs::write("/etc/hosts", format!("127.0.0.1 localhost {hosts}\n")).unwrap();
+    fs::write("/etc/hosts", "127.0.0.1 localhost\n").unwrap();
 }
 
 /// Starts a shell script that can write only to `state`, which holds the data of `volume`.
@@ -89,7 +89,7 @@ fn the_backup_unit_prunes_only_after_a_good_backup() {
         return;
     }
     install(Path::new(PREFIX));
-    isolate("");
+    isolate();
     shell(&format!(
         "cp {PREFIX}/share/neokv/* /etc/neokv
          sed -i 's/KEEP=7/KEEP=2/; /KEEP_DAYS/d' /etc/neokv/backup.env"
@@ -126,7 +126,7 @@ fn the_cluster_units_serve_with_installed_and_with_copied_samples() {
         return;
     }
     install(Path::new(PREFIX));
-    isolate("");
+    isolate();
     for samples in [Path::new(PREFIX).join("share/neokv"), sources().join("conf")] {
         // What the manual has an operator change, for a cluster of one machine.
         shell(&format!(
