@@ -77,7 +77,7 @@ impl RowTable {
         Ok(())
     }
 
-    /// Gives the cached rows that a write-through has changed a new version. Open reads keep theirs.
+    /// Adds a version to each cached row that a write-through has changed. Open reads keep theirs.
     fn update_cached(&self, at: u64, changed: &Direct) {
         let mut clean = Vec::new();
         let ranges = FamilyRanges::new(&changed.ranges);
