@@ -3,35 +3,52 @@
 //! The run with `--bootstrap` may end before there is a quorum, as it does under systemd. A later
 //! run without its options would then create a cluster with the defaults.
 
+use std::io;
+
 use neokv_encoding::level;
 use neokv_encoding::meta::proto;
 use neokv_raftstore::state_file::StateFile;
 
-use crate::config::{Config, DEFAULT_INITIAL_REGIONS, DEFAULT_REPLICAS};
+use crate::config::Config;
 
-const FILE: &str = "bootstrap";
+fn file(config: &Config) -> StateFile {
+    StateFile::new(&config.dir, "bootstrap")
+}
 
-/// Saves the options of a run with `--bootstrap`. Any other run gets those that it leaves at their
-/// defaults. Blocks on disk.
-pub(crate) fn keep_options(config: &mut Config) -> std::io::Result<()> {
-    let file = StateFile::new(&config.dir, FILE);
-    if config.begin {
-        return file.write(&config.wishes().cluster);
+/// Saves the options of a run with `--bootstrap`, or deletes them once the cluster exists.
+pub(crate) fn update(config: &Config, cluster_exists: bool) -> Result<(), String> {
+    let file = file(config);
+    let updated = match cluster_exists {
+        true if file.path().is_file() => std::fs::remove_file(file.path()),
+        false if config.begin => file.write(&config.wishes().cluster),
+        _ => Ok(()),
+    };
+    updated.map_err(|error| failed("update", &file, &error))
+}
+
+/// Fills in the saved options that this run does not set.
+pub(crate) fn restore(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Result<(), String> {
+    let file = file(config);
+    if !file.path().is_file() {
+        return Ok(());
     }
-    let Some(saved) = file.read::<proto::Cluster>()? else { return Ok(()) };
-    if config.replicas == DEFAULT_REPLICAS {
+    let saved = file.read::<proto::Cluster>().map_err(|error| failed("read", &file, &error))?;
+    let Some(saved) = saved else { return Ok(()) };
+    if !is_set("replicas") {
         config.replicas = saved.replicas;
     }
-    if config.initial_regions == DEFAULT_INITIAL_REGIONS {
+    if !is_set("initial-regions") {
         config.initial_regions = saved.initial_regions;
     }
-    if config.labels.is_empty() {
+    if !is_set("labels") {
         config.labels = saved.labels;
     }
-    if config.format_level == level::MAX {
-        config.format_level = level::of_field(saved.level).min(level::MAX);
+    if !is_set("format-level") {
+        config.format_level = level::of_field(saved.level);
     }
-    let Config { replicas, initial_regions, labels, format_level, .. } = &*config;
-    tracing::info!(replicas, initial_regions, ?labels, format_level, "options of the new cluster");
     Ok(())
+}
+
+fn failed(verb: &str, file: &StateFile, error: &io::Error) -> String {
+    format!("failed to {verb} the bootstrap options in {}: {error}", file.path().display())
 }

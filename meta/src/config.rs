@@ -44,9 +44,6 @@ const LOGS: &str = "Logs";
 const SECTIONS: [(&str, &str); 4] =
     [(NETWORK, "network"), (CLUSTER, "cluster"), (STORAGE, "storage"), (LOGS, "observe")];
 
-pub(crate) const DEFAULT_REPLICAS: u32 = 3;
-pub(crate) const DEFAULT_INITIAL_REGIONS: u32 = 1;
-
 /// NeoKV meta server: keeps the cluster's metadata and schedules replicas and leaders. Run three of
 /// them, on different machines.
 #[derive(Clone, Debug, Parser)]
@@ -128,7 +125,7 @@ pub struct Config {
         env = "NEOMETA_REPLICAS",
         value_name = "N",
         help_heading = CLUSTER,
-        default_value_t = DEFAULT_REPLICAS
+        default_value_t = 3
     )]
     pub replicas: u32,
 
@@ -139,7 +136,7 @@ pub struct Config {
         env = "NEOMETA_INITIAL_REGIONS",
         value_name = "N",
         help_heading = CLUSTER,
-        default_value_t = DEFAULT_INITIAL_REGIONS
+        default_value_t = 1
     )]
     pub initial_regions: u32,
 

@@ -140,7 +140,7 @@ impl Node {
     /// # Errors
     ///
     /// [`NodeError`].
-    pub async fn open(mut config: Config, fatal: FatalHook) -> Result<Node, NodeError> {
+    pub async fn open(config: Config, fatal: FatalHook) -> Result<Node, NodeError> {
         let has_place = ask_for_place(&config).await?;
         let engine = open_engine(&config)?;
         let (level, clock) = (ActiveLevel::default(), Clock::default());
@@ -173,9 +173,12 @@ impl Node {
                 None if has_place => store.create_empty(REGION, config.id).await?,
                 None => return Err(NodeError::Empty { dir: config.dir.display().to_string() }),
             };
-            if machine.records().cluster().is_none() {
-                keep_bootstrap_options(&mut config)?;
-            }
+            bootstrap::update(&config, machine.records().cluster().is_some()).map_err(
+                |detail| {
+                    let dir = config.dir.display().to_string();
+                    NodeError::Directory { dir, source: EngineError::Io { detail } }
+                },
+            )?;
             let listen = config.listen();
             let members = GrpcServer::start(&listen, settings, store.endpoint()).await?;
             Ok((region, members))
@@ -338,13 +341,6 @@ async fn follow_level(store: Store<MetaMachine>, mut stop: watch::Receiver<bool>
         }
         store.config().level.activate(levels::active(&records));
     }
-}
-
-fn keep_bootstrap_options(config: &mut Config) -> Result<(), NodeError> {
-    bootstrap::keep_options(config).map_err(|error| NodeError::Directory {
-        dir: config.dir.display().to_string(),
-        source: EngineError::Io { detail: format!("failed to use the file `bootstrap`: {error}") },
-    })
 }
 
 fn open_engine(config: &Config) -> Result<Engine, NodeError> {
