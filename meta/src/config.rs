@@ -11,6 +11,7 @@
 //! `--print-config` to it. An option with a variable also has a key in the file ([`file_key`]).
 //! Options for a single start, such as `--bootstrap`, have neither, so they cannot be left set.
 
+pub(crate) mod bootstrap;
 mod load;
 mod observe;
 

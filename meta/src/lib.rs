@@ -91,7 +91,6 @@
 //! | [`service`] | the leader at work |
 //! | [`client`] | how stores and tools ask the meta servers |
 //! | [`config`] | the options of `neometa` |
-//! | `bootstrap` | those of a new cluster, kept until it has a leader |
 //! | [`node`] | a meta server: store, transport, API |
 //!
 //! # Promises
@@ -111,7 +110,6 @@
 
 pub mod agenda;
 pub mod api;
-mod bootstrap;
 pub mod client;
 pub mod cluster;
 pub mod config;

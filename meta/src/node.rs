@@ -45,9 +45,8 @@ use tokio::task::JoinHandle;
 
 use crate::api::ReplaceServer;
 use crate::api::change_request::Change;
-use crate::bootstrap;
 use crate::client::Client;
-use crate::config::Config;
+use crate::config::{Config, bootstrap};
 use crate::decide::levels;
 use crate::machine::MetaMachine;
 use crate::measure::Export;

@@ -145,7 +145,7 @@ pub fn load_all(
     let secret =
         loaded.values.get(SECRET).map(|(text, _)| text.to_string_lossy().trim().to_owned());
     config.cluster_secret = secret.filter(|secret| !secret.is_empty());
-    crate::bootstrap::restore(&mut config, |flag| loaded.values.contains_key(flag))
+    super::bootstrap::restore(&mut config, |flag| loaded.values.contains_key(flag))
         .map_err(invalid)?;
     config.check().map_err(invalid)?;
     loaded.warnings.extend(unexpanded_home_warning(&config.dir));

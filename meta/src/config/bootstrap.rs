@@ -9,7 +9,7 @@ use neokv_encoding::level;
 use neokv_encoding::meta::proto;
 use neokv_raftstore::state_file::StateFile;
 
-use crate::config::Config;
+use super::Config;
 
 fn file(config: &Config) -> StateFile {
     StateFile::new(&config.dir, "bootstrap")
@@ -27,7 +27,7 @@ pub(crate) fn update(config: &Config, cluster_exists: bool) -> Result<(), String
 }
 
 /// Fills in the saved options that this run does not set.
-pub(crate) fn restore(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Result<(), String> {
+pub(super) fn restore(config: &mut Config, is_set: impl Fn(&str) -> bool) -> Result<(), String> {
     let file = file(config);
     if !file.path().is_file() {
         return Ok(());
