@@ -8,10 +8,11 @@ use rocksdb::properties;
 use crate::engine::Engine;
 use crate::error::Result;
 use crate::families;
+use crate::level0::{self, Level0};
 use crate::rows::Deadlines;
 
-/// Files of level 0 beyond a family's compaction trigger, at 0% and at 100% of debt.
-const LEVEL0_FILES: (u64, u64) = (8, 32);
+/// The depth of level 0 beyond that at which it is compacted, at 0% and at 100% of debt.
+const EXCESS_DEPTH: (u64, u64) = (8, 32);
 
 /// A family's pending compaction bytes, likewise. RocksDB would delay the Raft log at 64 GiB.
 const PENDING_BYTES: (u64, u64) = (16 << 30, 48 << 30);
@@ -54,44 +55,51 @@ impl Engine {
         (added.load(Ordering::Relaxed), removed.load(Ordering::Relaxed))
     }
 
-    fn level0_trigger(&self, family: Family) -> u64 {
-        let is_large = family == Family::Metadata && self.0.health.is_large.load(Ordering::Relaxed);
-        u64::from(families::level0_trigger(family)) << u8::from(is_large)
-    }
-
-    /// Fits the levels of `metadata` to its size.
-    ///
-    /// Each compaction of level 0 rewrites the next level, so a large store gathers twice the files
-    /// for one. A small store does not: its old versions would take many times the live data.
-    pub(crate) fn fit_levels(&self) -> Result<()> {
-        let (family, dirty_limit) = (Family::Metadata, self.options().dirty_bytes as u64);
-        let last_level = self.text_property(family, &properties::num_files_at_level(6));
-        let files = last_level.and_then(|it| it.parse::<u64>().ok()).unwrap_or(0);
-        let bytes = self.property(family, properties::LIVE_SST_FILES_SIZE);
-        let is_large = bytes.min(files * families::FILE_BYTES) >= LARGE_STORE * dirty_limit;
-        if self.0.health.is_large.swap(is_large, Ordering::Relaxed) == is_large {
-            return Ok(());
+    /// Updates [`Debt::compaction_percent`] and the compaction options that depend on the files,
+    /// and returns the former. Takes RocksDB's mutex.
+    pub(crate) fn update_compaction_debt(&self) -> u64 {
+        let mut metadata = self.0.health.level0.lock();
+        if let Err(error) = self.fit_level0(&mut metadata) {
+            tracing::warn!(%error, "failed to change the compaction options");
         }
-        let trigger = self.level0_trigger(family);
-        let base = families::BASE_LEVEL_BYTES.max(if is_large { trigger * dirty_limit } else { 0 });
-        let options = [
-            ("level0_file_num_compaction_trigger", &*trigger.to_string()),
-            ("max_bytes_for_level_base", &*base.to_string()),
-        ];
-        Ok(self.0.db.raw().set_options_cf(self.0.db.handle(family), &options)?)
-    }
-
-    /// Updates [`Debt::compaction_percent`], and returns it. Takes RocksDB's mutex.
-    pub(crate) fn measure_compaction_debt(&self) -> u64 {
         let of_family = |family| {
-            let trigger = self.level0_trigger(family);
-            let files = self.level0_files(family).saturating_sub(trigger);
+            let excess = match family {
+                Family::Metadata => metadata.depth.saturating_sub(metadata.max_depth()),
+                _ => self.level0_files(family).saturating_sub(families::COLLECTIONS_TRIGGER.into()),
+            };
             let bytes = self.property(family, properties::ESTIMATE_PENDING_COMPACTION_BYTES);
-            percent(files, LEVEL0_FILES).max(percent(bytes, PENDING_BYTES))
+            percent(excess, EXCESS_DEPTH).max(percent(bytes, PENDING_BYTES))
         };
         let debt = Family::DATA.into_iter().map(of_family).fold(0, u64::max);
         self.0.health.compaction_debt.store(debt, Ordering::Relaxed);
         debt
+    }
+
+    /// Measures level 0 of `metadata` if its files have changed, and fits RocksDB's options to it.
+    fn fit_level0(&self, shape: &mut Level0) -> Result<()> {
+        let (family, dirty_limit) = (Family::Metadata, self.options().dirty_bytes as u64);
+        let version = self.property(family, properties::CURRENT_SUPER_VERSION_NUMBER);
+        if version == shape.version {
+            return Ok(());
+        }
+        let files = self.sst_files()?;
+        let level = |level| files.iter().filter(move |it| it.family == family && it.level == level);
+        let measured = Level0 {
+            version,
+            is_large: level(6).map(|it| it.bytes).sum::<u64>() >= LARGE_STORE * dirty_limit,
+            files: level(0).count() as u64,
+            depth: level0::depth(level(0).map(|it| (&*it.first, &*it.last))),
+        };
+        if std::mem::replace(shape, measured).trigger() == shape.trigger() {
+            return Ok(());
+        }
+        // RocksDB also compacts level 0 once it has this many bytes.
+        let base = if shape.is_large { shape.max_depth() * dirty_limit } else { 0 };
+        let options = [
+            ("level0_file_num_compaction_trigger", &*shape.trigger().to_string()),
+            ("max_bytes_for_level_base", &*base.max(families::BASE_LEVEL_BYTES).to_string()),
+        ];
+        Ok(self.0.db.raw().set_options_cf(self.0.db.handle(family), &options)?)
     }
 }
 
@@ -102,28 +110,78 @@ pub fn percent(value: u64, (low, high): (u64, u64)) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use neokv_encoding::level;
+
     use super::*;
     use crate::options::Options;
 
-    #[test]
-    fn level_0_gathers_more_files_only_while_the_store_is_large() {
+    /// A slot in each partition.
+    const SLOTS: [u16; 4] = [4095, 4096, 12_287, 16_383];
+
+    /// Writes `bytes` of rows in these slots to files, and waits for any compaction.
+    fn add(engine: &Engine, slots: &[u16], bytes: usize) {
+        let mut batch = engine.batch();
+        for slot in slots {
+            let mut value = vec![0; bytes / slots.len()];
+            fastrand::fill(&mut value);
+            batch.put(Family::Metadata, slot.to_be_bytes(), value);
+        }
+        engine.write_behind(vec![batch]).unwrap();
+        engine.flush().unwrap();
+        assert_eq!(engine.update_compaction_debt(), 0);
+        engine.wait_for_background_work().unwrap();
+    }
+
+    /// Empties level 0, and leaves `bytes` in the last level, in a file for each partition.
+    fn resize(engine: &Engine, bytes: usize) {
+        for slot in SLOTS {
+            add(engine, &[slot], bytes / SLOTS.len());
+            let range = crate::KeyRange::prefix(&slot.to_be_bytes());
+            engine.compact(Family::Metadata, &range).unwrap();
+        }
+        engine.update_compaction_debt();
+    }
+
+    fn large_store(level: u32) -> (tempfile::TempDir, Engine) {
         let dir = tempfile::tempdir().unwrap();
         let options = Options { dirty_bytes: 1 << 20, ..Options::default() };
-        let (engine, family) = (Engine::open(dir.path(), &options).unwrap(), Family::Metadata);
-        let add_file = |key: u8, bytes: usize| {
-            let (mut batch, mut value) = (engine.batch(), vec![0; bytes]);
-            fastrand::fill(&mut value);
-            batch.put(family, [key], value);
-            engine.write_behind(vec![batch]).unwrap();
-            engine.flush().unwrap();
-            engine.wait_for_background_work().unwrap();
-        };
-        for (bytes, left) in [(9 << 20, 20), (1, 4)] {
-            add_file(0, bytes);
-            engine.compact(family, &crate::KeyRange::all()).unwrap();
-            engine.fit_levels().unwrap();
-            (0..20).for_each(|_| add_file(1, 1));
-            assert_eq!(engine.level0_files(family), left);
+        let engine = Engine::open(dir.path(), &options).unwrap();
+        crate::identity::raise_format_level(&engine, level).unwrap();
+        resize(&engine, 16 << 20);
+        (dir, engine)
+    }
+
+    /// The files of level 0 after so many further write-behinds.
+    fn files_after(engine: &Engine, rounds: u32, slots: &[u16], bytes: usize) -> u64 {
+        (0..rounds).for_each(|_| add(engine, slots, bytes));
+        engine.level0_files(Family::Metadata)
+    }
+
+    #[test]
+    fn level_0_gathers_more_files_only_while_the_store_is_large() {
+        let (_dir, engine) = large_store(level::MAX);
+        assert_eq!(files_after(&engine, 20, &SLOTS, 4), 20);
+        resize(&engine, 4);
+        assert_eq!(files_after(&engine, 20, &SLOTS, 300 << 10), 4);
+    }
+
+    #[test]
+    fn only_the_oldest_partition_is_compacted() {
+        let (_dir, engine) = large_store(level::MAX);
+        assert_eq!(files_after(&engine, 10, &SLOTS[2..3], 300 << 10), 10);
+        assert_eq!(files_after(&engine, 21, &SLOTS, 300 << 10), 10 + 4 * 21);
+        assert_eq!(files_after(&engine, 1, &SLOTS, 300 << 10), 3 * 22);
+    }
+
+    #[test]
+    fn files_that_are_not_cut_are_compacted_at_the_same_depth() {
+        let one_tag = (level::MAX, &SLOTS[..1], 300 << 10);
+        let memtables = (level::MAX, &SLOTS[..], 100 << 10);
+        let earlier_level = (level::PARTITIONED_FILES - 1, &SLOTS[..], 300 << 10);
+        for (level, slots, bytes) in [one_tag, memtables, earlier_level] {
+            let (_dir, engine) = large_store(level);
+            assert_eq!(files_after(&engine, 31, slots, bytes), 31);
+            assert_eq!(files_after(&engine, 1, slots, bytes), 0);
         }
     }
 
@@ -143,9 +201,9 @@ mod tests {
                 drop(held);
                 engine.flush().unwrap();
             }
-            assert_eq!(engine.measure_compaction_debt(), expected);
+            assert_eq!(engine.update_compaction_debt(), expected);
         }
         engine.compact(family, &crate::KeyRange::all()).unwrap();
-        assert_eq!((engine.measure_compaction_debt(), engine.debt().dirty_bytes), (0, 0));
+        assert_eq!((engine.update_compaction_debt(), engine.debt().dirty_bytes), (0, 0));
     }
 }

@@ -63,6 +63,7 @@ use rocksdb::{
     WriteBufferManager,
 };
 
+use crate::level0::{PARTITIONS, SMALL_DEPTH};
 use crate::options::{DamagedLog, Options};
 use crate::range::KeyRange;
 use crate::simulation;
@@ -80,10 +81,14 @@ const BLOOM_BITS: f64 = 10.0;
 const NEW_BLOOM_BITS: f64 = 16.0;
 
 /// The size of the files that a compaction writes.
-pub(crate) const FILE_BYTES: u64 = 32 << 20;
+const FILE_BYTES: u64 = 32 << 20;
 
 /// The size of the level below level 0 in `metadata`, while the store is small.
 pub(crate) const BASE_LEVEL_BYTES: u64 = 512 << 20;
+
+/// Files of level 0 at which collections are compacted. More would rewrite the next level less
+/// often, but a scan seeks in each of them.
+pub(crate) const COLLECTIONS_TRIGGER: u8 = 8;
 
 /// From this limit on, the rate of background writes follows their demand, down to 5% of the limit.
 pub(crate) const MIN_TUNED_RATE: u64 = 2 << 30;
@@ -270,10 +275,7 @@ fn levels(cf: &mut rocksdb::Options) {
     cf.set_max_bytes_for_level_base(u64_of(256 * MIB));
     cf.set_target_file_size_base(FILE_BYTES);
     cf.set_level_zero_file_num_compaction_trigger(4);
-    // RocksDB's stalls would hit the Raft log, so they lie beyond the range of `crate::debt`. The
-    // small families get a file with each write-behind, also during a long compaction.
-    cf.set_level_zero_slowdown_writes_trigger(80);
-    cf.set_level_zero_stop_writes_trigger(96);
+    stalls(cf, 1);
     cf.set_compaction_pri(DBCompactionPri::MinOverlappingRatio);
     cf.set_compression_per_level(&[
         DBCompressionType::None,
@@ -287,11 +289,18 @@ fn levels(cf: &mut rocksdb::Options) {
     cf.set_bottommost_compression_type(DBCompressionType::Zstd);
 }
 
+/// RocksDB's stalls would hit the Raft log, so they lie beyond the range of [`crate::debt`]. The
+/// small families get a file with each write-behind, also during a long compaction.
+fn stalls(cf: &mut rocksdb::Options, partitions: u16) {
+    cf.set_level_zero_slowdown_writes_trigger(80 * i32::from(partitions));
+    cf.set_level_zero_stop_writes_trigger(96 * i32::from(partitions));
+}
+
 fn metadata(cf: &mut rocksdb::Options, table: &mut BlockBasedOptions) {
-    // Hashed slots spread every file over all keys, so each compaction of level 0 rewrites the
-    // whole next level. Twice the files at once halve that, and cost a look-up only more filters.
-    // The level's size must admit them.
-    cf.set_level_zero_file_num_compaction_trigger(level0_trigger(Family::Metadata).into());
+    stalls(cf, PARTITIONS);
+    // The partitions of level 0 take turns. By overlap, the same one would be picked again.
+    cf.set_compaction_pri(DBCompactionPri::OldestSmallestSeqFirst);
+    cf.set_level_zero_file_num_compaction_trigger(SMALL_DEPTH.into());
     cf.set_max_bytes_for_level_base(BASE_LEVEL_BYTES);
     // Nearly every read is of one record, for which a whole block is decompressed.
     cf.set_bottommost_compression_type(DBCompressionType::Lz4);
@@ -309,18 +318,11 @@ fn collections(
     prefix: fn(&[u8]) -> &[u8],
     in_domain: fn(&[u8]) -> bool,
 ) {
-    cf.set_level_zero_file_num_compaction_trigger(level0_trigger(Family::Subkey).into());
+    cf.set_level_zero_file_num_compaction_trigger(COLLECTIONS_TRIGGER.into());
     cf.set_prefix_extractor(SliceTransform::create(name, prefix, Some(in_domain)));
     cf.set_memtable_whole_key_filtering(true);
     cf.set_memtable_prefix_bloom_ratio(0.1);
     table.set_whole_key_filtering(true);
-}
-
-/// Files of level 0 at which RocksDB compacts a family whose rows come as files of some megabytes
-/// ([`crate::engine`]). More than its default of 4, so that the next level is rewritten less often;
-/// fewer where scans are common, which seek in every such file.
-pub(crate) fn level0_trigger(family: Family) -> u8 {
-    if family == Family::Metadata { 16 } else { 8 }
 }
 
 fn raft_log(cf: &mut rocksdb::Options, table: &mut BlockBasedOptions) {

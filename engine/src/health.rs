@@ -14,6 +14,7 @@ use rocksdb::event_listener::{
 };
 
 use crate::error::EngineError;
+use crate::level0::Level0;
 
 /// Whether the store takes writes, and if not, why.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,8 +46,8 @@ pub(crate) struct HealthState {
     logs_begun: AtomicU64,
     /// See [`crate::debt::Debt::compaction_percent`].
     pub(crate) compaction_debt: AtomicU64,
-    /// Whether `metadata` has the levels of a large store.
-    pub(crate) is_large: AtomicBool,
+    /// The shape of `metadata`, for which RocksDB's options are set.
+    pub(crate) level0: Mutex<Level0>,
     /// See [`crate::Engine::has_large_rows`].
     pub(crate) has_large_rows: AtomicBool,
     /// Held by whoever tries to take writes again.

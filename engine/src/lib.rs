@@ -37,7 +37,7 @@
 //! | `error`, `options`, `range`, `per_family` | what every other module speaks of |
 //! | `simulation` | what a simulation controls |
 //! | [`histogram`] | latency distributions |
-//! | [`families`], `db` | RocksDB, opened and tuned |
+//! | `level0`, [`families`], `db` | RocksDB, opened and tuned |
 //! | `permissions` | who may read a store's files |
 //! | [`staging`] | a store that is being restored |
 //! | `marker`, `copy` | which directory is a store, the lock on it, and a copy of it |
@@ -107,6 +107,7 @@ pub mod identity;
 #[cfg(test)]
 #[path = "../../tests/tests/it/length.rs"]
 mod length;
+mod level0;
 #[cfg(test)]
 #[path = "../tests/it/log_bytes.rs"]
 mod log_bytes;

@@ -411,6 +411,11 @@ pub const BUGS: &[Bug] = &[
         ]],
     },
     Bug {
+        name: "only the first partition is ingested",
+        seeds: (10, ""),
+        edits: &[["engine/src/engine/write_behind/files.rs", "stem.split('-').next()?", "stem"]],
+    },
+    Bug {
         name: "compaction ignores open readers",
         seeds: (100, "ColdCache"),
         edits: &[["engine/src/orphans.rs", "self.control.readers.left_before(view.mark)", "true"]],

@@ -1,45 +1,48 @@
-//! Writes a large checkpoint as SST files, one for each column family.
+//! Writes a large checkpoint as SST files.
 //!
 //! That bypasses the WAL and the memtables, so the Raft log waits only for the short steps 2 to 4.
 //! RocksDB ingests one column family at a time, so a **mark** makes the files atomic:
 //!
 //! | step | synced | after a crash, the next start |
 //! | --- | --- | --- |
-//! | 1. write `behind/FAMILY.sst` | yes | deletes the files |
+//! | 1. write `behind/FAMILY.sst`, and any `FAMILY-N.sst` | yes | deletes the files |
 //! | 2. set the mark | yes | goes on with step 3 ([`finish`]) |
-//! | 3. ingest each file | yes | ingests those that are left |
+//! | 3. ingest the files of each family | yes | ingests those that are left |
 //! | 4. remove the mark | before the next step 1 | |
 //!
 //! RocksDB ingests a file by linking it, and unlinks the first name once its manifest is durable.
 //! So a file that is gone has been ingested. One that is left may be ingested twice, which is
 //! harmless: no newer row is written until the mark is removed.
 //!
-//! A busy lane of the change journal gets a file of its own, `expire-SLOT.sst`. It overlaps no
-//! older file, so RocksDB puts it in the last level and never compacts it.
+//! A large store has a file of `metadata` for each [partition](crate::level0). A busy lane of the
+//! change journal gets its own file too. That overlaps no older file, so RocksDB puts it in the
+//! last level and never compacts it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::RowKey;
-use neokv_encoding::key;
+use neokv_encoding::{key, level};
 use rocksdb::{IngestExternalFileOptions, SstFileWriter};
 
 use super::super::{Durability, Engine};
 use super::pace::Pace;
 use crate::error::{EngineError, Result};
 use crate::families::{self, BEHIND_DIR as DIR};
+use crate::level0;
 use crate::rows::Behind;
 use crate::simulation::{self, Place};
 
 /// Bytes from which a lane is busy.
 const LANE_BYTES: usize = 512 << 10;
 
-/// The path of a column family's file.
-fn path(engine: &Engine, family: Family) -> PathBuf {
-    engine.dir().join(DIR).join(format!("{}.sst", family.name()))
+/// The path of a column family's file with this number.
+fn path(engine: &Engine, family: Family, number: usize) -> PathBuf {
+    let suffix = if number == 0 { String::new() } else { format!("-{number}") };
+    engine.dir().join(DIR).join(format!("{}{suffix}.sst", family.name()))
 }
 
 /// Writes and ingests the files of a checkpoint.
@@ -53,7 +56,7 @@ pub(super) fn write(engine: &Engine, rows: &Behind<'_>) -> Result<()> {
     fs::create_dir_all(&dir).map_err(|error| EngineError::from_io(&dir, error))?;
     let mut pace = Pace::new(engine);
     for family in rows.families() {
-        write_file(engine, rows, family, &mut pace)?;
+        write_family(engine, rows, family, &mut pace)?;
     }
     // The directory is new, so its own name must be on the disk as well: a file that is lost would
     // be taken for one that RocksDB has.
@@ -64,7 +67,7 @@ pub(super) fn write(engine: &Engine, rows: &Behind<'_>) -> Result<()> {
 }
 
 /// Writes and syncs the files of one family.
-fn write_file(
+fn write_family(
     engine: &Engine,
     rows: &Behind<'_>,
     family: Family,
@@ -72,22 +75,25 @@ fn write_file(
 ) -> Result<()> {
     let options = families::for_new_rows(family, &engine.0.shared, rows.bytes());
     let steps = families::file_steps();
-    let open = |path: PathBuf| {
+    let open = |number| {
         let mut writer = SstFileWriter::create_with_env_options(&options, &steps);
-        writer.open(path).map(|()| writer)
+        writer.open(path(engine, family, number)).map(|()| writer)
     };
+    let is_partitioned = family == Family::Metadata && has_partitions(engine);
     let busy = if family == Family::Expire { busy_lanes(rows)? } else { Vec::new() };
-    let mut writer = open(path(engine, family))?;
-    // The busy lane that the open file holds, if any, once it has a row.
-    let mut held = None;
+    // A new file begins wherever this changes.
+    let part_of = |key: &[u8]| match is_partitioned {
+        true => Some(level0::partition(key)),
+        false if busy.is_empty() => None,
+        false => lane(key).filter(|lane| busy.binary_search(lane).is_ok()),
+    };
+    let (mut writer, mut files, mut previous) = (open(0)?, 1, None);
     rows.each_of(family, |key, value| {
-        if !busy.is_empty() {
-            let own = lane(key).filter(|lane| busy.binary_search(lane).is_ok());
-            if held.replace(own).is_some_and(|held| held != own) {
-                writer.finish()?;
-                let name = format!("{}-{}.sst", family.name(), lane(key).unwrap_or(u16::MAX));
-                writer = open(path(engine, family).with_file_name(name))?;
-            }
+        let part = part_of(key);
+        if previous.replace(part).is_some_and(|previous| previous != part) {
+            writer.finish()?;
+            writer = open(files)?;
+            files += 1;
         }
         match value {
             Some(value) => writer.put(key, value)?,
@@ -97,16 +103,21 @@ fn write_file(
         Ok::<_, EngineError>(())
     })?;
     writer.finish()?;
-    warm_page_cache(&path(engine, family), pace)
+    // The journal is seldom read again.
+    let warmed = if busy.is_empty() { files } else { 1 };
+    (0..warmed).try_for_each(|number| warm_page_cache(&path(engine, family, number), pace))
+}
+
+/// Whether `metadata` is cut into partitions. A simulation never has enough data for that.
+fn has_partitions(engine: &Engine) -> bool {
+    engine.0.lock.as_ref().is_some_and(|lock| lock.level() >= level::PARTITIONED_FILES)
+        && (engine.0.health.level0.lock().is_large || simulation::is_active())
 }
 
 /// The lane of a row of family `expire`, if it is a record of the journal.
 fn lane(key: &[u8]) -> Option<u16> {
-    if let Ok(RowKey::Record(position, _)) = RowKey::decode(key) {
-        Some(position.lane)
-    } else {
-        None
-    }
+    let Ok(RowKey::Record(position, _)) = RowKey::decode(key) else { return None };
+    Some(position.lane)
 }
 
 /// The lanes that get files of their own, in order.
@@ -152,37 +163,36 @@ pub(crate) fn finish(engine: &Engine) -> Result<()> {
             _ => Ok(()),
         };
     }
-    for family in Family::ALL {
-        ingest(engine, family, &path(engine, family))?;
-    }
-    for path in lane_files(&dir).map_err(|error| EngineError::from_io(&dir, error))? {
-        ingest(engine, Family::Expire, &path)?;
+    for (family, paths) in list(&dir).map_err(|error| EngineError::from_io(&dir, error))? {
+        ingest(engine, family, paths)?;
     }
     set_mark(engine, false)
 }
 
-/// The files of family `expire` after its first, in the order of their names.
-fn lane_files(dir: &Path) -> std::io::Result<BTreeSet<PathBuf>> {
-    let mut found = BTreeSet::new();
-    for entry in dir.exists().then(|| fs::read_dir(dir)).transpose()?.into_iter().flatten() {
+/// The files that are left to ingest.
+fn list(dir: &Path) -> std::io::Result<BTreeMap<Family, Vec<PathBuf>>> {
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for entry in dir.try_exists()?.then(|| fs::read_dir(dir)).transpose()?.into_iter().flatten() {
         let name = entry?.file_name();
-        found.extend(name.as_encoded_bytes().starts_with(b"expire-").then(|| dir.join(name)));
+        let stem = name.to_str().and_then(|name| name.strip_suffix(".sst"));
+        if let Some(family) = stem.and_then(|stem| Family::from_name(stem.split('-').next()?)) {
+            found.entry(family).or_default().push(dir.join(name));
+        }
     }
     Ok(found)
 }
 
-/// Ingests a file, if it exists.
-fn ingest(engine: &Engine, family: Family, path: &Path) -> Result<()> {
-    if !path.exists() {
-        return Ok(());
-    }
+/// Ingests files that do not overlap, in one step.
+fn ingest(engine: &Engine, family: Family, mut paths: Vec<PathBuf>) -> Result<()> {
+    // The order of a directory would keep a simulation from repeating.
+    paths.sort();
     simulation::stall(Place::Ingest);
     let mut options = IngestExternalFileOptions::default();
     options.set_move_files(true);
     // RocksDB would flush the memtable while it holds up all writes of the store.
     engine.flush_family(family)?;
     let (db, handle) = (engine.0.db.raw(), engine.0.db.handle(family));
-    Ok(db.ingest_external_file_cf_opts(handle, &options, vec![path])?)
+    Ok(db.ingest_external_file_cf_opts(handle, &options, paths)?)
 }
 
 /// Sets the mark, or removes it.
@@ -289,29 +299,27 @@ mod tests {
                 fs::create_dir_all(engine.dir().join(DIR)).unwrap();
                 for family in rows.families() {
                     images.push((&b"old"[..], image(dir.path())));
-                    write_file(&engine, rows, family, &mut Pace::new(&engine))?;
+                    write_family(&engine, rows, family, &mut Pace::new(&engine))?;
                 }
                 images.push((b"old", image(dir.path())));
                 set_mark(&engine, true)?;
-                for family in Family::ALL {
+                for (family, paths) in list(&engine.dir().join(DIR)).unwrap() {
                     images.push((b"new", image(dir.path())));
                     // As if RocksDB had not come to remove the file's first name.
-                    let path = path(&engine, family);
+                    let path = path(&engine, family, 0);
                     let kept = path.with_extension("kept");
-                    let is_there = fs::hard_link(&path, &kept).is_ok();
-                    ingest(&engine, family, &path)?;
+                    fs::hard_link(&path, &kept).unwrap();
+                    ingest(&engine, family, paths)?;
                     images.push((b"new", image(dir.path())));
-                    if is_there {
-                        fs::rename(&kept, &path).unwrap();
-                        images.push((b"new", image(dir.path())));
-                        fs::remove_file(&path).unwrap();
-                    }
+                    fs::rename(&kept, &path).unwrap();
+                    images.push((b"new", image(dir.path())));
+                    fs::remove_file(&path).unwrap();
                 }
                 set_mark(&engine, false)
             })
             .unwrap();
         images.push((b"new", image(dir.path())));
-        assert!(images.len() > 20);
+        assert_eq!(images.len(), 14);
         for (expected, image) in images {
             // A copy for a tool finds the same, and leaves what it was made of as it was.
             let copy = tempfile::tempdir().unwrap();
@@ -332,7 +340,7 @@ mod tests {
         let failed = engine.0.rows.drain(&engine.0.readers, |rows| {
             fs::create_dir_all(engine.dir().join(DIR)).unwrap();
             for family in rows.families() {
-                write_file(&engine, rows, family, &mut Pace::new(&engine))?;
+                write_family(&engine, rows, family, &mut Pace::new(&engine))?;
             }
             set_mark(&engine, true)?;
             Err(EngineError::Io { detail: "told to".into() })

@@ -157,7 +157,7 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
     while !is_over() {
         let Inner { rows, readers, .. } = &**engine.0;
         // A simulation drains and compacts by its own clock.
-        let debt = if simulation::is_active() { 0 } else { engine.measure_compaction_debt() };
+        let debt = if simulation::is_active() { 0 } else { engine.update_compaction_debt() };
         if debt >= 100 {
             // Flow control cannot prevent this on a follower, whose writes another store admits.
             thread::sleep(DEBT_INTERVAL);
@@ -186,9 +186,6 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
         due = Instant::now() + engine.write_behind_interval();
         if let Some(call) = &*engine.0.on_write_back.lock() {
             call();
-        }
-        if let Err(error) = engine.fit_levels() {
-            tracing::warn!(%error, "failed to change the compaction options");
         }
         // Most reads that still need the rows end within milliseconds.
         for _ in 0..RELEASE_ATTEMPTS {

@@ -41,7 +41,8 @@ fn is_many(round: u8) -> bool {
 }
 
 fn key(number: u8) -> Vec<u8> {
-    vec![0, 0, 0, 0, 0, 0, 0, 0, 0, number]
+    // The slots reach every partition.
+    vec![5 * number, 0, 0, 0, 0, 0, 0, 0, 0, number]
 }
 
 /// What a round makes of a row. Each deletes another one.
@@ -92,6 +93,15 @@ fn the_process_that_is_recorded() {
             crate::identity::raise_format_level(&engine, level::PADDED_WAL).unwrap();
             (0..SYNCS_UNTIL_PADDED).for_each(|_| engine.sync().unwrap());
             (1..=ROUNDS).for_each(|round| work(&engine, round, Durability::Synced));
+        }
+        "partitioned" => {
+            crate::identity::raise_format_level(&engine, level::PARTITIONED_FILES).unwrap();
+            for round in 1..=2 {
+                // This holds until the files change.
+                engine.update_compaction_debt();
+                engine.0.health.level0.lock().is_large = true;
+                work(&engine, round, Durability::Synced);
+            }
         }
         "unsynced" => [2, 4, 5].into_iter().for_each(|round| {
             assert!(is_many(round));
@@ -253,6 +263,16 @@ fn a_power_loss_at_any_moment_takes_nothing_that_was_synced_over_zeros() {
         _ => None,
     });
     assert!(padded.collect::<BTreeSet<_>>().len() > 1, "fewer than two logs are padded");
+    let images = trace.survive_sampled(Promise::default(), short_or_long(3, 1)).unwrap();
+    assert!(images > 150, "{images}");
+}
+
+#[test]
+fn a_power_loss_at_any_moment_leaves_all_partitions_or_none() {
+    let trace = Trace::of_rounds("partitioned");
+    let is_last =
+        |it: &Event| matches!(it, Event::Create { name, .. } if name == "behind/metadata-3.sst");
+    assert!(trace.events.iter().any(is_last));
     let images = trace.survive_sampled(Promise::default(), short_or_long(3, 1)).unwrap();
     assert!(images > 150, "{images}");
 }
