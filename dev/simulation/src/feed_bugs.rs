@@ -2,6 +2,7 @@
 
 use crate::bugs::Bug;
 
+const DERIVE: &str = "commands/src/keyspace/journal/derive.rs";
 const HEADS: &str = "commands/src/keyspace/journal/heads.rs";
 const LANES: &str = "commands/src/keyspace/journal/lanes.rs";
 const LEADER: &str = "redis/src/server/feed/leader.rs";
@@ -76,5 +77,20 @@ pub const FEED_BUGS: &[Bug] = &[
             "weight >= max_weight.max(1)",
             "if weight >= max_weight.max(1) { return Ok(Some(lane + 1)) } else { false }",
         ]],
+    },
+    Bug {
+        name: "feed: effects lack LSET",
+        seeds: (10, ""),
+        edits: &[[DERIVE, "old.contains(it) && new.contains(it)", "false"]],
+    },
+    Bug {
+        name: "feed: effects lack PERSIST",
+        seeds: (10, ""),
+        edits: &[[DERIVE, "ms == old_ms", "ms == old_ms || ms == 0"]],
+    },
+    Bug {
+        name: "feed: effects lose the deadline of a changed field",
+        seeds: (10, ""),
+        edits: &[[DERIVE, "hash.has_side_rows()", "false"]],
     },
 ];

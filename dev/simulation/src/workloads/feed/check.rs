@@ -32,7 +32,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    fn command(&self) -> String {
+    pub fn command(&self) -> String {
         format!("{} {} {}", self.op, self.key, self.arguments.join(" "))
     }
 
@@ -127,6 +127,13 @@ impl History {
             calls.clone().filter_map(|call| feed.window(call)).count(),
             calls.count()
         ))
+    }
+
+    /// The entries of a key that only one call has written. `None` if a gap may hide some.
+    pub fn effects(&self, key: &str, call: &Call) -> Checked<Option<Vec<&Entry>>> {
+        let feed = Feed::new(self)?;
+        let own = feed.entries.values().map(|seen| seen.0).filter(|entry| entry.key == key);
+        Ok(feed.window(call).map(|_| own.collect()))
     }
 
     /// The furthest reply of a generation that came before a call.

@@ -3,10 +3,11 @@
 //!
 //! One consumer follows the feed from the first write to the last. Another keeps going back, so
 //! that its pages meet trims, merged lanes and new leaders. A third asks for `$`, which tells
-//! [`check`] where in the feed each write belongs.
+//! [`check`] where in the feed each write belongs. [`effects`] covers the other kinds of entry.
 
 mod check;
 mod consumer;
+mod effects;
 
 use std::sync::OnceLock;
 
@@ -31,20 +32,25 @@ pub async fn run(scenario: &Scenario) -> Checked {
     let (start, end) = (marker.insist_on_now().await?, OnceLock::new());
     let writing = async {
         let writers = async { Ok(join_all((0..2).map(|id| write(id, scenario))).await.concat()) };
-        let (writes, mut looks, (), ()) =
-            tokio::try_join!(biased; writers, audit(scenario), switch(scenario), marker.mark())?;
+        let others = async {
+            tokio::try_join!(biased; switch(scenario), marker.mark(), effects::write(scenario))
+        };
+        let (writes, mut looks, (.., samples)) =
+            tokio::try_join!(biased; writers, audit(scenario), others)?;
         for (key, request) in TAGS.into_iter().flat_map(looks_at) {
             looks.push(Look { call: session.insist(&key, request).await?, key });
         }
         let last = marker.insist_on_now().await?;
         end.get_or_init(|| (last, clock::now_ms()));
-        Ok((writes, looks))
+        Ok((writes, looks, samples))
     };
-    let ((writes, looks), (), ()) =
+    let ((writes, looks, samples), (), ()) =
         tokio::try_join!(biased; writing, follower.follow(start, &end), roamer.roam(start))?;
     let reads = [marker, follower, roamer].into_iter().flat_map(|it| it.reads).collect();
-    let summary = History { start, reads, writes, looks }.check()?;
-    trace::note("feed", summary);
+    let history = History { start, reads, writes, looks };
+    let summary = history.check()?;
+    let replayed = effects::replay(&mut session, &history, &samples).await?;
+    trace::note("feed", format!("{summary}; {replayed} samples of effects are replayed"));
     Ok(())
 }
 
