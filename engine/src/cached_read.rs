@@ -1,6 +1,7 @@
 //! Look-ups in the newest state that never wait for the disk.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
 use neokv_encoding::family::Family;
 use rocksdb::ErrorKind;
@@ -12,6 +13,7 @@ use crate::fetch::{RowKeys, fetch};
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::simulation::{self, Place};
+use crate::watches::KeyWatch;
 
 /// Looks up single rows in the row cache, the memtables and the block cache. It refuses everything
 /// else with [`EngineError::BudgetExceeded`].
@@ -41,6 +43,12 @@ impl Engine {
         keys.by_family(|family, keys| {
             fetch(&self.0.db, &self.0.cached_reads, &self.0.rows, family, keys);
         });
+    }
+
+    /// A watch without keys.
+    #[doc(hidden)]
+    pub fn watch_keys(&self) -> KeyWatch {
+        KeyWatch::new(Arc::clone(&self.0.rows.watches))
     }
 
     /// What the row cache knows of a row. It counts neither as a look-up nor as a use.

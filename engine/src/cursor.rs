@@ -26,6 +26,7 @@ pub(crate) use self::row_key::RowKey;
 use crate::budget::Remaining;
 use crate::db::Db;
 use crate::error::Result;
+use crate::foreign::ForeignRows;
 use crate::range::{Direction, KeyRange};
 use crate::readers::Readers;
 use crate::rows::{OpenRead, RowTable, Scanner};
@@ -103,6 +104,11 @@ impl<'a> Cursor<'a> {
     /// The same walk, with these rows over the stored ones.
     pub(crate) fn under(self, rows: OverlayRows<'a>) -> Cursor<'a> {
         Cursor { overlay: Some(Box::new(rows)), ..self }
+    }
+
+    /// Makes it read these rows in place of the stored ones. It must not have moved yet.
+    pub(crate) fn redirect(&mut self, rows: &'a dyn ForeignRows) {
+        self.stored.redirect(rows);
     }
 
     /// Brings the first rows of its range into the cache, which must be in one collection. What

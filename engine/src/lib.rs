@@ -46,6 +46,7 @@
 //! | `migrate` | the migration of a directory from format 1 |
 //! | `deleted`, `misses` | deleted rows that scans pass, and blocks that they read |
 //! | `read_probe` | whether a thread is waiting for a file read |
+//! | `watches`, `foreign` | for reads across Regions: whether keys change, and others' rows |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
@@ -101,6 +102,7 @@ mod engine;
 mod error;
 pub mod families;
 mod fetch;
+mod foreign;
 mod health;
 pub mod histogram;
 pub mod identity;
@@ -146,6 +148,8 @@ mod stored;
 mod synced;
 pub mod transfer;
 pub mod wal;
+#[doc(hidden)]
+pub mod watches;
 
 pub use batch::{Batch, LogBatch};
 pub use budget::ReadBudget;
@@ -163,6 +167,8 @@ pub use dry_read::DryRead;
 pub use engine::{Durability, Engine};
 pub use error::{Action, EngineError, Result};
 pub use fetch::RowKeys;
+#[doc(hidden)]
+pub use foreign::ForeignRows;
 pub use health::Health;
 pub use options::{DamagedLog, Options};
 pub use orphans::{OrphanGuard, OrphanStats};

@@ -20,10 +20,12 @@ use crate::cursor::{Cursor, OverlayRows, RowKey, WrittenRow};
 use crate::deleted::DeletedRuns;
 use crate::error::Result;
 use crate::families::has_version_in;
+use crate::foreign::ForeignRows;
 use crate::per_family::PerFamily;
 use crate::range::{Direction, KeyRange};
 use crate::read::{Read, Slice};
 use crate::row_writes::RowWrites;
+use crate::rows::Value;
 use crate::rows::pending::meter_write;
 use crate::snapshot::Snapshot;
 
@@ -36,6 +38,8 @@ type Rows = BTreeMap<RowKey, WrittenRow>;
 /// A snapshot with private writes over it. See the module.
 pub struct Overlay<'a> {
     base: Snapshot<'a>,
+    /// What it reads in place of the snapshot.
+    foreign: Option<&'a dyn ForeignRows>,
     families: BTreeMap<Family, Rows>,
     /// The runs of rows that it has deleted, as far as walks have found them.
     runs: PerFamily<Mutex<DeletedRuns>>,
@@ -108,8 +112,14 @@ impl<'a> Overlay<'a> {
     #[must_use]
     pub fn after(base: Snapshot<'a>, Unapplied { families, serial }: Unapplied) -> Overlay<'a> {
         let (now, saved) = (Savepoint { serial, ..Savepoint::default() }, AtomicUsize::new(serial));
-        let (runs, undo) = Default::default();
-        Overlay { base, families, runs, undo, now, first_serial: serial, saved, new_versions: 0..0 }
+        let (first_serial, (foreign, runs, undo, new_versions)) = (serial, Default::default());
+        Overlay { base, foreign, families, runs, undo, now, first_serial, saved, new_versions }
+    }
+
+    /// Makes it read these rows in place of its snapshot.
+    #[doc(hidden)]
+    pub fn redirect(&mut self, rows: &'a dyn ForeignRows) {
+        self.foreign = Some(rows);
     }
 
     /// Its writes, and those of earlier overlays.
@@ -225,6 +235,9 @@ impl Read for Overlay<'_> {
         match self.families.get(&family).and_then(|rows| rows.get(&RowKey::new(key))) {
             Some(row) => Ok(row.value.as_deref().map(Slice::borrowed)),
             None if has_version_in(family, key, &self.new_versions) => Ok(None),
+            None if let Some(rows) = self.foreign => {
+                Ok(rows.get(family, key)?.map(|value| Slice::of_row(Value::copy_of(&value))))
+            }
             None => self.base.get(family, key),
         }
     }
@@ -234,7 +247,10 @@ impl Read for Overlay<'_> {
             let first = rows.range(RowKey::new(&range.start)..).next();
             first.is_some_and(|(key, _)| range.is_before_end(key))
         });
-        let cursor = self.base.cursor(family, range, direction)?;
+        let mut cursor = self.base.cursor(family, range, direction)?;
+        if let Some(foreign) = self.foreign {
+            cursor.redirect(foreign);
+        }
         Ok(match rows {
             Some(rows) => cursor.under(OverlayRows::new(rows, self.runs.get(family))),
             None => cursor,

@@ -16,9 +16,12 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use crate::budget::Remaining;
 use crate::deleted::tombstones_skipped;
 use crate::error::Result;
+use crate::foreign::ForeignRows;
 use crate::range::{Direction, KeyRange};
 use crate::rows::{Block, RowTable, SetName, Survey};
 use crate::simulation::{self, Place};
@@ -39,6 +42,7 @@ enum At<'a> {
     },
     Stored,
     Hit(Box<Hit<'a>>),
+    Foreign(Box<(Bytes, Bytes)>),
 }
 
 /// See the module. It stands on a row or nowhere.
@@ -56,6 +60,8 @@ pub(crate) struct Scan<'a> {
     loads: Option<u8>,
     /// The miss that the doorkeeper is told of at the end.
     miss: Option<u64>,
+    /// What it reads in place of the store.
+    foreign: Option<&'a dyn ForeignRows>,
 }
 
 impl Drop for Scan<'_> {
@@ -82,7 +88,13 @@ impl<'a> Scan<'a> {
         });
         let loads = matches!(source.caching, Caching::Bypass | Caching::Warm(_)).then_some(0);
         let key = Vec::with_capacity(range.start.len() + 48);
-        Scan { at: At::Nowhere, stored, source, direction, uses_ranges, key, loads, miss: None }
+        let (at, miss, foreign) = (At::Nowhere, None, None);
+        Scan { at, stored, source, direction, uses_ranges, key, loads, miss, foreign }
+    }
+
+    /// Makes it read these rows in place of the store's. It must not have moved yet.
+    pub(crate) fn redirect(&mut self, rows: &'a dyn ForeignRows) {
+        (self.foreign, self.stored) = (Some(rows), None);
     }
 
     /// What the scan may still read; `None` for as much as there is.
@@ -126,6 +138,7 @@ impl<'a> Scan<'a> {
             At::Block { block, row, .. } => Some((&self.key, block.row(*row).1)),
             At::Stored => self.stored.as_ref()?.item(),
             At::Hit(hit) => hit.item(),
+            At::Foreign(row) => Some((&row.0, &row.1)),
         }
     }
 
@@ -147,6 +160,7 @@ impl<'a> Scan<'a> {
         match (&self.at, &mut self.stored) {
             (At::Block { block, .. }, _) => set(&mut self.key, block.exit(self.direction), false),
             (At::Hit(hit), _) => set(&mut self.key, hit.item().unwrap_or_default().0, is_forward),
+            (At::Foreign(row), _) => set(&mut self.key, &row.0, is_forward),
             (At::Stored, Some(stored)) => {
                 if self.uses_ranges {
                     set(&mut self.key, stored.key().unwrap_or_default(), is_forward);
@@ -167,6 +181,9 @@ impl<'a> Scan<'a> {
     fn settle(&mut self, range: &KeyRange, mut is_in_tombstones: bool) -> Result<()> {
         let direction = self.direction;
         self.at = At::Nowhere;
+        if let Some(rows) = self.foreign {
+            return self.settle_foreign(rows, range);
+        }
         while !self.is_on_row() && range.has_keys_ahead(&self.key, direction) {
             let Source { table, family, scanner, .. } = self.source;
             let name = table.set_of(family, &range.start);
@@ -186,6 +203,17 @@ impl<'a> Scan<'a> {
                 }
             }
         }
+        Ok(())
+    }
+
+    #[cold]
+    fn settle_foreign(&mut self, rows: &dyn ForeignRows, range: &KeyRange) -> Result<()> {
+        let rest = match self.direction {
+            Direction::Forward => KeyRange::new(&*self.key, &*range.end),
+            Direction::Reverse => KeyRange::new(&*range.start, &*self.key),
+        };
+        let row = rows.first(self.source.family, rest, self.direction)?;
+        self.at = row.map_or(At::Nowhere, |row| At::Foreign(Box::new(row)));
         Ok(())
     }
 

@@ -50,6 +50,7 @@ pub(crate) struct Tenants {
 #[derive(Clone)]
 struct Private {
     reads: Arc<Semaphore>,
+    spanning_reads: Arc<Semaphore>,
     scripts: Arc<Semaphore>,
     cursors: Arc<CursorTable>,
 }
@@ -131,6 +132,15 @@ impl Tenants {
         self.turn(stored, self.private(stored).map(|own| own.scripts), places).await
     }
 
+    /// Like [`Tenants::read_turn`], for the `places` of spanning reads.
+    pub(crate) async fn spanning_turn<'p>(
+        &self,
+        stored: u32,
+        places: &'p Semaphore,
+    ) -> Result<ReadTurn<'p>, CommandError> {
+        self.turn(stored, self.private(stored).map(|own| own.spanning_reads), places).await
+    }
+
     async fn turn<'p>(
         &self,
         stored: u32,
@@ -177,6 +187,7 @@ impl Tenants {
         }
         let new = || Private {
             reads: Arc::new(Semaphore::new(self.read_share)),
+            spanning_reads: Arc::new(Semaphore::new(self.read_share)),
             scripts: Arc::new(Semaphore::new(self.script_share)),
             cursors: Arc::new(CursorTable::divided_by(CURSOR_DIVISOR)),
         };

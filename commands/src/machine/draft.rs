@@ -11,7 +11,7 @@ use bytes::Bytes;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::{hlc, level};
-use neokv_engine::{Overlay, Savepoint, Unapplied};
+use neokv_engine::{ForeignRows, Overlay, Savepoint, Unapplied};
 use neokv_raftstore::{EvaluationContext, Projection, SplitMix64};
 use neokv_resp::Reply;
 
@@ -137,6 +137,12 @@ impl<'e> Draft<'e> {
         Draft { rank_demand: Some(demand), ..self }
     }
 
+    /// Makes it read these rows in place of the store's. Only before its first command.
+    #[doc(hidden)]
+    pub fn redirect(&mut self, rows: &'e dyn ForeignRows) {
+        self.scratch.overlay.redirect(rows);
+    }
+
     /// The entry's time: milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
         hlc::ms(self.head.stamp.hlc)
@@ -158,7 +164,13 @@ impl<'e> Draft<'e> {
     /// The earliest deadline that its writes may depend on not having passed.
     #[doc(hidden)]
     pub fn live_until_ms(&self) -> u64 {
-        if self.logged.is_empty() { u64::MAX } else { self.live.load(Ordering::Relaxed) }
+        if self.logged.is_empty() { u64::MAX } else { self.seen_live_until_ms() }
+    }
+
+    /// The earliest deadline of a key that a command has found alive.
+    #[doc(hidden)]
+    pub fn seen_live_until_ms(&self) -> u64 {
+        self.live.load(Ordering::Relaxed)
     }
 
     /// The keys that its reads have found and missed.

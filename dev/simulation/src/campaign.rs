@@ -12,6 +12,7 @@ use crate::bugs::{self, BUGS};
 use crate::feed_bugs::FEED_BUGS;
 use crate::run::Outcome;
 use crate::scenario::{Mode, Scenario};
+use crate::spanning_bugs::SPANNING_BUGS;
 
 /// From so many seeds on, a rare event or marked place that none reaches is a failure.
 const LONG: usize = 500;
@@ -133,7 +134,7 @@ impl Runner {
 /// found.
 pub fn find_bugs(part: &str) -> io::Result<bool> {
     let mut found = Vec::new();
-    let all = BUGS.iter().map(|bug| (bug, Mode::Full));
+    let all = BUGS.iter().chain(SPANNING_BUGS).map(|bug| (bug, Mode::Full));
     let all = all.chain(FEED_BUGS.iter().map(|bug| (bug, Mode::Feed)));
     for (bug, mode) in all.filter(|(bug, _)| bug.name.contains(part)) {
         let runner = Runner { bug: Some(bug.name), mode, ..Runner::default() };

@@ -17,7 +17,7 @@
 //! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |
 //! | [`faults`] | how the faults are carried out |
-//! | [`run`], [`bugs`], [`feed_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
+//! | [`run`], [`bugs`], [`feed_bugs`], [`spanning_bugs`], [`plant`], [`campaign`] | one seed, seeded bugs, and many seeds |
 //!
 //! # A run
 //!
@@ -82,8 +82,9 @@
 //! | model | commands on large strings, lists, hashes, sets, sorted sets and streams reply as a model does |
 //! | cache | a changed key is invalidated within 5 s, or the connection ends |
 //! | flush | outside cluster mode, `FLUSHDB` removes what was written before it, and nothing else |
+//! | untagged | append without hash tags, outside cluster mode: reads span Regions, and race single writes |
 //! | deposed | a store that is cut off serves no old value, to a command, a transaction or a script |
-//! | feed | consumers that crash and resume get every acknowledged write once, in whole units, or a justified `CHANGESLOST`; replayed, the feed equals the keys |
+//! | feed | consumers that crash and resume get every acknowledged write once, in whole units, or a justified `CHANGESLOST`; replayed, every kind of effect gives the same keys |
 //!
 //! Half of the seeds have the change journal on, and those of them without a plot also run `feed`.
 //! With `--feed` it is every seed's only workload, and meets `FLUSHALL`, `CONFIG SET` and plots of
@@ -111,7 +112,8 @@
 //!
 //! A **seeded bug** takes one guard out of a copy of the sources. `dev/simulation/src/bugs.rs`
 //! lists them, each with the number of seeds within which it must be found. Those of the
-//! change feed are in `dev/simulation/src/feed_bugs.rs`.
+//! change feed are in `dev/simulation/src/feed_bugs.rs`, and those of reads across Regions in
+//! `dev/simulation/src/spanning_bugs.rs`.
 
 #[path = "../../../tests/src/async_client.rs"]
 mod async_client;
@@ -137,6 +139,7 @@ mod recovery;
 mod run;
 mod scenario;
 mod session;
+mod spanning_bugs;
 mod system;
 mod threads;
 mod trace;

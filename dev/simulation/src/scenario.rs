@@ -177,6 +177,9 @@ impl Scenario {
             if stores.is_none() && !is_rollback {
                 scenario.draw_plot(seed, rng);
             }
+            if mode == Mode::Full && matches!(seed % 40, 2 | 10 | 22 | 30 | 31) {
+                scenario.add_untagged();
+            }
         }
         match mode {
             Mode::Full => scenario.draw_journal(rng),

@@ -65,12 +65,13 @@ impl Request {
         }
     }
 
-    /// A script that runs commands, and replies as their transaction would.
-    pub fn script(key: &str, commands: &[String]) -> Request {
+    /// A script that runs commands, and replies as their transaction would. Spaces separate the
+    /// keys that it declares.
+    pub fn script(keys: &str, commands: &[String]) -> Request {
         let call =
             |command: &String| format!("redis.call(unpack{{'{}'}})", command.replace(' ', "','"));
         let calls = Vec::from_iter(commands.iter().map(call)).join(",");
-        Request::plain(format!("EVAL return{{{calls}}} 1 {key}"))
+        Request::plain(format!("EVAL return{{{calls}}} {} {keys}", keys.split(' ').count()))
     }
 
     /// Runs commands atomically, in either way.

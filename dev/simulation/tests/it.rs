@@ -56,6 +56,11 @@ fn a_region_is_repaired_after_recover() {
 }
 
 #[test]
+fn reads_across_regions_are_serializable_while_those_split_and_merge() {
+    pass(31, "untagged");
+}
+
+#[test]
 fn the_change_feed_survives_trims_and_merges_and_repeats() {
     let [first, second] = [(); 2].map(|()| simulate("--feed --seed 15 --trace"));
     let printed = String::from_utf8_lossy(&first.stdout);

@@ -71,6 +71,7 @@ mod walk;
 mod warm;
 mod write_through;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
 
 use neokv_encoding::family::Family;
@@ -80,6 +81,7 @@ use crate::families;
 use crate::range::{Direction, KeyRange};
 use crate::readers::{ReaderTicket, Readers};
 use crate::simulation;
+use crate::watches::Watches;
 pub(crate) use body::Value;
 use cost::FetchCost;
 use doorkeeper::Doorkeeper;
@@ -166,6 +168,8 @@ pub(crate) struct RowTable {
     triggered: Condvar,
     ranges: Ranges,
     pub(crate) doorkeeper: Doorkeeper,
+    /// Locked after `order`, and before any shard.
+    pub(crate) watches: Arc<Mutex<Watches>>,
     counts: Counts,
     pub(crate) fetch_cost: FetchCost,
     pub(crate) deadlines: Deadlines,
@@ -227,6 +231,7 @@ impl RowTable {
             drained: Condvar::new(),
             triggered: Condvar::new(),
             ranges: Ranges::new(),
+            watches: Arc::default(),
             doorkeeper: Doorkeeper::new(bounds.rows.most),
             counts: Counts::default(),
             deadlines: Deadlines::default(),
@@ -374,9 +379,15 @@ impl RowTable {
         if order.dirty_bytes > self.dirty_trigger() {
             self.triggered.notify_one();
         }
+        let mut watches = self.watches.lock();
+        if !watches.is_empty() {
+            for pending in &*batches {
+                self.each_pending(pending, |family, key, _| watches.touch(family, key));
+            }
+        }
         order.last = at;
         self.published.store(at, Ordering::Release);
-        drop(order);
+        drop((watches, order));
         self.forget_replaced(batches);
     }
 

@@ -64,6 +64,8 @@ impl RowTable {
         let no_read_opens = self.gate.write();
         let at = order.last + 1;
         self.through.store(at, Ordering::SeqCst);
+        // A watch that begins from here on cannot read before the gate opens.
+        self.watches.lock().touch_all();
         direct()?;
         self.update_cached(at, changed);
         for pending in &*batches {
@@ -128,6 +130,7 @@ impl RowTable {
         let mut order = self.order.lock();
         // It counts as a write-through, so that a row that was read earlier is not cached.
         let _no_read_opens = self.gate.write();
+        self.watches.lock().touch_all();
         order.last += 1;
         self.through.store(order.last, Ordering::SeqCst);
         let mut unreleased = self.unreleased.lock();

@@ -12,6 +12,7 @@ mod refusals;
 mod slow_log;
 mod spikes;
 
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -46,6 +47,9 @@ pub struct Admin {
     pub(crate) keyspace: KeyspaceStats,
     pub(crate) readiness: Readiness,
     pub(crate) cross_region: refusals::Refusals,
+    /// Spanning reads that were answered, and their attempts that had to be repeated.
+    pub(crate) spanning_reads: AtomicU64,
+    pub(crate) spanning_conflicts: AtomicU64,
     /// Held while INFO counts keys, so that a disk that hangs takes only one thread.
     pub(crate) counting: std::sync::Arc<tokio::sync::Mutex<()>>,
     /// Notified by SHUTDOWN. Whoever runs the node stops it then.

@@ -22,6 +22,7 @@ mod observe;
 mod overtaken;
 mod queue;
 mod quota;
+mod read_watches;
 pub(crate) mod relays;
 mod report;
 mod run;
@@ -47,10 +48,12 @@ use tokio::sync::Semaphore;
 use self::fenced::Fenced;
 pub use self::interests::Interests;
 use self::interests::tenure;
+pub(crate) use self::read_watches::ReadWatch;
+use self::read_watches::ReadWatches;
 use self::relays::Relays;
 pub(crate) use self::report::Report;
 use self::run::Run;
-pub(crate) use self::snapshot::{has_script, is_read_only};
+pub(crate) use self::snapshot::{Evaluated, has_script, is_read_only};
 use self::touched::Touched;
 pub use self::waiter::{End, Waiter};
 use crate::budget::{Shares, Slots};
@@ -87,6 +90,9 @@ pub struct RedisEvaluator {
     index_queue: IndexQueue,
     /// For scripts on snapshots. They leave the memory of one script to those that write.
     pub(crate) read_only_scripts: Semaphore,
+    /// For spanning reads without a script. Their threads mostly wait for other stores.
+    pub(crate) spanning_reads: Semaphore,
+    read_watches: ReadWatches,
     pub(crate) touched: Touched,
     pub(crate) relays: Relays,
     /// The node, for INFO in scripts. It is set when the node begins to serve.
@@ -130,6 +136,8 @@ impl RedisEvaluator {
             transactions,
             index_queue: IndexQueue::default(),
             read_only_scripts: Semaphore::new((slot_count(shares) - 1).max(1)),
+            spanning_reads: Semaphore::new(shares.blocking_reads.clamp(1, Semaphore::MAX_PERMITS)),
+            read_watches: ReadWatches::default(),
             touched: Touched::default(),
             relays: Relays::default(),
         }

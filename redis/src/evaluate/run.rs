@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use neokv_commands::command::server::check_flush;
 use neokv_encoding::slot::{SlotRange, slot_of};
-use neokv_engine::Unapplied;
 use neokv_engine::simulation::{self, Place};
+use neokv_engine::{EngineError, Unapplied};
 use neokv_raftstore::Attachments;
 use neokv_raftstore::{Evaluation, EvaluationContext, Outcome, Projection};
 use neokv_resp::Reply;
@@ -48,6 +48,8 @@ pub(super) struct Run<'e> {
     pub(super) effects: Effects,
     /// Whether the Region's writes wait for it. They do not if it runs on a snapshot.
     pub(super) holds_writes: bool,
+    /// Whether its keys are in several Regions, of which it sees nothing else.
+    pub(super) is_spanning: bool,
     /// The error with which a kill or a limit has ended the current request, or a script in it.
     pub(super) aborted: Option<Reply>,
     /// The keys that the current request has read, if its client wants to know.
@@ -89,6 +91,7 @@ impl<'e> Run<'e> {
             draft,
             effects,
             holds_writes: true,
+            is_spanning: false,
             aborted: None,
             read_keys: None,
             fenced: Fenced::now(&evaluator.services),
@@ -208,6 +211,7 @@ impl<'e> Run<'e> {
         }
         let slots = self.cx.descriptor.slots;
         let is_here = match statement.command.scope() {
+            Scope::EveryRegion(_) | Scope::Slot(_) if self.is_spanning => false,
             Scope::EveryRegion(_) => slots == SlotRange::ALL,
             Scope::Slot(_) => scan::routed_slot(statement.command, &statement.args, self.cx.level)
                 .is_none_or(|slot| slots.contains(slot)),
@@ -361,7 +365,8 @@ impl<'e> Run<'e> {
 
 /// The reply for a failed request. A fault of the store is also told to the operator.
 pub(super) fn failure(error: &CommandError) -> Reply {
-    if error.is_fault() {
+    // That one interrupts a spanning read, which starts again.
+    if error.is_fault() && !matches!(error, CommandError::Engine(EngineError::BudgetExceeded)) {
         tracing::error!(%error, "failed to evaluate a command");
     }
     error.reply()

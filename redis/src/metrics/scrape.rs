@@ -1,6 +1,7 @@
 //! What `neokv` and `neostore` measure at a scrape. Nothing here adds work to a command.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use neokv_encoding::journal::feed::Report;
 use neokv_meta::measure::certificates::{Certificates, Files};
@@ -25,6 +26,25 @@ const COMMAND_METRICS: &[Metric<ServerStats>] = &[Metric {
         called.",
     read: Read::Histograms("command", durations),
 }];
+
+/// The metrics of reads whose keys are in several Regions.
+const SPANNING_METRICS: &[Metric<Context>] = &[
+    Metric {
+        name: "neokv_spanning_reads_total",
+        help: "Reads across Regions that this server has answered.",
+        read: Read::Counter(|it| it.services.admin.spanning_reads.load(Ordering::Relaxed)),
+    },
+    Metric {
+        name: "neokv_spanning_conflicts_total",
+        help: "Attempts of reads across Regions that failed because a key had changed.",
+        read: Read::Counter(|it| it.services.admin.spanning_conflicts.load(Ordering::Relaxed)),
+    },
+    Metric {
+        name: "neokv_spanning_watches",
+        help: "Watches that reads across Regions hold on this server, one per read and Region.",
+        read: Read::WholeGauge(|it| it.evaluator.read_watch_count() as u64),
+    },
+];
 
 /// The metrics of the change journal and its readers.
 const FEED_METRICS: &[Metric<Report>] = &[
@@ -59,6 +79,7 @@ const FEED_METRICS: &[Metric<Report>] = &[
 #[must_use]
 pub fn tables() -> [(&'static str, Vec<Description>); 4] {
     let of_commands = COMMAND_METRICS.iter().map(Metric::describe);
+    let of_commands = of_commands.chain(SPANNING_METRICS.iter().map(Metric::describe));
     let of_feed = FEED_METRICS.iter().map(Metric::describe);
     [
         ("Every server", server::METRICS.iter().map(Metric::describe).collect()),
@@ -95,6 +116,7 @@ fn certificates(config: &Config) -> Certificates {
 fn page(context: &Context, certificates: &Certificates) -> String {
     server::page(&context.store, certificates, &context.schema.catalog().current())
         + &table::render(COMMAND_METRICS, &context.stats)
+        + &table::render(SPANNING_METRICS, context)
         + &table::render(FEED_METRICS, &context.services.feed().report())
 }
 

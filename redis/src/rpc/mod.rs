@@ -121,6 +121,10 @@ impl Response {
         Response::Ack(Ack { has_effect, needs_resync: false })
     }
 
+    pub(crate) fn error(error: &impl ToString) -> Response {
+        Response::Error(ErrorReply { text: error.to_string().replace(['\r', '\n'], " ") })
+    }
+
     pub(crate) fn has_effect(&self) -> bool {
         matches!(self, Response::Ack(Ack { has_effect: true, .. }))
     }

@@ -20,6 +20,7 @@ mod scripts;
 mod sentinel;
 mod setups;
 mod snapshots;
+mod spanning;
 mod tenants;
 mod tracking;
 mod transactions;

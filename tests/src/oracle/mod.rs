@@ -12,6 +12,7 @@ mod fields;
 pub mod generator;
 mod newer;
 mod reference;
+mod spanning;
 pub mod template;
 mod wrapped;
 
@@ -82,6 +83,7 @@ pub struct Run {
     history: VecDeque<Vec<Vec<u8>>>,
     sweep_at: u64,
     crowded: bool,
+    spans: bool,
     /// The database that both connections have selected.
     database: usize,
     /// What the commands that are being compared run in; empty for plain ones.
@@ -117,6 +119,7 @@ impl Run {
             history: VecDeque::new(),
             sweep_at: SWEEP_EVERY,
             crowded: false,
+            spans: false,
             database: 0,
             wrapper: "",
         })

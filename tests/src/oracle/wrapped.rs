@@ -30,6 +30,9 @@ impl Run {
             let database = self.generator.below(2 * DATABASES).saturating_sub(DATABASES);
             self.select(database)?;
         }
+        if self.spans {
+            return batch.iter().try_for_each(|next| self.send_spanning(next));
+        }
         let choice = self.generator.below(6);
         if choice > 1 {
             return self.exchange(&batch);

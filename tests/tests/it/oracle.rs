@@ -41,6 +41,25 @@ fn newer_replies_agree_with_valkey_in_resp3() {
     agree(Oracle::Valkey, 20_266, Protocol::Resp3, short_or_long(6_000, 30_000));
 }
 
+fn agree_across_regions(oracle: Oracle, protocol: Protocol) {
+    let neokv = Server::neokv(&["--sync", "no", "--initial-regions", "16"]).unwrap();
+    let server = oracle.start(&[]).unwrap();
+    let mut run = Run::new(&neokv, (oracle, &server), 20_271, protocol).unwrap().spanning();
+    if let Err(difference) = run.commands(short_or_long(4_000, 60_000)) {
+        panic!("{difference}");
+    }
+}
+
+#[test]
+fn reads_across_regions_agree() {
+    agree_across_regions(Oracle::Redis, Protocol::Resp2);
+}
+
+#[test]
+fn reads_across_regions_agree_with_valkey() {
+    agree_across_regions(Oracle::Valkey, Protocol::Resp3);
+}
+
 #[test]
 fn waitaof_agrees_with_valkey() {
     let neokv = Server::neokv(&["--sync", "no"]).unwrap();

@@ -38,6 +38,8 @@ pub enum Workload {
     Flush,
     Deposed,
     Feed,
+    /// [`Workload::Append`] without hash tags.
+    Untagged,
 }
 
 /// The clients of the data path, and how the stores treat them.
@@ -96,6 +98,19 @@ fn percentages(place: Place) -> [u8; 4] {
 }
 
 impl Scenario {
+    /// Has the seed's faults meet lists without hash tags, on proxies with several Regions.
+    pub(super) fn add_untagged(&mut self) {
+        (self.is_proxy, self.regions) = (true, self.regions.max(3));
+        let DataPath { workloads, flags, percent, .. } = &mut self.data_path;
+        workloads.retain(|it| *it != Workload::Append);
+        workloads.push(Workload::Untagged);
+        // Writes must come between the parts of a read.
+        percent.insert(Place::Permitted, 25);
+        if !flags.contains("--cluster-mode") {
+            *flags = format!("{flags} --cluster-mode no").trim().into();
+        }
+    }
+
     pub(super) fn draw_aimed_faults(&mut self, rng: &mut Rng) {
         use Place::{
             Apply, Command, Confirmed, Forwarded, Ingest, Miss, Parked, Permitted, Routed,

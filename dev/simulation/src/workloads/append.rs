@@ -3,6 +3,9 @@
 //! A list shows the order of its appends, and a read shows its place among them. Together with
 //! real time, that orders the transactions. They are strictly serializable if this order has no
 //! cycle (Kingsbury and Alvaro, "Elle", 2020).
+//!
+//! Without hash tags, a read may span Regions. A write that does gets CROSSSLOT, and must have no
+//! effect.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +14,7 @@ use futures_util::future::join_all;
 use neokv_resp::client::Value;
 
 use super::{Checked, unexpected, violation};
-use crate::scenario::{Plot, Scenario, pick};
+use crate::scenario::{Plot, Scenario, Workload, pick};
 use crate::session::{Call, Reply, Request, Session, show};
 use crate::{clock, pace};
 
@@ -36,12 +39,36 @@ struct Transaction {
     call: Call,
 }
 
+/// Lists that are used together.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Group {
+    number: u64,
+    is_tagged: bool,
+}
+
+impl Group {
+    fn current(scenario: &Scenario) -> Group {
+        let is_tagged = !scenario.data_path.workloads.contains(&Workload::Untagged);
+        Group { number: clock::now_ms() / GROUP_MS, is_tagged }
+    }
+
+    /// The keys that a script declares.
+    fn declared(self) -> String {
+        let count = if self.is_tagged { 1 } else { 2 };
+        Vec::from_iter((0..count).map(|list| key(self, list))).join(" ")
+    }
+}
+
 pub async fn run(scenario: &Scenario) -> Checked {
-    let mut groups = BTreeMap::<u64, Vec<Transaction>>::new();
+    let mut groups = BTreeMap::<Group, Vec<Transaction>>::new();
     let sending = join_all((0..CLIENTS).map(|client| send(scenario, client)));
-    let (sent, read, appended) =
-        tokio::join!(sending, read_followers(scenario), append_impatiently(scenario));
-    for (group, transaction) in sent.into_iter().flatten().chain(read).chain(appended) {
+    let (sent, read, appended, raced) = tokio::join!(
+        sending,
+        read_followers(scenario),
+        append_impatiently(scenario),
+        race(scenario)
+    );
+    for (group, transaction) in sent.into_iter().chain([read, appended, raced]).flatten() {
         groups.entry(group).or_default().push(transaction);
     }
     let mut session = Session::new(scenario);
@@ -55,11 +82,14 @@ pub async fn run(scenario: &Scenario) -> Checked {
     Ok(())
 }
 
-fn key(group: u64, list: usize) -> String {
-    format!("{{a{group}}}{list}")
+fn key(group: Group, list: usize) -> String {
+    match group {
+        Group { number, is_tagged: true } => format!("{{a{number}}}{list}"),
+        Group { number, .. } => format!("a{number}:{list}"),
+    }
 }
 
-fn commands(group: u64, steps: &[Step]) -> Vec<String> {
+fn commands(group: Group, steps: &[Step]) -> Vec<String> {
     let command = |step: &Step| match *step {
         Step::Read(list) => format!("LRANGE {} 0 -1", key(group, list)),
         Step::Append(list, value) => format!("RPUSH {} {value}", key(group, list)),
@@ -67,15 +97,22 @@ fn commands(group: u64, steps: &[Step]) -> Vec<String> {
     steps.iter().map(command).collect()
 }
 
-async fn send(scenario: &Scenario, client: usize) -> Vec<(u64, Transaction)> {
+async fn send(scenario: &Scenario, client: usize) -> Vec<(Group, Transaction)> {
     let (mut session, is_blind) = (Session::new(scenario), scenario.data_path.avoids_evaluation);
     let (mut sent, mut last_value) = (Vec::new(), client as u64);
     while pace::next_turn(500).await {
-        let (group, depth) = (clock::now_ms() / GROUP_MS, session.depth());
+        let (group, depth) = (Group::current(scenario), session.depth());
+        // Pipelined commands to different Regions have no order.
+        let depth = if group.is_tagged { depth } else { 1 };
         let (steps, requests): (Vec<_>, Vec<_>) =
             (0..depth).map(|_| draw(&mut session.rng, group, is_blind, &mut last_value)).unzip();
         let calls = session.pipeline(&key(group, 0), &requests).await;
-        for (steps, call) in steps.into_iter().zip(calls) {
+        for (steps, mut call) in steps.into_iter().zip(calls) {
+            if let (false, Some(Value::Error(text))) = (group.is_tagged, call.value())
+                && text.starts_with("CROSSSLOT")
+            {
+                call.reply = Reply::Refused(text.clone());
+            }
             sent.push((group, Transaction::new(client, steps, call)));
         }
     }
@@ -83,11 +120,11 @@ async fn send(scenario: &Scenario, client: usize) -> Vec<(u64, Transaction)> {
 }
 
 /// A client that no write holds up, so that it meets replicas while they lag.
-async fn read_followers(scenario: &Scenario) -> Vec<(u64, Transaction)> {
+async fn read_followers(scenario: &Scenario) -> Vec<(Group, Transaction)> {
     let (mut session, mut sent) = (Session::reading_followers(scenario, true), Vec::new());
     while pace::next_turn(500).await {
         let (group, steps) =
-            (clock::now_ms() / GROUP_MS, vec![Step::Read(session.rng.usize(..LISTS))]);
+            (Group::current(scenario), vec![Step::Read(session.rng.usize(..LISTS))]);
         let request = Request::plain(commands(group, &steps).concat()).reading(true);
         // A read that waits for a replica was often sent too early to show anything.
         session.timeout_ms = pick(&mut session.rng, [200, 200, 2000]);
@@ -100,11 +137,11 @@ async fn read_followers(scenario: &Scenario) -> Vec<(u64, Transaction)> {
 }
 
 /// A client that soon gives up on a write, so that its next one overtakes those that are held.
-async fn append_impatiently(scenario: &Scenario) -> Vec<(u64, Transaction)> {
+async fn append_impatiently(scenario: &Scenario) -> Vec<(Group, Transaction)> {
     let (mut session, mut sent) = (Session::new(scenario), Vec::new());
     session.timeout_ms = 200;
     while scenario.plot == Some(Plot::Reshaping) && pace::next_turn(300).await {
-        let (group, value) = (clock::now_ms() / GROUP_MS, 1_000_000 + sent.len() as u64);
+        let (group, value) = (Group::current(scenario), 1_000_000 + sent.len() as u64);
         let steps = vec![Step::Append(session.rng.usize(..LISTS), value)];
         let request = Request::plain(commands(group, &steps).concat());
         let call = session.call(&key(group, 0), request).await;
@@ -113,8 +150,35 @@ async fn append_impatiently(scenario: &Scenario) -> Vec<(u64, Transaction)> {
     sent
 }
 
+/// Reads all lists, while another client appends to one after the other.
+async fn race(scenario: &Scenario) -> Vec<(Group, Transaction)> {
+    let mut sent = Vec::new();
+    if Group::current(scenario).is_tagged {
+        return sent;
+    }
+    let [mut reader, mut writer] = [(); 2].map(|()| Session::new(scenario));
+    while pace::next_turn(500).await {
+        let (group, mut lists) = (Group::current(scenario), Vec::from_iter(0..LISTS));
+        let (steps, first) = (Vec::from_iter((0..LISTS).map(Step::Read)), key(group, 0));
+        writer.rng.shuffle(&mut lists);
+        let appending = async {
+            pace::sleep_until(clock::now_ms() + writer.rng.u64(..20)).await;
+            for list in lists.into_iter().take(2) {
+                let steps = vec![Step::Append(list, 2_000_000 + sent.len() as u64)];
+                let request = Request::plain(commands(group, &steps).concat());
+                let call = writer.call(&key(group, list), request).await;
+                sent.push((group, Transaction::new(CLIENTS + 2, steps, call)));
+            }
+        };
+        let reading = reader.call(&first, Request::transaction(&commands(group, &steps)));
+        let (call, ()) = tokio::join!(reading, appending);
+        sent.push((group, Transaction::new(CLIENTS + 3, steps, call)));
+    }
+    sent
+}
+
 /// Draws a transaction. One that `is_blind` does not both read and write, and is no script.
-fn draw(rng: &mut Rng, group: u64, is_blind: bool, last_value: &mut u64) -> (Vec<Step>, Request) {
+fn draw(rng: &mut Rng, group: Group, is_blind: bool, last_value: &mut u64) -> (Vec<Step>, Request) {
     let (count, is_read) = (rng.usize(1..=4), rng.u8(..3) == 0);
     let steps = Vec::from_iter((0..count).map(|_| {
         let list = rng.usize(..LISTS);
@@ -133,9 +197,9 @@ fn draw(rng: &mut Rng, group: u64, is_blind: bool, last_value: &mut u64) -> (Vec
     } else if rng.u8(..12) == 0 {
         // A key of another slot or Region stops the script, which must then leave nothing behind.
         commands.push("EXISTS elsewhere".into());
-        Request::script(&key(group, 0), &commands)
+        Request::script(&group.declared(), &commands)
     } else {
-        Request::atomic(rng, &key(group, 0), &commands, is_read)
+        Request::atomic(rng, &group.declared(), &commands, is_read)
     };
     (steps, request)
 }

@@ -47,7 +47,7 @@ pub async fn run(scenario: &Scenario) -> Checked {
 
 async fn run_one(workload: Workload, scenario: &Scenario) -> Checked {
     match workload {
-        Workload::Append => append::run(scenario).await,
+        Workload::Append | Workload::Untagged => append::run(scenario).await,
         Workload::Transfers => transfers::run(scenario).await,
         Workload::Leases => leases::run(scenario).await,
         Workload::Queues => queues::run(scenario).await,

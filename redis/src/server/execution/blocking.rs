@@ -135,7 +135,7 @@ async fn wait_for_data(
         let Statement { command, args, .. } = &blocked.statement;
         let slots = keys(command.keys, args).map(|key| slot_of(key));
         let (attempt, refusal) =
-            match writer.routes.router.route_slots(writer.context, command, slots, false) {
+            match writer.routes.router.route_slots(writer.context, command, slots, false, false) {
                 Ok(place) => {
                     let destination = place.destination.clone();
                     (attempt(writer, &destination, blocked).await, changing())

@@ -26,7 +26,8 @@ use crate::server::remote::Origin;
 use crate::server::responder::Outcome;
 use crate::server::routing::Access;
 use crate::server::routing::destination::{Destination, WriteOutcome};
-use crate::server::routing::refusals;
+use crate::server::routing::refusals::{self, NoRoute};
+use crate::server::spanning::coordinator;
 use crate::server::{Context, ServerLimits};
 use crate::session::Session;
 
@@ -274,6 +275,39 @@ impl WritesInOrder {
             return Ok(Err(refusals::abandoned()));
         }
         Ok(loaded.map_err(|error| error.reply()))
+    }
+
+    /// Whether the first open command is a spanning read. One that comes later gets no route, so it
+    /// waits for those before it, and holds back the rest.
+    #[inline]
+    pub(super) fn is_next_spanning(&self, context: &Context) -> bool {
+        let next = self.open().next().filter(|it| coordinator::may_span(it));
+        next.is_some_and(|it| coordinator::is_needed(context, it.calls()))
+    }
+
+    /// Runs that read. False if it must be tried again.
+    pub(super) async fn read_spanning(
+        &mut self,
+        writer: &mut Writer<'_>,
+    ) -> Result<bool, CloseReason> {
+        let Some((place, request)) = self.open.first().cloned() else { return Ok(true) };
+        let call = self.writes.get(place).ok_or(CloseReason::Panicked)?.call;
+        let session = &*writer.session;
+        let user = ScriptUser::of_request((session, &OnceCell::new()), &request, call.command.name);
+        let requesters = Attachments::new([Requester::new(user, self.report_keys)]);
+        let (origin, wait) = (writer.origin(), &mut writer.routes.wait);
+        let reading = coordinator::read(writer.context, origin, request, requesters, wait);
+        let answer = match writer.link.while_open(reading).await? {
+            Ok(reply) => {
+                writer.responder().count(call);
+                WriteAnswer::Called(reply)
+            }
+            Err(NoRoute::NotYet(_)) if !writer.routes.wait.is_over() => return Ok(false),
+            Err(NoRoute::NotYet(reply) | NoRoute::Refused(reply)) => WriteAnswer::Rejected(reply),
+        };
+        self.open.remove(0);
+        self.answer(place, answer);
+        Ok(true)
     }
 
     /// Takes the open commands out, in order.

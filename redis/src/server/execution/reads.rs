@@ -22,7 +22,9 @@
 //! A Region that another node leads is asked for the reply instead of the permission: that node
 //! does all of this ([`remote`](crate::server::remote)).
 //!
-//! A read over several Regions runs on the blocking pool, one Region after the other, and its
+//! A read of keys in several Regions is [spanning](crate::server::spanning).
+//!
+//! A read without keys runs on the blocking pool, one Region after the other, and its
 //! replies become one. Each part sees its own Region at one instant; there is no instant that all
 //! share, as there is none in a cluster of Redis.
 //!
@@ -35,7 +37,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::{Either, join_all};
 use neokv_engine::read_pool::Purpose;
 use neokv_engine::simulation;
-use neokv_raftstore::ReadError;
+use neokv_raftstore::{Attachments, ReadError};
 use neokv_resp::Reply;
 use tokio::sync::Mutex;
 use tokio::task::JoinError;
@@ -51,6 +53,7 @@ use crate::command::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::host::Host;
 use crate::keyspace::reply_limit::reply_bytes;
+use crate::machine::LogCommand;
 use crate::rpc::{Head, Kind};
 use crate::server::Context;
 use crate::server::connection::link::{CloseReason, Link};
@@ -59,6 +62,7 @@ use crate::server::responder::{Outcome, error_reply};
 use crate::server::routing::destination::{Destination, Replica};
 use crate::server::routing::scope::SlotSet;
 use crate::server::routing::{NoRoute, Place, Route, RouteWait, forwards, read_refused};
+use crate::server::spanning::coordinator;
 use crate::tenants::ReadTurn;
 use neokv_raftstore::SplitMix64;
 
@@ -94,7 +98,7 @@ impl Reader<'_> {
             let attempt = match route {
                 Ok(Routed::One(part)) => self.read_one(part).await,
                 Ok(Routed::Every(regions, merge)) => self.read_every(regions, merge).await,
-                Err(no_route) => Err(no_route.into()),
+                Err(no_route) => Box::pin(self.read_spanning(no_route)).await,
             };
             let no_route = match attempt {
                 Ok(outcome) => return Ok(outcome),
@@ -117,6 +121,19 @@ impl Reader<'_> {
             }
             route = self.route();
         }
+    }
+
+    /// Runs a read that no single Region serves, if that is because its keys are in several.
+    async fn read_spanning(&mut self, no_route: NoRoute) -> Result<Outcome, Failed> {
+        let Request { context, call, args, origin, .. } = &self.request;
+        if !coordinator::is_needed(context, [(call.command, &args[..])]) {
+            return Err(no_route.into());
+        }
+        let (namespace, command, args) = (origin.namespace, call.command, args.to_vec());
+        let request = LogCommand::Client { namespace, command, args };
+        let wait = &mut self.routes.wait;
+        let reading = coordinator::read(context, *origin, request, Attachments::default(), wait);
+        Ok(Outcome::Reply(Ok(self.link.while_open(reading).await??)))
     }
 
     /// Gets the permission of one Region, and reads it.

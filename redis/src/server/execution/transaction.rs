@@ -132,7 +132,7 @@ fn check_queued(
     }
     // EXEC is redirected if the transaction turns out to write.
     let allows_follower = session.reads_followers() && !command.is_write();
-    match router.route_slots(context, command, slots, allows_follower) {
+    match router.route_slots(context, command, slots, allows_follower, !command.is_write()) {
         Err(NoRoute::Refused(reply)) => Err(reply),
         Ok(_) | Err(NoRoute::NotYet(_)) => Ok(()),
     }

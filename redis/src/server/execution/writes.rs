@@ -56,6 +56,7 @@ use crate::server::responder::{Responder, count_slot};
 use crate::server::routing::destination::{Destination, WriteOutcome};
 use crate::server::routing::refusals::{self, NoRoute, abandoned, changing, write_refused};
 use crate::server::routing::{Access, Route, RouteWait, Router};
+use crate::server::spanning::coordinator::may_span;
 use crate::stats::Use;
 use crate::topology::Topology;
 
@@ -117,6 +118,10 @@ async fn round(
 ) -> Result<Option<Duration>, CloseReason> {
     super::messages::settle(writer.link, writer.session).await?;
     let (is_last, began) = (writer.routes.wait.is_over(), Instant::now());
+    if writes.is_next_spanning(writer.context) {
+        // It counts its own time as waited.
+        return Ok((!Box::pin(writes.read_spanning(writer)).await?).then_some(Duration::ZERO));
+    }
     let tenants = writer.context.services.tenants();
     let _share = match tenants.reserve_writes(writer.session.namespace(), writes.open()) {
         Ok(share) => share,
@@ -253,7 +258,7 @@ fn route_write<'e>(
             let keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
             let slots = keys.map(|key| slot_of(key)).chain(write.slots.iter().copied());
             let allows_follower = write.access.readonly && is_read_only(command);
-            router.route_slots(context, declared, slots, allows_follower)?
+            router.route_slots(context, declared, slots, allows_follower, may_span(command))?
         }
     };
     write.slot = to.slot;

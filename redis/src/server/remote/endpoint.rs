@@ -45,6 +45,7 @@ use crate::server::execution::region_read::{Ran, RegionRead};
 use crate::server::feed;
 use crate::server::responder::error_reply;
 use crate::server::routing::refusals::write_refused;
+use crate::server::spanning::participant;
 use crate::server::tracking::{polls, relay};
 use crate::stats::Use;
 
@@ -176,6 +177,9 @@ async fn dispatch(
         Body::Resync(counts) => Some(notices::resync(context, &counts)),
         Body::Query(Query { question: Some(question) }) => notices::answer(context, question).await,
         Body::Query(_) => None,
+        Body::ReadRecords(_) | Body::ReadRange(_) | Body::EndWatch(_) => {
+            return Ok(participant::answer(context, head, request).await.map(Unencoded::Ready));
+        }
         Body::PollHeads(_) | Body::ReadPage(_) | Body::AdvanceHeads(_) => {
             Some(feed::leader::answer(context, request).await)
         }

@@ -96,9 +96,25 @@ impl RemoteLeader {
         head: Head,
         requests: Requests,
     ) -> BoxFuture<'static, Result<Vec<Reply>, ReadError>> {
-        let call = self.call(head, Body::Read(requests));
+        let asking = self.ask_for(region, head, Body::Read(requests));
         let (leader, region) = (self.clone(), Arc::clone(region));
         Box::pin(async move {
+            let outcomes = outcomes(asking.await?).map_err(|it| leader.not_ready(&region, &it))?;
+            // A read is answered, or it is not among them.
+            Ok(outcomes.into_iter().flatten().collect())
+        })
+    }
+
+    /// Makes a call that changes no data, and returns its response.
+    pub(crate) fn ask_for(
+        &self,
+        region: &Arc<Descriptor>,
+        head: Head,
+        body: Body,
+    ) -> impl Future<Output = Result<Response, ReadError>> + use<> {
+        let call = self.call(head, body);
+        let (leader, region) = (self.clone(), Arc::clone(region));
+        async move {
             let answer = tokio::select! {
                 biased;
                 answer = leader.send(&call) => answer,
@@ -108,11 +124,8 @@ impl RemoteLeader {
             let answer = leader.follow(answer, &call).await;
             // Whatever has happened: a read does no harm when it is repeated.
             let answer = answer.map_err(|error| leader.not_ready(&region, &error))?;
-            let response = answer.map_err(|refusal| refusal.of_read(&region))?;
-            let outcomes = outcomes(response).map_err(|error| leader.not_ready(&region, &error))?;
-            // A read is answered, or it is not among them.
-            Ok(outcomes.into_iter().flatten().collect())
-        })
+            answer.map_err(|refusal| refusal.of_read(&region))
+        }
     }
 
     /// Returns when another store is known to lead the Region.

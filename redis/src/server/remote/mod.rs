@@ -34,7 +34,7 @@ mod endpoint;
 mod leader;
 mod mailboxes;
 mod notices;
-mod refusal;
+pub(crate) mod refusal;
 mod relay;
 mod requests;
 #[cfg(test)]

@@ -18,7 +18,7 @@ pub(super) fn region(context: &Context, id: u64) -> Result<Arc<Region<RedisMachi
 }
 
 /// The Region of a request. The refusal names the leader, if that is another store.
-pub(super) fn led_region(
+pub(crate) fn led_region(
     context: &Context,
     head: Head,
 ) -> Result<Arc<Region<RedisMachine>>, Refusal> {

@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | all keys in one Region that is led here | it runs |
 //! | `--cluster-mode`, keys of different slots | `CROSSSLOT Keys in request don't hash to the …` |
-//! | keys in different Regions | the same |
+//! | keys in different Regions | the same, unless it is a [spanning](super::spanning) read |
 //! | no Region for the slot | `CLUSTERDOWN Hash slot not served` |
 //! | another store leads the Region | `MOVED slot address`; CLUSTERDOWN if that is unknown |
 //! | the same, and the replica here has stopped or its disk is full | the same |
@@ -39,6 +39,7 @@ pub(crate) mod scope;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use neokv_encoding::level;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_raftstore::ReadError;
 use neokv_resp::Reply;
@@ -94,6 +95,8 @@ pub struct RouteWait {
     waited: Duration,
     /// The refusals of the Regions that are not asked again, by Region.
     unready: BTreeMap<u64, ReadError>,
+    /// Likewise, the refusal of a spanning read, which the next ones get at once.
+    pub(crate) spanning: Option<Box<Reply>>,
 }
 
 impl RouteWait {
@@ -187,7 +190,8 @@ impl Router {
                 let slot = others.next().unwrap_or(0);
                 let destination =
                     self.find(context, command, slot, access.allows_follower(command))?;
-                check_same_place(context, destination, slot, others)?;
+                let is_read = matches!(command.handler, Handler::Read(..));
+                check_same_place(context, destination, (slot, others), is_read)?;
                 Ok(Route::One(Place { destination, slot }))
             }
             Scope::EveryRegion(merge) => {
@@ -213,13 +217,14 @@ impl Router {
     }
 
     /// The Region of a transaction or a script with keys in these slots. Without any, a Region that
-    /// is led here if there is one.
+    /// is led here if there is one. `may_span` says whether it could run as a spanning read.
     pub(crate) fn route_slots(
         &mut self,
         context: &Context,
         command: &Command,
         mut slots: impl Iterator<Item = u16>,
         allows_follower: bool,
+        may_span: bool,
     ) -> Result<Place<'_>, NoRoute> {
         let Some(slot) = slots.next() else {
             let mut regions = every_region(context)?;
@@ -229,7 +234,7 @@ impl Router {
             return Ok(Place { destination: self.remember(region), slot });
         };
         let destination = self.find(context, command, slot, allows_follower)?;
-        check_same_place(context, destination, slot, slots)?;
+        check_same_place(context, destination, (slot, slots), may_span)?;
         Ok(Place { destination, slot })
     }
 
@@ -250,7 +255,8 @@ impl Router {
         if is_known {
             return self.known.get(below).ok_or_else(not_served);
         }
-        Ok(self.remember(region_of_slot(context, command, slot, allows_follower)?))
+        let is_forwarded = forwards(context, command);
+        Ok(self.remember(region_of_slot(context, slot, is_forwarded, allows_follower)?))
     }
 
     fn remember(&mut self, found: Destination) -> &Destination {
@@ -268,18 +274,30 @@ pub fn forwards(context: &Context, command: &Command) -> bool {
     context.proxy || matches!(command.scope(), Scope::Slot(_) | Scope::EveryRegion(_))
 }
 
-/// The Region of a slot, if this node may run the command there.
+/// Whether the keys of a read may be in several Regions. A store that redirects its clients does
+/// not follow the changes of others' keys, so it could not invalidate what they cache.
+pub(crate) fn reads_may_span(context: &Context) -> bool {
+    let serves_all = context.proxy || context.store.config().stands_alone;
+    serves_all && !context.cluster_mode && context.level() >= level::SPANNING_READS
+}
+
+/// The leader of a slot, on whichever store.
+pub(crate) fn leader_of_slot(context: &Context, slot: u16) -> Result<Destination, NoRoute> {
+    region_of_slot(context, slot, true, false)
+}
+
+/// The Region of a slot, if this node may run a command there.
 fn region_of_slot(
     context: &Context,
-    command: &Command,
     slot: u16,
+    is_forwarded: bool,
     allows_follower: bool,
 ) -> Result<Destination, NoRoute> {
     let elsewhere = || context.topology.region_of_slot(slot).filter(|info| !info.is_here);
     let Some(region) = context.store.region_of_slot(slot) else {
         // It is elsewhere, or nowhere for the moment of a split.
         let info = elsewhere().ok_or_else(no_leader)?;
-        return region_elsewhere(context, command, slot, &info);
+        return region_elsewhere(context, slot, is_forwarded, &info);
     };
     let descriptor = region.descriptor();
     if !descriptor.slots.contains(slot) {
@@ -290,10 +308,10 @@ fn region_of_slot(
         if !region.is_informed()
             && let Some(info) = elsewhere()
         {
-            return region_elsewhere(context, command, slot, &info);
+            return region_elsewhere(context, slot, is_forwarded, &info);
         }
         if let ReadError::NotLeader { leader, .. } = error
-            && forwards(context, command)
+            && is_forwarded
         {
             return Destination::elsewhere(context, descriptor, leader).ok_or_else(no_leader);
         }
@@ -305,11 +323,11 @@ fn region_of_slot(
 /// A Region without a replica here that could serve it.
 fn region_elsewhere(
     context: &Context,
-    command: &Command,
     slot: u16,
+    is_forwarded: bool,
     info: &RegionInfo,
 ) -> Result<Destination, NoRoute> {
-    if forwards(context, command) {
+    if is_forwarded {
         let destination = Destination::elsewhere(context, descriptor_of(info), info.leader);
         return destination.ok_or_else(no_leader);
     }
@@ -398,8 +416,8 @@ pub(crate) fn regions_of(context: &Context, slots: &SlotSet) -> Result<Vec<Desti
 fn check_same_place(
     context: &Context,
     destination: &Destination,
-    first: u16,
-    mut others: impl Iterator<Item = u16>,
+    (first, mut others): (u16, impl Iterator<Item = u16>),
+    may_span: bool,
 ) -> Result<(), NoRoute> {
     let (cluster_mode, slots) = (context.cluster_mode, destination.descriptor.slots);
     if !cluster_mode && slots == SlotRange::ALL {
@@ -408,6 +426,10 @@ fn check_same_place(
     let fits = |slot: u16| if cluster_mode { slot == first } else { slots.contains(slot) };
     if others.all(fits) {
         return Ok(());
+    }
+    if may_span && reads_may_span(context) {
+        // The caller runs it as a spanning read, unless the Regions have merged by then.
+        return Err(NoRoute::NotYet(changing()));
     }
     context.services.count_cross_region();
     Err(NoRoute::Refused(Reply::error(CROSSSLOT)))

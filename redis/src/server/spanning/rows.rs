@@ -1,0 +1,225 @@
+//! The rows of a spanning read, as its evaluation sees them.
+//!
+//! The evaluation has a thread, which asks the coordinator's task for what it lacks, and waits.
+//! Watched rows do not change, so whatever was fetched may be dropped and fetched again.
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+use std::time::Duration;
+
+use bytes::Bytes;
+use neokv_encoding::family::Family;
+use neokv_encoding::key::{SubkeyFamilyRef, prefix_end};
+use neokv_engine::simulation::{self, Place};
+use neokv_engine::watches::owner_of;
+use neokv_engine::{Direction, EngineError, ForeignRows, KeyRange, Result};
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::rpc::{ReadRange, RowPage};
+
+/// Above this size, all rows are dropped before the next fetch.
+const MAX_BYTES: usize = 16 << 20;
+
+/// Bytes that a row takes besides its key and value.
+const OVERHEAD: usize = 128;
+
+/// The rows of the smallest page and of the largest.
+const PAGE_ROWS: (u64, u64) = (64, 4096);
+
+/// Ends an evaluation whose attempt has failed. The coordinator knows why.
+const INTERRUPTED: EngineError = EngineError::BudgetExceeded;
+
+/// A key's row in `metadata`, and else its string of the older format. Empty means absent.
+pub(super) struct Record {
+    pub(super) key: Bytes,
+    pub(super) value: Bytes,
+    pub(super) legacy_value: Bytes,
+}
+
+/// What an evaluation waits for.
+pub(super) enum Fetch {
+    /// A record. Those of further keys may come with it.
+    Record(Bytes, oneshot::Sender<Vec<Record>>),
+    /// Rows of a key whose record it has read.
+    Range(ReadRange, oneshot::Sender<RowPage>),
+}
+
+/// The source of an evaluation's rows.
+pub(super) struct FetchedRows(Mutex<Cache>);
+
+struct Cache {
+    coordinator: mpsc::UnboundedSender<Fetch>,
+    records: BTreeMap<Bytes, Record>,
+    /// By the start of their ranges.
+    pages: BTreeMap<(Family, Vec<u8>), Page>,
+    bytes: usize,
+    /// Reads of pages since the last one was fetched.
+    hits: u64,
+}
+
+/// All rows of a range, in order.
+struct Page {
+    range: KeyRange,
+    rows: Vec<(Bytes, Bytes)>,
+}
+
+impl FetchedRows {
+    pub(super) fn new(first: Vec<Record>, coordinator: mpsc::UnboundedSender<Fetch>) -> Self {
+        let (records, pages, bytes) = Default::default();
+        let mut cache = Cache { coordinator, records, pages, bytes, hits: 0 };
+        cache.add_records(first);
+        FetchedRows(Mutex::new(cache))
+    }
+}
+
+impl ForeignRows for FetchedRows {
+    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
+        let (prefix, name) = owner_of(family, key).ok_or_else(|| no_key(family))?;
+        let present = |value: &Bytes| (!value.is_empty()).then(|| value.clone());
+        let mut cache = self.0.lock();
+        if family == Family::Metadata {
+            return Ok(present(&cache.record(key)?.value));
+        } else if let Ok(SubkeyFamilyRef::V1String { .. }) = SubkeyFamilyRef::decode(key) {
+            return Ok(present(&cache.record(&[prefix, name].concat())?.legacy_value));
+        }
+        // The rows after it come too, because look-ups often follow the order of another key.
+        let version_end = prefix.len() + size_of::<u32>() + name.len() + size_of::<u64>();
+        let collection = key.get(..version_end).ok_or_else(|| no_key(family))?;
+        let rest = KeyRange::new(key, prefix_end(collection));
+        let row = cache.page(family, &rest, Direction::Forward)?.first(&rest, Direction::Forward);
+        Ok(row.filter(|row| row.0 == key).map(|row| row.1))
+    }
+
+    fn first(
+        &self,
+        family: Family,
+        mut range: KeyRange,
+        direction: Direction,
+    ) -> Result<Option<(Bytes, Bytes)>> {
+        if !matches!(family, Family::Subkey | Family::ZsetScore) || range.end.is_empty() {
+            return Err(no_key(family));
+        }
+        let mut cache = self.0.lock();
+        while !range.is_empty() {
+            let page = cache.page(family, &range, direction)?;
+            match (page.first(&range, direction), direction) {
+                (Some(row), _) => return Ok(Some(row)),
+                (None, Direction::Forward) => range.start.clone_from(&page.range.end),
+                (None, Direction::Reverse) => range.end.clone_from(&page.range.start),
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn no_key(family: Family) -> EngineError {
+    let detail = format!("a spanning read needs rows of {} outside its keys", family.name());
+    EngineError::Invalid { detail }
+}
+
+impl Cache {
+    fn record(&mut self, key: &[u8]) -> Result<&Record> {
+        if !self.records.contains_key(key) {
+            let records = self.fetch(|reply| Fetch::Record(Bytes::copy_from_slice(key), reply))?;
+            self.add_records(records);
+        }
+        self.records.get(key).ok_or(INTERRUPTED)
+    }
+
+    fn add_records(&mut self, records: Vec<Record>) {
+        for it in records {
+            self.bytes += OVERHEAD + it.key.len() + it.value.len() + it.legacy_value.len();
+            self.records.insert(it.key.clone(), it);
+        }
+    }
+
+    /// A page that covers the edge at which a scan enters a range.
+    fn page(&mut self, family: Family, range: &KeyRange, direction: Direction) -> Result<&Page> {
+        self.hits += 1;
+        if self.cached_page(family, range, direction).is_none() {
+            let page = self.fetch_page(family, range, direction)?;
+            let bytes = page.rows.iter().map(|(key, value)| OVERHEAD + key.len() + value.len());
+            self.bytes += OVERHEAD + 3 * page.range.start.len() + bytes.sum::<usize>();
+            // A page that starts inside the new one would hide the rest of it.
+            let (start, end) =
+                ((family, page.range.start.clone()), (family, page.range.end.clone()));
+            self.pages.extract_if(start.clone()..end, |_, _| true).for_each(drop);
+            self.pages.insert(start, page);
+        }
+        self.cached_page(family, range, direction).ok_or(INTERRUPTED)
+    }
+
+    fn cached_page(&self, family: Family, range: &KeyRange, direction: Direction) -> Option<&Page> {
+        let edge = match direction {
+            Direction::Forward => Included((family, range.start.clone())),
+            Direction::Reverse => Excluded((family, range.end.clone())),
+        };
+        let ((found, _), page) = self.pages.range((Unbounded, edge)).next_back()?;
+        let covers = match direction {
+            Direction::Forward => range.start < page.range.end,
+            Direction::Reverse => range.end <= page.range.end,
+        };
+        (*found == family && covers).then_some(page)
+    }
+
+    fn fetch_page(&mut self, family: Family, range: &KeyRange, to: Direction) -> Result<Page> {
+        // Pages grow in a scan, and stay small for scattered look-ups.
+        let rows = (4 * std::mem::take(&mut self.hits)).clamp(PAGE_ROWS.0, PAGE_ROWS.1);
+        let call = ReadRange {
+            watch: 0,
+            is_by_score: family == Family::ZsetScore,
+            start: range.start.clone().into(),
+            end: range.end.clone().into(),
+            is_reverse: to == Direction::Reverse,
+            max_rows: if simulation::chooses(Place::SmallBudget) { 4 } else { rows },
+        };
+        let RowPage { keys, values, is_last } = self.fetch(|reply| Fetch::Range(call, reply))?;
+        // A page that was cut short covers the range only up to its last row.
+        let mut range = range.clone();
+        match (keys.last().filter(|_| !is_last), to) {
+            (Some(last), Direction::Forward) => range.end = [last, &[0][..]].concat(),
+            (Some(last), Direction::Reverse) => range.start = last.to_vec(),
+            (None, _) => {}
+        }
+        let mut rows = Vec::from_iter(keys.into_iter().zip(values));
+        if to == Direction::Reverse {
+            rows.reverse();
+        }
+        Ok(Page { range, rows })
+    }
+
+    /// Asks the coordinator, and waits for its answer.
+    fn fetch<T>(&mut self, request: impl FnOnce(oneshot::Sender<T>) -> Fetch) -> Result<T> {
+        if self.bytes > MAX_BYTES {
+            (self.records, self.pages, self.bytes) = Default::default();
+        }
+        let (sender, mut answer) = oneshot::channel();
+        self.coordinator.send(request(sender)).map_err(|_| INTERRUPTED)?;
+        if !simulation::is_active() {
+            return answer.blocking_recv().map_err(|_| INTERRUPTED);
+        }
+        // A simulated thread can only sleep, for 10 ms or more. It must end even if its server is
+        // killed, and so never answers.
+        for _ in 0..10_000 {
+            match answer.try_recv() {
+                Err(oneshot::error::TryRecvError::Empty) => {}
+                answered => return answered.map_err(|_| INTERRUPTED),
+            }
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Err(INTERRUPTED)
+    }
+}
+
+impl Page {
+    /// The first of its rows in a range.
+    fn first(&self, range: &KeyRange, direction: Direction) -> Option<(Bytes, Bytes)> {
+        let before = |bound: &[u8]| self.rows.partition_point(|(key, _)| **key < *bound);
+        let at = match direction {
+            Direction::Forward => before(&range.start),
+            Direction::Reverse => before(&range.end).checked_sub(1)?,
+        };
+        self.rows.get(at).filter(|(key, _)| range.contains(key)).cloned()
+    }
+}
