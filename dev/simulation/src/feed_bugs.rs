@@ -89,8 +89,8 @@ pub const FEED_BUGS: &[Bug] = &[
         edits: &[[DERIVE, "ms == old_ms", "ms == old_ms || ms == 0"]],
     },
     Bug {
-        name: "feed: effects lose the deadline of a changed field",
+        name: "feed: effects lack HPERSIST",
         seeds: (10, ""),
-        edits: &[[DERIVE, "hash.has_side_rows()", "false"]],
+        edits: &[[DERIVE, "key.old(hash.version, field).is_none()", "false"]],
     },
 ];
