@@ -50,7 +50,7 @@ impl<'a> DryRead<'a> {
         }
     }
 
-    /// Makes it refuse at once what cannot fit its budget. A dry run would load the first part.
+    /// Makes it refuse at once what cannot fit its budget. A load would read the first part.
     #[must_use]
     pub fn for_reply(self) -> DryRead<'a> {
         DryRead { is_for_reply: true, ..self }
@@ -66,7 +66,10 @@ impl<'a> DryRead<'a> {
         let mut rows = self.deferred.into_inner();
         rows.sort_unstable();
         let parts = rows.chunks(rows.len().div_ceil(MAX_PARTS).max(1));
-        parts.map(|part| Load::of_rows(part.to_vec())).collect()
+        let load = |part: Vec<(Family, Vec<u8>)>| {
+            Load::last(move |engine| part.iter().for_each(|(of, key)| drop(engine.get(*of, key))))
+        };
+        parts.map(|part| load(part.to_vec())).collect()
     }
 
     fn defer(&self, family: Family, key: &[u8]) -> Option<Slice<'_>> {

@@ -58,7 +58,6 @@ use crate::rows::{Behind, Bounds, Direct, RowTable};
 use crate::snapshot::Snapshot;
 use crate::synced::{LogFinder, SyncedNotes};
 
-use self::write_behind::pace::Waiting;
 use self::write_behind::{WriteBehind, files};
 
 /// What a write has survived when the call returns.
@@ -114,7 +113,8 @@ pub(crate) struct Inner {
     pub(crate) mode: Mode,
     pub(crate) readers: Arc<Readers>,
     pub(crate) rows: RowTable,
-    pub(crate) waiting: Waiting,
+    /// Each caller that waits for write-behind holds a clone.
+    waiting: Arc<()>,
     /// The ranges of [`Batch::discard`], each with a write that RocksDB must have first.
     discarded: Mutex<Vec<(u64, (Family, KeyRange))>>,
     on_write_back: Mutex<Option<Box<dyn Fn() + Send>>>,
@@ -295,8 +295,8 @@ impl Engine {
         if changed.is_empty() && batches.is_empty() {
             return write();
         }
-        let Inner { rows, readers, waiting, .. } = &**self.0;
-        let _waits = waiting.enter();
+        let Inner { rows, readers, .. } = &**self.0;
+        let _waits = self.hurry();
         let drain = |behind: &Behind<'_>| self.write_rows(behind);
         // After this write, a discarded range may be in use again.
         let write = || self.delete_discarded(u64::MAX).and_then(|()| write());
@@ -461,7 +461,7 @@ impl Parts {
             mode,
             readers: self.readers,
             rows: RowTable::new(bounds),
-            waiting: Waiting::default(),
+            waiting: Arc::default(),
             discarded: Mutex::default(),
             on_write_back: Mutex::default(),
             orphans: self.orphans,

@@ -26,23 +26,31 @@ pub(crate) fn blocks_read() -> u64 {
     PERF.try_with(|perf| perf.metric(PerfMetric::BlockReadCount)).unwrap_or(0)
 }
 
-/// The bytes of those blocks, which may be compressed, and of the rows that RocksDB has returned.
-pub(crate) fn bytes_read() -> u64 {
-    let metrics = [PerfMetric::BlockReadByte, PerfMetric::GetReadBytes, PerfMetric::IterReadBytes];
-    PERF.try_with(|perf| metrics.map(|it| perf.metric(it)).iter().sum()).unwrap_or(0)
+/// What some work has read from files.
+pub(crate) struct FileReads {
+    pub(crate) blocks: u64,
+    /// Of those blocks, which may be compressed, and of the rows that RocksDB has returned.
+    pub(crate) bytes: u64,
+    /// The time of the whole work would include its waits for a core, and make the page cache of
+    /// a busy machine look like a slow disk.
+    pub(crate) time: Duration,
 }
 
-/// Runs `work`, and returns how long its reads of files took.
-///
-/// The time of the whole work would include its waits for a core, and make the page cache of a
-/// busy machine look like a slow disk.
-pub(crate) fn timing_reads<T>(work: impl FnOnce() -> T) -> (T, Duration) {
-    let nanos = || PERF.try_with(|perf| perf.metric(PerfMetric::BlockReadTime)).unwrap_or(0);
-    let before = nanos();
-    rocksdb::perf::set_perf_stats(PerfStatsLevel::EnableTimeExceptForMutex);
+/// Runs `work`, and returns what it has read. Timing costs clock reads, so it is optional.
+pub(crate) fn measure_reads<T>(is_timed: bool, work: impl FnOnce() -> T) -> (T, FileReads) {
+    use PerfMetric::{BlockReadByte, BlockReadTime, GetReadBytes, IterReadBytes};
+    let metric = |it| PERF.try_with(|perf| perf.metric(it)).unwrap_or(0);
+    let bytes = || metric(BlockReadByte) + metric(GetReadBytes) + metric(IterReadBytes);
+    let before = (blocks_read(), bytes(), metric(BlockReadTime));
+    if is_timed {
+        rocksdb::perf::set_perf_stats(PerfStatsLevel::EnableTimeExceptForMutex);
+    }
     let result = work();
     rocksdb::perf::set_perf_stats(PerfStatsLevel::EnableCount);
-    (result, Duration::from_nanos(nanos().saturating_sub(before)))
+    let time = Duration::from_nanos(metric(BlockReadTime).saturating_sub(before.2));
+    let (blocks, bytes) =
+        (blocks_read().saturating_sub(before.0), bytes().saturating_sub(before.1));
+    (result, FileReads { blocks, bytes, time })
 }
 
 /// How many more commands are loaded in advance. Misses earn credit, and loads spend it.

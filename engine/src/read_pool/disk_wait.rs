@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use super::threads::{State, Worker};
+use super::threads::{Class, Running};
 use super::{Purpose, ReadPool, Ticket};
 use crate::read_probe::ReadProbe;
 use crate::simulation;
@@ -26,9 +26,13 @@ impl ReadPool {
             // Simulated loads take no processor time.
             return true;
         }
-        let own = ticket.map(|ticket| self.probes_of(ticket)).unwrap_or_default();
-        if !own.is_empty() {
-            return half_wait_for_disk(&own);
+        if let Some(Ticket(group)) = ticket
+            && group.upgrade().is_some_and(|it| it.has_begun.load(Ordering::Relaxed))
+        {
+            let own = self.0.state.lock().class(tenant).probes(|it| it.0.ptr_eq(group));
+            if !own.is_empty() {
+                return half_wait_for_disk(&own);
+            }
         }
         let mut state = self.0.state.lock();
         if let Some((at, waits)) = state.class(tenant).sample
@@ -36,27 +40,18 @@ impl ReadPool {
         {
             return waits;
         }
-        let is_of_store = tenant == ReadPool::STORE;
-        let ahead = state.probes(|it| it.running.is_some() && it.is_of_store == is_of_store);
+        let ahead = state.class(tenant).probes(|_| true);
         drop(state);
         let waits = half_wait_for_disk(&ahead);
         self.0.state.lock().class(tenant).sample = Some((Instant::now(), waits));
         waits
     }
 
-    /// The probes of the threads that run loads of a request.
-    fn probes_of(&self, Ticket(group): &Ticket) -> Vec<Arc<ReadProbe>> {
-        if !group.upgrade().is_some_and(|it| it.has_begun.load(Ordering::Relaxed)) {
-            return Vec::new();
-        }
-        self.0.state.lock().probes(|it| it.running.as_ref().is_some_and(|it| it.0.ptr_eq(group)))
-    }
-
     /// The number of loads in progress, and the age of their oldest file read.
     pub(super) fn in_progress(&self) -> (usize, Duration) {
         // A hint looks up many rows in one call, whose age says nothing about one read.
-        let counts = |it: &Worker| it.running.as_ref().is_some_and(|it| it.1 != Purpose::Hint);
-        let mut probes = self.0.state.lock().probes(counts);
+        let counted = |class: &Class| class.probes(|it| it.1 != Purpose::Hint);
+        let mut probes = Vec::from_iter(self.0.state.lock().classes.iter().flat_map(counted));
         // The oldest call comes first, and threads without one come last.
         let now = Instant::now();
         probes.sort_by_cached_key(|probe| probe.call_start().unwrap_or(now));
@@ -64,10 +59,11 @@ impl ReadPool {
     }
 }
 
-impl State {
-    /// The probes of some threads, to be asked after the lock is released.
-    fn probes(&self, is_wanted: impl Fn(&Worker) -> bool) -> Vec<Arc<ReadProbe>> {
-        self.workers.values().filter(|it| is_wanted(it)).map(|it| Arc::clone(&it.probe)).collect()
+impl Class {
+    /// The probes of some busy threads, to be asked after the lock is released.
+    fn probes(&self, is_wanted: impl Fn(&Running) -> bool) -> Vec<Arc<ReadProbe>> {
+        let wanted = self.workers.values().filter(|it| it.running.as_ref().is_some_and(&is_wanted));
+        wanted.map(|it| Arc::clone(&it.probe)).collect()
     }
 }
 

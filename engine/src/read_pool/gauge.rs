@@ -21,18 +21,14 @@ const WINDOW: u32 = 64;
 /// What the loads in progress may hold together.
 const IN_FLIGHT_BYTES: u64 = 32 << 20;
 
-/// The average size follows faster than the times, because memory depends on it.
-const BYTES_WINDOW: u32 = 8;
-
 /// The times and sizes of the loads that have read from files.
 #[derive(Default)]
 pub(super) struct Gauge {
-    pub(super) blocks: u64,
     /// The moving average per block.
     pub(super) wait: Duration,
     /// The same, of times that are cut at [`LONGEST`].
     bounded_wait: Duration,
-    /// The moving average per load.
+    /// The size of the largest recent load. It rises at once, because memory depends on it.
     bytes: u64,
     pub(super) measured_at: Option<Instant>,
 }
@@ -45,9 +41,7 @@ impl Gauge {
         let add = |average: Duration, sample| (average * (window - 1) + sample) / window;
         self.wait = add(self.wait, sample);
         self.bounded_wait = add(self.bounded_wait, sample.min(LONGEST));
-        let window = u64::from(window.min(BYTES_WINDOW));
-        self.bytes = (self.bytes * (window - 1) + bytes) / window;
-        self.blocks += blocks;
+        self.bytes = bytes.max(self.bytes / 8 * 7);
         self.measured_at = Some(now);
     }
 

@@ -33,7 +33,7 @@ impl ReadPool {
         // A simulation has few rows, and must not depend on the machine.
         let per_load = if simulation::is_active() { 1 } else { LOAD_NANOS.div_ceil(row_nanos) };
         let per_load = usize::try_from(per_load).unwrap_or(1);
-        if rows < per_load || self.0.state.lock().class(Self::STORE).queue.len() > MAX_QUEUED {
+        if rows < per_load || self.0.state.lock().class(Self::STORE).queue.len > MAX_QUEUED {
             return;
         }
         let split = Load::new(move |_| {
@@ -51,10 +51,5 @@ impl ReadPool {
 fn last_rows(keys: &mut RowKeys, count: usize) -> Option<Load> {
     let mut last = RowKeys::default();
     keys.move_last(count, &mut last);
-    (!last.is_empty()).then(|| {
-        Load::new(move |engine| {
-            engine.fetch_all(&last);
-            Vec::new()
-        })
-    })
+    (!last.is_empty()).then(|| Load::last(move |engine| engine.fetch_all(&last)))
 }

@@ -20,7 +20,6 @@ use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use neokv_encoding::family::Family;
 use parking_lot::Mutex;
 
 use self::threads::{Shared, State};
@@ -43,21 +42,12 @@ impl Load {
         Load { work: Box::new(work), is_first: false }
     }
 
-    /// Looks up rows, one after the other.
-    pub fn of_rows(rows: Vec<(Family, Vec<u8>)>) -> Load {
-        Load::new(move |engine| {
-            rows.iter().for_each(|(family, key)| drop(engine.get(*family, key)));
+    /// A load from which no other follows.
+    pub(crate) fn last(work: impl FnOnce(&Engine) + Send + 'static) -> Load {
+        Load::new(|engine| {
+            work(engine);
             Vec::new()
         })
-    }
-
-    /// The same loads, and all that follow from them, one at a time.
-    fn in_series(mut loads: Vec<Load>) -> Vec<Load> {
-        let Some(next) = loads.pop() else { return loads };
-        vec![Load::new(move |engine| {
-            loads.extend(next.run(engine));
-            Load::in_series(loads)
-        })]
     }
 
     /// Runs it on this thread, and returns the loads that follow.
@@ -151,7 +141,7 @@ impl ReadPool {
     /// each have one. With none it loads nothing.
     pub fn new(engine: &Engine, max_threads: usize) -> ReadPool {
         let cores = std::thread::available_parallelism().map_or(2, usize::from);
-        let state = Mutex::new(State::new(max_threads));
+        let state = Mutex::new(State { max_threads, ..State::default() });
         let base_niceness = rustix::process::getpriority_process(None).unwrap_or(0);
         ReadPool(Arc::new(Shared { engine: engine.clone(), cores, base_niceness, state }))
     }
@@ -166,15 +156,11 @@ impl ReadPool {
     /// is so while they miss, unless the files are in the page cache.
     #[inline]
     pub fn loads_in_advance(&self) -> bool {
+        let may_be_slow = |it: &State| it.max_threads > 0 && !it.gauge.is_fast(Instant::now());
         match simulation::simulator() {
             Some(simulator) => simulator.chooses(Place::Prefetch),
-            None => self.engine().0.credit.is_left() && self.may_be_slow(),
+            None => self.engine().0.credit.is_left() && may_be_slow(&self.0.state.lock()),
         }
-    }
-
-    fn may_be_slow(&self) -> bool {
-        let state = self.0.state.lock();
-        state.max_threads > 0 && !state.gauge.is_fast(Instant::now())
     }
 
     /// Notes that a request has given up waiting.
@@ -182,7 +168,7 @@ impl ReadPool {
         // A load that hangs earns nothing, yet the next write would hang too.
         self.engine().0.credit.record(0, u64::MAX);
         let mut state = self.0.state.lock();
-        state.refusals += 1;
+        state.counts.refusals += 1;
         state.refused_at = Some(Instant::now());
     }
 
@@ -232,8 +218,7 @@ impl ReadPool {
     /// Drops the loads of a request that have not begun.
     pub fn cancel(&self, ticket: &Ticket) {
         if let Some(group) = ticket.0.upgrade() {
-            group.is_cancelled.store(true, Ordering::Relaxed);
-            self.0.state.lock().class(group.tenant).queue.remove(&group);
+            self.0.state.lock().class(group.tenant).queue.cancel(&group);
         }
     }
 
@@ -242,15 +227,13 @@ impl ReadPool {
         let (running, oldest) = self.in_progress();
         let state = self.0.state.lock();
         ReadPoolStats {
-            missed_commands: state.missed_commands,
-            blocks: state.gauge.blocks,
             wait: state.gauge.wait,
-            queued: state.queued(),
+            queued: state.classes.iter().map(|class| class.queue.len).sum(),
             running,
             oldest,
             stalled: state.gauge.measured_at.map_or(oldest, |at| oldest.min(at.elapsed())),
-            refusals: state.refusals,
             last_refusal: state.refused_at.map(|at| at.elapsed()),
+            ..state.counts
         }
     }
 
@@ -263,8 +246,8 @@ impl ReadPool {
 
     fn close(&self) -> Vec<JoinHandle<()>> {
         let state = std::mem::take(&mut *self.0.state.lock());
-        let threads = state.workers.into_values().map(|worker| worker.thread);
-        threads.inspect(|thread| thread.thread().unpark()).collect()
+        let workers = state.classes.into_iter().flat_map(|class| class.workers.into_values());
+        workers.map(|it| it.thread).inspect(|it| it.thread().unpark()).collect()
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::{Group, Load};
 
@@ -15,14 +16,10 @@ pub(super) type Job = (Load, Arc<Group>);
 pub(super) struct Queue {
     /// By tenant, the next in turn first. None is empty.
     lanes: VecDeque<(u32, VecDeque<Job>)>,
-    len: usize,
+    pub(super) len: usize,
 }
 
 impl Queue {
-    pub(super) fn len(&self) -> usize {
-        self.len
-    }
-
     /// Whether a tenant holds less than it leaves free, so that something remains for the next one.
     pub(super) fn has_room(&self, tenant: u32) -> bool {
         let held = self.lanes.iter().find(|lane| lane.0 == tenant).map_or(0, |lane| lane.1.len());
@@ -31,7 +28,7 @@ impl Queue {
 
     /// Adds loads after the others of their tenant, or before them if the request `has_begun`.
     pub(super) fn push(&mut self, group: &Arc<Group>, loads: Vec<Load>, has_begun: bool) {
-        if loads.is_empty() {
+        if loads.is_empty() || group.is_cancelled.load(Ordering::Relaxed) {
             return;
         }
         self.len += loads.len();
@@ -53,8 +50,9 @@ impl Queue {
         Some(job)
     }
 
-    /// Drops the loads of a request.
-    pub(super) fn remove(&mut self, group: &Arc<Group>) {
+    /// Drops the loads of a request, and those that would follow.
+    pub(super) fn cancel(&mut self, group: &Arc<Group>) {
+        group.is_cancelled.store(true, Ordering::Relaxed);
         self.lanes.retain_mut(|(tenant, lane)| {
             if *tenant == group.tenant {
                 lane.retain(|job| !Arc::ptr_eq(&job.1, group));

@@ -3,6 +3,8 @@ use std::sync::Barrier;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, Receiver, Sender};
 
+use neokv_encoding::family::Family;
+
 use super::gauge::Gauge;
 use super::*;
 use crate::read_probe::may_read_file;

@@ -7,20 +7,20 @@
 //! for such threads fell behind on busy cores. A thread cannot raise its priority again, so each
 //! priority has its own threads.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::thread::{self, JoinHandle};
+use std::thread::{self, JoinHandle, Thread, ThreadId};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 
 use super::gauge::Gauge;
 use super::queue::{Job, Queue};
-use super::{Group, Load, Purpose, ReadPool};
+use super::{Group, Load, Purpose, ReadPool, ReadPoolStats};
 use crate::engine::Engine;
-use crate::misses::{blocks_read, bytes_read, timing_reads};
+use crate::misses::measure_reads;
 use crate::read_probe::ReadProbe;
 
 /// A thread exits after this time without work.
@@ -47,27 +47,23 @@ pub(super) struct Shared {
 
 #[derive(Default)]
 pub(super) struct State {
-    of_clients: Class,
-    of_store: Class,
+    /// That of clients, and that of the store.
+    pub(super) classes: [Class; 2],
     pub(super) gauge: Gauge,
     /// Zero once the pool has stopped.
     pub(super) max_threads: usize,
-    pub(super) workers: BTreeMap<u64, Worker>,
-    pub(super) missed_commands: u64,
-    pub(super) refusals: u64,
+    pub(super) counts: ReadPoolStats,
     pub(super) refused_at: Option<Instant>,
     pub(super) reminded_at: Option<Instant>,
-    last_id: u64,
 }
 
 /// The loads and threads of one priority.
 #[derive(Default)]
 pub(super) struct Class {
     pub(super) queue: Queue,
-    /// Threads that do not sleep.
-    awake: usize,
+    pub(super) workers: HashMap<ThreadId, Worker>,
     /// The threads that sleep. The last is woken first, so that the others can exit.
-    idle: Vec<u64>,
+    idle: Vec<Thread>,
     /// Threads that were woken and have not run yet.
     waking: usize,
     taken_at: Option<Instant>,
@@ -78,48 +74,46 @@ pub(super) struct Class {
 pub(super) struct Worker {
     pub(super) thread: JoinHandle<()>,
     pub(super) probe: Arc<ReadProbe>,
-    pub(super) is_of_store: bool,
-    /// The request whose load it runs. A strong reference would delay the request's end.
-    pub(super) running: Option<(Weak<Group>, Purpose)>,
+    pub(super) running: Option<Running>,
+}
+
+/// The request whose load a thread runs. A strong reference would delay the request's end.
+pub(super) type Running = (Weak<Group>, Purpose);
+
+impl Class {
+    fn awake(&self) -> usize {
+        self.workers.len() - self.idle.len()
+    }
+
+    fn set_running(&mut self, running: Option<Running>) {
+        self.workers.entry(thread::current().id()).and_modify(|it| it.running = running);
+    }
 }
 
 impl State {
-    pub(super) fn new(max_threads: usize) -> State {
-        State { max_threads, ..State::default() }
-    }
-
     /// The class that runs the loads of a tenant.
     pub(super) fn class(&mut self, tenant: u32) -> &mut Class {
-        if tenant == ReadPool::STORE { &mut self.of_store } else { &mut self.of_clients }
-    }
-
-    pub(super) fn queued(&self) -> usize {
-        self.of_clients.queue.len() + self.of_store.queue.len()
+        let [of_clients, of_store] = &mut self.classes;
+        if tenant == ReadPool::STORE { of_store } else { of_clients }
     }
 
     /// Whether a load of this tenant's class needs a thread, and the disk calls for one.
     fn needs_thread(&mut self, tenant: u32, cores: usize) -> bool {
-        let awake = self.of_clients.awake + self.of_store.awake;
+        let awake: usize = self.classes.iter().map(Class::awake).sum();
         let is_full = awake >= self.max_threads || self.gauge.is_too_many(awake + 1);
         let wanted = cores * self.gauge.threads_per_core();
         let class = self.class(tenant);
         let is_overdue = || class.taken_at.is_some_and(|at| at.elapsed() > OVERDUE);
         // The first thread of a class is exempt from the limit: no other would wake it later.
-        class.queue.len() > class.waking
-            && (!is_full || class.awake == 0)
-            && (class.awake < wanted || class.waking == 0 && is_overdue())
+        class.queue.len > class.waking
+            && (!is_full || class.awake() == 0)
+            && (class.awake() < wanted || class.waking == 0 && is_overdue())
     }
 
     /// The next load for a thread that is awake. None if fewer threads should be.
     fn next_job(&mut self, tenant: u32) -> Option<Job> {
-        let awake = self.class(tenant).awake;
+        let awake = self.class(tenant).awake();
         if self.gauge.is_too_many(awake) { None } else { self.class(tenant).queue.pop() }
-    }
-
-    fn set_running(&mut self, id: u64, group: Option<&Arc<Group>>) {
-        if let Some(worker) = self.workers.get_mut(&id) {
-            worker.running = group.map(|group| (Arc::downgrade(group), group.purpose));
-        }
     }
 }
 
@@ -129,33 +123,27 @@ impl Shared {
         if !state.needs_thread(tenant, self.cores) {
             return;
         }
-        let id = state.class(tenant).idle.pop().or_else(|| self.spawn(state, tenant));
-        let thread = id.and_then(|id| state.workers.get(&id)).map(|it| it.thread.thread().clone());
         let class = state.class(tenant);
-        if let Some(thread) = thread {
-            class.awake += 1;
+        if let Some(thread) = class.idle.pop().or_else(|| self.spawn(class, tenant)) {
             class.waking += 1;
             MutexGuard::unlocked(state, || thread.unpark());
-        } else if class.awake == 0 {
+        } else if class.workers.is_empty() {
             // Without any thread, commands read their rows themselves.
-            let dropped = std::mem::take(&mut class.queue);
-            MutexGuard::unlocked(state, || drop(dropped));
+            class.queue = Queue::default();
         }
     }
 
-    /// Starts a thread in a tenant's class, and returns its id.
-    fn spawn(self: &Arc<Self>, state: &mut State, tenant: u32) -> Option<u64> {
-        state.last_id += 1;
-        let (shared, id) = (Arc::clone(self), state.last_id);
+    fn spawn(self: &Arc<Self>, class: &mut Class, tenant: u32) -> Option<Thread> {
         let builder = thread::Builder::new().name("disk-read".into()).stack_size(STACK_BYTES);
-        let (probe, is_of_store) = (ReadProbe::new(), tenant == ReadPool::STORE);
-        let own_probe = Arc::clone(&probe);
-        let thread = builder.spawn(move || shared.work(id, tenant, own_probe)).ok()?;
-        state.workers.insert(id, Worker { thread, probe, is_of_store, running: None });
-        Some(id)
+        let probe = ReadProbe::new();
+        let (shared, own_probe) = (Arc::clone(self), Arc::clone(&probe));
+        let thread = builder.spawn(move || shared.work(tenant, own_probe)).ok()?;
+        let handle = thread.thread().clone();
+        class.workers.insert(handle.id(), Worker { thread, probe, running: None });
+        Some(handle)
     }
 
-    fn work(self: Arc<Self>, id: u64, tenant: u32, probe: Arc<ReadProbe>) {
+    fn work(self: Arc<Self>, tenant: u32, probe: Arc<ReadProbe>) {
         probe.attach();
         if tenant != ReadPool::STORE {
             // On Linux it applies to this thread only. The value is absolute, because a thread
@@ -163,23 +151,22 @@ impl Shared {
             let niceness = self.base_niceness + NICENESS;
             let _keeps_its_priority = rustix::process::setpriority_process(None, niceness);
         }
-        let mut state = self.state.lock();
+        let (mut state, id) = (self.state.lock(), thread::current().id());
         while state.max_threads > 0 {
             let class = state.class(tenant);
-            debug_assert!((1..=class.awake).contains(&class.waking), "a thread was not counted");
+            debug_assert!((1..=class.awake()).contains(&class.waking), "a thread was not counted");
             class.waking -= 1;
             while let Some(job) = state.next_job(tenant) {
-                self.run(&mut state, id, job);
+                self.run(&mut state, job);
             }
-            let class = state.class(tenant);
-            // A pool that has stopped meanwhile has forgotten its counts.
-            class.awake = class.awake.saturating_sub(1);
-            class.idle.push(id);
+            if state.max_threads > 0 {
+                state.class(tenant).idle.push(thread::current());
+            }
             let until = Instant::now() + IDLE_TIMEOUT;
-            while state.max_threads > 0 && state.class(tenant).idle.contains(&id) {
+            while let Some(at) = state.class(tenant).idle.iter().position(|it| it.id() == id) {
                 let Some(left) = until.checked_duration_since(Instant::now()) else {
-                    state.class(tenant).idle.retain(|other| *other != id);
-                    state.workers.remove(&id);
+                    state.class(tenant).idle.remove(at);
+                    state.class(tenant).workers.remove(&id);
                     return;
                 };
                 MutexGuard::unlocked(&mut state, || thread::park_timeout(left));
@@ -187,47 +174,40 @@ impl Shared {
         }
     }
 
-    fn run(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, id: u64, (load, group): Job) {
-        if group.is_cancelled.load(Ordering::Relaxed) {
-            return MutexGuard::unlocked(state, || drop((load, group)));
-        }
-        state.class(group.tenant).taken_at = Some(Instant::now());
+    fn run(self: &Arc<Self>, state: &mut MutexGuard<'_, State>, (load, group): Job) {
+        let (Load { work, is_first }, tenant, purpose) = (load, group.tenant, group.purpose);
         group.has_begun.store(true, Ordering::Relaxed);
-        state.set_running(id, Some(&group));
-        self.wake(state, group.tenant);
-        let (Load { work, is_first }, purpose) = (load, group.purpose);
-        let (more, blocks, bytes, wait) = MutexGuard::unlocked(state, || {
+        state.class(tenant).taken_at = Some(Instant::now());
+        state.class(tenant).set_running(Some((Arc::downgrade(&group), purpose)));
+        self.wake(state, tenant);
+        let (more, read) = MutexGuard::unlocked(state, || {
             // A load that panics has only failed to bring rows into memory.
             let run = || catch_unwind(AssertUnwindSafe(|| work(&self.engine))).unwrap_or_default();
-            let (before, bytes_before) = (blocks_read(), bytes_read());
-            let (mut more, wait) =
-                if purpose == Purpose::Hint { (run(), Duration::ZERO) } else { timing_reads(run) };
-            let blocks = blocks_read().saturating_sub(before);
-            let bytes = bytes_read().saturating_sub(bytes_before);
-            if bytes >= LARGE_BYTES && purpose != Purpose::Hint {
-                // Each thread would hold such a row, and no cache would keep it. Reads can try
-                // again in their turn, but writes must not run into the disk.
-                group.is_cancelled.fetch_or(purpose == Purpose::Miss, Ordering::Relaxed);
-                more = Load::in_series(more);
+            let (more, read) = measure_reads(purpose != Purpose::Hint, run);
+            if read.bytes >= LARGE_BYTES && purpose != Purpose::Hint {
                 self.engine.0.health.has_large_rows.store(true, Ordering::Relaxed);
+                if purpose == Purpose::Miss {
+                    // No cache would keep such rows for the reads further down the pipeline.
+                    self.state.lock().class(tenant).queue.cancel(&group);
+                }
             }
             // Otherwise the group is dropped here, which may wake its caller.
-            ((!more.is_empty()).then_some((more, group)), blocks, bytes, wait)
+            ((!more.is_empty()).then_some((more, group)), read)
         });
-        state.set_running(id, None);
-        if blocks > 0 && purpose != Purpose::Hint {
-            state.gauge.record(blocks, bytes, wait, Instant::now());
-            state.missed_commands += u64::from(is_first && purpose != Purpose::Apply);
+        state.class(tenant).set_running(None);
+        if read.blocks > 0 && purpose != Purpose::Hint {
+            state.gauge.record(read.blocks, read.bytes, read.time, Instant::now());
+            state.counts.blocks += read.blocks;
+            state.counts.missed_commands += u64::from(is_first && purpose != Purpose::Apply);
         }
-        let credit = &self.engine.0.credit;
         match purpose {
             // Where reads miss, writes may too.
-            Purpose::Miss if blocks > 0 => credit.grant_one(),
+            Purpose::Miss if read.blocks > 0 => self.engine.0.credit.grant_one(),
             Purpose::Miss => {}
-            _ => credit.record(is_first.into(), blocks),
+            _ => self.engine.0.credit.record(is_first.into(), read.blocks),
         }
         if let Some((loads, group)) = more.filter(|_| state.max_threads > 0) {
-            state.class(group.tenant).queue.push(&group, loads, purpose != Purpose::Hint);
+            state.class(tenant).queue.push(&group, loads, purpose != Purpose::Hint);
         }
     }
 }

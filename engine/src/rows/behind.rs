@@ -92,7 +92,7 @@ impl RowTable {
         self.drain.lock()
     }
 
-    /// Passes a checkpoint to `write`. Returns whether it had any row.
+    /// Passes a checkpoint to `write`.
     ///
     /// # Errors
     /// Those of `write`. The rows stay dirty.
@@ -100,7 +100,7 @@ impl RowTable {
         &self,
         readers: &Readers,
         write: impl FnOnce(&Behind<'_>) -> Result<(), E>,
-    ) -> Result<bool, E> {
+    ) -> Result<(), E> {
         let _one_at_a_time = simulation::lock(&self.drain);
         self.drain_locked(readers, write)
     }
@@ -110,14 +110,13 @@ impl RowTable {
         &self,
         readers: &Readers,
         write: impl FnOnce(&Behind<'_>) -> Result<(), E>,
-    ) -> Result<bool, E> {
+    ) -> Result<(), E> {
         self.release_locked(readers);
         let mut checkpoint = self.begin_checkpoint(&mut self.order.lock(), readers);
-        let has_rows = !checkpoint.rows.is_empty();
         let written = self.write_checkpoint(&mut checkpoint, readers, write);
         self.end_checkpoint(&mut self.order.lock(), checkpoint, written.is_ok());
         self.release_locked(readers);
-        written.map(|()| has_rows)
+        written
     }
 
     /// Takes the list of dirty rows, and keeps their current versions readable.
@@ -241,7 +240,7 @@ mod tests {
             open = Some(table.open(&readers, || ()).1);
             Ok::<_, ()>(())
         });
-        assert_eq!(drained, Ok(true));
+        assert_eq!(drained, Ok(()));
         let open = open.unwrap();
         assert!(!table.release_clean(&readers), "the row stays");
         assert_eq!(walked(&table, open.at).as_deref(), Some(&b"old"[..]));
@@ -273,7 +272,7 @@ mod tests {
             open = Some(table.open(&readers, || ()).1);
             Ok::<_, ()>(())
         });
-        assert_eq!(drained, Ok(true));
+        assert_eq!(drained, Ok(()));
         let open = open.unwrap();
         // A batch that is open too, so that no round can tell what its rows are needed for.
         let batch = readers.enter();

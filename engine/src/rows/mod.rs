@@ -445,7 +445,7 @@ mod tests {
         table.keep(Family::Metadata, KEY, Some(b"old"), before);
         assert_eq!(found(&table).as_deref(), Some(&b"new"[..]));
         // It is written behind, and leaves.
-        assert!(table.drain(&readers, |_| Ok::<_, ()>(())).unwrap());
+        table.drain(&readers, |_| Ok::<_, ()>(())).unwrap();
         for _ in 0..2 {
             table.shards.of(Family::Metadata, KEY).evict(1, || true);
         }
@@ -535,7 +535,7 @@ mod tests {
             })
             .unwrap();
         table.drain(&readers, |rows| note(rows, Ok(()))).unwrap();
-        assert!(!table.drain(&readers, |rows| note(rows, Ok(()))).unwrap());
+        table.drain(&readers, |_| Err("no row is dirty")).unwrap();
         assert_eq!(
             seen,
             [[b"one".to_vec()], [b"one".to_vec()], [b"two".to_vec()], [b"three".to_vec()]]

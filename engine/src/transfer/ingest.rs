@@ -90,7 +90,7 @@ impl Engine {
         self.write_log(begin, Durability::Synced)?;
         self.delete_files_in_ranges(cleared)?;
         self.take_in(files)?;
-        let waits = self.0.waiting.enter();
+        let waits = self.hurry();
         self.0.rows.forget(cleared);
         drop(waits);
         finish.delete(Family::Default, &mark);

@@ -60,8 +60,10 @@ pub(super) fn write(engine: &Engine, rows: &Behind<'_>) -> Result<()> {
     }
     // The directory is new, so its own name must be on the disk as well: a file that is lost would
     // be taken for one that RocksDB has.
-    sync_dir(&dir)?;
-    sync_dir(engine.dir())?;
+    for dir in [&dir, engine.dir()] {
+        let synced = File::open(dir).and_then(|dir| dir.sync_all());
+        synced.map_err(|error| EngineError::from_io(dir, error))?;
+    }
     set_mark(engine, true)?;
     finish(engine)
 }
@@ -204,12 +206,6 @@ fn set_mark(engine: &Engine, is_set: bool) -> Result<()> {
     }
     batch.delete(Family::Default, key::BEHIND);
     engine.write_log(batch, Durability::Buffered)
-}
-
-/// Makes the names in a directory durable.
-fn sync_dir(dir: &Path) -> Result<()> {
-    let synced = File::open(dir).and_then(|dir| dir.sync_all());
-    synced.map_err(|error| EngineError::from_io(dir, error))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! A few rows go through the WAL, as one batch. Many become [files], written at a limited [pace].
 
 pub(crate) mod files;
-pub(crate) mod pace;
+mod pace;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl Engine {
     /// # Errors
     /// The write failed, and the rows stay dirty.
     pub fn drain(&self) -> Result<()> {
-        let _waits = self.0.waiting.enter();
+        let _waits = self.hurry();
         self.drain_at_pace()
     }
 
@@ -58,7 +58,7 @@ impl Engine {
             simulation::stall(Place::WriteBehind);
             self.write_rows(rows).inspect(|()| simulation::stall(Place::WriteBehind))
         };
-        self.0.rows.drain(&self.0.readers, write).map(drop)
+        self.0.rows.drain(&self.0.readers, write)
     }
 
     /// How long dirty rows wait. Each few files cost a rewrite of the next level, however small
@@ -134,7 +134,7 @@ impl WriteBehind {
 impl Drop for WriteBehind {
     fn drop(&mut self) {
         self.stopping.store(true, Ordering::Release);
-        let _waits = self.engine.0.waiting.enter();
+        let _waits = self.engine.hurry();
         self.engine.0.rows.wake();
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();

@@ -4,8 +4,7 @@
 //! in small steps, at the rate of RocksDB's background work. The limit is lifted while a caller
 //! waits for the rows, or the dirty rows are close to their limit.
 
-use std::num::NonZeroU64;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,33 +12,9 @@ use super::super::Engine;
 use crate::families::MIN_TUNED_RATE;
 
 /// Bytes between two checks of the rate.
-const STEP: usize = 256 << 10;
-/// How often a pause checks whether it has become urgent.
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// The number of callers that wait for write-behind.
-#[derive(Debug, Default)]
-pub(crate) struct Waiting(AtomicUsize);
-
-/// Counts as one of them until it is dropped.
-pub(crate) struct Waits<'a>(&'a Waiting);
-
-impl Waiting {
-    pub(crate) fn enter(&self) -> Waits<'_> {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        Waits(self)
-    }
-
-    fn is_any(&self) -> bool {
-        self.0.load(Ordering::Relaxed) > 0
-    }
-}
-
-impl Drop for Waits<'_> {
-    fn drop(&mut self) {
-        self.0.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
+const STEP: u64 = 256 << 10;
+/// How often a pause checks whether it is over.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The pace of the files of one drain.
 pub(super) struct Pace<'a> {
@@ -47,47 +22,46 @@ pub(super) struct Pace<'a> {
     begun: Instant,
     /// Bytes written and read since then.
     moved: u64,
-    /// Bytes since the last check.
-    step: usize,
+}
+
+impl Engine {
+    /// Lifts the limit while the result lives.
+    #[must_use]
+    pub(crate) fn hurry(&self) -> Arc<()> {
+        Arc::clone(&self.0.waiting)
+    }
 }
 
 impl Pace<'_> {
     pub(super) fn new(engine: &Engine) -> Pace<'_> {
-        Pace { engine, begun: Instant::now(), moved: 0, step: 0 }
+        Pace { engine, begun: Instant::now(), moved: 0 }
     }
 
     /// Counts bytes that were written or read, and pauses if they exceed the rate.
     pub(super) fn moved(&mut self, bytes: usize) {
-        self.step += bytes;
-        if self.step < STEP {
-            return;
+        let step = self.moved / STEP;
+        self.moved += bytes as u64;
+        while self.moved / STEP > step && self.is_early() && !self.is_urgent() {
+            thread::sleep(POLL_INTERVAL);
         }
-        self.moved += std::mem::take(&mut self.step) as u64;
-        let Some(rate) = self.engine.options().background_bytes_per_second else { return };
+    }
+
+    fn is_early(&self) -> bool {
+        let Some(rate) = self.engine.options().background_bytes_per_second else { return false };
         // Like RocksDB, it uses 5% of a high limit until there is need for more.
-        let due = due(self.moved, rate) * if rate.get() >= MIN_TUNED_RATE { 20 } else { 1 };
-        loop {
-            let early = due.saturating_sub(self.begun.elapsed());
-            if early.is_zero() || self.is_urgent() {
-                return;
-            }
-            thread::sleep(early.min(POLL_INTERVAL));
-        }
+        let rate = if rate.get() >= MIN_TUNED_RATE { rate.get() / 20 } else { rate.get() };
+        self.moved as f64 > rate as f64 * self.begun.elapsed().as_secs_f64()
     }
 
     fn is_urgent(&self) -> bool {
-        self.engine.0.waiting.is_any() || self.engine.0.rows.is_filling()
+        Arc::strong_count(&self.engine.0.waiting) > 1 || self.engine.0.rows.is_filling()
     }
-}
-
-/// How long these bytes take at a rate.
-fn due(bytes: u64, rate: NonZeroU64) -> Duration {
-    let nanos = u128::from(bytes) * Duration::from_secs(1).as_nanos() / u128::from(rate.get());
-    Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::num::NonZeroU64;
+
     use neokv_encoding::family::Family;
 
     use super::*;
@@ -95,10 +69,9 @@ mod tests {
 
     #[test]
     fn bytes_are_due_at_the_rate() {
-        let due = |bytes, rate| due(bytes, NonZeroU64::new(rate).unwrap());
-        assert_eq!(due(1 << 20, 1 << 22), Duration::from_millis(250));
-        assert_eq!(due(0, 1), Duration::ZERO);
-        assert_eq!(due(u64::MAX, 1), Duration::from_nanos(u64::MAX));
+        let ((_dir, engine), begun) = (slow(1 << 20), Instant::now() - Duration::from_secs(10));
+        let is_early = |moved| Pace { engine: &engine, begun, moved }.is_early();
+        assert_eq!([0, 10, 1000, u64::MAX].map(is_early), [false, false, true, true]);
     }
 
     /// A store that would take days to write at its pace what `fill` leaves.
