@@ -40,7 +40,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         blocks: waits(KeyType::List, last_timeout, Some(undo::blpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        +events: |it| it.each_changed('l', "lpop");
+        +events: |it| it.each_changed('l', "lpop"),
+        +reads: |it| it.head();
     "brpop", -3, Write(brpop), [Write Blocking], "2.0.0", "O(N) for N keys given",
         "Pop the tail of the first non-empty list, waiting up to the timeout for one.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -48,7 +49,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         blocks: waits(KeyType::List, last_timeout, Some(undo::brpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        +events: |it| it.each_changed('l', "rpop");
+        +events: |it| it.each_changed('l', "rpop"),
+        +reads: |it| it.tail();
     "blmove", 6, Write(blmove), [Write DenyOom Blocking], "6.2.0", "O(1)",
         "Like LMOVE, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -58,7 +60,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
             key("source", 0), key("destination", 1),
             one_of("wherefrom", SIDES), one_of("whereto", SIDES), TIMEOUT
         ],
-        +events: ends::move_events;
+        +events: ends::move_events,
+        +reads: |it| it.chosen_end();
     "brpoplpush", 4, Write(brpoplpush), [Write DenyOom Blocking], "2.2.0", "O(1)",
         "Like RPOPLPUSH, but wait up to the timeout for the source to have an element.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -67,7 +70,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         arguments: &[key("source", 0), key("destination", 1), TIMEOUT],
         history: FRACTIONS,
         deprecated: Some(("6.2.0", "`BLMOVE source destination RIGHT LEFT timeout`")),
-        +events: ends::move_events;
+        +events: ends::move_events,
+        +reads: |it| it.tail();
     "blmpop", -5, Write(blmpop), [Write Blocking], "7.0.0",
         "O(N+M) for N keys given and M elements popped",
         "Like LMPOP, but wait up to the timeout for one of the lists to have an element.",
@@ -78,7 +82,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", SIDES),
             integer("count").after("COUNT").optional()
         ],
-        +events: |it| ends::pop_first_events(it, 2);
+        +events: |it| ends::pop_first_events(it, 2),
+        +reads: |it| it.chosen_end();
     "bzpopmin", -3, Write(bzpopmin), [Write Blocking Fast], "5.0.0", SORTED_POP_COST,
         "Pop the lowest member of the first non-empty sorted set, waiting up to the timeout.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -87,7 +92,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         blocks: waits(KeyType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        +events: |it| it.each_changed('z', "zpopmin");
+        +events: |it| it.each_changed('z', "zpopmin"),
+        +reads: |it| it.head();
     "bzpopmax", -3, Write(bzpopmax), [Write Blocking Fast], "5.0.0", SORTED_POP_COST,
         "Pop the highest member of the first non-empty sorted set, waiting up to the timeout.",
         keys: &[but_last(&[Rw, Access, Delete])],
@@ -96,7 +102,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
         blocks: waits(KeyType::Zset, last_timeout, Some(undo::bzpop)),
         arguments: KEYS_AND_TIMEOUT,
         history: FRACTIONS,
-        +events: |it| it.each_changed('z', "zpopmax");
+        +events: |it| it.each_changed('z', "zpopmax"),
+        +reads: |it| it.tail();
     "bzmpop", -5, Write(bzmpop), [Write Blocking], "7.0.0", MULTI_POP_COST,
         "Like ZMPOP, but wait up to the timeout for one of the sorted sets to have a member.",
         keys: &[counted_at(2, &[Rw, Access, Delete])],
@@ -107,7 +114,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List, level: APPLICATIONS;
             TIMEOUT, integer("numkeys"), KEYS, one_of("where", ENDS),
             integer("count").after("COUNT").optional()
         ],
-        +events: |it| remove::pop_first_events(it, 2);
+        +events: |it| remove::pop_first_events(it, 2),
+        +reads: |it| it.chosen_end();
 };
 
 const fn waits(

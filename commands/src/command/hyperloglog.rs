@@ -38,7 +38,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { HyperLogLog, level: APPLICATIO
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("element").optional().multiple()],
         +events: |it| it.if_counted('$', "pfadd"),
-        +effects: Rule::Command;
+        +effects: Rule::Command,
+        +reads: |it| it.all();
     "pfcount", -2, Read(pfcount, Budgeted), [ReadOnly], "2.8.9", "O(1) per key",
         "Estimate how many distinct elements one or more HyperLogLogs have recorded together.",
         keys: &[all(&[Rw, Access]).note("Declared `RW` for compatibility; it never writes.")],

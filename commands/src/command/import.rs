@@ -138,7 +138,7 @@ pub fn inner_commands(args: &Args) -> Result<Vec<Inner>, CommandError> {
 }
 
 /// The same for an IMPORTAPPLY that may be out of the log.
-pub(super) fn logged_commands(args: &Args) -> Result<Vec<Inner>, CommandError> {
+pub(crate) fn logged_commands(args: &Args) -> Result<Vec<Inner>, CommandError> {
     find_commands(&LOGGED, args, level::MAX)
 }
 

@@ -58,42 +58,48 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         ],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.set");
+        +events: |it| it.each_changed('d', "json.set"),
+        +reads: |it| it.all();
     "json.mset", -4, Write(write::mset), [Write DenyOom], "8.0.0", COST,
         "Write values at paths of several documents atomically.",
         keys: &[KeySpec { find: FindKeys::ToLast { step: 3 }, ..one(&[Rw, Update]) }],
         arguments: &[block("triple", &[KEY, PATH, VALUE]).multiple()],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.mset");
+        +events: |it| it.each_changed('d', "json.mset"),
+        +reads: |it| it.all();
     "json.merge", 4, Write(write::merge), [Write DenyOom], "8.0.0", COST,
         "Apply a merge patch (RFC 7396) to each match of a path.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH, VALUE],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.merge");
+        +events: |it| it.each_changed('d', "json.merge"),
+        +reads: |it| it.all();
     "json.del", -2, Write(write::del), [Write], "8.0.0", COST,
         "Remove the matches of a path, and count them.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.del");
+        +events: |it| it.each_changed('d', "json.del"),
+        +reads: |it| it.all();
     "json.forget", -2, Write(write::del), [Write], "8.0.0", COST,
         "Do the same as JSON.DEL.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.del");
+        +events: |it| it.each_changed('d', "json.del"),
+        +reads: |it| it.all();
     "json.clear", -2, Write(write::clear), [Write], "8.0.0", COST,
         "Empty the arrays and objects that a path matches, and make its numbers 0.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.clear");
+        +events: |it| it.each_changed('d', "json.clear"),
+        +reads: |it| it.all();
     "json.numincrby", 4, Write(scalars::numincrby), [Write DenyOom], "8.0.0", COST,
         "Add to each number that a path matches.",
         keys: &[one(&[Rw, Access, Update])],
@@ -118,7 +124,8 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         arguments: &[KEY, PATH.optional(), VALUE],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.strappend");
+        +events: |it| it.each_changed('d', "json.strappend"),
+        +reads: |it| it.all();
     "json.toggle", -2, Write(scalars::toggle), [Write DenyOom], "8.0.0", COST,
         "Negate each boolean that a path matches.",
         keys: &[one(&[Rw, Access, Update])],
@@ -133,14 +140,16 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         arguments: &[KEY, PATH, VALUE.multiple()],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.arrappend");
+        +events: |it| it.each_changed('d', "json.arrappend"),
+        +reads: |it| it.all();
     "json.arrinsert", -5, Write(arrays::arrinsert), [Write DenyOom], "8.0.0", COST,
         "Add values before an index of each array that a path matches.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH, integer("index"), VALUE.multiple()],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.arrinsert");
+        +events: |it| it.each_changed('d', "json.arrinsert"),
+        +reads: |it| it.all();
     "json.arrpop", -2, Write(arrays::arrpop), [Write], "8.0.0", COST,
         "Take one element, by default the last, from each array that a path matches.",
         keys: &[one(&[Rw, Access, Delete])],
@@ -155,7 +164,8 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         arguments: &[KEY, PATH, integer("start"), integer("stop")],
         categories: CATEGORY,
         +is_leader_only: |_| true,
-        +events: |it| it.each_changed('d', "json.arrtrim");
+        +events: |it| it.each_changed('d', "json.arrtrim"),
+        +reads: |it| it.all();
     "json.get", -2, Read(get::get, Budgeted), [ReadOnly], "8.0.0", COST,
         "Read a document, or the matches of paths, as JSON text.",
         keys: &[one(&[Ro, Access])],

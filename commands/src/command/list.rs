@@ -100,14 +100,16 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
         history: &[("6.2.0", "Takes a `count`.")],
-        +events: |it| it.each_changed('l', "lpop");
+        +events: |it| it.each_changed('l', "lpop"),
+        +reads: |it| it.head();
     "rpop", -2, Write(ends::rpop), [Write Fast], "1.0.0", "O(N) for N elements popped",
         "Pop one element, or up to count elements, from the tail of a list.",
         keys: &[one(&[Rw, Access, Delete])],
         answers: Stored,
         arguments: &[KEY, integer("count").optional().since("6.2.0")],
         history: &[("6.2.0", "Takes a `count`.")],
-        +events: |it| it.each_changed('l', "rpop");
+        +events: |it| it.each_changed('l', "rpop"),
+        +reads: |it| it.tail();
     "lmove", 5, Write(ends::lmove), [Write DenyOom], "6.2.0", "O(1)",
         "Atomically move an element from either end of one list to either end of another.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
@@ -117,14 +119,16 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
             one_of("wherefrom", SIDES),
             one_of("whereto", SIDES)
         ],
-        +events: ends::move_events;
+        +events: ends::move_events,
+        +reads: |it| it.chosen_end();
     "rpoplpush", 3, Write(ends::rpoplpush), [Write DenyOom], "1.2.0", "O(1)",
         "Atomically move the source list's last element to the head of the destination.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         answers: Stored,
         arguments: &[key("source", 0), key("destination", 1)],
         deprecated: Some(("6.2.0", "`LMOVE source destination RIGHT LEFT`")),
-        +events: ends::move_events;
+        +events: ends::move_events,
+        +reads: |it| it.tail();
     "lmpop", -4, Write(ends::lmpop), [Write], "7.0.0",
         "O(N+M) for N keys given and M elements popped",
         "Pop from the head or tail of the first non-empty list among the given keys.",
@@ -135,7 +139,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
             one_of("where", SIDES),
             integer("count").after("COUNT").optional()
         ],
-        +events: |it| ends::pop_first_events(it, 1);
+        +events: |it| ends::pop_first_events(it, 1),
+        +reads: |it| it.chosen_end();
     "llen", 2, Read(read::llen, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report how many elements a list holds.",
         keys: &[one(&[Ro])],
@@ -143,12 +148,14 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
     "lindex", 3, Read(read::lindex, Snapshot), [ReadOnly], "1.0.0", "O(1)",
         "Read the list element at an index; negative indexes count from the tail.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, integer("index")];
+        arguments: &[KEY, integer("index")],
+        +reads: |it| it.between(2, 2);
     "lrange", 4, Read(read::lrange, Budgeted), [ReadOnly], "1.0.0",
         "O(N) for N elements in the reply",
         "Read the list elements from index start to stop, inclusive.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, integer("start"), integer("stop")];
+        arguments: &[KEY, integer("start"), integer("stop")],
+        +reads: |it| it.between(2, 3);
     "lpos", -3, Read(read::lpos, Budgeted), [ReadOnly], "6.0.6",
         "O(N) for N elements compared, up to MAXLEN",
         "Search a list for a value and return the indexes where it occurs.",
@@ -157,7 +164,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
             KEY, string("element"), integer("rank").after("RANK").optional(),
             integer("num-matches").after("COUNT").optional(),
             integer("len").after("MAXLEN").optional()
-        ];
+        ],
+        +reads: |it| it.up_to(2, 1);
     "lset", 4, Write(edit::lset), [Write DenyOom], "1.0.0", "O(1)",
         "Overwrite the list element at an existing index.",
         keys: &[one(&[Rw, Update])],
@@ -172,18 +180,21 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
             string("element")
         ],
         +events: |it| it.if_counted('l', "linsert"),
-        +effects: Rule::Command;
+        +effects: Rule::Command,
+        +reads: |it| it.up_to(3, 1);
     "lrem", 4, Write(edit::lrem), [Write], "1.0.0",
         "O(N+M) for a list of N elements, M of which are removed",
         "Remove occurrences of a value from a list; count sets the limit and direction.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("count"), string("element")],
         +events: |it| it.if_counted('l', "lrem"),
-        +effects: Rule::Command;
+        +effects: Rule::Command,
+        +reads: |it| it.up_to(3, crate::number::integer(it.word(2)?)?);
     "ltrim", 4, Write(edit::ltrim), [Write], "1.0.0", "O(N) for N elements removed",
         "Keep only the list elements from index start to stop, inclusive.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("start"), integer("stop")],
         +events: |it| it.when(it.existed(), 'l', "ltrim"),
-        +effects: Rule::Command;
+        +effects: Rule::Command,
+        +reads: |it| it.survivors();
 };

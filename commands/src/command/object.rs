@@ -43,7 +43,8 @@ const OBJECT: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
         keys: &[at(2, &[Ro])],
         arguments: &[KEY],
         tips: VARIES,
-        help: &["ENCODING <key>", "    Name the encoding that Redis would choose for the value."];
+        help: &["ENCODING <key>", "    Name the encoding that Redis would choose for the value."],
+        +reads: |it| it.any();
     "object|freq", 3, Read(freq, Latest), [ReadOnly], "4.0.0", "O(1)",
         "Fail for a key that exists: accesses are not counted.",
         keys: &[at(2, &[Ro])],
@@ -75,7 +76,8 @@ const MEMORY: &[CommandSpec] = specs! { Server, level: APPLICATIONS;
         help: &[
             "USAGE <key> [SAMPLES <count>]",
             "    Estimate the stored bytes of a key from <count> rows: 5 by default, all if 0.",
-        ];
+        ],
+        +reads: |it| it.any();
     "memory|help", 2, Read(memory_help, Latest), [Loading Stale], "4.0.0", "O(1)",
         "List the subcommands of MEMORY.",
         scope: Some(Slot(|_| None));

@@ -41,13 +41,15 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("member").multiple()],
         history: &[("2.4.0", "Accepts multiple members.")],
-        +events: |it| it.if_counted('s', "sadd");
+        +events: |it| it.if_counted('s', "sadd"),
+        +reads: |it| it.named(2, 1);
     "srem", -3, Write(srem), [Write Fast], "1.0.0", "O(N) for N members given",
         "Delete the given members from a set; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("member").multiple()],
         history: &[("2.4.0", "Accepts multiple members.")],
-        +events: |it| it.if_counted('s', "srem");
+        +events: |it| it.if_counted('s', "srem"),
+        +reads: |it| it.named(2, 1);
     "spop", -2, Write(spop), [Write Fast], "1.0.0",
         "O(log N) per member returned from a set of N members",
         "Pop one random member, or up to count members, from a set.",
@@ -56,21 +58,25 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
         arguments: &[KEY, integer("count").optional().since("3.2.0")],
         history: &[("3.2.0", "Takes a `count`.")],
         tips: &["nondeterministic_output"],
-        +events: |it| it.each_changed('s', "spop");
+        +events: |it| it.each_changed('s', "spop"),
+        +reads: |it| it.any();
     "smove", 4, Write(smove), [Write Fast], "1.0.0", "O(1)",
         "Atomically move a member between two sets.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         arguments: &[key("source", 0), key("destination", 1), string("member")],
-        +events: smove_events;
+        +events: smove_events,
+        +reads: |it| it.named(3, 1);
     "sismember", 3, Read(sismember, Snapshot), [ReadOnly Fast], "1.0.0", "O(1)",
         "Check whether a value is a member of a set: 1 if it is, 0 if not.",
         keys: &[one(&[Ro])],
-        arguments: &[KEY, string("member")];
+        arguments: &[KEY, string("member")],
+        +reads: |it| it.named(2, 1);
     "smismember", -3, Read(smismember, Budgeted), [ReadOnly Fast], "6.2.0",
         "O(N) for N members given",
         "Check whether each value is a member of a set; returns 1 or 0 for each.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, string("member").multiple()];
+        arguments: &[KEY, string("member").multiple()],
+        +reads: |it| it.named(2, 1);
     "scard", 2, Read(scard, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
         "Report how many members a set holds.",
         keys: &[one(&[Ro])],

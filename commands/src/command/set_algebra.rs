@@ -46,7 +46,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
         "List the members common to all the given sets.",
         keys: &[all(&[Ro, Access])],
         arguments: &[KEYS],
-        tips: &["nondeterministic_output_order"];
+        tips: &["nondeterministic_output_order"],
+        +reads: |it| it.intersection();
     "sunion", -2, Read(sunion, Budgeted), [ReadOnly], "1.0.0",
         "O(N) for N members across all input sets",
         "List the distinct members found in any of the given sets.",
@@ -58,20 +59,23 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
         "List the members of the first set that are in none of the other sets.",
         keys: &[all(&[Ro, Access])],
         arguments: &[KEYS],
-        tips: &["nondeterministic_output_order"];
+        tips: &["nondeterministic_output_order"],
+        +reads: |it| it.difference();
     "sintercard", -3, Read(sintercard, Budgeted), [ReadOnly], "7.0.0",
         "O(N*M) at most, for M sets of which the smallest has N members",
         "Count the members common to all the given sets, stopping at LIMIT.",
         keys: &[counted(&[Ro, Access])],
         arguments: &[
             integer("numkeys"), key("key", 0).multiple(), integer("limit").after("LIMIT").optional()
-        ];
+        ],
+        +reads: |it| it.intersection();
     "sinterstore", -3, Write(sinterstore), [Write DenyOom], "1.0.0",
         "O(N*M) at most, for M sets of which the smallest has N members",
         "Store the result of SINTER in the destination key; returns its size.",
         keys: &[one(&[Rw, Update]), from(2, &[Ro, Access])],
         arguments: &[key("destination", 0), key("key", 1).multiple()],
-        +events: |it| it.each_stored('s', "sinterstore");
+        +events: |it| it.each_stored('s', "sinterstore"),
+        +reads: |it| it.intersection();
     "sunionstore", -3, Write(sunionstore), [Write DenyOom], "1.0.0",
         "O(N) for N members across all input sets",
         "Store the result of SUNION in the destination key; returns its size.",
@@ -83,7 +87,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
         "Store the result of SDIFF in the destination key; returns its size.",
         keys: &[one(&[Ow, Update]), from(2, &[Ro, Access])],
         arguments: &[key("destination", 0), key("key", 1).multiple()],
-        +events: |it| it.each_stored('s', "sdiffstore");
+        +events: |it| it.each_stored('s', "sdiffstore"),
+        +reads: |it| it.difference();
 };
 
 /// Members per page where the whole result need not be in memory at once.

@@ -17,6 +17,7 @@
 //! | `groups` | XGROUP |
 //! | `pending` | XACK, XPENDING, XCLAIM, XAUTOCLAIM |
 //! | `info` | XINFO |
+//! | `reads` | which rows are loaded for each command |
 //! | `imported` | what only the commands of an import may do |
 
 mod delete;
@@ -29,9 +30,11 @@ mod parse;
 mod pending;
 mod policy;
 mod read;
+mod reads;
 mod write;
 
 use neokv_encoding::level;
+use neokv_engine::Direction;
 use neokv_resp::Reply;
 
 #[doc(hidden)]
@@ -82,7 +85,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
         ],
         tips: &["nondeterministic_output"],
-        +events: write::xadd_events;
+        +events: write::xadd_events,
+        +reads: reads::trimmed;
     "xtrim", -4, Write(write::xtrim), [Write], "5.0.0", "O(N) for N entries trimmed",
         "Remove a stream's oldest entries, down to a length or up to an id.",
         keys: &[one(&[Rw, Delete])],
@@ -92,24 +96,28 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             ("8.2.0", "Accepts `KEEPREF`, `DELREF` and `ACKED`."),
         ],
         tips: &["nondeterministic_output"],
-        +events: |it| it.if_counted('t', "xtrim");
+        +events: |it| it.if_counted('t', "xtrim"),
+        +reads: reads::trimmed;
     "xdel", -3, Write(delete::xdel), [Write Fast], "5.0.0", "O(1) per id",
         "Delete stream entries by id; returns the number deleted.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, string("id").multiple()],
-        +events: |it| it.if_counted('t', "xdel");
+        +events: |it| it.if_counted('t', "xdel"),
+        +reads: reads::named;
     "xdelex", -5, Write(delete::xdelex), [Write Fast], "8.2.0", "O(1) per id and group",
         "Delete stream entries by id, with a policy for the groups that still need them.",
         level: level::REDIS_8,
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, POLICY, IDS],
-        +events: |it| it.when(it.has_shrunk(), 't', "xdel");
+        +events: |it| it.when(it.has_shrunk(), 't', "xdel"),
+        +reads: reads::named;
     "xackdel", -6, Write(delete::xackdel), [Write Fast], "8.2.0", "O(1) per id and group",
         "Acknowledge a group's pending entries, and delete them as XDELEX does.",
         level: level::REDIS_8,
         keys: &[one(&[Rw, Update, Delete])],
         arguments: &[KEY, string("group"), POLICY, IDS],
-        +events: |it| it.when(it.has_shrunk(), 't', "xdel");
+        +events: |it| it.when(it.has_shrunk(), 't', "xdel"),
+        +reads: |it| reads::named(it).and(reads::named_pending(it));
     "xsetid", -3, Write(write::xsetid), [Write DenyOom Fast], "5.0.0", "O(1)",
         "Overwrite a stream's last id and, optionally, its counters.",
         keys: &[one(&[Rw, Update])],
@@ -119,7 +127,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             string("max_deleted_entry_id").after("MAXDELETEDID").optional().since("7.0.0")
         ],
         history: &[("7.0.0", "Accepts `ENTRIESADDED` and `MAXDELETEDID`.")],
-        +events: |it| it.always('t', "xsetid");
+        +events: |it| it.always('t', "xsetid"),
+        +reads: reads::summary;
     "xlen", 2, Read(read::xlen, Latest), [ReadOnly Fast], "5.0.0", "O(1)",
         "Count the entries that a stream holds.",
         keys: &[one(&[Ro])],
@@ -128,13 +137,15 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         "Read the stream entries between two ids, oldest first.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("start"), string("end"), COUNT],
-        history: &[("6.2.0", "A leading `(` excludes a bound.")];
+        history: &[("6.2.0", "A leading `(` excludes a bound.")],
+        +reads: |it| reads::range(it, Direction::Forward);
     "xrevrange", -4, Read(read::xrevrange, Budgeted), [ReadOnly], "5.0.0",
         "O(N) for N entries returned",
         "Read the stream entries between two ids, newest first.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, string("end"), string("start"), COUNT],
-        history: &[("6.2.0", "A leading `(` excludes a bound.")];
+        history: &[("6.2.0", "A leading `(` excludes a bound.")],
+        +reads: |it| reads::range(it, Direction::Reverse);
     "xread", -4, Read(read::xread, Budgeted), [ReadOnly Blocking], "5.0.0",
         "O(N) for N entries returned",
         "Read the entries after given ids from several streams, optionally waiting for some.",
@@ -142,7 +153,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         keys: &[streams(1, &[Ro, Access])],
         arguments: &[COUNT, BLOCK, STREAMS],
         history: &[("7.4.0", "The id `+` asks for the last entry.")],
-        +roles: &[ReadsFeed];
+        +roles: &[ReadsFeed],
+        +reads: reads::delivered;
     "xreadgroup", -7, Write(read::xreadgroup), [Write Blocking], "5.0.0",
         "O(M) for M entries returned; CLAIM adds O(N) for N pending entries",
         "Deliver new entries to a group's consumer, or repeat those it has not acknowledged.",
@@ -155,12 +167,14 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             token("NOACK").optional(), STREAMS
         ],
         +events: |it| it.each_created('t', "xgroup-createconsumer"),
-        +has_part: read::has_reader;
+        +has_part: read::has_reader,
+        +reads: reads::delivered;
     "xack", -4, Write(pending::xack), [Write Fast], "5.0.0", "O(1) per id",
         "Acknowledge a group's pending entries; returns how many were pending.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, string("group"), string("id").multiple()],
-        +events: |_| ();
+        +events: |_| (),
+        +reads: reads::named_pending;
     "xpending", -3, Read(pending::xpending, Budgeted), [ReadOnly], "5.0.0",
         "O(N) for N pending entries examined, or N consumers in the summary",
         "Summarize or list the entries that a group has not acknowledged.",
@@ -170,7 +184,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             string("start"), string("end"), integer("count"), string("consumer").optional()
         ]).optional()],
         history: &[("6.2.0", "Accepts `IDLE`; a leading `(` excludes a bound.")],
-        tips: &["nondeterministic_output"];
+        tips: &["nondeterministic_output"],
+        +reads: |it| reads::group(it, Some(3));
     "xclaim", -6, Write(pending::xclaim), [Write Fast], "5.0.0",
         "O(log N) per id, among N pending entries",
         "Transfer the given pending entries to a consumer if they have been idle long enough.",
@@ -185,7 +200,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         ],
         tips: &["nondeterministic_output"],
         +events: |it| it.each_created('t', "xgroup-createconsumer"),
-        +has_part: pending::has_claimant;
+        +has_part: pending::has_claimant,
+        +reads: |it| reads::named(it).and(reads::named_pending(it));
     "xautoclaim", -6, Write(pending::xautoclaim), [Write Fast], "6.2.0",
         "O(1) per pending entry examined, at most ten times COUNT",
         "Scan a group's pending entries and transfer the idle ones to a consumer.",
@@ -198,7 +214,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         history: &[("7.0.0", "Also returns the pending ids whose entries no longer exist.")],
         tips: &["nondeterministic_output"],
         +events: |it| it.each_created('t', "xgroup-createconsumer"),
-        +has_part: pending::has_claimant;
+        +has_part: pending::has_claimant,
+        +reads: |it| reads::group(it, Some(5));
     "xgroup", -2, Container, [], "5.0.0", "Varies by subcommand",
         "Manage a stream's consumer groups and their members.",
         subcommands: groups::SUBCOMMANDS;

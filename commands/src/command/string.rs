@@ -158,22 +158,26 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
         keys: &[one(&[Rw, Insert])],
         arguments: &[KEY, string("value")],
         +events: |it| it.always('$', "append"),
-        +effects: Rule::Command;
+        +effects: Rule::Command,
+        +reads: |it| it.bytes(it.key.size(), 1);
     "getrange", 4, Read(getrange, Latest), [ReadOnly], "2.4.0", "O(N) for N bytes in the reply",
         "Read a string's bytes from offset start to end, inclusive.",
         keys: &[one(&[Ro, Access])],
-        arguments: &[KEY, integer("start"), integer("end")];
+        arguments: &[KEY, integer("start"), integer("end")],
+        +reads: |it| it.between(2, 3);
     "substr", 4, Read(getrange, Latest), [ReadOnly], "1.0.0", "O(N) for N bytes in the reply",
         "Deprecated alias of GETRANGE.",
         keys: &[one(&[Ro, Access])],
         arguments: &[KEY, integer("start"), integer("end")],
-        deprecated: Some(("2.0.0", "`GETRANGE`"));
+        deprecated: Some(("2.0.0", "`GETRANGE`")),
+        +reads: |it| it.between(2, 3);
     "setrange", 4, Write(setrange), [Write DenyOom], "2.2.0", "O(N) for N bytes written",
         "Write bytes into a string at an offset, filling any gap with zero bytes.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("offset"), string("value")],
         +events: |it| it.each_changed('$', "setrange"),
-        +effects: Rule::Command;
+        +effects: Rule::Command,
+        +reads: |it| it.bytes(number::positive_count(it.word(2)?)?, it.word(3)?.len());
 };
 
 /// The key, which every command here has as its first argument.

@@ -111,7 +111,7 @@ impl OpenKey {
     }
 
     /// The same collection, with its side rows in place of its elements.
-    pub(super) fn side(&self) -> OpenKey {
+    pub(crate) fn side(&self) -> OpenKey {
         let prefix = self.key.subkey_prefix(side::version_of(self.meta.version));
         OpenKey { prefix, expiries: Expiries::default(), ..self.clone() }
     }

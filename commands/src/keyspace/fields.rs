@@ -82,11 +82,11 @@ impl OpenKey {
 }
 
 /// The expiring fields of a hash in the order of their times.
-pub(super) struct ByTime<'a>(Subkeys<'a>);
+pub(crate) struct ByTime<'a>(Subkeys<'a>);
 
 impl ByTime<'_> {
     /// The next time and field.
-    pub(super) fn next(&mut self) -> Result<Option<(u64, &[u8])>, CommandError> {
+    pub(crate) fn next(&mut self) -> Result<Option<(u64, &[u8])>, CommandError> {
         match self.0.next_ref()?.map(|(subkey, _)| Row::decode(subkey)).transpose()? {
             Some(Row::ByTime(ms, field)) => Ok(Some((ms, field))),
             Some(Row::ByField(_)) => Err(INCONSISTENT.into()),
@@ -163,7 +163,7 @@ impl<'a> View<'a> {
     }
 
     /// Scans the expiring fields. The bounds keep it off the tombstones of purged ones.
-    pub(super) fn by_time(
+    pub(crate) fn by_time(
         &self,
         hash: &OpenKey,
         direction: Direction,

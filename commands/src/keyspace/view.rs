@@ -290,6 +290,14 @@ impl<'a> View<'a> {
         }
     }
 
+    /// The key of any type, if it has rows besides its record.
+    pub(crate) fn open_any(&self, key: &Bytes) -> Result<Option<OpenKey>, CommandError> {
+        let user = self.user_key(key);
+        let Some((row, _, deadlines)) = self.live_row(&user)? else { return Ok(None) };
+        let KeyRecord::Parts(meta) = row.metadata()? else { return Ok(None) };
+        Ok(Some(OpenKey::new(user, meta, row.stored(deadlines, true), true)))
+    }
+
     /// The value of a subkey.
     pub fn part(&self, c: &OpenKey, subkey: &[u8]) -> Result<Option<Bytes>, CommandError> {
         if self.hides(c, subkey)? {

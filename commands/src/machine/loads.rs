@@ -1,32 +1,31 @@
 //! What a command reads, as the [loader](neokv_raftstore::loader) needs to know it.
 //!
-//! Unless its keys are all plain strings or absent, its handler runs on a snapshot. So no command
-//! needs a rule for the elements that it reads. The read that has missed gets its reply that way.
-//! For any other command it is a **dry run**, whose writes and reply are discarded.
+//! That is the record of each key, and then the rows that the command's rule names. No handler runs
+//! for it, except that of a read which has missed, and that gives the reply.
 //!
-//! Scripts and reads of mode `Blocking` may run for long, and get no dry run. Of their keys, small
-//! collections are loaded whole, and of large ones the elements that an argument names.
+//! Scripts and reads of mode `Blocking` have no rule. Of their keys, small collections are loaded
+//! whole, and of large ones the elements that an argument names.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_encoding::hlc;
-use neokv_encoding::key::{self, SubkeyRef, UserKey};
-use neokv_encoding::metadata::{KeyRecord, KeyType};
-use neokv_encoding::slot::SlotRange;
+use neokv_encoding::key::{self, UserKey};
+use neokv_encoding::metadata::KeyRecord;
+use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_engine::read_pool::Load;
-use neokv_engine::{
-    Cursor, Direction, DryRead, Engine, EngineError, KeyRange, Read, ReadBudget, RowKeys, Slice,
-};
+use neokv_engine::{DryRead, Engine, KeyRange, Read, ReadBudget, RowKeys};
 use neokv_raftstore::loader::{Plan, Run};
 
-use super::{EntryContext, LogCommand};
-use crate::command::declare::ReadMode;
+use super::LogCommand;
 use crate::command::declare::keys::keys;
-use crate::command::{Args, Command, Handler};
+use crate::command::declare::reads::SMALL;
+use crate::command::declare::{KeyFlag, ReadMode, ReadRule, Reads};
+use crate::command::{Args, Command, Handler, args, import, table};
 use crate::error::CommandError;
-use crate::keyspace::{View, ViewSource, WriteBatch};
+use crate::keyspace::{View, ViewSource};
+use crate::namespace::{in_database, parse_database};
 
 /// What is loaded for a command whose turn it is. It covers the budget of a read.
 pub const NOW: ReadBudget = ReadBudget { rows: 8192, bytes: 320 << 10 };
@@ -34,14 +33,14 @@ pub const NOW: ReadBudget = ReadBudget { rows: 8192, bytes: 320 << 10 };
 /// What is loaded for a command further down a pipeline. More could be evicted before its turn.
 pub const AHEAD: ReadBudget = ReadBudget { rows: 1024, bytes: 32 << 10 };
 
-/// Maximum elements of a collection that is loaded whole.
-const SMALL: u64 = 128;
-
 /// Maximum arguments that are tried as the names of elements. Bloom filters reject the others.
 const MAX_GUESSES: usize = 16;
 
-/// Maximum keys of one command whose elements are guessed.
-const MAX_GUESSED_KEYS: usize = 1024;
+/// Maximum keys of one command whose elements are loaded.
+const MAX_KEYS: usize = 1024;
+
+/// The keys after this many get the budget [`AHEAD`].
+const FULL_BUDGET_KEYS: usize = 4;
 
 /// Bytes of each argument that tell commands apart. Longer ones are rarely names.
 const HASHED_BYTES: usize = 4 << 10;
@@ -67,20 +66,28 @@ pub fn add_request(plan: &mut Plan<'_>, request: &LogCommand) {
 
 /// Adds a command that will run later.
 pub fn add_call(plan: &mut Plan<'_>, call: CallRef<'_>, budget: ReadBudget) {
-    if plan.is_full() {
+    if plan.is_full() || call.1.keys.is_empty() || matches!(call.1.handler, Handler::Session(_)) {
         return;
     }
+    if call.1.is_import() {
+        add_imported(plan, call);
+    }
     let call = Call::new(plan, call, budget);
-    let run = match call.command.handler {
-        Handler::Evaluated | Handler::Read(_, ReadMode::Blocking) => Call::guesses,
-        Handler::Read(..) | Handler::Write(_) => Call::dry_run,
-        Handler::WriteAlone(_) | Handler::Session(_) | Handler::Container => return,
-    };
     let records = call.records();
     if plan.should_try(&records) && call.is_in_memory(plan.engine) {
         plan.add_hit();
     } else {
-        call.add(plan, records, run);
+        call.add(plan, records, Call::load);
+    }
+}
+
+/// Adds the commands inside an import.
+fn add_imported(plan: &mut Plan<'_>, (namespace, _, args): CallRef<'_>) {
+    for inner in import::logged_commands(args).unwrap_or_default() {
+        let database = args.get(inner.database).and_then(|word| parse_database(word).ok());
+        if let Some((database, words)) = database.zip(args.get(inner.words)) {
+            add_call(plan, (in_database(namespace, database), inner.command, words), AHEAD);
+        }
     }
 }
 
@@ -138,7 +145,9 @@ impl Call {
         run: impl FnOnce(Call, &Engine) -> Vec<Load> + Send + 'static,
     ) {
         plan.add(records, move |engine, records| {
-            let suffice = records.iter().all(|row| self.suffices(engine, row) == Some(true));
+            let reads_rows = self.guesses() || self.keys().any(|it| self.rule(it.1).is_some());
+            let suffices = |row| self.suffices(engine, row, reads_rows) == Some(true);
+            let suffice = records.iter().all(suffices);
             (!suffice).then(|| Run {
                 key: hash(self.namespace, keys(self.command.keys, &self.args).take(1)),
                 command: hash(self.namespace, self.args.iter()),
@@ -148,12 +157,13 @@ impl Call {
     }
 
     /// Whether all that the command reads of a key is in memory, judging by its record.
-    fn suffices(&self, engine: &Engine, row: &[u8]) -> Option<bool> {
+    fn suffices(&self, engine: &Engine, row: &[u8], reads_rows: bool) -> Option<bool> {
         let cached = engine.cached_read();
         let get =
             |family, row: &[u8]| engine.peek(family, row).or_else(|| cached.get(family, row).ok());
         if let Some(record) = get(Family::Metadata, row)? {
-            return Some(matches!(KeyRecord::decode(&record), Ok(KeyRecord::Inline { .. })));
+            let is_inline = matches!(KeyRecord::decode(&record), Ok(KeyRecord::Inline { .. }));
+            return Some(is_inline || !reads_rows);
         }
         // An absent key is also looked up in the older format, and a new one is counted.
         let user = UserKey::decode_metadata(row).ok()?;
@@ -163,49 +173,44 @@ impl Call {
         Some(get(Family::Subkey, &user.v1_string())?.is_none())
     }
 
-    fn dry_run(self, engine: &Engine) -> Vec<Load> {
-        let read = DryRead::new(engine, self.budget);
-        self.run(&read, self.budget);
-        read.finish()
+    /// The index of each key among the words, and what the command does with it.
+    fn keys(&self) -> impl Iterator<Item = (usize, &'static [KeyFlag])> {
+        let of_call = table::spec(self.command).key_flags.map(|flags| flags(&self.args));
+        let all = self.command.keys.iter().flat_map(move |spec| {
+            spec.indexes(&self.args).map(move |index| (index, of_call.unwrap_or(spec.flags)))
+        });
+        all.take(MAX_KEYS)
     }
 
-    /// Whether a short dry run on this thread finds all its rows.
+    fn guesses(&self) -> bool {
+        matches!(self.command.handler, Handler::Evaluated | Handler::Read(_, ReadMode::Blocking))
+    }
+
+    /// The rule for a key with these flags. `None` if its record suffices.
+    fn rule(&self, flags: &[KeyFlag]) -> Option<ReadRule> {
+        let all: ReadRule = |it| it.all();
+        let declared = table::spec(self.command).reads.filter(|_| !flags.contains(&KeyFlag::Ow));
+        declared.or(flags.contains(&KeyFlag::Access).then_some(all))
+    }
+
+    /// Whether this thread finds all its rows, in a short time.
     fn is_in_memory(&self, engine: &Engine) -> bool {
         let read = engine.budgeted_read(AHEAD);
-        self.run(&read, AHEAD) && !read.is_spent()
+        self.keys().all(|key| {
+            drop(self.read(&read, key, None));
+            !read.is_spent()
+        })
     }
 
-    /// Reads what the command will. False if it is too large for that.
-    fn run(&self, read: &dyn Read, budget: ReadBudget) -> bool {
-        match self.command.handler {
-            Handler::Evaluated | Handler::Read(_, ReadMode::Blocking) => {
-                let mut keys = keys(self.command.keys, &self.args);
-                drop(keys.try_for_each(|key| self.guess(&self.view(read), key, None)));
-            }
-            _ if self.args.iter().map(Bytes::len).sum::<usize>() > budget.bytes => return false,
-            Handler::Read(handler, _) => drop(handler(&self.view(read), &self.args)),
-            Handler::Write(handler) => {
-                // The last version of this millisecond, which hardly any stored collection has.
-                let base = hlc::from_ms(self.now_ms.saturating_add(1)).saturating_sub(1);
-                let command_bytes = self.max_bytes();
-                let entry = EntryContext { base, seed: 0, level: self.level, command_bytes };
-                let mut batch = Discarding { read, new_version: base, written: 0 };
-                let mut tx = entry.tx(&mut batch, SlotRange::ALL, 0, self.namespace);
-                drop(handler(&mut tx, &self.args));
-            }
-            Handler::WriteAlone(_) | Handler::Session(_) | Handler::Container => {}
-        }
-        true
-    }
-
-    /// Loads what the command probably reads of each key. A failure repeats in the command.
-    fn guesses(self, engine: &Engine) -> Vec<Load> {
-        let call = std::sync::Arc::new(self);
-        let mut loads = keys(call.command.keys, &call.args).take(MAX_GUESSED_KEYS).map(|key| {
-            let (call, key) = (call.clone(), key.clone());
+    /// Loads the first key, and returns the loads of the others. A failure repeats in the command.
+    fn load(self, engine: &Engine) -> Vec<Load> {
+        let call = Arc::new(self);
+        let mut loads = call.keys().enumerate().map(|(number, key)| {
+            let call = Arc::clone(&call);
+            let is_full = number < FULL_BUDGET_KEYS && !call.guesses();
             Load::new(move |engine| {
-                let (read, sizes) = (DryRead::new(engine, AHEAD), engine.has_large_rows());
-                drop(call.guess(&call.view(&read), &key, sizes.then_some(engine)));
+                let read = DryRead::new(engine, if is_full { call.budget } else { AHEAD });
+                drop(call.read(&read, key, engine.has_large_rows().then_some(engine)));
                 read.finish()
             })
         });
@@ -213,94 +218,47 @@ impl Call {
         first.into_iter().flatten().chain(loads).collect()
     }
 
-    /// With `sizes`, a collection is only loaded whole if it has few bytes in that engine's files.
-    fn guess(
+    /// Reads what the command will of one key. See [`guess`] for `sizes`.
+    fn read(
         &self,
-        view: &View<'_>,
-        key: &Bytes,
+        read: &dyn Read,
+        (index, flags): (usize, &'static [KeyFlag]),
         sizes: Option<&Engine>,
     ) -> Result<(), CommandError> {
-        let kind = view.type_and_expiry(key)?.map(|(kind, _)| kind).filter(|it| !it.is_blob());
-        let Some(kind) = kind else { return Ok(()) };
-        let Some(collection) = view.open(key, kind)? else { return Ok(()) };
-        let is_heavy = |engine: &Engine| {
-            let rows = [(Family::Subkey, KeyRange::prefix(collection.prefix()))];
-            engine.file_bytes(&rows).is_ok_and(|bytes| bytes > AHEAD.bytes as u64)
+        let (view, name) = (self.view(read), args::get(&self.args, index)?);
+        let Some(key) = view.open_any(name)? else {
+            let is_new = self.command.is_write() && !view.exists(name)?;
+            return if is_new { view.slot_keys(slot_of(name)).map(drop) } else { Ok(()) };
         };
-        if collection.size() > SMALL || sizes.is_some_and(is_heavy) {
-            let mut names = self.args.iter().skip(2).rev().take(MAX_GUESSES);
-            return names.try_for_each(|name| view.has_part(&collection, name).map(drop));
+        let reads = Reads { view, command: self.command, args: &self.args, key, index, flags };
+        if self.guesses() {
+            return guess(&reads, sizes);
         }
-        let scores = (kind == KeyType::Zset).then_some(Family::ZsetScore);
-        for family in [Family::Subkey].into_iter().chain(scores) {
-            let range = KeyRange::prefix(collection.prefix());
-            let mut rows = view.read().cursor(family, range, Direction::Forward)?;
-            while rows.next()?.is_some() {}
-        }
-        Ok(())
-    }
-
-    /// What a dry run may write or gather. Both count an overhead for each row.
-    fn max_bytes(&self) -> u64 {
-        4 * self.budget.bytes as u64
+        self.rule(flags).map_or(Ok(()), |rule| rule(&reads))
     }
 
     fn view<'a>(&self, read: &'a dyn Read) -> View<'a> {
         let Call { now_ms, namespace, .. } = *self;
-        let (slots, max_reply_bytes) = (SlotRange::ALL, self.max_bytes());
+        // What is gathered counts an overhead for each row.
+        let (slots, max_reply_bytes) = (SlotRange::ALL, 4 * self.budget.bytes as u64);
         let (seed, cursors) = (0, None);
         View::new(ViewSource { read, now_ms, namespace, slots, seed, cursors, max_reply_bytes })
             .at_level(self.level)
     }
 }
 
-/// What a dry run writes to. It only counts.
-struct Discarding<'a> {
-    read: &'a dyn Read,
-    /// That of the collections which it creates. They have no rows to load.
-    new_version: u64,
-    written: u64,
-}
-
-impl WriteBatch for Discarding<'_> {
-    fn put(&mut self, _: Family, key: &[u8], value: Vec<u8>) {
-        self.written += (key.len() + value.len()) as u64;
-    }
-
-    fn delete(&mut self, _: Family, key: &[u8]) {
-        self.written += key.len() as u64;
-    }
-
-    fn delete_range(&mut self, _: Family, _: &[u8], _: &[u8]) {}
-
-    fn savepoint(&mut self) {}
-
-    fn rollback(&mut self) -> Result<(), CommandError> {
+/// Reads what a command without a rule probably needs. With `sizes`, a collection is only read
+/// whole if it has few bytes in that engine's files.
+fn guess(it: &Reads<'_>, sizes: Option<&Engine>) -> Result<(), CommandError> {
+    let is_heavy = |engine: &Engine| {
+        let rows = [(Family::Subkey, KeyRange::prefix(it.key.prefix()))];
+        engine.file_bytes(&rows).is_ok_and(|bytes| bytes > AHEAD.bytes as u64)
+    };
+    if it.key.meta.kind.is_blob() {
         Ok(())
-    }
-
-    fn metered(&self) -> u64 {
-        self.written
-    }
-
-    fn as_read(&self) -> &dyn Read {
-        self
-    }
-}
-
-impl Read for Discarding<'_> {
-    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>, EngineError> {
-        let is_new = family == Family::Subkey
-            && SubkeyRef::decode(key).is_ok_and(|row| row.version == self.new_version);
-        if is_new { Ok(None) } else { self.read.get(family, key) }
-    }
-
-    fn cursor(
-        &self,
-        family: Family,
-        range: KeyRange,
-        direction: Direction,
-    ) -> Result<Cursor<'_>, EngineError> {
-        self.read.cursor(family, range, direction)
+    } else if it.key.size() > SMALL || sizes.is_some_and(is_heavy) {
+        it.args.iter().skip(2).rev().take(MAX_GUESSES).try_for_each(|name| it.element(name))
+    } else {
+        it.all()
     }
 }

@@ -38,6 +38,7 @@ pub mod argument;
 pub(crate) mod events;
 mod groups;
 pub mod keys;
+pub(crate) mod reads;
 mod spec;
 
 use std::any::Any;
@@ -51,6 +52,8 @@ pub use self::argument::Argument;
 pub use self::events::{Event, Events};
 pub use self::groups::{CommandGroup, Flag};
 pub use self::keys::{KeyFlag, KeySpec};
+#[doc(hidden)]
+pub use self::reads::{ReadRule, Reads};
 #[doc(hidden)]
 pub use self::spec::{CommandSpec, KeyFinder, Role};
 use super::{Args, CommandResult};

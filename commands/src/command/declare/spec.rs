@@ -5,7 +5,7 @@ use std::ops::{Deref, Range};
 use bytes::Bytes;
 use neokv_resp::{Protocol, Reply};
 
-use super::{Command, CommandGroup, Events, KeyFlag};
+use super::{Command, CommandGroup, Events, KeyFlag, ReadRule};
 use crate::command::{Args, CommandResult};
 use crate::keyspace::View;
 use crate::keyspace::journal::Rule;
@@ -105,6 +105,8 @@ pub struct CommandSpec {
     pub effects: Option<Rule>,
     /// Of a write that may create a part of a value on the way: whether the key has that part.
     pub has_part: Option<fn(&View<'_>, &Bytes, &Args) -> bool>,
+    /// Reads the rows that it needs of a key, if the key's flags do not tell which.
+    pub reads: Option<ReadRule>,
     /// Finds the keys of an `unknown` key specification.
     pub find_keys: Option<KeyFinder>,
     /// If a call reads keys that only the data names: the error for a user who may not read all.
@@ -141,6 +143,7 @@ impl CommandSpec {
         events: None,
         effects: None,
         has_part: None,
+        reads: None,
         find_keys: None,
         unnamed_keys: None,
         key_flags: None,

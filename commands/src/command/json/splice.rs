@@ -30,7 +30,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
     "jsonsplice", -1, Write(jsonsplice), [Write], "7.2.0", "O(N) for documents of N bytes",
         "Replace bytes of JSON documents.",
         keys: &[KeySpec { find: FindKeys::ToLast { step: 5 }, ..one(&[Rw, Update]) }],
-        +overwrites: |args| args.iter().skip(4).step_by(5).all(|length| length == ALL);
+        +overwrites: |args| args.iter().skip(4).step_by(5).all(|length| length == ALL),
+        +reads: |it| it.all();
 };
 
 /// One change to the text of a document.
