@@ -82,13 +82,15 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
         ],
         +events: |it| set_events(it, set_options(it.args).expiry.is_some()),
         +key_flags: set_key_flags,
-        +overwrites: set_overwrites;
+        +overwrites: set_overwrites,
+        +reads: |it| it.all();
     "delifeq", 3, Write(delifeq), [Write Fast], "9.0.0", "O(N) for N bytes compared",
         "Delete a key only if it holds the given string.",
         level: APPLICATIONS,
         keys: &[one(&[Rm, Delete])],
         arguments: &[KEY, string("value")],
-        +events: |it| it.each_stored('g', "del");
+        +events: |it| it.each_stored('g', "del"),
+        +reads: |it| it.all();
     "setnx", 3, Write(setnx), [Write DenyOom Fast], "1.0.0", "O(1)",
         "Set a key to a string value only if the key does not exist.",
         keys: &[one(&[Ow, Insert])],

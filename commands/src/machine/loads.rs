@@ -27,17 +27,17 @@ use crate::error::CommandError;
 use crate::keyspace::{View, ViewSource};
 use crate::namespace::{in_database, parse_database};
 
-/// What is loaded for a command whose turn it is. It covers the budget of a read.
+/// What is loaded for a key of a command whose turn it is. It covers the budget of a read.
 pub const NOW: ReadBudget = ReadBudget { rows: 8192, bytes: 320 << 10 };
 
-/// What is loaded for a command further down a pipeline. More could be evicted before its turn.
+/// The same for a command further down a pipeline. More could be evicted before its turn.
 pub const AHEAD: ReadBudget = ReadBudget { rows: 1024, bytes: 32 << 10 };
 
 /// Maximum arguments that are tried as the names of elements. Bloom filters reject the others.
 const MAX_GUESSES: usize = 16;
 
-/// Maximum keys of one command whose elements are loaded.
-const MAX_KEYS: usize = 1024;
+/// Limits the keys of one command whose elements are loaded. A rule may scan all words for each.
+const MAX_KEYS_TIMES_WORDS: usize = 1 << 14;
 
 /// The keys after this many get the budget [`AHEAD`].
 const FULL_BUDGET_KEYS: usize = 4;
@@ -70,14 +70,15 @@ pub fn add_call(plan: &mut Plan<'_>, call: CallRef<'_>, budget: ReadBudget) {
         return;
     }
     if call.1.is_import() {
-        add_imported(plan, call);
+        plan.add(records(call.0, call.2.get(1).into_iter()), |_, _| None);
+        return add_imported(plan, call);
     }
     let call = Call::new(plan, call, budget);
     let records = call.records();
     if plan.should_try(&records) && call.is_in_memory(plan.engine) {
         plan.add_hit();
     } else {
-        call.add(plan, records, Call::load);
+        call.add(plan, (records, false), Call::load);
     }
 }
 
@@ -99,7 +100,8 @@ pub fn add_read(
 ) {
     let call = Call::new(plan, call, NOW);
     let records = call.records();
-    call.add(plan, records, |call, _| finish(&call.args));
+    // Even HLEN reads rows, if fields have expired.
+    call.add(plan, (records, true), |call, _| finish(&call.args));
 }
 
 fn records<'a>(namespace: u32, keys: impl Iterator<Item = &'a Bytes>) -> RowKeys {
@@ -141,11 +143,12 @@ impl Call {
     fn add(
         self,
         plan: &mut Plan<'_>,
-        records: RowKeys,
+        (records, has_missed): (RowKeys, bool),
         run: impl FnOnce(Call, &Engine) -> Vec<Load> + Send + 'static,
     ) {
         plan.add(records, move |engine, records| {
-            let reads_rows = self.guesses() || self.keys().any(|it| self.rule(it.1).is_some());
+            let reads_rows =
+                has_missed || self.guesses() || self.keys().any(|it| self.rule(it.1).is_some());
             let suffices = |row| self.suffices(engine, row, reads_rows) == Some(true);
             let suffice = records.iter().all(suffices);
             (!suffice).then(|| Run {
@@ -179,7 +182,7 @@ impl Call {
         let all = self.command.keys.iter().flat_map(move |spec| {
             spec.indexes(&self.args).map(move |index| (index, of_call.unwrap_or(spec.flags)))
         });
-        all.take(MAX_KEYS)
+        all.take((MAX_KEYS_TIMES_WORDS / self.args.len().max(1)).max(FULL_BUDGET_KEYS))
     }
 
     fn guesses(&self) -> bool {

@@ -41,7 +41,7 @@ impl Gauge {
         let add = |average: Duration, sample| (average * (window - 1) + sample) / window;
         self.wait = add(self.wait, sample);
         self.bounded_wait = add(self.bounded_wait, sample.min(LONGEST));
-        self.bytes = bytes.max(self.bytes / 8 * 7);
+        self.bytes = bytes.max(if window > 1 { self.bytes / 8 * 7 } else { 0 });
         self.measured_at = Some(now);
     }
 

@@ -201,7 +201,7 @@ fn in_order(runs: impl IntoIterator<Item = Run>, charge: Option<&Charge>) -> Vec
     firsts.into_iter().map(chain).collect()
 }
 
-/// A run whose processor time is charged, and which is followed by `next`.
+/// A run that is followed by `next`. It is charged its processor time, and that of its loads.
 fn charged(load: Load, charge: Option<Charge>, mut next: Vec<Load>) -> Load {
     let used = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
     Load::new(move |engine| {
@@ -209,6 +209,8 @@ fn charged(load: Load, charge: Option<Charge>, mut next: Vec<Load>) -> Load {
         let mut loads = load.run(engine);
         if let Some((charge, before)) = meter {
             charge(used().saturating_sub(before));
+            let also = |load| charged(load, Some(Arc::clone(&charge)), Vec::new());
+            loads = loads.into_iter().map(also).collect();
         }
         loads.append(&mut next);
         loads

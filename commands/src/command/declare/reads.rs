@@ -111,22 +111,26 @@ impl Reads<'_> {
 
     /// The members that the call's smallest source has.
     pub(crate) fn intersection(&self) -> Result<(), CommandError> {
-        self.members_of(self.sources().min_by_key(OpenKey::size))
+        self.members_of(self.sources().min_by_key(|it| it.as_ref().map(OpenKey::size)).flatten())
     }
 
     /// The members that the call's first source has.
     pub(crate) fn difference(&self) -> Result<(), CommandError> {
-        self.members_of(self.sources().next())
+        self.members_of(self.sources().next().flatten())
     }
 
-    fn sources(&self) -> impl Iterator<Item = OpenKey> {
+    /// The first few; `None` for one that is absent.
+    fn sources(&self) -> impl Iterator<Item = Option<OpenKey>> {
         let sources = self.command.keys.iter().filter(|it| it.flags.contains(&KeyFlag::Access));
         let names = sources.flat_map(|spec| keys(std::slice::from_ref(spec), self.args));
-        names.map_while(|name| self.view.open_any(name).ok()?)
+        names.take(16).map(|name| self.view.open_any(name).ok()?)
     }
 
     fn members_of(&self, other: Option<OpenKey>) -> Result<(), CommandError> {
-        let Some(other) = other.filter(|it| it.size() < self.key.size()) else { return self.all() };
+        let Some(other) = other else { return Ok(()) };
+        if other.size() >= self.key.size() {
+            return self.all();
+        }
         let mut members = self.view.parts(&other, Forward)?;
         while let Some((name, _)) = members.next_ref()? {
             self.view.has_part(&self.key, name)?;
@@ -183,11 +187,13 @@ impl Reads<'_> {
     /// starts at the tail, and zero means all.
     pub(crate) fn up_to(&self, at: usize, count: i64) -> Result<(), CommandError> {
         let mut rows = self.view.parts(&self.key, if count < 0 { Reverse } else { Forward })?;
-        let (wanted, mut found) = (self.word(at)?, 0);
-        while (count == 0 || found < count.unsigned_abs())
+        let (wanted, mut found, mut passed) = (self.word(at)?, 0, 0);
+        // Past the middle, it is the far side that moves.
+        while (count == 0 || found < count.unsigned_abs() || passed > self.key.size() / 2)
             && let Some((_, element)) = rows.next_ref()?
         {
             found += u64::from(element == wanted);
+            passed += 1;
         }
         Ok(())
     }

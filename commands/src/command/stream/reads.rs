@@ -7,6 +7,7 @@ use neokv_engine::Direction::{self, Forward, Reverse};
 use super::open_group::OpenGroup;
 use super::open_stream::OpenStream;
 use super::parse::{self, ALL, Ids};
+use super::write::BATCH;
 use crate::command::args;
 use crate::command::declare::Reads;
 use crate::error::CommandError;
@@ -32,6 +33,8 @@ pub(super) fn trimmed(it: &Reads<'_>) -> Result<(), CommandError> {
     let threshold = |name| it.after(name)?.iter().find(|word| *word != "~" && *word != "=");
     if let Some(length) = threshold("MAXLEN") {
         let excess = stream.length().checked_sub(number::positive_count(length)?);
+        let min_excess = it.after("~").map_or(0, |_| stream.length().min(BATCH).saturating_sub(1));
+        let excess = excess.filter(|excess| *excess >= min_excess);
         stream.edge(&it.view, excess.map_or(0, |it| it.saturating_add(2)), Forward)?;
     } else if let Some(id) = threshold("MINID").map(|word| parse::id(word)).transpose()?
         && stream.state.first < id

@@ -16,7 +16,7 @@ use crate::keyspace::Tx;
 use crate::number;
 
 /// `~` removes this many entries at a time or none, so most appends open no cursor.
-const BATCH: u64 = 100;
+pub(super) const BATCH: u64 = 100;
 
 /// The most entries that `~` removes in one command unless LIMIT says otherwise.
 const DEFAULT_LIMIT: u64 = 100 * BATCH;

@@ -29,7 +29,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String, level: level::REDIS_8;
             string("digest").after("IFDEQ"), string("other-digest").after("IFDNE")
         ]).optional()],
         +events: |it| it.each_stored('g', "del"),
-        +key_flags: delex_key_flags;
+        +key_flags: delex_key_flags,
+        +reads: |it| it.word(2).and_then(|_| it.all());
     "digest", 2, Read(digest, Budgeted), [ReadOnly Fast], "8.4.0", "O(N) for a string of N bytes",
         "Return the 64-bit XXH3 hash of a string in hexadecimal, or nil if the key is missing.",
         keys: &[one(&[Ro, Access])],
