@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, prefix_end};
-use neokv_encoding::metadata::KeyRecord;
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_engine::{Direction, KeyRange};
 
 use super::view::Stored;
@@ -41,7 +41,9 @@ impl Tx<'_> {
                 let to = OpenKey::new(target.clone(), meta, stored, false);
                 self.check_room(&to)?;
                 self.copy_rows(Family::Subkey, &from, &to)?;
-                self.copy_rows(Family::ZsetScore, &from, &to)?;
+                if meta.kind == KeyType::Zset {
+                    self.copy_rows(Family::ZsetScore, &from, &to)?;
+                }
                 if meta.has_side_rows() {
                     self.copy_rows(Family::Subkey, &from.side(), &to.side())?;
                 }

@@ -195,7 +195,11 @@ impl Reads<'_> {
             found += u64::from(element == wanted);
             passed += 1;
         }
-        Ok(())
+        // Those that move are read again in the other direction, which may need other blocks.
+        match self.key.size() {
+            size if count < 0 => self.offsets(size.saturating_sub(passed)..size, Forward),
+            _ => self.offsets(0..passed, Reverse),
+        }
     }
 
     /// The byte of a string that has the bit whose offset follows the key.

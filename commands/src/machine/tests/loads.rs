@@ -34,6 +34,8 @@ fn reopen_with(bench: &mut Bench, options: Options) {
     bench.engine.flush().unwrap();
     bench.engine = Engine::open(other.path(), &Options::default()).unwrap();
     bench.engine = Engine::open(&dir, &Options { statistics: true, ..options }).unwrap();
+    // A compaction would count as misses.
+    bench.engine.wait_for_background_work().unwrap();
     bench.view().key_count().unwrap();
 }
 
@@ -196,6 +198,8 @@ fn tried(bench: &Bench, lines: impl Iterator<Item = String>) -> usize {
 #[test]
 fn a_bulk_load_leaves_its_look_ups_to_the_pool() {
     let mut bench = filled();
+    // The timer of write-behind may have moved the fields out of the cache.
+    bench.warm(|_| (0..200).for_each(|at| drop(load(&bench, &format!("HSET hash f{at} v")))));
     assert_eq!(tried(&bench, (0..200).map(|at| format!("HSET hash f{at} cached"))), 200);
     assert_eq!(tried(&bench, (0..200).map(|at| format!("SET new{at} value"))), 16);
     reopen(&mut bench);
