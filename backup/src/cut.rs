@@ -1,10 +1,11 @@
 //! The whole keyspace as of one instant, for a backup or an export.
 //!
-//! A standalone server has all Regions in one store, so any snapshot of it will do. In a cluster
+//! A standalone server has all Regions in one store, so one snapshot of it will do. In a cluster
 //! each leader's store takes a snapshot during a short pause of its writes, and once all have, each
 //! confirms that its Regions are unchanged. If any slot is left unconfirmed, because of a write, a
 //! split or an election, the attempt is repeated. `raftstore/src/operation/cut.rs` has the proof.
 
+mod commits;
 mod stores;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use neokv_meta::api::DescribeReply;
 use neokv_meta::client::Backoff;
 use neokv_meta::registry::MetaError;
 
+use self::commits::{has_committed_record, without_commits};
 use self::stores::{Cached, Stores};
 use crate::error::{BackupError, ErrorKind};
 use crate::now_ms;
@@ -29,6 +31,8 @@ pub const MAX_PAUSE: Duration = Duration::from_millis(150);
 
 /// Time between two attempts, in which writes catch up.
 const BETWEEN_ATTEMPTS: Duration = Duration::from_millis(500);
+
+const UNFINISHED: &str = "a transaction across Regions has not written all of its keys yet";
 
 /// Every slot exactly once, in parts that are one Region each.
 pub struct Cut {
@@ -189,17 +193,14 @@ fn no_cut(target: &dyn Target, why: String, hint: &'static str) -> BackupError {
 
 fn of_standalone(target: &dyn Target) -> Result<Cut, BackupError> {
     let (source, database_order) = match target.session()? {
-        Some(session) => loop {
-            // SWAPDB changes no row, so the snapshot does not show whether one came between.
-            let before = database_order(target, &session)?;
-            let source = Source::online(&session, now_ms())?;
-            if database_order(target, &session)? == before {
-                break (source, before);
-            }
-        },
+        Some(session) => snapshot(target, &session)?,
         // The files alone lack the latest acknowledged writes, which are only in the log.
         None => {
             let source = target.replay(now_ms())?;
+            if has_committed_record(&source)? {
+                let hint = "start the server, which finishes it within seconds; then retry";
+                return Err(no_cut(target, UNFINISHED.into(), hint));
+            }
             let order = neokv_redis::databases::swapped_order(target.dir());
             (source, order.map_err(|why| BackupError::local("read the database order", why))?)
         }
@@ -221,6 +222,24 @@ fn of_standalone(target: &dyn Target) -> Result<Cut, BackupError> {
         cluster: None,
         cached: None,
     })
+}
+
+/// The state of a running standalone server, and the order of its databases.
+fn snapshot(target: &dyn Target, session: &Session) -> Result<(Source, u64), BackupError> {
+    let (began, sessions) = (Instant::now(), [(0, session.clone())].into());
+    loop {
+        // SWAPDB changes no row, so the snapshot does not show whether one came between.
+        let before = database_order(target, session)?;
+        let limit = MAX_PAUSE.max(began.elapsed());
+        let source = without_commits(&sessions, limit, || Source::online(session, now_ms()))?;
+        if has_committed_record(&source)? {
+            if began.elapsed() >= patience(target) {
+                return Err(no_cut(target, UNFINISHED.into(), "run neoctl doctor"));
+            }
+        } else if database_order(target, session)? == before {
+            return Ok((source, before));
+        }
+    }
 }
 
 /// Also refuses a server whose release cannot take a cut.
@@ -281,9 +300,11 @@ fn of_sessions(
     // This wakes hibernating Regions, which would take too long during the pause.
     on_all(sessions, Session::confirm)?;
     let (began, time_ms) = (Instant::now(), now_ms());
-    on_all(sessions, |session| session.pause_writes(pause.max))?;
-    std::thread::sleep(pause.extra);
-    let confirmed = on_all(sessions, Session::confirm)?;
+    let confirmed = without_commits(sessions, pause.max, || {
+        on_all(sessions, |session| session.pause_writes(pause.max))?;
+        std::thread::sleep(pause.extra);
+        on_all(sessions, Session::confirm)
+    })?;
     let paused = began.elapsed().min(pause.max);
 
     let (mut sources, mut parts) = (BTreeMap::new(), Vec::new());

@@ -119,6 +119,13 @@ pub enum CommandError {
     #[doc(hidden)]
     #[error("{0}")]
     CrossRegion(Cow<'static, str>),
+    /// A spanning transaction holds the key with this row in `metadata`. The request is undone as a
+    /// whole, and runs again later.
+    #[doc(hidden)]
+    #[error(
+        "TRYAGAIN a key is locked by a transaction across Regions; the command was not executed"
+    )]
+    Locked(bytes::Bytes),
     /// Any other text, with its code.
     #[error("{0}")]
     Custom(Cow<'static, str>),
@@ -181,10 +188,13 @@ impl CommandError {
     /// discards its writes.
     #[doc(hidden)]
     pub fn aborts_script(&self) -> bool {
-        use CommandError::{CrossRegion, LimitExceeded, OutOfRange, Unsupported};
+        use CommandError::{CrossRegion, LimitExceeded, Locked, OutOfRange, Unsupported};
         // `OutOfRange` is the limit on random elements, which is far higher in Redis.
         self.is_fault()
-            || matches!(self, LimitExceeded | OutOfRange | Unsupported(_) | CrossRegion(_))
+            || matches!(
+                self,
+                LimitExceeded | OutOfRange | Unsupported(_) | CrossRegion(_) | Locked(_)
+            )
     }
 
     /// The reply that tells the client.

@@ -17,7 +17,7 @@
 //! | 6 | more forms of imported writes, renewed store records, stamps of function libraries |
 //! | | JSON documents, the change journal, and calls between stores in protobuf |
 //! | 7 | commands of Redis 8, random counters in the journal, and stopping a namespace's writes |
-//! | | the backlog of followers, partitioned files of write-behind, and reads across Regions |
+//! | | the backlog of followers, partitioned files of write-behind, and commands across Regions |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -116,9 +116,9 @@ pub const FOLLOWER_DEBT: u32 = 7;
 #[doc(hidden)]
 pub const PARTITIONED_FILES: u32 = 7;
 
-/// From this level on, every store takes part in reads whose keys span Regions.
+/// From this level on, every store takes part in reads and transactions whose keys span Regions.
 #[doc(hidden)]
-pub const SPANNING_READS: u32 = 7;
+pub const SPANNING: u32 = 7;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

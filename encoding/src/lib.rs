@@ -59,6 +59,7 @@
 //! | [`region`] | replicas, descriptors, applied states |
 //! | [`slot_stats`] | how many keys a slot holds |
 //! | `journal` | what each log entry has done to keys |
+//! | `spanning` | the locks and records of transactions across Regions |
 //! | [`meta`] | what the meta servers of a cluster keep |
 //! | `audit` | who changed what |
 //! | `catalog` | what applications configure, and every store must know |
@@ -128,6 +129,8 @@ pub mod side;
 pub mod slot;
 pub mod slot_stats;
 pub mod snapshot;
+#[doc(hidden)]
+pub mod spanning;
 pub mod stream;
 pub mod synced;
 pub mod v1;

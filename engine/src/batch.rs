@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use neokv_encoding::family::Family;
+use neokv_encoding::spanning;
 use rocksdb::{ReadOptions, WriteBatch};
 
 use crate::cursor::Cursor;
@@ -67,6 +68,43 @@ pub struct Batch<'a> {
     ranges_before: usize,
     /// See [`Batch::discard`].
     pub(crate) discarded: Vec<(Family, KeyRange)>,
+    locks: LockWrites<'a>,
+}
+
+/// The locks and records that a batch writes. They stay in the index until this is dropped.
+pub(crate) struct LockWrites<'a> {
+    table: &'a RowTable,
+    rows: Vec<Vec<u8>>,
+}
+
+impl<'a> LockWrites<'a> {
+    pub(crate) fn new(table: &'a RowTable) -> LockWrites<'a> {
+        LockWrites { table, rows: Vec::new() }
+    }
+
+    /// Takes over those of batches that are about to be published.
+    pub(crate) fn take(table: &'a RowTable, batches: &mut [Batch<'_>]) -> LockWrites<'a> {
+        let mut all = LockWrites::new(table);
+        batches.iter_mut().for_each(|batch| all.rows.append(&mut batch.locks.rows));
+        all
+    }
+
+    #[cold]
+    pub(crate) fn add(&mut self, row: &[u8]) {
+        self.table.locks.begin_write(row);
+        self.rows.push(row.to_vec());
+    }
+}
+
+impl Drop for LockWrites<'_> {
+    fn drop(&mut self) {
+        for row in &self.rows {
+            self.table.locks.end_write(row, || {
+                let is_absent = matches!(self.table.get_last(Family::Expire, row), Ok(None));
+                is_absent.then(|| self.table.last_published())
+            });
+        }
+    }
 }
 
 impl Drop for Batch<'_> {
@@ -93,6 +131,7 @@ impl<'a> Batch<'a> {
             ranges: Vec::new(),
             ranges_before: 0,
             discarded: Vec::new(),
+            locks: LockWrites::new(table),
         }
     }
 
@@ -101,6 +140,8 @@ impl<'a> Batch<'a> {
     pub fn put(&mut self, family: Family, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         if is_deadline(family, key.as_ref()) {
             self.table.deadlines.added.fetch_add(1, Ordering::Relaxed);
+        } else if family == Family::Expire && spanning::is_row(key.as_ref()) {
+            self.locks.add(key.as_ref());
         }
         self.table.write(&mut self.pending, family, key.as_ref(), Some(value.as_ref()));
     }
@@ -110,6 +151,8 @@ impl<'a> Batch<'a> {
     pub fn delete(&mut self, family: Family, key: impl AsRef<[u8]>) {
         if is_deadline(family, key.as_ref()) {
             self.table.deadlines.removed.fetch_add(1, Ordering::Relaxed);
+        } else if family == Family::Expire && spanning::is_row(key.as_ref()) {
+            self.locks.add(key.as_ref());
         }
         self.table.write(&mut self.pending, family, key.as_ref(), None);
     }
@@ -233,6 +276,10 @@ impl<'a> Batch<'a> {
 }
 
 impl Read for Batch<'_> {
+    fn may_be_locked(&self, slot: u16) -> bool {
+        self.table.locks.may_be_locked(slot)
+    }
+
     #[inline]
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         if let Some(found) = self.table.get_in_range(family, key, Scanner::Batch(&self.pending)) {

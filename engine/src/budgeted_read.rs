@@ -61,6 +61,10 @@ impl<'a> BudgetedRead<'a> {
 }
 
 impl Read for BudgetedRead<'_> {
+    fn may_be_locked(&self, slot: u16) -> bool {
+        self.snapshot.may_be_locked(slot)
+    }
+
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         self.remaining.charge_look_up(key.len())?;
         if simulation::chooses(Place::Prefetch) {

@@ -72,6 +72,10 @@ impl CachedRead<'_> {
 }
 
 impl Read for CachedRead<'_> {
+    fn may_be_locked(&self, slot: u16) -> bool {
+        self.engine.rows.locks.may_be_locked(slot)
+    }
+
     #[inline]
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         let Inner { db, rows, cached_reads, .. } = self.engine;

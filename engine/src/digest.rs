@@ -85,8 +85,8 @@ impl Digest {
         pace: &Pace,
         goes_on: &dyn Fn() -> bool,
     ) -> Result<bool> {
-        // Earlier releases lack the journal's ranges, and must agree while those are empty.
-        if family != Family::Expire || !journal::is_row(&range.start) {
+        // Earlier releases lack the ranges after the slots, and must agree while those are empty.
+        if family != Family::Expire || range.start[..] < Head::key(0)[..] {
             self.bytes(family.name().as_bytes());
         }
         let horizon = horizon(snapshot, family, &range)?;

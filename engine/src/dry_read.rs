@@ -85,6 +85,10 @@ impl<'a> DryRead<'a> {
 }
 
 impl Read for DryRead<'_> {
+    fn may_be_locked(&self, slot: u16) -> bool {
+        self.snapshot.may_be_locked(slot)
+    }
+
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         self.remaining.charge_look_up(key.len())?;
         let found = if simulation::chooses(Place::SmallBudget) {

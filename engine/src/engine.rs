@@ -22,6 +22,8 @@
 //! make the write again: the Raft log has it.
 
 mod current_log;
+mod locks;
+mod reads;
 mod secondary;
 mod write_behind;
 
@@ -33,10 +35,9 @@ use neokv_encoding::key::IDENTITY;
 use parking_lot::Mutex;
 use rocksdb::{DB, ReadOptions, WriteBatch, WriteOptions};
 
-use crate::batch::{Batch, LogBatch};
+use crate::batch::{Batch, LockWrites, LogBatch};
 use crate::budget::ReadBudget;
 use crate::budgeted_read::BudgetedRead;
-use crate::cursor::Cursor;
 use crate::db::Db;
 use crate::error::{EngineError, Result};
 use crate::families::{self, Shared};
@@ -47,8 +48,8 @@ use crate::misses::Credit;
 use crate::options::Options;
 use crate::orphans::{self, OrphanControl, OrphanGuard};
 use crate::padding::Padding;
-use crate::range::{Direction, KeyRange};
-use crate::read::{Read, Slice};
+use crate::range::KeyRange;
+use crate::read::Slice;
 use crate::read_probe::may_read_file;
 use crate::readers::Readers;
 use crate::recovery;
@@ -225,7 +226,8 @@ impl Engine {
     }
 
     /// Writes batches of which none depends on another: all of them or nothing.
-    fn write_all(&self, batches: Vec<Batch<'_>>, durability: Durability) -> Result<()> {
+    fn write_all(&self, mut batches: Vec<Batch<'_>>, durability: Durability) -> Result<()> {
+        let _locks = LockWrites::take(&self.0.rows, &mut batches);
         let (mut records, mut changed) = (WriteBatch::default(), Direct::default());
         batches.iter().for_each(|batch| batch.add_records(&mut records, &mut changed));
         let pending = batches.into_iter().map(Batch::into_pending).collect();
@@ -264,6 +266,7 @@ impl Engine {
         }
         self.wait_for_room()?;
         let rows = &self.0.rows;
+        let _locks = LockWrites::take(rows, &mut batches);
         let mut discarded = Vec::new();
         batches.iter_mut().for_each(|batch| discarded.append(&mut batch.discarded));
         let mut pending: Vec<_> = batches.into_iter().map(Batch::into_pending).collect();
@@ -379,18 +382,6 @@ impl Engine {
     }
 }
 
-impl Read for Engine {
-    #[inline]
-    fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
-        Engine::get(self, family, key)
-    }
-
-    fn cursor(&self, family: Family, range: KeyRange, direction: Direction) -> Result<Cursor<'_>> {
-        let Inner { db, rows, readers, .. } = &**self.0;
-        Ok(Cursor::of_newest((db, rows, readers), family, range, direction))
-    }
-}
-
 impl std::fmt::Debug for Engine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Engine({}, {:?})", self.0.dir.display(), self.0.mode)
@@ -480,6 +471,7 @@ impl Parts {
             // RocksDB has flushed what it recovered from the write-ahead log.
             notes.sequence.advance(engine.0.db.raw().latest_sequence_number());
             files::finish(&engine)?;
+            engine.index_locks()?;
         }
         if let Some(record) = engine.get(Family::Default, IDENTITY)? {
             marker::decode_identity(dir, &record)?;

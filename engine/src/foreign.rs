@@ -8,6 +8,9 @@ use crate::range::{Direction, KeyRange};
 
 /// What an [`Overlay`](crate::Overlay) can read in place of its snapshot. Calls may block.
 pub trait ForeignRows: Sync {
+    /// A clock that is not behind the Region of any key that has been read.
+    fn clock(&self) -> u64;
+
     /// The value of a row.
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>>;
 

@@ -47,6 +47,7 @@
 //! | `deleted`, `misses` | deleted rows that scans pass, and blocks that they read |
 //! | `read_probe` | whether a thread is waiting for a file read |
 //! | `watches`, `foreign` | for reads across Regions: whether keys change, and others' rows |
+//! | `lock_index` | for transactions across Regions: which slots have locks |
 //! | [`readers`], [`rows`] | what is in memory, and who reads it |
 //! | `budget`, `source`, `stored`, `scan`, `cursor`, `read`, `fetch` | reading |
 //! | `snapshot`, `budgeted_read` | reading one state |
@@ -110,6 +111,8 @@ pub mod identity;
 #[path = "../../tests/tests/it/length.rs"]
 mod length;
 mod level0;
+#[doc(hidden)]
+pub mod lock_index;
 #[cfg(test)]
 #[path = "../tests/it/log_bytes.rs"]
 mod log_bytes;

@@ -14,6 +14,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use neokv_encoding::family::Family;
+use neokv_encoding::spanning;
 use parking_lot::Mutex;
 
 use crate::cursor::{Cursor, OverlayRows, RowKey, WrittenRow};
@@ -52,6 +53,8 @@ pub struct Overlay<'a> {
     saved: AtomicUsize,
     /// The versions of collections that the snapshot cannot have.
     new_versions: Range<u64>,
+    /// Whether its rows may include locks.
+    has_locks: bool,
 }
 
 /// The rows that a series of overlays has written.
@@ -113,7 +116,20 @@ impl<'a> Overlay<'a> {
     pub fn after(base: Snapshot<'a>, Unapplied { families, serial }: Unapplied) -> Overlay<'a> {
         let (now, saved) = (Savepoint { serial, ..Savepoint::default() }, AtomicUsize::new(serial));
         let (first_serial, (foreign, runs, undo, new_versions)) = (serial, Default::default());
-        Overlay { base, foreign, families, runs, undo, now, first_serial, saved, new_versions }
+        let last = families.get(&Family::Expire).and_then(Rows::last_key_value);
+        let has_locks = last.is_some_and(|(key, _)| spanning::is_row(key));
+        Overlay {
+            base,
+            foreign,
+            families,
+            runs,
+            undo,
+            now,
+            first_serial,
+            saved,
+            new_versions,
+            has_locks,
+        }
     }
 
     /// Makes it read these rows in place of its snapshot.
@@ -155,6 +171,7 @@ impl<'a> Overlay<'a> {
         if value.is_some() {
             self.runs.get_mut(family).get_mut().split(key);
         }
+        self.has_locks |= family == Family::Expire && spanning::is_row(key);
         let row = WrittenRow { value, serial };
         let bytes = length(&row);
         let before = self.families.entry(family).or_default().insert(RowKey::new(key), row);
@@ -231,13 +248,18 @@ fn is_needed(before: Option<&WrittenRow>, savepoint: usize) -> bool {
 }
 
 impl Read for Overlay<'_> {
+    fn may_be_locked(&self, slot: u16) -> bool {
+        // Foreign rows are locked by their reader, or checked by their leader.
+        self.foreign.is_none() && (self.has_locks || self.base.may_be_locked(slot))
+    }
+
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         match self.families.get(&family).and_then(|rows| rows.get(&RowKey::new(key))) {
             Some(row) => Ok(row.value.as_deref().map(Slice::borrowed)),
-            None if has_version_in(family, key, &self.new_versions) => Ok(None),
             None if let Some(rows) = self.foreign => {
                 Ok(rows.get(family, key)?.map(|value| Slice::of_row(Value::copy_of(&value))))
             }
+            None if has_version_in(family, key, &self.new_versions) => Ok(None),
             None => self.base.get(family, key),
         }
     }

@@ -116,6 +116,12 @@ pub trait Read {
     /// repeatedly.
     fn keep(&self, _family: Family, _key: &[u8], _value: &[u8]) {}
 
+    /// False if no key of a slot is locked in this state, which spares the look-up of a lock.
+    #[doc(hidden)]
+    fn may_be_locked(&self, _slot: u16) -> bool {
+        true
+    }
+
     /// Tells how many rows are going to be read, where that is known, so that a reader that may not
     /// read as many refuses before the work and not in the middle of it.
     ///

@@ -51,7 +51,8 @@ impl RowWrites {
         Ok(batch.metered() == self.metered)
     }
 
-    fn iter(&self) -> impl Iterator<Item = (Family, &[u8], Option<&[u8]>)> {
+    /// The rows, by family and key.
+    pub fn iter(&self) -> impl Iterator<Item = (Family, &[u8], Option<&[u8]>)> {
         let mut rest = &self.bytes[..];
         let mut take = move |len| rest.split_off(..len).unwrap_or_default();
         self.rows

@@ -62,6 +62,9 @@ places! {
     SmallBudget: "a read with a tiny budget",
     SmallEntry: "an entry with a tiny bound",
     Overload: "a limit of flow control",
+    Step: "a delay before a step of a transaction",
+    LostStep: "a step of a transaction without an answer",
+    EarlySweep: "a sweep of a running transaction",
 }
 
 /// What the servers ask of a simulation.

@@ -109,6 +109,10 @@ impl<'a> Snapshot<'a> {
 }
 
 impl Read for Snapshot<'_> {
+    fn may_be_locked(&self, slot: u16) -> bool {
+        self.rows.locks.may_be_locked_at(slot, self.open.at)
+    }
+
     #[inline]
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>> {
         Ok(self.get_with(family, key, &self.options)?)

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use foldhash::quality::RandomState;
 use hashbrown::HashMap;
 use neokv_encoding::family::Family;
+use neokv_encoding::spanning::locked_key;
 use parking_lot::Mutex;
 
 /// The open watches of a store. A write holds their lock until it is visible, so a watch either
@@ -22,10 +23,11 @@ pub(crate) struct Watches {
     by_key: HashMap<u64, Vec<Arc<AtomicBool>>, RandomState>,
 }
 
-/// The slot and namespace, and the name, of the key that a row belongs to.
+/// The slot and namespace, and the name, of the key that a row or a lock belongs to.
 pub fn owner_of(family: Family, row: &[u8]) -> Option<(&[u8; 6], &[u8])> {
     let (prefix, rest) = row.split_first_chunk()?;
     match family {
+        Family::Expire => locked_key(row)?.split_first_chunk(),
         Family::Metadata => Some((prefix, rest)),
         Family::Subkey | Family::ZsetScore => {
             let (length, rest) = rest.split_first_chunk()?;

@@ -14,7 +14,7 @@ use neokv_encoding::key::{
     self, DefaultKey, ExpireKey, RaftStateKind, RegionKind, ScoreKey, SubkeyFamilyRef, SubkeyKey,
     UserKey,
 };
-use neokv_encoding::{DecodeError, journal};
+use neokv_encoding::{DecodeError, journal, spanning};
 
 /// What a key says.
 #[derive(Clone, Debug, PartialEq)]
@@ -72,8 +72,8 @@ impl Key {
     /// Decodes a key of a family.
     ///
     /// # Errors
-    /// The bytes are not a key of this family, or are one of the change journal, for which this
-    /// type has no variant. `neokv_encoding::explain::key` reads those too.
+    /// The bytes are not a key of this family, or belong to the journal or a transaction, for
+    /// which this type has no variant. `neokv_encoding::explain::key` reads those too.
     pub fn decode(family: Family, bytes: &[u8]) -> Result<Key, DecodeError> {
         Ok(match family {
             Family::Default => match key::decode_default(bytes)? {
@@ -101,8 +101,8 @@ impl Key {
                 SubkeyFamilyRef::Part(_) => Key::Subkey(SubkeyKey::decode(bytes)?),
             },
             Family::ZsetScore => Key::ZsetScore(ScoreKey::decode(bytes)?),
-            Family::Expire if journal::is_row(bytes) => {
-                let why = "it belongs to the change journal";
+            Family::Expire if journal::is_row(bytes) || spanning::is_row(bytes) => {
+                let why = "it belongs to the change journal or to a transaction";
                 return Err(DecodeError::Invalid { what: "expire key", why });
             }
             Family::Expire => Key::Expire(ExpireKey::decode(bytes)?),

@@ -9,6 +9,7 @@
 //! | | with the tag of the older format | live, or shadowed if there is a metadata record |
 //! | `zset_score` | as in `subkey` | members by score |
 //! | `expire` | the one that the metadata names; others | live; stale |
+//! | | its lock, and the record of the holder | live, in a group each |
 //!
 //! The parts must agree: as many live rows as the metadata says, no chunk of a string behind its
 //! end, a row in `expire` for a key that expires. A disagreement is a problem of the answer.
@@ -17,6 +18,7 @@
 //! rows are read, and the walk jumps over the rest.
 
 mod expiries;
+mod locks;
 mod side_rows;
 
 use bytes::Bytes;
@@ -235,7 +237,7 @@ pub(crate) fn collect(
     }
     let walked = collector.side_rows();
     collector.tolerate(walked);
-    let walked = if with_expiries { collector.expiries() } else { Ok(()) };
+    let walked = if with_expiries { collector.expiries().and(collector.lock()) } else { Ok(()) };
     collector.tolerate(walked);
     Ok(collector.finish())
 }

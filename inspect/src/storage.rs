@@ -1,7 +1,6 @@
 //! How the rows of a store lie on its disk: families, files, and the share of slots.
 
 use neokv_encoding::family::Family;
-use neokv_encoding::journal;
 use neokv_encoding::key::{UserKey, decode_slot_stats, slot_bounds};
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_encoding::slot_stats::SlotStats;
@@ -90,7 +89,7 @@ pub fn slots_of(file: &SstFile) -> Option<SlotRange> {
     let slot = |key: &[u8]| Some(u16::from_be_bytes(*key.first_chunk()?).min(SLOTS - 1));
     SlotRange::new(slot(&file.first)?, slot(&file.last)? + 1)
         .filter(|_| Family::DATA.contains(&file.family))
-        .filter(|_| file.family != Family::Expire || !journal::is_row(&file.first))
+        .filter(|_| file.family != Family::Expire || file.first < slot_bounds(SlotRange::ALL).1)
 }
 
 /// Whether a read of a user key has to ask a file: its record or parts are in the file's range.

@@ -9,7 +9,7 @@ type Attachment = Option<Arc<dyn Any + Send + Sync>>;
 
 /// The attachments of a list of commands, by position. A command that has one is always evaluated.
 #[derive(Clone, Debug, Default)]
-pub struct Attachments(Option<Arc<AssertUnwindSafe<Vec<Attachment>>>>);
+pub struct Attachments(Option<Arc<AssertUnwindSafe<Vec<Attachment>>>>, Option<Arc<[usize]>>);
 
 impl Attachments {
     /// The attachments of consecutive commands.
@@ -35,7 +35,22 @@ impl Attachments {
             list.resize(index, None);
             list.push(attachment);
         }
-        Attachments((!list.is_empty()).then(|| Arc::new(AssertUnwindSafe(list))))
+        Attachments((!list.is_empty()).then(|| Arc::new(AssertUnwindSafe(list))), None)
+    }
+
+    /// The same, for commands that came in submissions of these lengths.
+    pub(crate) fn in_submissions(self, lengths: impl Iterator<Item = usize>) -> Attachments {
+        Attachments(self.0, Some(lengths.collect()))
+    }
+
+    /// The index after the last command that was submitted with the one at `index`. The commands
+    /// of a submission must keep their order.
+    pub fn submission_end(&self, index: usize) -> usize {
+        let mut ends = self.1.iter().flat_map(|lengths| lengths.iter()).scan(0, |end, length| {
+            *end += length;
+            Some(*end)
+        });
+        ends.find(|end| index < *end).unwrap_or(usize::MAX)
     }
 
     /// Whether no command has one.

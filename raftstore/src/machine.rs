@@ -171,6 +171,18 @@ pub trait StateMachine: Send + Sync + 'static {
         Ok(())
     }
 
+    /// Whether a full queue takes this command all the same, because others wait for it.
+    #[doc(hidden)]
+    fn is_urgent(&self, _command: &Self::Command) -> bool {
+        false
+    }
+
+    /// Whether a Region in this state may be part of a cut: it owes no writes to other Regions.
+    #[doc(hidden)]
+    fn is_settled(&self, _state: &dyn neokv_engine::Read, _slots: SlotRange) -> bool {
+        true
+    }
+
     /// Entries of a Region were written: `pending` is what [`apply`](Self::apply) gathered. Runs on
     /// the apply thread, after the write and before replies leave and readers see the new index.
     fn committed(&self, region: u64, pending: Self::Pending) {

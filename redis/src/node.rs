@@ -64,6 +64,7 @@ use crate::machine::{Bounds, RedisMachine};
 use crate::process::memory_limit::memory_limit;
 use crate::server::execution::{indexer, park};
 use crate::server::feed::{keeper, poller};
+use crate::server::spanning::sweeper;
 use crate::server::tracking::feeds;
 use crate::server::{Context, ContextSource, Ports, Server, Threads, report, tls};
 use crate::timestamps::LocalOracle;
@@ -204,6 +205,7 @@ impl Node {
         self.tasks.push(task::spawn(feeds::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(park::watch_leaders(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(indexer::run(Arc::clone(context), self.stop.subscribe())));
+        self.tasks.push(task::spawn(sweeper::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(keeper::run(Arc::clone(context), stop())));
         self.tasks.push(task::spawn(poller::run(Arc::clone(context), stop())));
         // So that the first write has a record.

@@ -57,6 +57,14 @@ impl Services {
         }
     }
 
+    /// Whether the keys of a request may be in several Regions. A store that redirects its clients
+    /// does not follow the changes of others' keys, so it could not invalidate what they cache.
+    pub(crate) fn may_span(&self) -> bool {
+        self.admin.serves_all
+            && !self.cluster_mode
+            && self.level.get() >= neokv_encoding::level::SPANNING
+    }
+
     /// The quotas and shares of the namespaces.
     #[inline]
     pub(crate) fn tenants(&self) -> &Tenants {

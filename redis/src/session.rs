@@ -54,6 +54,9 @@ pub struct Session {
     pub watches: Vec<Watched>,
     /// Hashes of their databases and keys, to count the distinct ones.
     watched_keys: HashSet<u64>,
+    /// By token, their keys as rows of `metadata`, if the transaction may have to lock them.
+    pub(crate) watched_rows: Vec<(u64, Vec<Bytes>)>,
+    watched_row_bytes: usize,
     /// Watches that were given up, and that their leaders still know.
     unwatched: Vec<Watched>,
     /// Its subscriptions, if it has ever had any.
@@ -120,6 +123,8 @@ impl Session {
             queue: None,
             watches: Vec::new(),
             watched_keys: HashSet::new(),
+            watched_rows: Vec::new(),
+            watched_row_bytes: 0,
             unwatched: Vec::new(),
             subscriber: None,
             tracker: None,
@@ -245,6 +250,7 @@ impl Session {
     pub fn unwatch(&mut self) {
         self.unwatched.extend(std::mem::take(&mut self.watches));
         self.watch_memory.resize(0);
+        (self.watched_rows, self.watched_row_bytes) = Default::default();
         self.watched_keys = HashSet::new();
     }
 
@@ -255,12 +261,18 @@ impl Session {
         self.client.progress.set_transaction(queued, self.watched_keys.len());
     }
 
-    /// Reserves the memory for one more watch, and counts its keys.
-    pub(crate) fn reserve_watch(&mut self, keys: &[Bytes]) -> Result<(), CommandError> {
+    /// Reserves the memory for one more watch, and counts its keys. It may have to keep them.
+    pub(crate) fn reserve_watch(
+        &mut self,
+        keys: &[Bytes],
+        keeps: bool,
+    ) -> Result<(), CommandError> {
         let hashes = (self.watched_keys.len() + keys.len()) * size_of::<u64>();
         // The list and the set grow by doubling.
         let bytes = 2 * ((self.watches.len() + 1) * size_of::<Watched>() + hashes);
-        self.watch_memory.try_resize(bytes)?;
+        let rows = if keeps { crate::budget::bytes_of(keys, 4 * size_of::<Bytes>()) } else { 0 };
+        self.watch_memory.try_resize(bytes + self.watched_row_bytes + rows)?;
+        self.watched_row_bytes += rows;
         for key in keys {
             self.watched_keys.insert(self.watched_keys.hasher().hash_one((self.database, key)));
         }

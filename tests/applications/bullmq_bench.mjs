@@ -7,7 +7,8 @@ import { Queue, Worker } from "bullmq";
 const CONCURRENCY = 50;
 const [port, jobs] = process.argv.slice(-2).map(Number);
 const connection = { host: "127.0.0.1", port };
-const queue = new Queue(randomUUID().slice(0, 8), { connection });
+const prefix = process.env.PREFIX;
+const queue = new Queue(randomUUID().slice(0, 8), { connection, prefix });
 await queue.waitUntilReady();
 
 /** @param {() => Promise<unknown>} work */
@@ -23,7 +24,7 @@ async function produce() {
 }
 await printRate(() => Promise.all(Array.from({ length: CONCURRENCY }, produce)));
 
-const options = { connection, concurrency: CONCURRENCY, autorun: false };
+const options = { connection, prefix, concurrency: CONCURRENCY, autorun: false };
 const worker = new Worker(queue.name, async ({ data }) => 2 * data.number, options);
 let completed = 0;
 const finished = new Promise((resolve, reject) => {

@@ -1,5 +1,7 @@
 """Django's cache and sessions: each number is a visitor, who must be remembered at the end."""
 
+import os
+
 import django
 from django.conf import settings
 from django.core.cache import cache
@@ -17,7 +19,7 @@ settings.configure(
     SESSION_ENGINE="django.contrib.sessions.backends.cache",
     CACHES={
         "default": {
-            "BACKEND": "django.core.cache.backends.redis.RedisCache",
+            "BACKEND": os.environ.get("BACKEND", "django.core.cache.backends.redis.RedisCache"),
             "LOCATION": f"{URL}/1",
         }
     },
@@ -35,6 +37,7 @@ def log_in(request: HttpRequest, number: int) -> HttpResponse:
 def log_out(request: HttpRequest) -> HttpResponse:
     number = request.session["user"]
     found = cache.get_many([f"name:{number}", f"visits:{number}"])
+    cache.delete_many(list(found))
     request.session.flush()
     return HttpResponse(f"{found[f'name:{number}']}, {found[f'visits:{number}']} visit")
 

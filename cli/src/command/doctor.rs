@@ -47,7 +47,8 @@ pub fn of(source: &Source) -> Findings {
     let lag = running.and_then(|it| super::archive_lag::of(it, source.read_at_ms));
     let findings = findings.chain(lag).chain(import_mode::of_catalog(catalog));
     let findings = findings.chain(super::changes::findings::of_server(source));
-    let findings = findings.chain(unreadable_files(source)).collect();
+    let locks = source.session.iter().flat_map(|it| super::locks::examine("the server", it));
+    let findings = findings.chain(locks).chain(unreadable_files(source)).collect();
     Findings::new(findings, &["Keys were not checked; run neoctl verify to check them."])
 }
 

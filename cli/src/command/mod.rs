@@ -20,6 +20,7 @@ mod import_mode;
 pub mod key_sizes;
 pub mod keys;
 pub mod live;
+mod locks;
 pub mod log_diff;
 pub mod maintenance;
 pub mod manual;

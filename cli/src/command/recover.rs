@@ -241,7 +241,7 @@ fn steps(regions: &[LostRegion], lost: &[u64]) -> Vec<String> {
     let first = format!(
         "If possible, start stores {lost} to avoid data loss. Otherwise, make sure that they \
          never run again. Acknowledged writes that were replicated only to those stores will be \
-         permanently lost."
+         permanently lost, and a transaction across Regions may keep only some of its writes."
     );
     let each = stores.iter().map(|store| {
         format!(

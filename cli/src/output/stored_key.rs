@@ -7,6 +7,7 @@ use neokv_encoding::family::Family;
 use neokv_encoding::journal::{Position, RowKey};
 use neokv_encoding::key::{ExpireKey, ScoreKey, SubkeyKey, UserKey};
 use neokv_encoding::slot::slot_of;
+use neokv_encoding::spanning;
 use neokv_inspect::key::Key;
 use serde::{Serialize, Serializer};
 
@@ -57,6 +58,11 @@ impl Serialize for StoredKey {
         {
             return three_ways(&self.bytes, &JournalKey::from(key), serializer);
         }
+        if self.family == Family::Expire
+            && let Ok(key) = spanning::RowKey::decode(&self.bytes)
+        {
+            return three_ways(&self.bytes, &TransactionKey::from(key), serializer);
+        }
         three_ways(&self.bytes, &Decoded::of(self.family, &self.bytes), serializer)
     }
 }
@@ -78,6 +84,27 @@ impl From<RowKey> for JournalKey {
             RowKey::Record(last @ Position { timestamp, lane, index }, piece) => {
                 let (timestamp, time) = (Number(timestamp), Timestamp(last.ms()));
                 JournalKey::Record { lane, timestamp, time, last_index: index, piece }
+            }
+        }
+    }
+}
+
+/// What the key of a lock, or of a transaction's record, says.
+#[derive(Serialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+enum TransactionKey {
+    Lock { slot: u16, namespace: u32, user_key: UserBytes },
+    TransactionRecord { slot: u16, transaction: String },
+}
+
+impl From<spanning::RowKey> for TransactionKey {
+    fn from(key: spanning::RowKey) -> TransactionKey {
+        match key {
+            spanning::RowKey::Lock(UserKey { slot, namespace, key }) => {
+                TransactionKey::Lock { slot, namespace, user_key: UserBytes(key) }
+            }
+            spanning::RowKey::Record(id) => {
+                TransactionKey::TransactionRecord { slot: id.home, transaction: id.to_string() }
             }
         }
     }

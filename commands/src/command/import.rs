@@ -188,9 +188,10 @@ fn importapply(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         match run_and_log(tx, database, command, words) {
             Ok(None) => {}
             Ok(Some(next)) => return Ok(declined(MORE, next)),
-            Err(error) if error.is_fault() || matches!(error, CommandError::LimitExceeded) => {
+            Err(error @ (CommandError::LimitExceeded | CommandError::Locked(_))) => {
                 return Err(error);
             }
+            Err(error) if error.is_fault() => return Err(error),
             Err(error) => {
                 return Err(CommandError::custom(format!(
                     "ERR '{}' failed: {error}",

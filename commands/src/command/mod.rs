@@ -41,6 +41,8 @@ pub mod server;
 pub mod set;
 pub mod set_algebra;
 pub mod sort;
+#[doc(hidden)]
+pub mod spanning;
 pub mod stream;
 pub mod string;
 pub mod table;

@@ -72,8 +72,12 @@ pub struct Index {
 const EMPTY: u16 = u16::MAX;
 
 /// Apply also knows the commands that only the server proposes. Clients' tables lack them.
-const INTERNAL: &[&[CommandSpec]] =
-    &[super::zset::index::SPECS, super::json::splice::SPECS, super::journal::SPECS];
+const INTERNAL: &[&[CommandSpec]] = &[
+    super::zset::index::SPECS,
+    super::json::splice::SPECS,
+    super::journal::SPECS,
+    super::spanning::SPECS,
+];
 
 static ROWS: LazyLock<Rows> = LazyLock::new(|| Rows::new(&[FOR_CLIENTS, INTERNAL].concat()));
 

@@ -40,6 +40,10 @@ impl<'a> Latest<'a> {
 }
 
 impl Read for Latest<'_> {
+    fn may_be_locked(&self, slot: u16) -> bool {
+        self.read.may_be_locked(slot)
+    }
+
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Slice<'_>>, EngineError> {
         let found = self.read.get(family, key);
         if matches!(&found, Ok(Some(value)) if value.was_missed()) {

@@ -22,6 +22,7 @@ mod clear;
 mod import;
 mod indexes;
 pub(super) mod purge;
+mod spanning;
 
 use std::sync::atomic::AtomicU64;
 

@@ -6,6 +6,7 @@
 //! * a record that has expired does not exist, whether or not the cleaner has removed it;
 //! * nor does an expired field of a hash, or a hash that has no others;
 //! * a record of another type than the command's is a WRONGTYPE error, never an absent key;
+//! * a locked key is an error, after which the request runs again;
 //! * a key without a record may still be a string in the older format.
 //!
 //! A `View` is small and copied freely. What it reads from is the caller's choice: the engine
@@ -13,6 +14,7 @@
 //! batch inside apply.
 
 mod expiry;
+mod locks;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -442,6 +444,10 @@ impl<'a> View<'a> {
 
     /// The row of a key's header, in the current or the older format, expired or not.
     pub(super) fn row(&self, user: &UserKey) -> Result<Option<HeaderRow<'a>>, CommandError> {
+        // First, so that a read without a snapshot sees what the last holder has written.
+        if self.source.read.may_be_locked(user.slot) {
+            self.check_lock(user)?;
+        }
         let record = user.metadata();
         if let Some(bytes) = self.source.read.get(Family::Metadata, &record)? {
             return Ok(Some(HeaderRow::Record(bytes)));

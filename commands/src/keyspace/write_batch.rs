@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::Effect;
 use neokv_encoding::key::UserKey;
 use neokv_engine::{Batch, KeyRange, Read};
 
@@ -78,6 +79,9 @@ pub trait WriteBatch: Read {
     /// Makes one unit of the effects of the entry's last commands.
     #[doc(hidden)]
     fn record_unit(&mut self, _commands: usize) {}
+    /// Records these effects in place of the command's own, and nothing more before `clock`.
+    #[doc(hidden)]
+    fn record_spanning(&mut self, _clock: u64, _effects: &[Effect]) {}
     /// The batch as something to read from.
     fn as_read(&self) -> &dyn Read;
 }

@@ -4,6 +4,8 @@
 //! Each of these gets the time, version and seed that apply will give it, so apply repeats exactly
 //! what the evaluation did. [`neokv_raftstore::Evaluator`] describes the protocol.
 
+mod spanning;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -36,6 +38,8 @@ pub struct Draft<'e> {
     slots: SlotRange,
     cursors: &'e CursorTable,
     rank_demand: Option<&'e dyn RankDemand>,
+    /// The rows that it reads in place of the store's.
+    foreign: Option<&'e dyn ForeignRows>,
     /// The commands of the entry.
     logged: Vec<LogCommand>,
     /// Their weight.
@@ -116,6 +120,7 @@ impl<'e> Draft<'e> {
             slots: cx.descriptor.slots,
             cursors,
             rank_demand: None,
+            foreign: None,
             logged: Vec::new(),
             logged_bytes: 0,
             positions: 0,
@@ -135,12 +140,6 @@ impl<'e> Draft<'e> {
     #[must_use]
     pub fn reporting(self, demand: &'e dyn RankDemand) -> Draft<'e> {
         Draft { rank_demand: Some(demand), ..self }
-    }
-
-    /// Makes it read these rows in place of the store's. Only before its first command.
-    #[doc(hidden)]
-    pub fn redirect(&mut self, rows: &'e dyn ForeignRows) {
-        self.scratch.overlay.redirect(rows);
     }
 
     /// The entry's time: milliseconds since the Unix epoch.
@@ -276,7 +275,15 @@ impl<'e> Draft<'e> {
     }
 
     /// Runs a data command whose keys are in the Region. One that fails leaves nothing behind.
+    #[inline]
     pub fn run(&mut self, statement: &Statement) -> CommandResult {
+        match self.foreign {
+            Some(rows) => self.run_foreign(rows, statement),
+            None => self.run_once(statement),
+        }
+    }
+
+    fn run_once(&mut self, statement: &Statement) -> CommandResult {
         let Statement { namespace, command, args } = statement;
         command.check_level(self.head.level)?;
         let handler = match command.handler {

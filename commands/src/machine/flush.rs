@@ -25,6 +25,7 @@ impl Draft<'_> {
     #[doc(hidden)]
     pub fn flush(&mut self, namespace: u32) -> Result<(), CommandError> {
         let view = self.view(namespace);
+        view.check_all_locks(&[namespace])?;
         match view.key_count()? {
             0 => return Ok(()),
             1..=MOST_KEYS => {}

@@ -36,6 +36,8 @@
 //! * **Misrouted commands** have no effect: those with a key whose slot the Region does not own as
 //!   of this entry, and those for the whole Region if its range has changed since they were
 //!   proposed. The server routes them again.
+//! * **A command that meets a lock** counts as misrouted, and ends the entry, so that the next
+//!   commands of its client do not overtake it.
 //! * **A failing command** leaves nothing behind: its writes are undone, and the error is its
 //!   reply. An entry that cannot be understood, or a store that cannot be read, stops the Region
 //!   instead: if each replica guessed, they would diverge.
@@ -49,6 +51,7 @@ mod flush;
 #[doc(hidden)]
 pub mod loads;
 mod purge;
+mod ranges;
 mod request;
 mod restore;
 mod scratch;
@@ -56,14 +59,13 @@ mod transaction;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_encoding::journal::{head_bounds, record_bounds};
-use neokv_encoding::key::{self, slot_bounds};
+use neokv_encoding::key;
 use neokv_encoding::proto::WriteCommand;
 use neokv_encoding::proto::write_command::Kind;
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_encoding::{hlc, level};
-use neokv_engine::{Batch, EngineError, KeyRange, RowKeys};
+use neokv_engine::{Batch, EngineError, KeyRange, Read, RowKeys};
 use neokv_raftstore::{
     ApplyContext, ApplyError, Outcome, RegionEvent, SplitMix64, Stamp, StateMachine,
 };
@@ -75,6 +77,8 @@ use self::decoded::{Decoded, Item};
 pub use self::draft::{Draft, Mark};
 #[doc(hidden)]
 pub use self::purge::{PurgeCounts, Purged};
+#[doc(hidden)]
+pub use self::ranges::{has_committed_record, key_ranges};
 use self::request::Head;
 pub use self::request::{ExpiredKey, LogCommand};
 pub use self::transaction::{Statement, TOO_LARGE, Transaction};
@@ -213,23 +217,23 @@ impl StateMachine for RedisMachine {
     }
 
     fn ranges(&self, descriptor: &Descriptor) -> Vec<(Family, KeyRange)> {
-        let journal = [head_bounds(descriptor.slots), record_bounds(descriptor.slots)];
-        let journal = journal.map(|(start, end)| (Family::Expire, KeyRange::new(start, end)));
-        key_ranges(descriptor.slots).into_iter().chain(journal).collect()
+        ranges::all(descriptor.slots)
     }
-}
 
-/// The ranges that hold the keys of these slots: those of a Region, without its journal.
-#[doc(hidden)]
-pub fn key_ranges(slots: SlotRange) -> Vec<(Family, KeyRange)> {
-    let (start, end) = slot_bounds(slots);
-    Family::DATA.map(|family| (family, KeyRange::new(start.clone(), end.clone()))).to_vec()
+    fn is_urgent(&self, request: &LogCommand) -> bool {
+        request.calls().any(|(_, words)| crate::command::spanning::frees_locks(words))
+    }
+
+    fn is_settled(&self, state: &dyn Read, slots: SlotRange) -> bool {
+        has_committed_record(state, slots).is_ok_and(|has_record| !has_record)
+    }
 }
 
 /// Where an entry is applied, and its recorder while the journal is on.
 type Target<'a, 'e> = (&'a mut ApplyContext<'e>, &'a mut Option<Box<Recorder>>);
 
 /// What a command has done.
+#[derive(PartialEq)]
 struct CommandEffect {
     outcome: Outcome<Reply>,
     /// Bytes of work that were undone, because they became too many.
@@ -237,6 +241,10 @@ struct CommandEffect {
 }
 
 impl CommandEffect {
+    /// Of a command that has met a lock. It counts as so much work that its entry ends.
+    const LOCKED: CommandEffect =
+        CommandEffect { outcome: Outcome::Misrouted, undone_bytes: u64::MAX };
+
     fn reply(reply: Reply) -> CommandEffect {
         CommandEffect { outcome: Outcome::Reply(reply), undone_bytes: 0 }
     }
@@ -290,14 +298,16 @@ impl EntryContext {
                 limit = entry_bytes.saturating_sub(recorder.metered());
             }
             if !keeps_replies {
+                assert!(effect != CommandEffect::LOCKED, "an evaluation missed a lock");
                 continue;
             }
             // Replies count like writes, and so does work that was undone.
             if let Outcome::Reply(reply) = &effect.outcome {
                 let answered = reply_bytes(reply);
                 cx.answered += answered;
-                spent = spent.saturating_add(answered).saturating_add(effect.undone_bytes);
+                spent = spent.saturating_add(answered);
             }
+            spent = spent.saturating_add(effect.undone_bytes);
             outcomes.push(effect.outcome);
         }
         Ok(outcomes)
@@ -400,6 +410,7 @@ impl EntryContext {
             Ok(reply) => Ok(CommandEffect::reply(reply)),
             // The store cannot be read or written: the Region stops.
             Err(error) if error.is_fault() => Err(fault(error)),
+            Err(CommandError::Locked(_)) => Ok(CommandEffect::LOCKED),
             // The command fails: its writes are undone, and the error is its reply.
             Err(error) => {
                 let exceeded = matches!(error, CommandError::LimitExceeded);

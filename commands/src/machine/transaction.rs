@@ -78,6 +78,7 @@ enum Run {
     /// The statement at this index failed after it had written.
     Failed(u64, Reply),
     TooLarge,
+    Locked,
 }
 
 impl EntryContext {
@@ -108,8 +109,11 @@ impl EntryContext {
             }
             cx.batch.rollback()?;
             recorder.iter_mut().for_each(|it| it.truncate(effects));
-            let Run::Failed(index, reply) = run else { break };
-            failed.insert(index, reply);
+            match run {
+                Run::Failed(index, reply) => failed.insert(index, reply),
+                Run::Locked => return Ok(CommandEffect::LOCKED),
+                _ => break,
+            };
         }
         let outcome = Outcome::Reply(Reply::error(TOO_LARGE));
         Ok(CommandEffect { outcome, undone_bytes: self.command_bytes })
@@ -139,6 +143,7 @@ impl EntryContext {
                 Ok(reply) => reply,
                 Err(error) if error.is_fault() => return Err(fault(error)),
                 Err(CommandError::LimitExceeded) => return Ok(Run::TooLarge),
+                Err(CommandError::Locked(_)) => return Ok(Run::Locked),
                 Err(error) => error.reply(),
             };
             if batch.needs_rerun {

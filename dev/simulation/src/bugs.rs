@@ -59,8 +59,8 @@ pub const BUGS: &[Bug] = &[
         seeds: (100, "append"),
         edits: &[[
             "commands/src/error.rs",
-            "matches!(self, LimitExceeded | OutOfRange | Unsupported(_) | CrossRegion(_))",
-            "matches!(self, LimitExceeded)",
+            "self.is_fault()",
+            "return matches!(self, LimitExceeded | Locked(_))",
         ]],
     },
     Bug {

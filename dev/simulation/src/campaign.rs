@@ -59,6 +59,7 @@ impl Runner {
             Mode::Full => None,
             Mode::Plain => Some("--plain".into()),
             Mode::Feed => Some("--feed".into()),
+            Mode::Spanning => Some("--spanning".into()),
         };
         [Some(format!("--seed={seed}")), stores, mode, steps, only].into_iter().flatten().collect()
     }
@@ -134,7 +135,8 @@ impl Runner {
 /// found.
 pub fn find_bugs(part: &str) -> io::Result<bool> {
     let mut found = Vec::new();
-    let all = BUGS.iter().chain(SPANNING_BUGS).map(|bug| (bug, Mode::Full));
+    let all = BUGS.iter().map(|bug| (bug, Mode::Full));
+    let all = all.chain(SPANNING_BUGS.iter().map(|bug| (bug, Mode::Spanning)));
     let all = all.chain(FEED_BUGS.iter().map(|bug| (bug, Mode::Feed)));
     for (bug, mode) in all.filter(|(bug, _)| bug.name.contains(part)) {
         let runner = Runner { bug: Some(bug.name), mode, ..Runner::default() };

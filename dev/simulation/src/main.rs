@@ -82,13 +82,16 @@
 //! | model | commands on large strings, lists, hashes, sets, sorted sets and streams reply as a model does |
 //! | cache | a changed key is invalidated within 5 s, or the connection ends |
 //! | flush | outside cluster mode, `FLUSHDB` removes what was written before it, and nothing else |
-//! | untagged | append without hash tags, outside cluster mode: reads span Regions, and race single writes |
+//! | untagged | append without hash tags, outside cluster mode: requests span Regions, and race single writes |
 //! | deposed | a store that is cut off serves no old value, to a command, a transaction or a script |
 //! | feed | consumers that crash and resume get every acknowledged write once, in whole units, or a justified `CHANGESLOST`; replayed, every kind of effect gives the same keys |
 //!
 //! Half of the seeds have the change journal on, and those of them without a plot also run `feed`.
 //! With `--feed` it is every seed's only workload, and meets `FLUSHALL`, `CONFIG SET` and plots of
 //! its own (`dev/simulation/src/scenario/journal.rs`).
+//!
+//! With `--spanning` each seed runs one of append, transfers, queues, leases, flush and feed
+//! without hash tags. Steps of transactions are delayed and lost, and no lock may remain.
 //!
 //! # Marked places
 //!
@@ -112,7 +115,7 @@
 //!
 //! A **seeded bug** takes one guard out of a copy of the sources. `dev/simulation/src/bugs.rs`
 //! lists them, each with the number of seeds within which it must be found. Those of the
-//! change feed are in `dev/simulation/src/feed_bugs.rs`, and those of reads across Regions in
+//! change feed are in `dev/simulation/src/feed_bugs.rs`, and those of requests across Regions in
 //! `dev/simulation/src/spanning_bugs.rs`.
 
 #[path = "../../../tests/src/async_client.rs"]
@@ -180,6 +183,9 @@ struct Options {
     /// Test only the change feed: every seed has its workload, and most follow one of its plots
     #[arg(long, conflicts_with_all = ["plain", "stores"])]
     feed: bool,
+    /// Test only requests across Regions: every seed has one workload without hash tags
+    #[arg(long, conflicts_with_all = ["plain", "feed", "stores"])]
+    spanning: bool,
     /// Run one seed. If it fails, find a small set of its faults that still does
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     seed: Option<u64>,
@@ -212,9 +218,10 @@ fn seeds(text: &str) -> Result<Range<u64>, String> {
 fn main() -> ExitCode {
     let options = Options::parse();
     let stores = options.stores.map(usize::from);
-    let mode = match (options.plain, options.feed) {
-        (true, _) => Mode::Plain,
-        (_, true) => Mode::Feed,
+    let mode = match options {
+        Options { plain: true, .. } => Mode::Plain,
+        Options { feed: true, .. } => Mode::Feed,
+        Options { spanning: true, .. } => Mode::Spanning,
         _ => Mode::Full,
     };
     let runner = Runner { stores, bug: None, has_steps: options.json, mode };

@@ -6,6 +6,7 @@
 mod data_path;
 mod journal;
 mod plots;
+mod spanning;
 
 use std::fmt;
 use std::ops::Range;
@@ -35,6 +36,8 @@ pub enum Mode {
     Plain,
     /// The change feed as the only workload, on a small cluster.
     Feed,
+    /// One workload without hash tags, on three stores.
+    Spanning,
 }
 
 /// A cluster and what happens to it.
@@ -130,6 +133,7 @@ impl Scenario {
     /// Draws a scenario.
     pub fn draw(seed: u64, stores: Option<usize>, mode: Mode) -> Scenario {
         let rng = &mut Rng::with_seed(seed);
+        let stores = stores.or((mode == Mode::Spanning).then_some(3));
         let count = stores.unwrap_or(pick(rng, [3, 3, 3, 4, 4, 4, 5, 5, 6, 9]));
         let replicas = pick(rng, [1, 2, 3, 3, 3, 3, 3, 3, 4, 5]).min(count);
         let zone = |store: usize| ['a', 'b', 'c'].get(store).copied();
@@ -185,6 +189,7 @@ impl Scenario {
             Mode::Full => scenario.draw_journal(rng),
             Mode::Plain => {}
             Mode::Feed => scenario.draw_feed(seed, rng),
+            Mode::Spanning => scenario.draw_spanning(seed, rng),
         }
         scenario.faults.sort_by_key(|fault| fault.during.start);
         scenario

@@ -23,7 +23,7 @@ use crate::clients::{REFUSALS, any_store, call, connect};
 use crate::clock;
 use crate::machine::CLIENT_PORT;
 use crate::network::address;
-use crate::scenario::{FAULTS, Scenario, host_name, pick};
+use crate::scenario::{FAULTS, Scenario, Workload, host_name, pick};
 
 /// Parts of the errors of a script or transaction that NeoKV has stopped and undone.
 const UNDONE: [&str; 2] = ["Script attempted to access", "time limit"];
@@ -142,6 +142,7 @@ pub struct Session {
     pub greeting: Vec<&'static str>,
     depth: usize,
     reads_followers: bool,
+    drops_tags: bool,
     stores: Range<usize>,
     connections: BTreeMap<usize, Connection<TcpStream>>,
     /// By slot: the store that has served it last.
@@ -161,6 +162,9 @@ impl Session {
             greeting: Vec::from_iter(reads_followers.then_some("READONLY")),
             depth: pick(&mut rng, [1, 1, 4]),
             reads_followers,
+            // The feed names the keys, so its writers mix tags instead.
+            drops_tags: scenario.data_path.spans
+                && scenario.data_path.workloads != [Workload::Feed],
             stores: scenario.stores(),
             connections: BTreeMap::new(),
             leaders: BTreeMap::new(),
@@ -240,16 +244,22 @@ impl Session {
     pub async fn continue_on(&mut self, host: usize, requests: &[Request]) -> Vec<Call> {
         let (called, mut replies) = (clock::now_ms(), Vec::new());
         let mut rest = Reply::Refused("no connection".into());
+        let mut requests = requests.to_vec();
+        for command in
+            requests.iter_mut().flat_map(|it| &mut it.commands).filter(|_| self.drops_tags)
+        {
+            *command = without_tags(command);
+        }
         if let Some(mut connection) = self.connections.remove(&host) {
             rest = Reply::Unknown;
-            let exchanged = exchange(&mut connection, requests, &mut replies);
+            let exchanged = exchange(&mut connection, &requests, &mut replies);
             if let Ok(Ok(())) = timeout(Duration::from_millis(self.timeout_ms), exchanged).await {
                 self.connections.insert(host, connection);
             }
         }
         replies.resize(requests.len(), (clock::now_ms(), rest));
         let call = |(request, (ended, reply))| Call { request, host, called, ended, reply };
-        requests.iter().cloned().zip(replies).map(call).inspect(count).collect()
+        requests.into_iter().zip(replies).map(call).inspect(count).collect()
     }
 
     /// Sends a request to this store, and follows no redirection.
@@ -265,6 +275,13 @@ impl Session {
     pub fn disconnect(&mut self, host: usize) {
         self.connections.remove(&host);
     }
+}
+
+/// A command without the braces of its hash tags. Those of Lua's tables stay.
+fn without_tags(command: &str) -> String {
+    let inner = command.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
+    let tags = inner.filter(|tag| tag.chars().all(char::is_alphanumeric));
+    tags.fold(command.into(), |text, tag| text.replace(&format!("{{{tag}}}"), tag))
 }
 
 /// Waits before a call is repeated, unless the cluster has had time enough.

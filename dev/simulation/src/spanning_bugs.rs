@@ -1,24 +1,300 @@
-//! The seeded bugs of reads across Regions.
+//! The seeded bugs of requests across Regions. They are looked for with `--spanning`.
 
 use crate::bugs::Bug;
 
-const COORDINATOR: &str = "redis/src/server/spanning/coordinator.rs";
+const TRANSACTION: &str = "redis/src/server/spanning/transaction.rs";
 const PARTICIPANT: &str = "redis/src/server/spanning/participant.rs";
+const STEPS: &str = "commands/src/command/spanning.rs";
+const RUN: &str = "redis/src/evaluate/run.rs";
+
+/// A participant returns rows whoever has locked them.
+const ANY_HOLDER: [&str; 3] = [PARTICIPANT, "lock.as_deref() == holder", "true"];
+
+const LISTS: (u64, &str) = (200, "untagged");
+const TRANSFERS: (u64, &str) = (200, "transfers");
+const LEASES: (u64, &str) = (200, "leases");
+const FEED: (u64, &str) = (200, "feed");
 
 pub const SPANNING_BUGS: &[Bug] = &[
     Bug {
         name: "spanning: a read is not validated",
-        seeds: (100, "untagged"),
-        edits: &[[COORDINATOR, "self.validate(&evaluated).await?", "()"]],
+        seeds: LISTS,
+        edits: &[["redis/src/server/spanning/read.rs", "self.validate(&evaluated).await?", "()"]],
     },
     Bug {
         name: "spanning: a write breaks no watch",
-        seeds: (100, "untagged"),
+        seeds: LISTS,
         edits: &[["engine/src/rows/mod.rs", "!watches.is_empty()", "false"]],
     },
     Bug {
         name: "spanning: only the first key is watched",
-        seeds: (100, "untagged"),
+        seeds: TRANSFERS,
         edits: &[[PARTICIPANT, "watch.keys.add(key)", "if index == 0 { watch.keys.add(key) }"]],
+    },
+    Bug {
+        name: "spanning: a read across Regions ignores locks",
+        seeds: TRANSFERS,
+        edits: &[
+            [
+                PARTICIPANT,
+                "waits::claim(context, &keys, deadline)",
+                "waits::claim(context, &[], deadline)",
+            ],
+            ANY_HOLDER,
+        ],
+    },
+    Bug {
+        name: "spanning: a deposed leader validates",
+        seeds: (400, "untagged, DeposedLeaders"),
+        edits: &[
+            [PARTICIPANT, "region.read_index(head.epoch).await", "region.read_applied(head.epoch)"],
+            [
+                PARTICIPANT,
+                "self.region.read_index(self.head.epoch).await",
+                "{ let epoch = self.head.epoch; self.region.read_applied(epoch) }",
+            ],
+        ],
+    },
+    Bug {
+        name: "spanning: a lock expires",
+        seeds: LISTS,
+        edits: &[[
+            TRANSACTION,
+            "abort(all, id).await?",
+            "release(all, id, keys.clone()).await?; abort(all, id).await?",
+        ]],
+    },
+    Bug {
+        name: "spanning: keys that are read are not locked",
+        seeds: LISTS,
+        edits: &[
+            [
+                TRANSACTION,
+                "taken.result.clock.is_some()",
+                "let it = &self.request.command; \
+                 let is_written = |key: &Bytes| has_script(it) \
+                     || it.calls().any(|(it, args)| it.is_write() && key.ends_with(&args[1])); \
+                 let read = keys.iter().filter(|key| !is_written(key)).cloned().collect(); \
+                 release(&self.participants, self.id, read).await?; \
+                 !taken.result.clock.is_none()",
+            ],
+            ANY_HOLDER,
+        ],
+    },
+    Bug {
+        name: "spanning: apply ignores locks",
+        seeds: LISTS,
+        edits: &[[
+            "commands/src/keyspace/view.rs",
+            "self.source.read.may_be_locked(user.slot)",
+            "false",
+        ]],
+    },
+    Bug {
+        name: "spanning: a read in one Region ignores locks",
+        seeds: LEASES,
+        edits: &[
+            ["commands/src/keyspace/latest.rs", "self.read.may_be_locked(slot)", "false"],
+            ["redis/src/server/execution/region_read.rs", "!waits::has_locks(context)", "true"],
+        ],
+    },
+    Bug {
+        name: "spanning: Lock ignores watches",
+        seeds: TRANSFERS,
+        edits: &[[TRANSACTION, "result.watched_until_ms?", "u64::MAX"]],
+    },
+    Bug {
+        name: "spanning: EXEC ignores locks of watched keys",
+        seeds: TRANSFERS,
+        edits: &[[RUN, "self.check_watched_locks(watches)?", "()"]],
+    },
+    Bug {
+        name: "spanning: Lock overtakes Begin",
+        seeds: LISTS,
+        edits: &[[
+            TRANSACTION,
+            "self.begin(&mut keys).await?",
+            "let others = keys.split_off(keys.len().min(1)); \
+             self.state = State::Pending; \
+             let mut records = self.lock(others).await?; \
+             self.state = State::New; \
+             records.extend(Self::begin(self, &mut keys).await?); \
+             records",
+        ]],
+    },
+    Bug {
+        name: "spanning: a lost Lock is sent again",
+        seeds: (400, "transfers"),
+        edits: &[[
+            TRANSACTION,
+            "to.take(call, bytes).await",
+            "match to.take(call.clone(), bytes).await { \
+                 Err(Failure::Unknown) => return Ok(None), \
+                 outcome => outcome, \
+             }",
+        ]],
+    },
+    Bug {
+        name: "spanning: rows come from any replica",
+        seeds: LISTS,
+        edits: &[[
+            TRANSACTION,
+            "leader.page(ReadRange { holder, ..call }).await",
+            "use neokv_engine::{Direction, KeyRange, Read}; \
+             let range = KeyRange::new(&*call.start, &*call.end); \
+             let mut page = RowPage::default(); \
+             let way = if call.is_reverse { Direction::Reverse } else { Direction::Forward }; \
+             let family = neokv_encoding::family::Family::Subkey; \
+             let mut rows = self.request.context.engine.cursor(family, range, way).unwrap(); \
+             while let Some((key, value)) = rows.next().unwrap() { \
+                 page.keys.push(key.to_vec().into()); \
+                 page.values.push(value.to_vec().into()); \
+             } \
+             Ok(RowPage { is_last: true, ..page })",
+        ]],
+    },
+    Bug {
+        name: "spanning: a stale replica answers Abort",
+        seeds: LISTS,
+        edits: &[[
+            TRANSACTION,
+            "all.at_home(id, &Step::Abort).await",
+            "let row = id.record_key(); \
+             let stored = all.context.engine.read_listed(&row).unwrap().is_some(); \
+             if !stored { return Ok(Decision::NoRecord); } \
+             all.at_home(id, &Step::Abort).await",
+        ]],
+    },
+    Bug {
+        name: "spanning: a stale replica answers Resolve",
+        seeds: LISTS,
+        edits: &[[
+            TRANSACTION,
+            "Step::Resolve(Writes { clock, changes }, journal_clock)",
+            "let mut changes: Vec<Change> = changes; \
+             changes.retain(|it| super::waits::holder(&all.context, &it.key).is_some()); \
+             Step::Resolve(Writes { changes, clock }, journal_clock)",
+        ]],
+    },
+    Bug {
+        name: "spanning: an aborted transaction commits",
+        seeds: LISTS,
+        edits: &[[STEPS, "!is_pending", "false"]],
+    },
+    Bug {
+        name: "spanning: a committed transaction is aborted",
+        seeds: LISTS,
+        edits: &[[STEPS, "is_committed(&found)", "false"]],
+    },
+    Bug {
+        name: "spanning: a locking read does not commit",
+        seeds: TRANSFERS,
+        edits: &[[
+            TRANSACTION,
+            "self.commit(commit).await?",
+            "if commit.writes().unwrap().changes.iter().any(|it| !it.rows.is_empty()) { \
+                 Self::commit(self, commit).await? \
+             }",
+        ]],
+    },
+    Bug {
+        name: "spanning: a forgotten commit runs again",
+        seeds: LISTS,
+        edits: &[[
+            TRANSACTION,
+            "abort(&self.participants, self.id).await",
+            "abort(&self.participants, self.id).await \
+                 .map(|it| if let Decision::NoRecord = it { Decision::Aborted } else { it })",
+        ]],
+    },
+    Bug {
+        name: "spanning: Resolve takes any lock",
+        seeds: LISTS,
+        edits: &[[
+            STEPS,
+            "tx.view().holder(&key)? == Some(id)",
+            "tx.view().holder(&key)?.is_some()",
+        ]],
+    },
+    Bug {
+        name: "spanning: Release takes any lock",
+        seeds: LISTS,
+        edits: &[[STEPS, "holder == id", "true"]],
+    },
+    Bug {
+        name: "spanning: Forget does not wait for moved keys",
+        seeds: (400, "untagged, Reshaping"),
+        edits: &[[
+            "redis/src/server/spanning/calls.rs",
+            "it.is_err()",
+            "matches!(it, Err(Failure::Unknown))",
+        ]],
+    },
+    Bug {
+        name: "spanning: holders are not wounded or swept",
+        seeds: (200, "LostCoordinators"),
+        edits: &[
+            ["redis/src/server/spanning/sweeper.rs", "is_running(&context, id).await", "true"],
+            [TRANSACTION, "self.id < *holder", "false"],
+        ],
+    },
+    Bug {
+        name: "spanning: Commit has no journal clock",
+        seeds: FEED,
+        edits: &[[STEPS, "journaled.clock", "0"]],
+    },
+    Bug {
+        name: "spanning: Resolve has no journal clock",
+        seeds: FEED,
+        edits: &[[
+            STEPS,
+            "tx.journal().0.record_spanning(journal_clock, &[])",
+            "tx.journal().0.record_spanning(0, &[])",
+        ]],
+    },
+    Bug {
+        name: "spanning: a purge ignores locks",
+        seeds: LEASES,
+        edits: &[[
+            "commands/src/keyspace/tx/purge.rs",
+            "self.view().holder(&user)?.is_some()",
+            "if let Some(id) = self.view().holder(&user)? { \
+                 self.unlock(&user); \
+                 let removed = self.purge_within(key, expire_ms, budget); \
+                 self.lock(&user, id); \
+                 return removed; \
+             } \
+             false",
+        ]],
+    },
+    Bug {
+        name: "spanning: Resolve obeys expiry",
+        seeds: LEASES,
+        edits: &[[
+            STEPS,
+            "tx.write_change(&key, change)?",
+            "let row = tx.view().read().get(Family::Metadata, &change.key)?.map(|it| it.to_vec()); \
+             let record = row.as_deref().map(neokv_encoding::metadata::KeyRecord::decode); \
+             let gone_ms = record.transpose()?.map_or(0, |it| it.deadlines().gone_ms()); \
+             if !(1..=tx.now_ms()).contains(&gone_ms) { Tx::write_change(tx, &key, change)? }",
+        ]],
+    },
+    Bug {
+        name: "spanning: a snapshot's locks are not listed",
+        seeds: (400, "purge above 100 entries"),
+        edits: &[["engine/src/transfer/ingest.rs", "self.index_locks()?", "()"]],
+    },
+    Bug {
+        name: "spanning: a flush ignores locks",
+        seeds: (200, "flush"),
+        edits: &[
+            ["commands/src/keyspace/tx/clear.rs", "self.view().check_all_locks(namespaces)?", "()"],
+            ["redis/src/server/spanning/waits.rs", "databases.owner(it) == owner", "false"],
+        ],
+    },
+    Bug {
+        name: "spanning: a pipeline passes its parked command",
+        seeds: LISTS,
+        edits: &[[RUN, "index < deferred_until", "false"]],
     },
 ];

@@ -56,7 +56,7 @@ fn a_region_is_repaired_after_recover() {
 }
 
 #[test]
-fn reads_across_regions_are_serializable_while_those_split_and_merge() {
+fn requests_across_regions_are_serializable_while_those_split_and_merge() {
     pass(31, "untagged");
 }
 

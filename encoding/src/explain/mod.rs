@@ -44,6 +44,7 @@ mod record;
 pub mod render;
 mod side;
 mod span;
+mod spanning;
 
 use record::{Format, record};
 
@@ -137,6 +138,7 @@ pub fn key(family: Family, bytes: &[u8]) -> Explained {
             checked(explained, score.map(|score| (score.slot, score.key)))
         }
         Family::Expire if crate::journal::is_row(bytes) => journal::key(bytes),
+        Family::Expire if crate::spanning::is_row(bytes) => spanning::key(bytes),
         Family::Expire => {
             let format =
                 Format { name: "expire key", why: "one key with a TTL, ordered by expiry time" };
@@ -223,6 +225,7 @@ pub fn value(family: Family, key: &[u8], value: &[u8]) -> Explained {
             }
             Err(error) => unknown_key(value, &error),
         },
+        Family::Expire if crate::spanning::is_row(key) => spanning::value(key, value),
         Family::Expire if let Ok(key) = crate::journal::RowKey::decode(key) => {
             journal::value(key, value)
         }

@@ -145,6 +145,13 @@ impl EffectWriter {
         self.word(op).word(key)
     }
 
+    /// Adds an effect that was encoded elsewhere.
+    #[doc(hidden)]
+    pub fn push(&mut self, effect: &Effect) {
+        self.starts.push(self.bytes.len());
+        self.bytes.extend_from_slice(effect.bytes());
+    }
+
     /// Adds an argument to the last effect.
     ///
     /// # Panics

@@ -38,7 +38,7 @@ pub use data::{
     ExpireKey, ScoreKey, ScoreRef, SubkeyFamilyRef, SubkeyKey, SubkeyRef, UserKey, put_metadata,
 };
 pub(crate) use data::{
-    read_expire, read_metadata, read_score, read_slot_stats, read_subkey_family,
+    read_expire, read_metadata, read_score, read_slot, read_slot_stats, read_subkey_family,
 };
 pub use system::{
     BEHIND, DefaultKey, IDENTITY, INGEST_PREFIX, RaftStateKind, RegionKind, decode_default,

@@ -78,6 +78,7 @@ use neokv_encoding::family::Family;
 use parking_lot::{Condvar, Mutex, RwLock};
 
 use crate::families;
+use crate::lock_index::LockIndex;
 use crate::range::{Direction, KeyRange};
 use crate::readers::{ReaderTicket, Readers};
 use crate::simulation;
@@ -170,6 +171,7 @@ pub(crate) struct RowTable {
     pub(crate) doorkeeper: Doorkeeper,
     /// Locked after `order`, and before any shard.
     pub(crate) watches: Arc<Mutex<Watches>>,
+    pub(crate) locks: Arc<LockIndex>,
     counts: Counts,
     pub(crate) fetch_cost: FetchCost,
     pub(crate) deadlines: Deadlines,
@@ -232,6 +234,7 @@ impl RowTable {
             triggered: Condvar::new(),
             ranges: Ranges::new(),
             watches: Arc::default(),
+            locks: Arc::default(),
             doorkeeper: Doorkeeper::new(bounds.rows.most),
             counts: Counts::default(),
             deadlines: Deadlines::default(),

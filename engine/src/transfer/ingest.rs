@@ -93,6 +93,7 @@ impl Engine {
         let waits = self.hurry();
         self.0.rows.forget(cleared);
         drop(waits);
+        self.index_locks()?;
         finish.delete(Family::Default, &mark);
         self.write_log(finish, Durability::Synced)
     }

@@ -79,6 +79,17 @@ impl Session {
         R::decode(answer.run).map_err(|why| self.garbled(&why))
     }
 
+    /// Asks about transactions across Regions. The server's crate defines both messages.
+    ///
+    /// # Errors
+    /// There is no answer, as from a release before format level 7.
+    #[doc(hidden)]
+    pub fn locks<R: Message + Default>(&self, request: &impl Message) -> Result<R, InspectError> {
+        let answer = self.ask(Kind::Journal(request.encode_to_vec().into()));
+        let answer = answer.map_err(|error| error.of("the locks", &self.place))?;
+        R::decode(answer.run).map_err(|why| self.garbled(&why))
+    }
+
     fn garbled(&self, why: &dyn std::error::Error) -> InspectError {
         ReadError::Server(why.to_string()).of("the change journal", &self.place)
     }

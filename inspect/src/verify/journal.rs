@@ -7,6 +7,8 @@ use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::{Effect, Head, Piece, Position, RowKey};
 use neokv_encoding::region::Descriptor;
+use neokv_encoding::slot::SlotRange;
+use neokv_encoding::spanning::lock_bounds;
 use neokv_engine::KeyRange;
 
 use crate::scan::{Problems, Report, scan};
@@ -14,11 +16,11 @@ use crate::source::Source;
 
 type Checked = Result<(), Box<dyn Error>>;
 
-/// Checks the rows of family `expire` beyond the slots, and returns how many there are.
+/// Checks the rows of the journal, and returns how many there are.
 pub(super) fn check(source: &Source, report: Report<'_>, problems: &mut Problems) -> u64 {
     let mut checker =
         Checker { source, problems, heads: BTreeMap::new(), ends: BTreeMap::new(), run: None };
-    let range = KeyRange::new(Head::key(0), Vec::new());
+    let range = KeyRange::new(Head::key(0), lock_bounds(SlotRange::ALL).0);
     let rows = scan(source, Family::Expire, range, report, |key, value| {
         if let Err(why) = checker.row(key, value) {
             checker.problems.unreadable(Family::Expire, key, &why);

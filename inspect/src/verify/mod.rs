@@ -13,6 +13,7 @@
 //! | expiries | each key that expires is in the index of the cleaner |
 //! | counts | each slot has as many keys as its count says |
 //! | the change journal | effects can be read; each lane has no gap, and ends as its head says |
+//! | locks and records of transactions | they can be read |
 //!
 //! Orphans and stale expiries are counted and are no problem: deleting leaves them behind on
 //! purpose. RocksDB compares the checksum of each block that is read.
@@ -20,6 +21,7 @@
 mod fields;
 mod journal;
 mod keys;
+mod locks;
 mod ranks;
 mod regions;
 
@@ -67,5 +69,6 @@ pub fn verify_and_count(source: &Source, report: Report<'_>) -> (Verified, u64) 
     let entries = regions::check_logs(source, report, &mut problems);
     let counted = keys::check(source, report, &mut problems);
     let rows = journal::check(source, report, &mut problems);
+    locks::check(source, report, &mut problems);
     (Verified { gaps: gaps(source), entries, problems: problems.sentences(), ..counted }, rows)
 }

@@ -58,7 +58,8 @@ impl<M: StateMachine> Inner<M> {
     pub(crate) fn unchanged_regions(&self, state: &dyn Read) -> Vec<u64> {
         let led = self.directory.all_living().into_iter().filter(|region| region.is_serving());
         let checks = led.filter_map(|region| {
-            let epoch = records::descriptor(state, region.id).ok()??.epoch;
+            let descriptor = records::descriptor(state, region.id).ok()?;
+            let epoch = descriptor.filter(|it| self.machine.is_settled(state, it.slots))?.epoch;
             let clock = records::applied(state, region.id).ok()??.clock;
             Some(async move {
                 region.read_index(epoch).await.ok()?;

@@ -144,7 +144,9 @@ impl<M: StateMachine> Proposer<M> {
         }
         // Two bounds on what waits: bytes in the whole store, commands in this Region.
         let busy = || ProposeError::Busy { region, waiting: quota.used() };
-        submission.share = Some(quota.take(submission.weight).ok_or_else(busy)?);
+        let is_urgent = || submission.commands.iter().all(|command| machine.is_urgent(command));
+        let excess = || is_urgent().then(|| quota.take_always(submission.weight));
+        submission.share = Some(quota.take(submission.weight).or_else(excess).ok_or_else(busy)?);
         let wake = {
             // Compared under the lock under which they change: whoever closes or stalls the queue
             // answers what is in it, and finds nothing that comes later.
@@ -161,7 +163,7 @@ impl<M: StateMachine> Proposer<M> {
             if queue.is_stalled() {
                 return Err(ProposeError::NoSpace);
             }
-            if !queue.has_room(submission.commands.len(), &self.limits) {
+            if !queue.has_room(submission.commands.len(), &self.limits) && !is_urgent() {
                 return Err(busy());
             }
             queue.push(submission);

@@ -37,6 +37,17 @@ impl<M: StateMachine> Region<M> {
         self.read_alone(epoch, self.begin_read())
     }
 
+    /// Permission to read what this leader has applied. It may have been deposed, so the rows
+    /// themselves must show that they are current.
+    #[doc(hidden)]
+    pub fn read_applied(&self, epoch: Epoch) -> Result<ReadPoint, ReadError> {
+        let start = self.begin_read();
+        match self.read_alone(epoch, start) {
+            Err(ReadError::NeedsQuorum { .. }) => self.point(epoch, start, start.now_ms),
+            settled => settled,
+        }
+    }
+
     /// What a read must note before leadership is confirmed.
     fn begin_read(&self) -> Start {
         Start { replaced: self.shape.replaced(), now_ms: self.read_ms() }

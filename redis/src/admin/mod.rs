@@ -47,6 +47,8 @@ pub struct Admin {
     pub(crate) keyspace: KeyspaceStats,
     pub(crate) readiness: Readiness,
     pub(crate) cross_region: refusals::Refusals,
+    /// Whether the node serves all slots: it is standalone, or a proxy.
+    pub(crate) serves_all: bool,
     /// Spanning reads that were answered, and their attempts that had to be repeated.
     pub(crate) spanning_reads: AtomicU64,
     pub(crate) spanning_conflicts: AtomicU64,

@@ -381,7 +381,7 @@ options! {
     initial_regions: u16 = "initial-regions", Raft,
         Count { min: 1, max: 16_384 }, "1", "initial-regions",
         "Number of Regions to create at the first start; ignored afterwards. With more than one, a \
-         write whose keys are in different Regions fails with CROSSSLOT.";
+         write whose keys are in different Regions takes three commits.";
     raft_log_bytes: u64 = "raft-log-bytes", Raft,
         Bytes { min: 0, max: 1024 * GIB }, "0", "raft-log-bytes",
         "Maximum total size of the Raft logs of all Regions. Above it, the oldest applied entries \

@@ -229,7 +229,7 @@ impl Interests {
 
     /// The first deadline of the watched keys, or `u64::MAX`. `None` if one of them has changed,
     /// or if the watches are not of this tenure.
-    pub(super) fn hold_until(
+    pub(crate) fn hold_until(
         &self,
         (region, tenure): (u64, Tenure),
         tokens: &[u64],
@@ -242,6 +242,15 @@ impl Interests {
         tokens.iter().try_fold(u64::MAX, |first_ms, token| {
             Some(first_ms.min(of.watches.get(*token)?.expire_ms.unwrap_or(u64::MAX)))
         })
+    }
+
+    /// The keys of those watches that still hold.
+    pub(super) fn watched_keys(&self, region: u64, tokens: &[u64]) -> Vec<UserKey> {
+        let regions = self.regions.lock();
+        let watches = tokens.iter().filter_map(|token| regions.get(&region)?.watches.get(*token));
+        watches
+            .flat_map(|it| it.keys.iter().map(|key| UserKey::new(it.namespace, key.clone())))
+            .collect()
     }
 
     /// Forgets the watches of a transaction that has run.

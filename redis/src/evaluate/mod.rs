@@ -15,6 +15,7 @@
 //! [`neokv_raftstore::Evaluator`] has the protocol, and [`Draft`](crate::machine::Draft) runs the
 //! commands.
 
+pub(crate) mod contention;
 mod events;
 mod fenced;
 mod interests;
@@ -29,6 +30,7 @@ mod run;
 mod script;
 mod serve;
 mod snapshot;
+mod spanning;
 pub(crate) mod touched;
 mod waiter;
 mod watches;
@@ -45,6 +47,7 @@ use neokv_resp::Reply;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
+use self::contention::Contention;
 use self::fenced::Fenced;
 pub use self::interests::Interests;
 use self::interests::tenure;
@@ -53,7 +56,8 @@ use self::read_watches::ReadWatches;
 use self::relays::Relays;
 pub(crate) use self::report::Report;
 use self::run::Run;
-pub(crate) use self::snapshot::{Evaluated, has_script, is_read_only};
+pub(crate) use self::snapshot::{has_script, is_read_only};
+pub(crate) use self::spanning::Evaluated;
 use self::touched::Touched;
 pub use self::waiter::{End, Waiter};
 use crate::budget::{Shares, Slots};
@@ -88,11 +92,12 @@ pub struct RedisEvaluator {
     /// For transactions and JSON writes. Each may use as much memory as an entry in apply.
     transactions: Slots,
     index_queue: IndexQueue,
-    /// For scripts on snapshots. They leave the memory of one script to those that write.
+    /// For scripts on snapshots or across Regions. They leave the memory of one to the leaders.
     pub(crate) read_only_scripts: Semaphore,
-    /// For spanning reads without a script. Their threads mostly wait for other stores.
+    /// For spanning requests without a script. Their threads mostly wait for other stores.
     pub(crate) spanning_reads: Semaphore,
     read_watches: ReadWatches,
+    pub(crate) contention: Contention,
     pub(crate) touched: Touched,
     pub(crate) relays: Relays,
     /// The node, for INFO in scripts. It is set when the node begins to serve.
@@ -138,6 +143,7 @@ impl RedisEvaluator {
             read_only_scripts: Semaphore::new((slot_count(shares) - 1).max(1)),
             spanning_reads: Semaphore::new(shares.blocking_reads.clamp(1, Semaphore::MAX_PERMITS)),
             read_watches: ReadWatches::default(),
+            contention: Contention::default(),
             touched: Touched::default(),
             relays: Relays::default(),
         }
@@ -172,7 +178,8 @@ impl RedisEvaluator {
         Registered { evaluator: self, waiter }
     }
 
-    fn next_id(&self) -> u64 {
+    /// A number that no earlier call has returned, in this run or probably in any other.
+    pub(crate) fn next_id(&self) -> u64 {
         self.last_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 }
@@ -201,7 +208,8 @@ impl Evaluator<RedisMachine> for RedisEvaluator {
             return false;
         }
         let tenants = self.services.tenants();
-        commands.iter().any(LogCommand::needs_evaluation)
+        commands.iter().any(|it| it.needs_evaluation() || spanning::is_step(it))
+            || self.contention.concerns(commands)
             || tenants.has_quotas() && commands.iter().any(|it| quota::needs_meter(tenants, it))
             || self.services.notifies()
             || self.interests.concern(region, commands)

@@ -64,7 +64,8 @@ impl Run<'_> {
             start_slot: slots.start.into(),
             end_slot: slots.end.into(),
             start_version,
-            end_version: self.draft.next_version(),
+            // Across Regions, the writes of others may have the same versions.
+            end_version: if self.is_spanning { start_version } else { self.draft.next_version() },
         };
         Ok(Reply::Array(vec![reply, Reply::Bulk(report.encode_to_vec().into())]))
     }

@@ -19,7 +19,7 @@ use super::interests::{Tenure, tenure};
 use super::waiter::{End, Waiter};
 use super::watches::Watch;
 use crate::command::declare::keys::keys;
-use crate::command::declare::{Role, Scope};
+use crate::command::declare::{Flag, Role, Scope};
 use crate::command::table::Declared;
 use crate::command::{CommandResult, Handler, args, pubsub, scan};
 use crate::error::CommandError;
@@ -54,7 +54,21 @@ pub(super) struct Run<'e> {
     pub(super) aborted: Option<Reply>,
     /// The keys that the current request has read, if its client wants to know.
     pub(super) read_keys: Option<BTreeSet<Bytes>>,
-    fenced: Fenced<'e>,
+    pub(super) fenced: Fenced<'e>,
+    /// Whether a request that needs other Regions goes back to its client's store.
+    pub(super) may_span: bool,
+    /// Set once the current request is known to have no result here and now.
+    pub(super) deferral: Option<Deferral>,
+    /// Whether a spanning request has run a command that a nearly full disk refuses.
+    pub(super) needs_space: bool,
+}
+
+/// Why a request is undone as a whole, and runs again.
+pub(super) enum Deferral {
+    /// The key with this row in `metadata` is locked.
+    Locked(Bytes),
+    /// It needs the Region of this slot.
+    Elsewhere(u16),
 }
 
 /// What happens outside the data if the entry takes effect.
@@ -94,6 +108,9 @@ impl<'e> Run<'e> {
             is_spanning: false,
             aborted: None,
             read_keys: None,
+            may_span: evaluator.services.may_span(),
+            deferral: None,
+            needs_space: false,
             fenced: Fenced::now(&evaluator.services),
         }
     }
@@ -117,7 +134,8 @@ impl<'e> Run<'e> {
     /// Runs requests in order, until the entry is full or its time is over.
     pub(super) fn requests(&mut self, commands: &[LogCommand]) -> Vec<Outcome<Reply>> {
         let (began, mut outcomes) = (Instant::now(), Vec::with_capacity(commands.len()));
-        let start = self.draft.mark();
+        self.adopt_clocks(commands);
+        let (start, mut deferred_until) = (self.draft.mark(), 0);
         for (index, command) in commands.iter().enumerate() {
             if !outcomes.is_empty() && (self.draft.is_full() || began.elapsed() >= TIME_SLICE) {
                 break;
@@ -125,7 +143,8 @@ impl<'e> Run<'e> {
             self.aborted = None;
             let mut keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
             let slots = self.cx.descriptor.slots;
-            if slots != SlotRange::ALL && !keys.all(|key| slots.contains(slot_of(key))) {
+            let is_here = slots == SlotRange::ALL || keys.all(|key| slots.contains(slot_of(key)));
+            if !is_here || index < deferred_until {
                 outcomes.push(Outcome::Misrouted);
                 continue;
             }
@@ -144,6 +163,19 @@ impl<'e> Run<'e> {
                 Some(Requester { report_keys: true, .. }) => self.reported(command),
                 _ => self.request(command),
             };
+            if let Err(CommandError::Locked(key)) = &result {
+                self.deferral = Some(Deferral::Locked(key.clone()));
+            }
+            if let Some(why) = self.deferral.take() {
+                outcomes.push(self.defer(command, why, before));
+                // The next commands of its client must not overtake it.
+                deferred_until = self.requesters.submission_end(index);
+                continue;
+            }
+            // A run on a snapshot may be repeated, so its caller does this.
+            if let (LogCommand::Transaction(it), true) = (command, self.holds_writes) {
+                self.evaluator.interests.use_up(self.region(), &it.watches);
+            }
             let reply = result.unwrap_or_else(|error| {
                 self.rollback(before);
                 failure(&error)
@@ -183,6 +215,7 @@ impl<'e> Run<'e> {
                 let statement = Statement { namespace: *namespace, command, args: args.clone() };
                 match command.handler {
                     Handler::Evaluated => Ok(self.script(&statement, true)),
+                    _ if command.is_step() => self.step(&statement),
                     _ => self.command(&statement),
                 }
             }
@@ -232,13 +265,22 @@ impl<'e> Run<'e> {
         let (tenants, is_write) = (self.evaluator.services.tenants(), statement.command.is_write());
         let _again = is_write.then(|| tenants.meter(statement.namespace));
         if statement.command.is_alone() {
-            return self.flush(statement);
+            return self.flush(statement).inspect_err(|error| self.note_obstacle(error));
+        }
+        if !is_write
+            && matches!(statement.command.scope, Some(Scope::EveryRegion(_) | Scope::Slot(_)))
+        {
+            // A scan would miss the keys that have committed and are not yet written.
+            let unlocked =
+                self.draft.view(statement.namespace).check_all_locks(&[statement.namespace]);
+            unlocked.inspect_err(|error| self.note_obstacle(error))?;
         }
         self.note_read(statement);
         let result = self.run_and_notify(statement);
         simulation::stall(Place::Command);
-        if let Err(CommandError::CrossRegion(_)) = result {
-            self.evaluator.services.count_cross_region();
+        match &result {
+            Ok(_) => self.needs_space |= self.is_spanning && statement.command.has(Flag::DenyOom),
+            Err(error) => self.note_obstacle(error),
         }
         if let expired_ms @ 1.. = self.draft.expired_ms() {
             let Statement { namespace, command, args } = statement;
@@ -284,12 +326,10 @@ impl<'e> Run<'e> {
         let until_ms = interests.hold_until((self.region(), self.tenure()), watches);
         // A view notes the deadline, so that a read which overtakes it also breaks the watch.
         let holds = until_ms.is_some_and(|ms| !self.draft.view(OPEN_NAMESPACE).is_expired(ms));
-        // A run on a snapshot may be repeated, so its caller does this.
-        if self.holds_writes {
-            interests.use_up(self.region(), watches);
-        }
         if !holds {
             return Ok(Reply::NilArray);
+        } else if !watches.is_empty() {
+            self.check_watched_locks(watches)?;
         }
         if statements.iter().any(|it| self.fenced.refuses(it)) {
             let text = format!("EXECABORT Transaction discarded because of: {REFUSAL}");
@@ -317,6 +357,7 @@ impl<'e> Run<'e> {
             };
             self.draft.release(start, before);
             let reply = match result {
+                _ if self.deferral.is_some() => return Ok(Reply::Nil),
                 Ok(reply) => reply,
                 Err(CommandError::LimitExceeded) => return Err(CommandError::custom(TOO_LARGE)),
                 Err(error) if error.is_fault() => return Err(error),
@@ -365,7 +406,7 @@ impl<'e> Run<'e> {
 
 /// The reply for a failed request. A fault of the store is also told to the operator.
 pub(super) fn failure(error: &CommandError) -> Reply {
-    // That one interrupts a spanning read, which starts again.
+    // That one interrupts a spanning request, which starts again.
     if error.is_fault() && !matches!(error, CommandError::Engine(EngineError::BudgetExceeded)) {
         tracing::error!(%error, "failed to evaluate a command");
     }
@@ -373,7 +414,7 @@ pub(super) fn failure(error: &CommandError) -> Reply {
 }
 
 impl Effects {
-    fn settle(mut self, has_effect: bool) {
+    pub(super) fn settle(mut self, has_effect: bool) {
         for (message, is_local) in self.messages.drain(..).filter(|_| has_effect) {
             if is_local {
                 self.services.deliver(&message);

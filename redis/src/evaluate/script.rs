@@ -249,10 +249,10 @@ impl Calls<'_, '_> {
     fn check_keys(&mut self, command: &Command, args: &Args) -> Result<(), CommandError> {
         for slot in keys(command.keys, args).map(|key| slot_of(key)) {
             let is_here = self.run.cx.descriptor.slots.contains(slot);
-            if !is_here && self.slot.is_none() && self.may_move {
+            if !is_here && self.slot.is_none() && self.may_move && !self.run.may_span {
                 self.aborted = Some(Reroute(slot).reply());
             } else if !is_here {
-                self.run.evaluator.services.count_cross_region();
+                self.run.needs_slot(slot);
             }
             if self.run.evaluator.services.cluster_mode && self.slot.is_some_and(|it| it != slot) {
                 return Err(CommandError::CrossRegion(OTHER_SLOT.into()));

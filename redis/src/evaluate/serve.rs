@@ -160,7 +160,12 @@ impl Run<'_> {
                 return Outcome::Starved;
             }
             self.draft.hold(&reply);
-            if waiter.takes { End::Served(reply) } else { End::Ready }
+            match self.deferral.take() {
+                // One of its keys is locked. It keeps its place when it is submitted again.
+                Some(_) => End::Retry,
+                None if waiter.takes => End::Served(reply),
+                None => End::Ready,
+            }
         };
         state.phase = Phase::Claimed;
         self.evaluator.interests.unpark(self.region(), waiter, &state.args);

@@ -3,9 +3,8 @@
 
 use std::sync::Arc;
 
-use neokv_encoding::region::{Descriptor, RegionState};
-use neokv_encoding::slot::SlotRange;
-use neokv_engine::{Engine, ForeignRows, Unapplied};
+use neokv_encoding::region::Descriptor;
+use neokv_engine::{Engine, Unapplied};
 use neokv_raftstore::Attachments;
 use neokv_raftstore::{EvaluationContext, Outcome, ReadError, ReadPoint, Region, Stamp};
 use neokv_resp::Reply;
@@ -49,16 +48,13 @@ fn is_read_only_script(command: &Command, args: &Args) -> bool {
         && (command.has(Flag::ReadOnly) || has_flag())
 }
 
-/// The result of a spanning read, before it is validated.
-pub(crate) struct Evaluated {
-    pub(crate) reply: Reply,
-    /// The latest deadline that it has taken for passed, and the earliest that it has not.
-    pub(crate) expired_ms: u64,
-    pub(crate) live_until_ms: u64,
-}
-
 impl RedisEvaluator {
-    fn read_context(&self, engine: &Engine, of: Arc<Descriptor>, term: u64) -> EvaluationContext {
+    pub(super) fn read_context(
+        &self,
+        engine: &Engine,
+        of: Arc<Descriptor>,
+        term: u64,
+    ) -> EvaluationContext {
         EvaluationContext {
             engine: engine.clone(),
             descriptor: of,
@@ -67,31 +63,6 @@ impl RedisEvaluator {
             stamp: Stamp { hlc: 0, seed: identity::random() },
             level: self.services.level.get(),
         }
-    }
-
-    /// Runs a read-only request on the rows of several Regions, at a time. It may block.
-    pub(crate) fn read_spanning(
-        &self,
-        engine: &Engine,
-        (rows, now_ms): (&dyn ForeignRows, u64),
-        request: &LogCommand,
-        requesters: &Attachments,
-    ) -> Option<Evaluated> {
-        // To its commands the keyspace is one Region, with an ID that no real one has.
-        let (id, epoch, peers) = Default::default();
-        let all =
-            Descriptor { id, epoch, peers, slots: SlotRange::ALL, state: RegionState::Normal };
-        let cx = self.read_context(engine, Arc::new(all), 0);
-        let mut run = Run::new(self, &cx, Unapplied::default(), requesters);
-        (run.holds_writes, run.is_spanning) = (false, true);
-        run.draft.redirect(rows);
-        run.draft.advance_to(now_ms);
-        let Outcome::Reply(reply) = run.requests(std::slice::from_ref(request)).pop()? else {
-            return None;
-        };
-        let (expired_ms, live_until_ms) = (run.draft.expired_ms(), run.draft.seen_live_until_ms());
-        assert!(run.draft.finish().is_none(), "a spanning read has written");
-        Some(Evaluated { reply, expired_ms, live_until_ms })
     }
 
     /// Runs the first of these read-only requests on one snapshot. It may block. Returns their

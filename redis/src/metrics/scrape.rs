@@ -40,6 +40,28 @@ const SPANNING_METRICS: &[Metric<Context>] = &[
         read: Read::Counter(|it| it.services.admin.spanning_conflicts.load(Ordering::Relaxed)),
     },
     Metric {
+        name: "neokv_spanning_commits_total",
+        help: "Transactions across Regions that this server has coordinated and committed.",
+        read: Read::Counter(|it| it.evaluator.contention.committed.load(Ordering::Relaxed)),
+    },
+    Metric {
+        name: "neokv_spanning_aborts_total",
+        help: "Attempts of such transactions that took locks and did not commit.",
+        read: Read::Counter(|it| it.evaluator.contention.aborted.load(Ordering::Relaxed)),
+    },
+    Metric {
+        name: "neokv_spanning_waits_total",
+        help: "Waits on this server for a key that a transaction across Regions has.",
+        read: Read::Counter(|it| it.evaluator.contention.waits.load(Ordering::Relaxed)),
+    },
+    Metric {
+        name: "neokv_spanning_lock_age_seconds",
+        help: "Age of the oldest lock or record in the Regions that this server leads.",
+        read: Read::Gauge(|it| {
+            it.evaluator.contention.oldest_ms.load(Ordering::Relaxed) as f64 / 1e3
+        }),
+    },
+    Metric {
         name: "neokv_spanning_watches",
         help: "Watches that reads across Regions hold on this server, one per read and Region.",
         read: Read::WholeGauge(|it| it.evaluator.read_watch_count() as u64),

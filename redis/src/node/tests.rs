@@ -148,12 +148,11 @@ async fn a_scan_goes_through_all_regions_once() {
 }
 
 #[tokio::test]
-async fn keys_of_one_write_must_be_in_one_region() {
-    let mut server = Fixture::start(&[]).await;
+async fn below_level_7_keys_of_one_write_must_be_in_one_region() {
+    let mut server = Fixture::start(&["--format-level=6"]).await;
     let crossing = "CROSSSLOT Keys in request don't hash to the same slot";
     let [first, second, _] = KEYS;
     assert_eq!(server.text(&format!("MSET {first} 1 {second} 2")).await, crossing);
-    assert_eq!(server.text(&format!("EXISTS {first} {second}")).await, "0");
     assert_eq!(server.text("DBSIZE").await, "0", "nothing of a refused command takes effect");
     assert_eq!(server.text("MSET {a}1 1 {a}2 2").await, "OK");
     // Two keys with different slots of one Region: allowed, unless the server speaks as a cluster

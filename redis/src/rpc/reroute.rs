@@ -1,8 +1,8 @@
-//! The outcome of a script without keys that touches a key of another Region.
+//! The outcome of a script that touches an undeclared key of another Region.
 
 use neokv_resp::Reply;
 
-/// The script has had no effect, and must run in the Region of this slot.
+/// The script has had no effect, and needs the Region of this slot.
 ///
 /// An evaluation yields only replies, so this one is a push frame, which no script can return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -116,10 +116,7 @@ impl Context {
             source;
         let config = &settings.config;
         let names = || table::all().map(|command| command.name);
-        let schema = Schema::new(match config.requirepass_file {
-            Some(_) => Password::from_line(&config.requirepass),
-            None => Password::new(&config.requirepass),
-        });
+        let schema = Schema::new(password(config));
         let available = memory_limit();
         let bounds = store.machine().bounds();
         let limits = ServerLimits::within(&settings, available, bounds);
@@ -128,6 +125,7 @@ impl Context {
         let tenants = Tenants::new(Arc::clone(&schema.quotas), schema.databases(), &shares);
         let (known, ways) = (Arc::downgrade(&topology), Arc::clone(&transport));
         let tracking = Tracking::new(store.changes(), schema.databases(), shares.tracking);
+        let serves_all = proxy || store.config().stands_alone;
         let services = Arc::new(Services {
             databases: schema.databases(),
             level: store.config().level.clone(),
@@ -135,7 +133,7 @@ impl Context {
             peers: Peers::with_shares(store.config(), known, ways, &shares),
             scripts: Scripts::of_tenants(&shares, Arc::new(tenants)),
             pubsub: Arc::new(PubSub::new(&shares)),
-            admin: Admin { tracking, ..Admin::new(&shares) },
+            admin: Admin { tracking, serves_all, ..Admin::new(&shares) },
             ..Services::default()
         });
         // Loading the options has checked the letters.
@@ -155,6 +153,7 @@ impl Context {
             &shares,
             2 * store.config().apply_threads.max(1),
         ));
+        evaluator.contention.locks.get_or_init(|| Arc::clone(engine.locks()));
         store.set_evaluator(Arc::clone(&evaluator) as _);
         Context {
             services,
@@ -246,6 +245,13 @@ impl Context {
             let less = before - after;
             self.buffered.fetch_sub(less, Ordering::Relaxed) - less
         }
+    }
+}
+
+fn password(config: &Config) -> Option<Password> {
+    match config.requirepass_file {
+        Some(_) => Password::from_line(&config.requirepass),
+        None => Password::new(&config.requirepass),
     }
 }
 

@@ -114,6 +114,7 @@ impl Traffic for Context {
 
     fn journal(&self, request: &[u8]) -> Option<Vec<u8>> {
         super::execution::cutover::answer(self, request)
+            .or_else(|| super::spanning::tools::answer(self, request))
             .or_else(|| super::feed::tools::answer(self, request))
     }
 

@@ -49,7 +49,7 @@
 //! | [`execution`] | running it: reads, writes, transactions, waiting for data |
 //! | [`pipeline`], [`exchange`] | takes a connection's commands through these stages, in order |
 //! | [`request`], [`responder`] | what a stage is given, and how its outcome is answered |
-//! | [`spanning`] | reads whose keys are in several Regions |
+//! | [`spanning`] | requests whose keys are in several Regions |
 //! | [`tracking`] | client-side caching: what a connection reads, and its invalidations |
 //! | [`feed`] | the change feed, and the upkeep of its journal |
 //! | [`remote`] | running a command on the store that leads the Region |
@@ -68,7 +68,7 @@ pub mod report;
 mod request;
 mod responder;
 pub mod routing;
-mod spanning;
+pub(crate) mod spanning;
 #[cfg(test)]
 mod tests;
 pub(crate) mod tracking;
@@ -82,4 +82,6 @@ pub use self::context::{Context, ContextSource, ServerLimits};
 pub use self::execution::{cutover, restore};
 pub use self::execution::{reads, writes};
 pub use self::routing::destination;
+#[doc(hidden)]
+pub use self::spanning::tools as locks;
 pub use crate::compat::server::*;

@@ -7,6 +7,7 @@ mod blocking;
 mod cluster;
 mod feed;
 mod fields;
+mod locks;
 mod nested;
 mod newer;
 mod observed;

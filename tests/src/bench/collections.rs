@@ -187,7 +187,7 @@ fn bullmq(
     for _ in 0..size.rounds {
         for (column, slot) in servers.iter_mut().enumerate() {
             let Some(server) = *slot else { continue };
-            match run_bullmq(server, scaled(JOBS, size.scale).max(1)) {
+            match run_bullmq(server, scaled(JOBS, size.scale).max(1), "bull") {
                 Ok(rates) => {
                     let cells = rows.iter_mut().filter_map(|row| row.rates.get_mut(column));
                     cells.zip(rates).for_each(|(cell, rate)| cell.push(rate));
@@ -203,7 +203,8 @@ fn bullmq(
     Ok(rows)
 }
 
-fn run_bullmq(server: &Server, jobs: u32) -> io::Result<Vec<f64>> {
+/// The rates at which jobs are added and processed.
+pub(super) fn run_bullmq(server: &Server, jobs: u32, prefix: &str) -> io::Result<Vec<f64>> {
     let home = std::env::var_os("HOME").unwrap_or_default();
     let mut node = Command::new("node");
     node.current_dir(Path::new(&home).join(".cache/neokv/clients/node"));
@@ -212,7 +213,8 @@ fn run_bullmq(server: &Server, jobs: u32) -> io::Result<Vec<f64>> {
         "--eval",
         include_str!("../../applications/bullmq_bench.mjs"),
     ]);
-    let output = node.args([server.port().to_string(), jobs.to_string()]).output();
+    let output =
+        node.env("PREFIX", prefix).args([server.port().to_string(), jobs.to_string()]).output();
     let output = output
         .map_err(|it| io::Error::other(format!("failed to run node: {it}; run `make setup`")))?;
     if !output.status.success() {

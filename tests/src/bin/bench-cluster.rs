@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use neokv_tests::bench::arguments::{counts, names, positive, scale, time, value};
 use neokv_tests::bench::cluster::elastic::MEASURES;
-use neokv_tests::bench::cluster::{Plan, TESTS, measure};
+use neokv_tests::bench::cluster::{Plan, TESTS, measure, spanning};
 use neokv_tests::cluster::relay::parse_rtt;
 use neokv_tests::process::prefer_programs_in;
 
@@ -64,11 +64,15 @@ fn options() -> Result<Options, String> {
 
 /// What `--only` takes.
 fn tests() -> Vec<&'static str> {
-    TESTS.iter().map(|test| test.name).chain(MEASURES.iter().map(|(name, _)| *name)).collect()
+    let measures = MEASURES.iter().map(|(name, _)| *name);
+    TESTS.iter().map(|test| test.name).chain([spanning::NAME]).chain(measures).collect()
 }
 
 fn run(Options { plan, scale }: &Options) -> std::io::Result<()> {
     measure(plan, |line| println!("{line}"))?;
+    if plan.tests.contains(&spanning::NAME) {
+        spanning::measure(plan, |line| println!("{line}"))?;
+    }
     let stores: Vec<&str> = plan.stores.iter().map(String::as_str).collect();
     for (_, measure) in MEASURES.iter().filter(|(name, _)| plan.tests.contains(name)) {
         measure(&stores, *scale)?.iter().for_each(|it| println!("{}", it.line()));

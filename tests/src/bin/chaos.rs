@@ -8,6 +8,8 @@
 //!
 //! Without names all faults come, in an order that the seed decides. With `--minutes 0` each comes
 //! once. It can be interrupted at any time, and leaves nothing but the folder.
+//!
+//! Without store options, odd seeds run proxies outside cluster mode. Their bank spans Regions.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -64,6 +66,9 @@ fn task() -> Option<Task> {
     }
     if plan.keep.as_os_str().is_empty() {
         plan.keep = std::env::temp_dir().join(format!("neokv-chaos-{}", plan.seed));
+    }
+    if plan.stores.is_empty() && plan.seed % 2 == 1 {
+        plan.stores = vec!["--proxy".into(), "--cluster-mode=no".into()];
     }
     if plan.faults.is_empty() {
         plan.faults = possible();

@@ -1,9 +1,9 @@
 //! `make oracle`: the differential test for as many commands as wanted. `oracle [--commands N]
-//! [--seed S] [--keep-going] [--only-valkey]`
+//! [--seed S] [--regions N] [--keep-going] [--only-valkey]`
 //!
 //! Each seed runs against Redis and then against Valkey, so each of them gets N commands. Every
 //! tenth seed is followed by a short run whose pipelines have replies that the sockets do not take
-//! at once.
+//! at once. With several Regions, half of the commands on one key are made to span them.
 
 use std::process::ExitCode;
 
@@ -17,7 +17,7 @@ const CROWDED: u64 = 5_000;
 
 fn main() -> ExitCode {
     let (mut commands, mut seed, mut keep_going) = (2_000_000, 1, false);
-    let mut only_valkey = false;
+    let (mut only_valkey, mut regions) = (false, 1);
     let mut args = std::env::args().skip(1);
     while let Some(arg) = args.next() {
         let number = match arg.as_str() {
@@ -34,13 +34,17 @@ fn main() -> ExitCode {
         match (arg.as_str(), number) {
             ("--commands", Some(number)) => commands = number,
             ("--seed", Some(number)) => seed = number,
+            ("--regions", Some(number)) => regions = number,
             _ => {
-                eprintln!("usage: oracle [--commands N] [--seed S] [--keep-going] [--only-valkey]");
+                eprintln!(
+                    "usage: oracle [--commands N] [--seed S] [--regions N] [--keep-going] \
+                     [--only-valkey]"
+                );
                 return ExitCode::from(2);
             }
         }
     }
-    match run(commands, seed, keep_going, only_valkey) {
+    match run(commands, seed, regions, keep_going, only_valkey) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -53,10 +57,11 @@ fn main() -> ExitCode {
 fn run(
     commands: u64,
     first_seed: u64,
+    regions: u64,
     keep_going: bool,
     only_valkey: bool,
 ) -> Result<bool, Box<dyn std::error::Error>> {
-    let neokv = Server::neokv(&["--sync", "no"])?;
+    let neokv = Server::neokv(&["--sync", "no", "--initial-regions", &regions.to_string()])?;
     let (redis, valkey) = (Oracle::Redis.start(&[])?, Oracle::Valkey.start(&[])?);
     let mut clean = true;
     for seed in (0..commands.div_ceil(ROUND)).map(|round| first_seed + round) {
@@ -66,7 +71,11 @@ fn run(
         runs.retain(|(oracle, ..)| !only_valkey || *oracle == Oracle::Valkey);
         for (oracle, server, count) in runs {
             let run = Run::new(&neokv, (oracle, server), seed, protocol)?;
-            let mut run = if count == CROWDED { run.crowded() } else { run };
+            let mut run = match count {
+                CROWDED => run.crowded(),
+                _ if regions > 1 => run.spanning(),
+                _ => run,
+            };
             if let Err(difference) = run.commands(count) {
                 println!("{oracle:?}, {difference}");
                 clean = false;

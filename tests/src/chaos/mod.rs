@@ -255,7 +255,7 @@ fn load_and_check(
         if number % 3 == 2 { client.with_token(TOKEN) } else { client }
     };
     let clients = (0..plan.clients).map(client).collect();
-    let programs = Applications::default();
+    let programs = Applications::new(&plan.stores);
     let users = (0..applications::CLIENTS).map(|_| cluster.client()).collect();
     let watchdog = &Watchdog::new(&cluster.regions()?, plan.stall_limit)?;
     let Plan { longest_wait, overlaps, .. } = *plan;

@@ -1,7 +1,9 @@
-//! The same commands on a server of many Regions, where every read of a key spans them.
+//! The same commands on a server of many Regions, where even commands on one key span them.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 
+use neokv_encoding::slot::slot_of;
 use neokv_resp::client::Value;
 
 use super::Run;
@@ -9,7 +11,7 @@ use super::generator::Generated;
 use crate::client::Connection;
 
 impl Run {
-    /// For a server of many Regions. Writes that it refuses with CROSSSLOT are left out.
+    /// For a server of many Regions.
     #[must_use]
     pub fn spanning(mut self) -> Run {
         self.spans = true;
@@ -17,13 +19,10 @@ impl Run {
     }
 
     pub(super) fn send_spanning(&mut self, next: &Generated) -> Result<(), Box<dyn Error>> {
-        let (ours, theirs) = if self.reads_keys(next)? {
+        let (ours, theirs) = if self.needs_other_keys(next)? {
             (beside_others(&mut self.ours, next)?, beside_others(&mut self.theirs, next)?)
         } else {
-            match self.ours.call(&next.args)? {
-                Value::Error(text) if text.starts_with("CROSSSLOT") => return Ok(()),
-                ours => (ours, self.theirs.call(&next.args)?),
-            }
+            (self.ours.call(&next.args)?, self.theirs.call(&next.args)?)
         };
         if next.settle {
             std::thread::sleep(std::time::Duration::from_millis(5));
@@ -31,24 +30,16 @@ impl Run {
         Ok(self.check(next.shape.rule, &next.args, &ours, &theirs)?)
     }
 
-    /// Whether the oracle finds keys in a command, and takes it for a read.
-    fn reads_keys(&mut self, next: &Generated) -> std::io::Result<bool> {
-        let mut ask = |what: &str, words: &[Vec<u8>]| {
-            self.theirs.call(&[&["COMMAND".into(), what.into()], words].concat())
-        };
-        let info = ask("INFO", next.args.get(..1).unwrap_or_default())?;
-        Ok(has_word(&info, "readonly") && !ask("GETKEYS", &next.args)?.is_error())
+    /// Whether the oracle finds keys in a command, but all in one slot.
+    fn needs_other_keys(&mut self, next: &Generated) -> std::io::Result<bool> {
+        let question = [&["COMMAND".into(), "GETKEYS".into()], &next.args[..]].concat();
+        let Value::Array(keys) = self.theirs.call(&question)? else { return Ok(false) };
+        let slots = keys.iter().map(|key| key.as_text().map(|key| slot_of(key.as_bytes())));
+        Ok(BTreeSet::from_iter(slots).len() == 1)
     }
 }
 
-fn has_word(value: &Value, word: &str) -> bool {
-    match value {
-        Value::Array(items) | Value::Set(items) => items.iter().any(|it| has_word(it, word)),
-        other => other.as_text() == Some(word),
-    }
-}
-
-/// The reply to a read, in a transaction that also reads both ends of the slots.
+/// The reply to a command, in a transaction that also reads both ends of the slots.
 fn beside_others(server: &mut Connection, next: &Generated) -> std::io::Result<Value> {
     server.words("MULTI")?;
     server.words("EXISTS {a}far {b}far")?;

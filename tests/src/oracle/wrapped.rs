@@ -30,7 +30,7 @@ impl Run {
             let database = self.generator.below(2 * DATABASES).saturating_sub(DATABASES);
             self.select(database)?;
         }
-        if self.spans {
+        if self.spans && self.generator.below(2) == 0 {
             return batch.iter().try_for_each(|next| self.send_spanning(next));
         }
         let choice = self.generator.below(6);
@@ -41,6 +41,8 @@ impl Run {
         // Redis 7.0 also refuses blocking pops in scripts.
         let refuses_pops = choice == 1 && self.oracle == Oracle::Redis;
         let is_refused = |next: &Generated| is_flush(next) || (refuses_pops && next.shape.blocks());
+        // So is a command over all keys, where there are several Regions.
+        let is_refused = |next: &Generated| is_refused(next) || self.spans && needs_all_keys(next);
         let plain = batch.iter().position(|next| next.settle || is_refused(next));
         let rest = batch.split_off(plain.unwrap_or(batch.len()));
         if choice == 0 {
@@ -145,6 +147,10 @@ impl Run {
 
 fn words(line: &str) -> Words {
     line.split(' ').map(Vec::from).collect()
+}
+
+fn needs_all_keys(next: &Generated) -> bool {
+    ["KEYS", "DBSIZE", "RANDOMKEY", "SCAN"].iter().any(|it| next.shape.template.starts_with(it))
 }
 
 fn is_flush(next: &Generated) -> bool {

@@ -1,6 +1,6 @@
 //! Job queues, caches, sessions and locks, unmodified: on a standalone server, and on a cluster of
-//! one Region whose leader is killed while they work. With a hash tag, BullMQ and Celery also run
-//! on many Regions.
+//! one Region whose leader is killed while they work. They also run on many Regions, some of them
+//! with a hash tag.
 //!
 //! Each program in `tests/applications` reads job numbers from its standard input. It and its
 //! worker append to the file `journal`, which does not depend on the server under test:
@@ -86,6 +86,10 @@ const DJANGO: Application = Application {
     worker: None,
     in_doubt: InDoubt::Runs,
 };
+const DJANGO_REDIS: Application = Application {
+    program: "env BACKEND=django_redis.cache.RedisCache python/bin/python django_app.py",
+    ..DJANGO
+};
 const DRAMATIQ: Application = Application {
     program: "python/bin/python dramatiq_app.py",
     worker: Some("python/bin/dramatiq dramatiq_app --processes 1 --threads 2"),
@@ -110,7 +114,7 @@ const STREAQ: Application = Application {
 };
 
 const ALL: &[Application] =
-    &[BULLMQ, CELERY, CONNECT_REDIS, DJANGO, DRAMATIQ, LOCK, RQ, SIDEKIQ, STREAQ];
+    &[BULLMQ, CELERY, CONNECT_REDIS, DJANGO, DJANGO_REDIS, DRAMATIQ, LOCK, RQ, SIDEKIQ, STREAQ];
 
 const TAGGED_BULLMQ: Application = Application {
     program: "env HASH_TAG={bull} node bullmq_app.mjs",
@@ -318,6 +322,31 @@ fn applications_with_a_hash_tag_run_on_many_regions() {
             assert!(!folder.read(name).contains("CROSSSLOT"), "{name}");
         }
     }
+}
+
+#[test]
+fn applications_without_tags_keep_their_jobs_while_the_cluster_splits() {
+    for application in chosen(&[BULLMQ, RQ]) {
+        let mut cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+        let folder = Folder::new(format!("redis://{}", cluster.address(0).unwrap()));
+        let may_lose = usize::from(application.in_doubt == InDoubt::MayBeLost);
+        application.run(&folder, may_lose, || {
+            wait_until("there are 16 Regions", || halve_regions(&cluster) == 16);
+            assert_eq!(folder.jobs("failed"), BTreeSet::new());
+            wait_until("store 1 leads", || !cluster.led_by(1).unwrap().is_empty());
+            cluster.kill(1).unwrap();
+        });
+    }
+}
+
+/// Asks to split each Region with over a sixteenth of the slots. Returns the number of Regions.
+fn halve_regions(cluster: &Scenario) -> usize {
+    let regions = cluster.descriptors().unwrap_or_default();
+    for region in regions.iter().filter(|it| it.slots.end - it.slots.start > 1024) {
+        let middle = region.slots.start.midpoint(region.slots.end);
+        let _refused_while_busy = cluster.meta().split(region.id, Some(middle));
+    }
+    regions.len()
 }
 
 /// Kills the leader and returns its number. The application knows only `proxy`, so that store first

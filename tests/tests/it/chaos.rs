@@ -65,7 +65,8 @@ fn a_cluster_under_faults_keeps_its_promises() {
 fn a_cluster_of_proxies_under_faults_keeps_its_promises() {
     if sandbox::test("chaos::a_cluster_of_proxies_under_faults_keeps_its_promises") {
         let few = vec!["transfer", "pause", "full-disk", "isolate-zone", "kill-any"];
-        survive(2_027, short_or_long(few, half_of_the_faults(1)), Duration::ZERO, &["--proxy"]);
+        let stores = ["--proxy", "--cluster-mode=no"];
+        survive(2_027, short_or_long(few, half_of_the_faults(1)), Duration::ZERO, &stores);
     }
 }
 

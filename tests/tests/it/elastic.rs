@@ -204,12 +204,14 @@ fn a_cluster_that_stands_in_for_one_server_splits_only_when_asked() {
     cluster.neoctl("meta settings --split on").unwrap();
     cluster.wait_for_regions(2).unwrap();
     assert!(!doctor(&cluster).contains("different Regions"));
-    until("a command is refused", || cluster.reply(0, "MSET a 1 b 2").contains("CROSSSLOT"));
+    let count = "EVAL return(redis.call('dbsize')) 0";
+    until("a script is refused", || cluster.reply(0, count).contains("needs other Regions"));
+    assert_eq!(cluster.reply(0, "MSET a 1 b 2"), "OK");
     assert!(doctor(&cluster).contains("different Regions: 1 since"), "{}", doctor(&cluster));
 
     // The remedy that doctor names.
     cluster.neoctl("meta settings --split off").unwrap();
     reshape(&cluster, false);
-    until("the command works again", || cluster.reply(0, "MSET a 1 b 2") == "OK");
+    until("the script works again", || cluster.reply(0, count).parse::<u64>().is_ok());
     assert!(!doctor(&cluster).contains("different Regions"));
 }

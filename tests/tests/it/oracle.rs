@@ -51,12 +51,12 @@ fn agree_across_regions(oracle: Oracle, protocol: Protocol) {
 }
 
 #[test]
-fn reads_across_regions_agree() {
+fn replies_across_regions_agree() {
     agree_across_regions(Oracle::Redis, Protocol::Resp2);
 }
 
 #[test]
-fn reads_across_regions_agree_with_valkey() {
+fn replies_across_regions_agree_with_valkey() {
     agree_across_regions(Oracle::Valkey, Protocol::Resp3);
 }
 

@@ -7,6 +7,7 @@ use neokv_encoding::key::{SubkeyKey, list_position};
 use neokv_encoding::metadata::{KeyType, LIST_MIDDLE};
 use neokv_encoding::rank::{Node, Root};
 use neokv_encoding::slot::hash_tag;
+use neokv_encoding::spanning::{self, RowKey};
 use neokv_encoding::{field_expiry, side, stream};
 use neokv_inspect::key::Key;
 use neokv_inspect::key_dump::{KeyRow, KeyRows, KeyState, Role, RowGroup};
@@ -48,7 +49,9 @@ fn summary(dump: &KeyRows) -> String {
         return match dump.state {
             KeyState::Meta => format!("{key}: cluster metadata record"),
             KeyState::Damaged => format!("{key}: corrupt record"),
-            _ if dump.groups.is_empty() => format!("{key}: absent"),
+            _ if dump.groups.iter().all(|it| it.transaction_row().is_some()) => {
+                format!("{key}: absent")
+            }
             _ => format!("{key}: absent, but rows of earlier versions remain"),
         };
     };
@@ -120,7 +123,11 @@ fn meaning(group: &RowGroup, dump: &KeyRows) -> &'static str {
         }
         _ if group.is_side() => "rank index: counts of members, used by ZRANK and ZCOUNT",
         (Role::Live, Family::Metadata) => "type and expiry",
-        (Role::Live, Family::Expire) => "expiry index entry",
+        (Role::Live, Family::Expire) => match group.transaction_row() {
+            Some(RowKey::Lock(_)) => "lock of a transaction across Regions; other requests wait",
+            Some(RowKey::Record(_)) => "record of that transaction; once committed, its writes",
+            None => "expiry index entry",
+        },
         (Role::Live, Family::ZsetScore) => "score index: members sorted by score, used by ZRANGE",
         (Role::Live, _) => match dump.kind {
             Some(KeyType::Hash) => "fields and values",
@@ -150,7 +157,7 @@ fn list(group: &RowGroup, dump: &KeyRows) -> Table {
     let kind = dump.kind.filter(|_| group.role == Role::Live);
     let titles = match (group.family, kind) {
         _ if matches!(group.role, Role::Shadowed | Role::Damaged) => vec!["key", "value"],
-        (Family::Expire, _) => vec!["expires", "key"],
+        (Family::Expire, _) if group.transaction_row().is_none() => vec!["expires", "key"],
         (Family::ZsetScore, Some(_)) => vec![">score", "member"],
         (Family::ZsetScore, None) => vec![">version", ">score", "member"],
         (Family::Subkey, Some(KeyType::Hash)) => vec!["field", "value"],
@@ -209,6 +216,9 @@ fn cells(row: &KeyRow, columns: usize) -> Vec<String> {
         }
         Ok(Key::V1String(user) | Key::Metadata(user)) => {
             vec![quoted(&user.key), in_words(&row.explained_value())]
+        }
+        _ if row.family == Family::Expire && spanning::is_row(&row.key) => {
+            vec![in_words(&row.explained_key()), in_words(&row.explained_value())]
         }
         _ => vec![quoted(&row.key), quoted(&row.value)],
     };

@@ -7,6 +7,7 @@ use neokv_inspect::online::AskProcess;
 use neokv_meta::api::DescribeReply;
 
 use super::growth;
+use crate::command::locks;
 use crate::concurrent::each;
 use crate::target::Target;
 
@@ -25,15 +26,17 @@ pub(super) fn examine(
 ) -> Vec<Finding> {
     let answers = each(stores, |id| {
         let session = target.session_with(known, id).ok()?;
-        let reads = disk_reads(&format!("store {id}"), &session);
+        let name = format!("store {id}");
+        let mut own = locks::examine(&name, &session);
+        // Anything worse is part of the health verdict.
+        own.extend(disk_reads(&name, &session).filter(|it| it.severity == Severity::Note));
         // A store of an earlier release does not describe its process.
         let asked = AskProcess { log_level: String::new(), with_details: true };
-        Some((id, reads, session.process(asked).unwrap_or_default()))
+        Some((id, own, session.process(asked).unwrap_or_default()))
     });
     let (mut found, mut configurations) = (Vec::new(), Vec::new());
-    for (id, reads, process) in answers.into_iter().flatten() {
-        // Anything worse is part of the health verdict.
-        found.extend(reads.filter(|it| it.severity == Severity::Note));
+    for (id, own, process) in answers.into_iter().flatten() {
+        found.extend(own);
         // With one Region, the cause of earlier refusals is gone.
         found.extend(growth::of_refusals(id, &process.info).filter(|_| known.regions.len() > 1));
         configurations.push((id, toml::from_str(&process.configuration).unwrap_or_default()));

@@ -11,6 +11,7 @@ use neokv_inspect::entry::LogEntry;
 use neokv_inspect::{Source, raft};
 use neokv_redis::command::declare::keys::FindKeys;
 use neokv_redis::command::server::check_flush;
+use neokv_redis::command::spanning::Step;
 use neokv_redis::command::table::Declared;
 use neokv_redis::command::{declare, table};
 use neokv_redis::namespace::{DATABASES, in_database, parse_database};
@@ -109,7 +110,10 @@ pub fn keys(command: &WriteCommand) -> Vec<UserKey> {
         let statements = transaction.statements.iter();
         return statements.flat_map(|it| named_keys(it.namespace, &it.args)).collect();
     }
-    named_keys(command.namespace, words(command))
+    match Step::parse(words(command)) {
+        Some((_, step)) => step.keys(),
+        None => named_keys(command.namespace, words(command)),
+    }
 }
 
 /// Whether an entry has a client's command, or what the leader may have logged in its place.
@@ -143,7 +147,8 @@ pub(crate) fn has_unnamed_keys(command: &WriteCommand) -> bool {
         Some(write_command::Kind::Transaction(it)) => {
             it.statements.iter().any(|it| has_any(&it.args))
         }
-        _ => has_any(words(command)),
+        // A step depends on the record of its transaction.
+        _ => has_any(words(command)) || Step::parse(words(command)).is_some(),
     }
 }
 
@@ -346,6 +351,11 @@ pub fn line(command: &WriteCommand) -> String {
 
 fn client_line(args: &[Bytes]) -> String {
     let mut words = args.to_vec();
+    // The arguments of a step are binary.
+    if let Some((id, step)) = Step::parse(args) {
+        let keys = step.keys().into_iter().map(|user| user.key);
+        words.splice(1.., [id.to_string().into()].into_iter().chain(keys));
+    }
     if let Some(name) = words.first_mut() {
         *name = Bytes::from(name.to_ascii_uppercase());
     }

@@ -5,11 +5,13 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
 use bytes::Bytes;
+use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::raft::Payload;
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_encoding::slot::{SlotRange, slot_of};
+use neokv_encoding::spanning::{RowKey, lock_bounds};
 use neokv_engine::{Engine, Options};
 use neokv_inspect::Source;
 use neokv_inspect::key_dump::{self, KeyRows};
@@ -73,6 +75,10 @@ impl Replay {
             self.clock = hlc::merge(self.clock, clock);
         }
         let Some(Payload::Command { epoch, command }) = &entry.payload else { return Ok(()) };
+        let knows_all = self.is_whole && self.merged.is_empty();
+        if !knows_all {
+            self.drop_locks()?;
+        }
         // A frozen Region turns everything away, as this one did.
         let is_refused = step.is_refused();
         let state = if is_refused { RegionState::Merging } else { RegionState::Normal };
@@ -88,7 +94,6 @@ impl Replay {
         // An evaluated entry has one outcome, and needs a clock that a partial replay may lack.
         let evaluated = entry::evaluated_at(entry).map(|_| succeeded.first() == Some(&true));
         let mut is_known = evaluated != Some(false);
-        let knows_all = self.is_whole && self.merged.is_empty();
         let commands = if knows_all { &[] } else { entry::commands(entry) };
         for (position, command) in commands.iter().enumerate() {
             let keys = entry::keys(command);
@@ -102,6 +107,20 @@ impl Replay {
                     .insert(namespace, (is_known && succeeded).then_some(self.merged.len()));
             }
             self.known.extend(keys.into_iter().map(|key| ((key.namespace, key.key), is_known)));
+        }
+        Ok(())
+    }
+
+    /// Deletes all locks, because the entries that release them may be missing.
+    fn drop_locks(&mut self) -> Result<(), CliError> {
+        for row in self.engine.locks().rows(lock_bounds(SlotRange::ALL)) {
+            if let Ok(RowKey::Lock(user)) = RowKey::decode(&row) {
+                self.known.insert((user.namespace, user.key), false);
+            }
+            let mut batch = self.engine.batch();
+            batch.delete(Family::Expire, row);
+            let written = self.engine.write_behind(vec![batch]);
+            written.map_err(|why| CliError::local("delete a lock", why.to_string()))?;
         }
         Ok(())
     }

@@ -89,6 +89,8 @@ pub enum Role {
     KeepsClock,
     /// Reads the change feed if it names that stream.
     ReadsFeed,
+    /// Takes a step of a transaction that spans Regions.
+    Coordinates,
 }
 
 /// Everything that is declared about a command. Unlike [`Command`], it can get more fields.

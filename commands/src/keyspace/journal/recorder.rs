@@ -1,7 +1,7 @@
 //! Collecting the effects of one log entry, while the journal is on.
 
 use neokv_encoding::family::Family;
-use neokv_encoding::journal::{EffectWriter, FLUSH, Head};
+use neokv_encoding::journal::{Effect, EffectWriter, FLUSH, Head};
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::{Cursor, Direction, EngineError, KeyRange, Read, Slice};
@@ -25,6 +25,8 @@ pub(crate) struct Recorder {
     /// The number of effects at the end of each command of the entry.
     ends: Vec<usize>,
     touched: Touched,
+    /// The journal clock that spanning transactions have brought from other Regions.
+    min_clock: u64,
 }
 
 impl Recorder {
@@ -37,13 +39,18 @@ impl Recorder {
         let head = heads::head(read, slots)?;
         Ok(head.is_on.then(|| {
             let (effects, ends, touched) = Default::default();
-            Box::new(Recorder { head, slots, effects, ends, touched })
+            Box::new(Recorder { head, slots, effects, ends, touched, min_clock: 0 })
         }))
     }
 
     /// The number of effects.
     pub(crate) fn count(&self) -> usize {
         self.effects.count()
+    }
+
+    /// The encoded effects.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        self.effects.bytes()
     }
 
     /// Forgets all but the first `count` effects.
@@ -64,6 +71,10 @@ impl Recorder {
 
     /// Writes the record, unless the entry has changed nothing. A seed varies its timestamp.
     pub(crate) fn finish(&mut self, batch: &mut dyn WriteBatch, now_ms: u64, seed: Option<u64>) {
+        if self.head.clock < self.min_clock {
+            self.head.clock = self.min_clock;
+            heads::put(batch, self.slots, self.head);
+        }
         if self.count() > 0 {
             if let Some(seed) = seed {
                 self.head.scatter(now_ms, seed);
@@ -172,6 +183,12 @@ impl WriteBatch for Recording<'_> {
     fn record_unit(&mut self, commands: usize) {
         let Recorder { effects, ends, .. } = self.recorder;
         effects.join_after(ends.iter().nth_back(commands).copied().unwrap_or(0));
+    }
+
+    fn record_spanning(&mut self, clock: u64, effects: &[Effect]) {
+        self.recorder.touched.clear();
+        self.recorder.min_clock = self.recorder.min_clock.max(clock);
+        effects.iter().for_each(|effect| self.recorder.effects.push(effect));
     }
 
     fn note_change(&mut self, key: &UserKey) {

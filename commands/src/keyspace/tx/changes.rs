@@ -74,7 +74,7 @@ impl Tx<'_> {
 
     /// Lists a key once for all of its rows that are written in a row.
     #[inline]
-    fn list_change(&mut self, user: &UserKey) {
+    pub(super) fn list_change(&mut self, user: &UserKey) {
         let (Some(changes), own) = (&mut self.changes, self.source.version) else { return };
         let is_listed = matches!(
             changes.last(),

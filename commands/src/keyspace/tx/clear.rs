@@ -23,6 +23,7 @@ impl<'a> Tx<'a> {
 
     /// Like [`Tx::clear`], for all of these namespaces in one pass.
     pub fn clear_namespaces(&mut self, namespaces: &[u32]) -> Result<(), CommandError> {
+        self.view().check_all_locks(namespaces)?;
         let (slots, is_shared) = self.occupied_slots(namespaces)?;
         self.list_flush(namespaces);
         self.mark();

@@ -47,7 +47,7 @@ impl<'a> Tx<'a> {
         budget: &mut usize,
     ) -> Result<Removed, CommandError> {
         let user = self.view().user_key(key);
-        if expire_ms == 0 {
+        if expire_ms == 0 || self.view().holder(&user)?.is_some() {
             return Ok(Removed::Nothing);
         }
         let stored = self.stored(&user)?.0;

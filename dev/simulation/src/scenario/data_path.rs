@@ -23,8 +23,15 @@ const FLAGS: [(&str, u8); 8] = [
 ];
 
 /// A delayed snapshot may cost a quorum for seconds, an empty cache hides stale rows, and overload
-/// leaves fewer writes to check.
-const ONLY_IN_PLOTS: [Place; 3] = [Place::Received, Place::Eviction, Place::Overload];
+/// leaves fewer writes to check. The others need transactions across Regions.
+const ONLY_IN_PLOTS: [Place; 6] = [
+    Place::Received,
+    Place::Eviction,
+    Place::Overload,
+    Place::Step,
+    Place::LostStep,
+    Place::EarlySweep,
+];
 
 /// A module of [`crate::workloads`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +61,8 @@ pub struct DataPath {
     /// How often each marked place misbehaves.
     pub percent: BTreeMap<Place, u8>,
     pub journal: Journal,
+    /// Whether every workload uses keys of several Regions together.
+    pub spans: bool,
 }
 
 impl DataPath {
@@ -76,13 +85,13 @@ impl DataPath {
         // Both stand for a slow disk.
         percent.extend(percent.get(&Place::Miss).map(|it| (Place::Load, *it)));
         let avoids_evaluation = rng.u8(..3) == 0;
-        DataPath { workloads, flags, percent, avoids_evaluation, journal: Journal::default() }
+        DataPath { workloads, flags, percent, avoids_evaluation, ..DataPath::default() }
     }
 
-    /// Whether the run spends its time on the workloads: on several, or on the feed alone.
+    /// Whether the run spends its time on the workloads: on several, or on one of a mode.
     pub fn is_busy(&self) -> bool {
         let others = self.workloads.iter().filter(|it| **it != Workload::Feed);
-        others.count() > 1 || self.workloads == [Workload::Feed]
+        self.spans || others.count() > 1 || self.workloads == [Workload::Feed]
     }
 }
 
@@ -98,19 +107,6 @@ fn percentages(place: Place) -> [u8; 4] {
 }
 
 impl Scenario {
-    /// Has the seed's faults meet lists without hash tags, on proxies with several Regions.
-    pub(super) fn add_untagged(&mut self) {
-        (self.is_proxy, self.regions) = (true, self.regions.max(3));
-        let DataPath { workloads, flags, percent, .. } = &mut self.data_path;
-        workloads.retain(|it| *it != Workload::Append);
-        workloads.push(Workload::Untagged);
-        // Writes must come between the parts of a read.
-        percent.insert(Place::Permitted, 25);
-        if !flags.contains("--cluster-mode") {
-            *flags = format!("{flags} --cluster-mode no").trim().into();
-        }
-    }
-
     pub(super) fn draw_aimed_faults(&mut self, rng: &mut Rng) {
         use Place::{
             Apply, Command, Confirmed, Forwarded, Ingest, Miss, Parked, Permitted, Routed,

@@ -63,7 +63,7 @@ impl Scenario {
         self.data_path.journal.has_flushes = rng.u8(..3) == 0;
     }
 
-    fn enable_journal(&mut self, rng: &mut Rng) {
+    pub(super) fn enable_journal(&mut self, rng: &mut Rng) {
         const HOUR_MS: u64 = 3_600_000;
         let is_trimmed = match self.plot {
             Some(Plot::TrimmedPages) => true,

@@ -45,6 +45,8 @@ pub enum Plot {
     SkewedLeaders,
     /// The journal is disabled and enabled while its Regions split and merge.
     SwitchedJournal,
+    /// Stores fail between the steps of their transactions across Regions.
+    LostCoordinators,
 }
 
 impl Plot {
@@ -119,6 +121,7 @@ impl Scenario {
             Plot::TrimmedPages => self.trimmed_pages(rng),
             Plot::SkewedLeaders => self.skewed_leaders(rng),
             Plot::SwitchedJournal => self.switched_journal(rng),
+            Plot::LostCoordinators => self.lost_coordinators(rng),
             Plot::NoisyLoad => {
                 self.regions = 8;
                 self.rest_ms = 200;

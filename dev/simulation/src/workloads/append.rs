@@ -3,9 +3,6 @@
 //! A list shows the order of its appends, and a read shows its place among them. Together with
 //! real time, that orders the transactions. They are strictly serializable if this order has no
 //! cycle (Kingsbury and Alvaro, "Elle", 2020).
-//!
-//! Without hash tags, a read may span Regions. A write that does gets CROSSSLOT, and must have no
-//! effect.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -54,7 +51,7 @@ impl Group {
 
     /// The keys that a script declares.
     fn declared(self) -> String {
-        let count = if self.is_tagged { 1 } else { 2 };
+        let count = if self.is_tagged || self.number.is_multiple_of(2) { 1 } else { 2 };
         Vec::from_iter((0..count).map(|list| key(self, list))).join(" ")
     }
 }
@@ -102,17 +99,13 @@ async fn send(scenario: &Scenario, client: usize) -> Vec<(Group, Transaction)> {
     let (mut sent, mut last_value) = (Vec::new(), client as u64);
     while pace::next_turn(500).await {
         let (group, depth) = (Group::current(scenario), session.depth());
-        // Pipelined commands to different Regions have no order.
-        let depth = if group.is_tagged { depth } else { 1 };
-        let (steps, requests): (Vec<_>, Vec<_>) =
-            (0..depth).map(|_| draw(&mut session.rng, group, is_blind, &mut last_value)).unzip();
+        // Pipelined commands to different Regions have no order, so they share a list.
+        let shared = (!group.is_tagged && depth > 1).then_some(0);
+        let (steps, requests): (Vec<_>, Vec<_>) = (0..depth)
+            .map(|_| draw(&mut session.rng, (group, shared), is_blind, &mut last_value))
+            .unzip();
         let calls = session.pipeline(&key(group, 0), &requests).await;
-        for (steps, mut call) in steps.into_iter().zip(calls) {
-            if let (false, Some(Value::Error(text))) = (group.is_tagged, call.value())
-                && text.starts_with("CROSSSLOT")
-            {
-                call.reply = Reply::Refused(text.clone());
-            }
+        for (steps, call) in steps.into_iter().zip(calls) {
             sent.push((group, Transaction::new(client, steps, call)));
         }
     }
@@ -178,10 +171,15 @@ async fn race(scenario: &Scenario) -> Vec<(Group, Transaction)> {
 }
 
 /// Draws a transaction. One that `is_blind` does not both read and write, and is no script.
-fn draw(rng: &mut Rng, group: Group, is_blind: bool, last_value: &mut u64) -> (Vec<Step>, Request) {
+fn draw(
+    rng: &mut Rng,
+    (group, mut first): (Group, Option<usize>),
+    is_blind: bool,
+    last_value: &mut u64,
+) -> (Vec<Step>, Request) {
     let (count, is_read) = (rng.usize(1..=4), rng.u8(..3) == 0);
     let steps = Vec::from_iter((0..count).map(|_| {
-        let list = rng.usize(..LISTS);
+        let list = first.take().unwrap_or_else(|| rng.usize(..LISTS));
         *last_value += CLIENTS as u64;
         if is_read || !is_blind && rng.u8(..3) == 0 {
             Step::Read(list)
@@ -195,7 +193,7 @@ fn draw(rng: &mut Rng, group: Group, is_blind: bool, last_value: &mut u64) -> (V
     } else if is_blind {
         Request::transaction(&commands).reading(is_read)
     } else if rng.u8(..12) == 0 {
-        // A key of another slot or Region stops the script, which must then leave nothing behind.
+        // A key of another Region stops the script, which must then leave nothing behind.
         commands.push("EXISTS elsewhere".into());
         Request::script(&group.declared(), &commands)
     } else {

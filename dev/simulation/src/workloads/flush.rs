@@ -14,16 +14,19 @@ pub async fn run(scenario: &Scenario) -> Checked {
     let (mut round, mut in_doubt_until) = (0, 0);
     while pace::next_turn(1500).await {
         round += 1;
-        let each = |command: &str| {
-            Vec::from_iter(
-                (0..KEYS).map(|key| Request::plain(command.replace('K', &format!("f{key}")))),
-            )
-        };
-        let (adds, looks) =
-            (each(&format!("SADD K {round}")), each(&format!("SISMEMBER K {round}")));
+        let each = |name| Vec::from_iter((0..KEYS).map(|key| format!("{name} f{key} {round}")));
+        let [adds, looks] = ["SADD", "SISMEMBER"]
+            .map(|name| Vec::from_iter(each(name).into_iter().map(Request::plain)));
         let added = session.pipeline("", &adds).await;
         pace::next_turn(500).await;
         let before = session.pipeline("", &looks).await;
+        if scenario.data_path.spans {
+            // Its writes reach most Regions after its reply, and so race the flush.
+            let again = Request::transaction(&[each("SREM"), each("SADD")].concat());
+            if !session.call("", again).await.is_done() {
+                continue;
+            }
+        }
         let flush = session.call("", Request::plain("FLUSHDB".into())).await;
         let after = session.pipeline("", &looks).await;
         for ((add, before), after) in added.iter().zip(&before).zip(&after) {

@@ -162,12 +162,10 @@ impl Lease {
                 return Ok(());
             }
             let deadline = clock::now_ms() + self.ttl_ms;
-            let atomic = Request::atomic(
-                &mut session.rng,
-                &self.key(),
-                &[self.read(), self.renew(deadline)],
-                false,
-            );
+            // Without tags, that key makes the renewal span Regions.
+            let other = format!("EXISTS {{l{}}}other{deadline}", self.holder);
+            let commands = [other, self.read(), self.renew(deadline)];
+            let atomic = Request::atomic(&mut session.rng, &self.key(), &commands, false);
             let request = pick(&mut session.rng, [atomic, Request::plain(self.renew(deadline))]);
             let call = session.call(&self.key(), request).await;
             match numbers(&call)?.last() {

@@ -25,9 +25,9 @@ mod transfers;
 use futures_util::future::try_join_all;
 use neokv_resp::client::Value;
 
-use crate::pace;
-use crate::scenario::{FAULTS, Scenario, Workload};
-use crate::session::Call;
+use crate::scenario::{FAULTS, Scenario, Workload, host_name};
+use crate::session::{Call, Session, back_off, show};
+use crate::{clients, pace};
 
 /// The longest that any fault holds up a request whose outcome is unknown.
 const IN_DOUBT_MS: u64 = 30_000;
@@ -42,7 +42,24 @@ pub async fn run(scenario: &Scenario) -> Checked {
     for workload in &scenario.data_path.workloads {
         running.push(run_one(*workload, scenario));
     }
-    try_join_all(running).await.map(drop)
+    try_join_all(running).await?;
+    if scenario.is_proxy { no_lock_remains(scenario).await } else { Ok(()) }
+}
+
+/// Waits until no store that answers has a lock or a record of a transaction.
+async fn no_lock_remains(scenario: &Scenario) -> Checked {
+    let session = Session::new(scenario);
+    for host in scenario.stores() {
+        // Not as a call of the session: the rest of INFO must stay out of the digest.
+        while let Some(mut connection) = session.connect(host).await
+            && let Ok(info) = clients::call(&mut connection, &["INFO", "neokv"]).await
+            && !show(&info).contains("cross_region_locks:0")
+        {
+            let remains = |_| format!("a lock or record remains: on {}", host_name(host));
+            back_off(&Call::default()).await.map_err(remains)?;
+        }
+    }
+    Ok(())
 }
 
 async fn run_one(workload: Workload, scenario: &Scenario) -> Checked {

@@ -15,9 +15,9 @@ const ACCOUNTS: [&str; 4] = ["{t}0", "{t}1", "{t}2", "{t}3"];
 const BANK: &str = "{t}";
 const TOTAL: i64 = 1000;
 
-/// The writes of the quiet key.
+/// The writes of the quiet key. Without tags, `r` starts out in its Region and `n` before it.
 const TOUCHES: [&str; 4] =
-    ["SET {t}q 1", "INCR {t}q", "MSET {t}r 1 {t}q 1", "COPY {t}0 {t}q REPLACE"];
+    ["SET {t}q 1", "INCR {t}q", "MSET {t}n 1 {t}q 1", "COPY {t}0 {t}q REPLACE"];
 
 pub async fn run(scenario: &Scenario) -> Checked {
     let mut session = Session::new(scenario);
@@ -31,19 +31,21 @@ pub async fn run(scenario: &Scenario) -> Checked {
 
 async fn watch_quiet_key(scenario: &Scenario) -> Checked {
     let [mut watcher, mut writer] = [(); 2].map(|()| Session::new(scenario));
+    // A write across Regions is acknowledged just before it reaches the key.
+    let haste = if scenario.data_path.spans { 1000 } else { 1 };
     loop {
         let is_touched = pace::next_turn(200).await;
         let watch = watcher.insist(BANK, Request::plain("WATCH {t}q".into())).await?;
         let mut touch = Call::default();
         if is_touched {
-            pace::sleep_until(watch.ended + writer.rng.u64(..2500)).await;
+            pace::sleep_until(watch.ended + writer.rng.u64(..2500) / haste).await;
             let command = pick(&mut writer.rng, TOUCHES);
             touch = writer.call(BANK, Request::plain(command.into())).await;
-            pace::sleep_until(touch.ended + writer.rng.u64(..3000)).await;
+            pace::sleep_until(touch.ended + writer.rng.u64(..3000) / haste).await;
         }
         let exec = Request::transaction(&[pick(
             &mut watcher.rng,
-            ["INCR {t}n", "INCR {t}n", "STRLEN {t}n"],
+            ["INCR {t}r", "INCR {t}n", "STRLEN {t}r"],
         )
         .into()]);
         let exec = watcher.continue_on(watch.host, &[exec]).await.pop().unwrap_or_default();

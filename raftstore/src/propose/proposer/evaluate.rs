@@ -117,7 +117,8 @@ impl<M: StateMachine> Proposer<M> {
         (state, stamps): (&mut Evaluations<M>, &mut Stamps),
         (epoch, draft, round): (Epoch, DraftOf<M>, Option<Round>),
     ) {
-        let attachments = draft.attachments();
+        let lengths = draft.waiters.iter().map(|waiter| waiter.count);
+        let attachments = draft.attachments().in_submissions(lengths);
         let Draft { commands, bytes, mut waiters } = draft;
         let prepared = self.prepare(state, stamps, epoch, commands.len()).await;
         let began = Instant::now();

@@ -29,7 +29,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "sort sort_ro",
-        "`ALPHA` compares bytes, whatever the locale. The keys of `BY` and `GET` must be in the \
+        "`ALPHA` compares bytes, whatever the locale. Unless requests can span Regions, \
+         the keys of `BY` and `GET` must be in the \
          Region of the sorted key, or the command fails with `CROSSSLOT`. All elements being \
          sorted count against the size limit of a reply, even with `LIMIT`.",
     ),

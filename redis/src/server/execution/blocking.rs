@@ -13,12 +13,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
-use neokv_raftstore::{Done, ProposeError};
+use neokv_raftstore::{Caller, Done, ProposeError};
 use neokv_resp::Reply;
 use tokio::time::Instant;
 
-use super::park;
 use super::state::Writer;
+use super::{park, wait_any};
 use crate::budget;
 use crate::clients::Unblock;
 use crate::clock;
@@ -35,6 +35,8 @@ use crate::server::responder::Outcome;
 use crate::server::routing::destination::{Destination, Replica};
 use crate::server::routing::refusals::{NoRoute, changing};
 use crate::server::routing::{RouteWait, every_region};
+use crate::server::spanning::coordinator;
+use crate::server::spanning::waits;
 use crate::server::tracking;
 
 pub(crate) const UNBLOCKED: &str = "UNBLOCKED client unblocked via CLIENT UNBLOCK";
@@ -97,7 +99,10 @@ pub(crate) async fn block(
         has_parked: false,
         reaches_deadline: false,
     };
+    let began = Instant::now();
     let answer = wait_for_data(writer, &mut blocked).await;
+    // Without being parked, it may have waited for locks.
+    blocked.has_waited |= began.elapsed() >= Caller::GRACE || writer.link.client.is_killed();
     writer.link.client.resume();
     writer.link.begin_work().await;
     // The time spent waiting is neither the command's nor the batch's.
@@ -135,13 +140,13 @@ async fn wait_for_data(
         let Statement { command, args, .. } = &blocked.statement;
         let slots = keys(command.keys, args).map(|key| slot_of(key));
         let (attempt, refusal) =
-            match writer.routes.router.route_slots(writer.context, command, slots, false, false) {
+            match writer.routes.router.route_slots(writer.context, command, slots, false, true) {
                 Ok(place) => {
                     let destination = place.destination.clone();
                     (attempt(writer, &destination, blocked).await, changing())
                 }
                 Err(NoRoute::Refused(reply)) => return Ok(Err(reply)),
-                Err(NoRoute::NotYet(reply)) => (Attempt::Retry, reply),
+                Err(NoRoute::NotYet(reply)) => (attempt_spanning(writer, blocked).await, reply),
             };
         writer.routes.router.forget();
         let interrupt = match attempt {
@@ -187,6 +192,24 @@ async fn wait_for_data(
             }
             Interrupt::Close(reason) => Err(reason),
         };
+    }
+}
+
+/// Makes one attempt in several Regions, if the command's keys are in several.
+async fn attempt_spanning(writer: &mut Writer<'_>, blocked: &mut Blocked) -> Attempt<Interrupt> {
+    let Statement { command, args, .. } = &blocked.statement;
+    if !coordinator::is_needed(writer.context, [(*command, &args[..])], &[]) {
+        return Attempt::Retry;
+    }
+    let slice =
+        if blocked.is_waiting { Duration::from_millis(RELAYED_SLICE_MS) } else { Duration::ZERO };
+    let (arrived, is_resumed, left) = (blocked.arrived, blocked.has_parked, blocked.left());
+    blocked.reaches_deadline = left.is_some_and(|left| left <= slice);
+    let limit = Some(left.unwrap_or(slice).min(slice));
+    let terms = WaitTerms { arrived, takes: false, is_resumed, limit };
+    match blocked.is_waiting {
+        true => Box::pin(wait_any::wait(writer, &blocked.statement, terms)).await,
+        false => Box::pin(wait_any::take(writer, &mut blocked.statement, terms)).await,
     }
 }
 
@@ -264,13 +287,16 @@ async fn put_back(
     CloseReason::Closed
 }
 
+/// How long an element waits to go back to a locked key. The holder may need an election.
+const LOCK_PATIENCE: Duration = Duration::from_secs(30);
+
 /// Has a write carried out whether or not the client is still there.
 async fn write_unattended(
     context: &Context,
     origin: Origin,
     write: LogCommand,
 ) -> Result<(), String> {
-    let mut patience = RouteWait::default();
+    let (mut patience, began, mut is_locked) = (RouteWait::default(), Instant::now(), false);
     let Some((command, args)) = write.calls().next() else { return Ok(()) };
     loop {
         // Forwarded wherever the leader is: nobody could follow a redirection.
@@ -278,14 +304,19 @@ async fn write_unattended(
         let regions = every_region(context).unwrap_or_default();
         if let Some(to) = regions.iter().find(|to| to.descriptor.slots.contains(slot)) {
             match to.propose_some(vec![write.clone()], origin).await.map(|mut it| it.done.pop()) {
+                Ok(Some(Done::Reply(reply))) if waits::has_timed_out(&reply) => is_locked = true,
+                Ok(Some(Done::Misrouted { .. })) => is_locked = waits::has_locks(context),
                 Ok(Some(Done::Reply(Reply::Error(text)))) => return Err(text.into_owned()),
                 Ok(Some(Done::Reply(_))) => return Ok(()),
                 Err(error @ ProposeError::Unknown { .. }) => return Err(error.to_string()),
                 Ok(_) | Err(_) => {}
             }
         }
+        if is_locked && patience.is_over() && began.elapsed() < LOCK_PATIENCE {
+            patience = RouteWait::default();
+        }
         if !patience.pause().await {
-            return Err("its Region has no leader".to_owned());
+            return Err(if is_locked { waits::LOCKED } else { "its Region has no leader" }.into());
         }
     }
 }

@@ -137,7 +137,7 @@ fn read(context: &Context, namespace: u32, commands: &[Command]) -> Result<Vec<B
                 });
                 handler(&view.at_level(context.level()), args)
             });
-            result.ok()
+            result.ok().filter(|it| !matches!(it, Err(crate::error::CommandError::Locked(_))))
         });
         if let Some(result) = result {
             result.unwrap_or_else(|error| error.reply()).write(Protocol::Resp2, &mut output);

@@ -8,6 +8,7 @@
 //! tried again. A second flush of the others would erase writes that were acknowledged after a
 //! client had seen them empty.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
@@ -34,6 +35,7 @@ use crate::server::responder::Outcome;
 use crate::server::routing::destination::{Destination, Replica, WriteOutcome};
 use crate::server::routing::scope::SlotSet;
 use crate::server::routing::{NoRoute, changing, check_replica, regions_of, write_refused};
+use crate::server::spanning::waits;
 
 /// How far a flush has come.
 struct Flush {
@@ -125,6 +127,7 @@ async fn flush_rest(
     for (destination, (_, outcome)) in regions.iter().zip(outcomes) {
         let slots = destination.descriptor.slots;
         match only(outcome) {
+            Ok(Done::Reply(reply)) if waits::has_timed_out(&reply) => again = Some(reply),
             Ok(Done::Reply(reply)) if reply.is_error() => error_reply = Some(reply),
             Ok(Done::Reply(reply)) => {
                 flush.left.remove(slots);
@@ -191,7 +194,7 @@ async fn check_serve(link: &Link, origin: Origin, regions: &[Destination]) -> Re
 
 /// The command in `args`, for one Region.
 fn group_of_one(
-    context: &Context,
+    context: &Arc<Context>,
     (call, args): (Call, &Args),
     to: &Destination,
     terms: Terms,
@@ -204,7 +207,9 @@ fn group_of_one(
         args.extend(["DATABASES".into(), databases.to_string().into()]);
     }
     let command = LogCommand::Client { namespace, command: call.command, args };
-    Group { destination: to.clone(), places: vec![0], commands: vec![command], terms, reader: None }
+    // Even without locks now, it must hold back the transactions that are about to take some.
+    let (destination, locks) = (to.clone(), Some(Arc::clone(context)));
+    Group { destination, places: vec![0], commands: vec![command], terms, reader: None, locks }
 }
 
 /// What became of the only command of a group.

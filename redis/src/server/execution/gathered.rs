@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::Either;
 use neokv_commands::machine::loads::add_request;
+use neokv_encoding::slot::SlotRange;
 use neokv_engine::read_pool::Purpose;
 use neokv_raftstore::Attachments;
 use neokv_raftstore::{Caller, ProposeError};
@@ -17,17 +18,19 @@ use tokio::time::Instant;
 use super::read_only;
 use super::state::Writer;
 use crate::command::acl::check::ScriptUser;
+use crate::command::declare::Role;
+use crate::command::table::Declared;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
-use crate::rpc::Requester;
+use crate::rpc::{Requester, Reroute};
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::CloseReason;
 use crate::server::remote::Origin;
 use crate::server::responder::Outcome;
 use crate::server::routing::Access;
-use crate::server::routing::destination::{Destination, WriteOutcome};
+use crate::server::routing::destination::{Destination, Replica, WriteOutcome};
 use crate::server::routing::refusals::{self, NoRoute};
-use crate::server::spanning::coordinator;
+use crate::server::spanning::{coordinator, waits};
 use crate::server::{Context, ServerLimits};
 use crate::session::Session;
 
@@ -55,6 +58,10 @@ pub struct WritesInOrder {
     held: u64,
     /// Whether their leader must report the keys that they read.
     pub(super) report_keys: bool,
+    /// Whether the caller takes a [`Reroute`] for an answer.
+    pub(super) may_move: bool,
+    /// Copies of the requests on their way that may turn out to need other Regions, by place.
+    pub(super) kept: Vec<(usize, LogCommand)>,
 }
 
 /// One write.
@@ -116,6 +123,8 @@ pub struct Group {
     pub terms: Terms,
     /// The node, if the commands only read and run on a snapshot instead of being proposed.
     pub reader: Option<Arc<Context>>,
+    /// The node, if it has locks, for which the commands may have to wait.
+    pub locks: Option<Arc<Context>>,
 }
 
 /// For whom writes are proposed, and how long they may take.
@@ -134,23 +143,45 @@ pub struct Terms {
 impl Group {
     /// Hands the commands to the Region: writes are on their way when this returns.
     pub fn propose(&mut self) -> impl Future<Output = WriteOutcome> {
-        if let Some(context) = &self.reader {
+        if let Some(context) = self.reader.take() {
             // No outcome can be unknown, so the time limit of the transaction or script suffices.
-            let (to, requests) = (&self.destination, mem::take(&mut self.commands));
-            let Terms { origin, caller, .. } = &self.terms;
-            let reading = read_only::run(context, to, *origin, requests, caller.attachments());
-            return Either::Right(Either::Left(Box::pin(reading)));
+            return Either::Right(Either::Left(Box::pin(async move {
+                let (to, requests) = (&self.destination, mem::take(&mut self.commands));
+                let Terms { origin, caller, .. } = &self.terms;
+                read_only::run(&context, to, *origin, requests, caller.attachments()).await
+            })));
         }
+        match self.locks.take() {
+            Some(context) => Either::Right(Either::Right(Box::pin(self.propose_unlocked(context)))),
+            None => Either::Left(self.propose_now()),
+        }
+    }
+
+    /// Proposes the commands once the keys of the first are not locked.
+    async fn propose_unlocked(&mut self, context: Arc<Context>) -> WriteOutcome {
+        let Replica::Here(region) = &self.destination.replica else {
+            return self.propose_now().await;
+        };
+        let began = Instant::now();
+        let claims = waits::before_request(&context, region, self.commands.first()).await;
+        if claims.is_err() || self.terms.caller.has_left() && began.elapsed() >= Caller::GRACE {
+            return Err(ProposeError::NotReady { region: region.id(), why: waits::LOCKED });
+        }
+        self.propose_now().await
+    }
+
+    #[inline]
+    fn propose_now(&mut self) -> impl Future<Output = WriteOutcome> {
         let deadline = self.time_limit().map(|limit| Instant::now() + limit);
         let (commands, Terms { origin, caller, .. }) = (mem::take(&mut self.commands), &self.terms);
         let proposed = self.destination.propose_for(Some(caller), commands, *origin);
         let Some(deadline) = deadline else { return Either::Left(proposed) };
         // In a box, so that the timer takes no memory from writes that have none.
-        Either::Right(Either::Right(Box::pin(async move {
+        Either::Right(Box::pin(async move {
             let why = "the leader did not answer within the write timeout";
             let answered = tokio::time::timeout_at(deadline, proposed).await;
             answered.unwrap_or_else(|_| Err(ProposeError::Unknown { why: why.into() }))
-        })))
+        }))
     }
 
     /// How long to wait for the answer. `None` for a first attempt in this store, where the
@@ -206,6 +237,7 @@ impl GatheredWrites {
     pub fn reuse(&mut self, mut writes: WritesInOrder) {
         writes.writes.clear();
         writes.open.clear();
+        writes.kept.clear();
         writes.next = 0;
         writes.held = 0;
         self.in_order = writes;
@@ -277,34 +309,67 @@ impl WritesInOrder {
         Ok(loaded.map_err(|error| error.reply()))
     }
 
-    /// Whether the first open command is a spanning read. One that comes later gets no route, so it
-    /// waits for those before it, and holds back the rest.
-    #[inline]
-    pub(super) fn is_next_spanning(&self, context: &Context) -> bool {
-        let next = self.open().next().filter(|it| coordinator::may_span(it));
-        next.is_some_and(|it| coordinator::is_needed(context, it.calls()))
+    /// Whether a command must run as a spanning request. It gets no route, so it waits for those
+    /// before it, and holds back the rest.
+    pub(super) fn is_spanning(&self, context: &Context, place: usize, it: &LogCommand) -> bool {
+        let write = self.writes.get(place).filter(|it| !it.call.command.is(Role::Watches));
+        write.is_some_and(|write| coordinator::is_needed(context, it.calls(), &write.slots))
     }
 
-    /// Runs that read. False if it must be tried again.
-    pub(super) async fn read_spanning(
+    /// Whether that holds for the first open command.
+    pub(super) fn is_next_spanning(&self, context: &Context) -> bool {
+        self.open.first().is_some_and(|(place, it)| self.is_spanning(context, *place, it))
+    }
+
+    /// Opens a request again that has turned out to need another Region. False without its copy.
+    pub(super) fn reroute(&mut self, place: usize, Reroute(slot): Reroute) -> bool {
+        let kept = self.kept.iter().position(|(of, _)| *of == place);
+        let Some((kept, write)) = kept.zip(self.writes.get_mut(place)) else { return false };
+        write.slots.push(slot);
+        self.open.push(self.kept.swap_remove(kept));
+        true
+    }
+
+    /// Runs the first open command as a spanning request. False if it must be tried again.
+    pub(super) async fn run_spanning(
         &mut self,
         writer: &mut Writer<'_>,
     ) -> Result<bool, CloseReason> {
-        let Some((place, request)) = self.open.first().cloned() else { return Ok(true) };
-        let call = self.writes.get(place).ok_or(CloseReason::Panicked)?.call;
-        let session = &*writer.session;
-        let user = ScriptUser::of_request((session, &OnceCell::new()), &request, call.command.name);
-        let requesters = Attachments::new([Requester::new(user, self.report_keys)]);
-        let (origin, wait) = (writer.origin(), &mut writer.routes.wait);
-        let reading = coordinator::read(writer.context, origin, request, requesters, wait);
-        let answer = match writer.link.while_open(reading).await? {
+        let Some((place, command)) = self.open.first().cloned() else { return Ok(true) };
+        let Write { call, slots, .. } = self.writes.get(place).ok_or(CloseReason::Panicked)?;
+        let (call, session) = (*call, &*writer.session);
+        let user = ScriptUser::of_request((session, &OnceCell::new()), &command, call.command.name);
+        let may_publish = writer.context.services.may_publish(std::slice::from_ref(&command));
+        let mut request = coordinator::Request::new(writer.context, writer.origin(), command);
+        request.requesters = Attachments::new([Requester::new(user, self.report_keys)]);
+        request.slot = slots.first().copied().unwrap_or(0);
+        let mut is_guarded = true;
+        if let LogCommand::Transaction(transaction) = &mut request.command {
+            request.watches.clone_from(&session.watched_rows);
+            // A watch without its keys has failed, or is from before the first split.
+            is_guarded = mem::take(&mut transaction.watches).len() == request.watches.len();
+        }
+        let wait = &mut writer.routes.wait;
+        let outcome = match is_guarded {
+            true => coordinator::run(writer.link, request, wait).await?,
+            false => Ok(Reply::NilArray),
+        };
+        let answer = match outcome {
             Ok(reply) => {
                 writer.responder().count(call);
+                writer.state.written.insert(SlotRange::ALL);
+                writer.session.has_unacknowledged |= may_publish;
                 WriteAnswer::Called(reply)
             }
-            Err(NoRoute::NotYet(_)) if !writer.routes.wait.is_over() => return Ok(false),
+            Err(NoRoute::NotYet(_)) if wait.spanning.is_none() && !wait.is_over() => {
+                return Ok(false);
+            }
             Err(NoRoute::NotYet(reply) | NoRoute::Refused(reply)) => WriteAnswer::Rejected(reply),
         };
+        if call.command.is(Role::RunsTransaction) {
+            // Their leaders have only checked them.
+            writer.session.unwatch();
+        }
         self.open.remove(0);
         self.answer(place, answer);
         Ok(true)
@@ -313,6 +378,13 @@ impl WritesInOrder {
     /// Takes the open commands out, in order.
     pub fn take_open(&mut self) -> Vec<(usize, LogCommand)> {
         mem::take(&mut self.open)
+    }
+
+    /// Refuses all open commands.
+    pub(super) fn reject_open(&mut self, reply: &Reply) {
+        for (place, _) in self.take_open() {
+            self.answer(place, WriteAnswer::Rejected(reply.clone()));
+        }
     }
 
     /// Puts back commands that have not taken effect.

@@ -22,6 +22,7 @@ use crate::server::request::Request;
 use crate::server::responder::count_slot;
 use crate::server::routing::destination::Replica;
 use crate::server::routing::{NoRoute, Route};
+use crate::server::spanning::waits;
 use crate::stats::Use;
 
 /// How long a permission is shared. Its reads decide expiry by the time at which it was given.
@@ -53,6 +54,9 @@ pub(crate) fn read_immediately(reader: Reader<'_>) -> Attempt {
     let (Replica::Here(region), false) = (&to.replica, to.has_to_wait()) else {
         return long_way();
     };
+    if call.command.keys.is_empty() && waits::has_locks(context) {
+        return long_way();
+    }
     let is_current = state.permission.as_ref().is_some_and(|it| {
         (it.next_command, it.socket_reads) == (link.commands, link.reads)
             && it.read.is_for(&to.descriptor)

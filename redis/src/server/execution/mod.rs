@@ -3,13 +3,14 @@
 //! | module | what it runs |
 //! | --- | --- |
 //! | [`reads`], [`immediate`], [`region_read`] | reads |
-//! | [`writes`], [`gathered`], [`round`] | writes |
+//! | [`writes`], [`gathered`], [`grouping`], [`round`] | writes |
 //! | [`state`] | what both remember between commands |
 //! | [`loads`] | waiting until rows are in memory |
 //! | [`transaction`], [`statement`] | MULTI and WATCH; scripts |
 //! | [`libraries`] | FUNCTION LOAD and the other changes of function libraries |
 //! | [`read_only`] | transactions and scripts that only read, on a snapshot |
 //! | [`blocking`], [`park`] | waiting for data: on the connection, and on the leader |
+//! | [`wait_any`] | the same, in several Regions |
 //! | [`local`], [`swap`] | commands about the connection or the process |
 //! | [`messages`] | a client's messages, sent and received |
 //! | [`scan`], [`scan_cursors`], [`flush`], [`info`] | commands over all Regions |
@@ -22,6 +23,7 @@ pub(crate) mod blocking;
 pub mod cutover;
 pub(crate) mod flush;
 pub(crate) mod gathered;
+mod grouping;
 pub(crate) mod immediate;
 pub(crate) mod indexer;
 pub(crate) mod info;
@@ -44,4 +46,5 @@ pub(crate) mod statement;
 pub(crate) mod swap;
 pub(crate) mod sync;
 pub(crate) mod transaction;
+mod wait_any;
 pub mod writes;

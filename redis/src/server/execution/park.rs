@@ -24,6 +24,7 @@ use crate::scripts::TIME_LIMIT;
 use crate::server::Context;
 use crate::server::remote::attempt::{Attempt, WaitTerms};
 use crate::server::routing::refusals::write_refused;
+use crate::server::spanning::waits;
 
 /// How often the store checks that it still leads the Regions with waiters.
 const CHECK: Duration = Duration::from_millis(250);
@@ -66,7 +67,10 @@ pub(crate) async fn attempt<I>(
         let refused = Attempt::Served { reply: error.reply(), waited: false };
         return if takes && !is_resumed { refused } else { Attempt::Retry };
     }
-    let submitted = region.propose_some(epoch, commands).await;
+    let submitted = match waits::before_request(context, region, commands.first()).await {
+        Ok(_claims) => region.propose_some(epoch, commands).await,
+        Err(_) => return Attempt::Retry,
+    };
     let unclaimed = match submitted.map(|mut progress| progress.done.pop()) {
         Ok(Some(Done::Reply(_))) if waiter.has_parked() => {
             (statement.args, terms.is_resumed) = (waiter.args(), true);

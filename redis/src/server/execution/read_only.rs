@@ -17,9 +17,11 @@ use tokio::time::Instant;
 
 use crate::evaluate::{has_script, is_read_only};
 use crate::machine::{LogCommand, RedisMachine};
+use crate::rpc::Reroute;
 use crate::server::Context;
 use crate::server::remote::Origin;
 use crate::server::routing::destination::{Destination, Replica, WriteOutcome};
+use crate::server::spanning::waits;
 
 /// From this format level on, a proxy forwards them as reads.
 const FORWARDED: u32 = level::READ_CONFIRMATION;
@@ -88,6 +90,10 @@ pub(crate) async fn run_here(
         true => region.read_index_from_leader(epoch).await?,
         false => region.read_index(epoch).await?,
     };
+    let _claims = match waits::before_request(context, region, requests.first()).await {
+        Ok(claims) => claims,
+        Err(error) => return Ok(vec![error.reply(); requests.len()]),
+    };
     let (context, region, (mut sender, outcome)) =
         (Arc::clone(context), Arc::clone(region), oneshot::channel());
     // In a task of its own, which keeps the turn until the work ends, also if the client leaves.
@@ -136,8 +142,9 @@ async fn read(
         let Ok(ran) = ran.await else { return Ok(vec![Reply::error(CRASHED)]) };
         let (replies, expired_ms) = ran?;
         if region.check_expiry(&point, expired_ms).is_ok() {
-            for request in requests.iter().take(replies.len()) {
-                if let LogCommand::Transaction(transaction) = request {
+            for (request, reply) in requests.iter().zip(&replies) {
+                if let (LogCommand::Transaction(transaction), None) = (request, Reroute::of(reply))
+                {
                     context.evaluator.interests().use_up(region.id(), &transaction.watches);
                 }
             }

@@ -37,7 +37,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::future::{Either, join_all};
 use neokv_engine::read_pool::Purpose;
 use neokv_engine::simulation;
-use neokv_raftstore::{Attachments, ReadError};
+use neokv_raftstore::ReadError;
 use neokv_resp::Reply;
 use tokio::sync::Mutex;
 use tokio::task::JoinError;
@@ -126,14 +126,13 @@ impl Reader<'_> {
     /// Runs a read that no single Region serves, if that is because its keys are in several.
     async fn read_spanning(&mut self, no_route: NoRoute) -> Result<Outcome, Failed> {
         let Request { context, call, args, origin, .. } = &self.request;
-        if !coordinator::is_needed(context, [(call.command, &args[..])]) {
+        if !coordinator::is_needed(context, [(call.command, &args[..])], &[]) {
             return Err(no_route.into());
         }
         let (namespace, command, args) = (origin.namespace, call.command, args.to_vec());
         let request = LogCommand::Client { namespace, command, args };
-        let wait = &mut self.routes.wait;
-        let reading = coordinator::read(context, *origin, request, Attachments::default(), wait);
-        Ok(Outcome::Reply(Ok(self.link.while_open(reading).await??)))
+        let request = coordinator::Request::new(context, *origin, request);
+        Ok(Outcome::Reply(Ok(coordinator::run(self.link, request, &mut self.routes.wait).await??)))
     }
 
     /// Gets the permission of one Region, and reads it.
@@ -151,12 +150,18 @@ impl Reader<'_> {
         following: impl FnOnce() -> Vec<(&'static Command, &'f Args)>,
     ) -> Result<Outcome, Failed> {
         let context = self.request.context;
-        let read = match part {
+        let mut read = match part {
             Part::Here(read) => read,
             Part::There(reply) => {
                 return Ok(Outcome::Reply(Ok(confine(reply, self.scan_slots, context.level()))));
             }
         };
+        let call = (self.request.call.command, &self.request.args[..]);
+        let _claims =
+            match read.wait_for_locks(context, call, &mut self.routes.wait.lock_deadline).await {
+                Ok(claims) => claims,
+                Err(error) => return Ok(Outcome::Rejected(error.reply())),
+            };
         if self.mode != ReadMode::Blocking {
             let mut ran = read.run(self.mode, context, self.handler, self.request.args);
             if ran.as_ref().is_ok_and(|ran| ran.needs_disk) {
@@ -240,6 +245,15 @@ impl Reader<'_> {
         let parts = self.wait_for_permission(async { asking.await.into_iter().collect() }).await?;
         // A Region whose leader has just changed is looked up again.
         let mut parts: Vec<Part> = parts.map_err(NoRoute::again)?;
+        for part in &mut parts {
+            let (Part::Here(read), Request { context, call, args, .. }) = (part, &self.request)
+            else {
+                continue;
+            };
+            let passed = &mut self.routes.wait.lock_deadline;
+            let waited = read.wait_for_locks(context, (call.command, args), passed).await;
+            waited.map_err(|error| NoRoute::Refused(error.reply()))?;
+        }
         let _permit = permit(self.link, &self.request).await?;
         parts.iter_mut().for_each(Part::renew);
         let handler = self.handler;

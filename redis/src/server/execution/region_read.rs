@@ -13,14 +13,17 @@ use neokv_engine::simulation::{self, Place};
 use neokv_engine::{Read, ReadBudget};
 use neokv_raftstore::delay_at;
 use neokv_raftstore::{ReadError, ReadPoint, Region};
+use tokio::time::Instant;
 
 use crate::command::declare::{ReadHandler, ReadMode};
-use crate::command::{Args, CommandResult, table};
+use crate::command::{Args, Command, CommandResult, table};
+use crate::error::CommandError;
 use crate::host::Host;
 use crate::keyspace::{CursorTable, Latest, Lookups, View, ViewSource};
 use crate::machine::RedisMachine;
 use crate::server::Context;
 use crate::server::remote::Origin;
+use crate::server::spanning::waits::{self, LOCKED, Waited};
 
 /// The most that a budgeted read may read on the connection's thread, which other connections
 /// share.
@@ -106,6 +109,35 @@ impl RegionRead {
         self.region.renew(&mut self.point);
     }
 
+    /// Waits for the locks that are in a call's way. A wait that fails leaves its deadline for the
+    /// next ones, so that a pipeline does not wait once for each command.
+    pub(crate) async fn wait_for_locks<'c>(
+        &mut self,
+        context: &'c Context,
+        (command, args): (&Command, &Args),
+        passed: &mut Option<Instant>,
+    ) -> Waited<'c> {
+        if !waits::has_locks(context) {
+            return Ok(context.evaluator.contention.claims());
+        }
+        let (slots, call) = (self.point.descriptor.slots, (self.namespace, command, args));
+        let deadline = passed.unwrap_or_else(|| waits::deadline(context));
+        let waited = Box::pin(waits::before_read(context, slots, call, deadline)).await;
+        self.renew();
+        waited.inspect_err(|_| *passed = Some(deadline))
+    }
+
+    /// Fails if a handler has met a lock, so that the read starts again.
+    #[inline]
+    fn check_unlocked(&self, outcome: Option<&CommandResult>) -> Result<(), ReadError> {
+        match outcome {
+            Some(Err(CommandError::Locked(_))) => {
+                Err(ReadError::NotReady { region: self.region.id(), why: LOCKED })
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Runs a handler here, on rows that are in memory.
     pub fn run(
         &self,
@@ -152,6 +184,7 @@ impl RegionRead {
                 Ran { outcome, rows: read.rows_read(), has_missed: false, needs_disk }
             }),
         }?;
+        self.check_unlocked(ran.outcome.as_ref())?;
         self.found_expired(context, args, expired.into_inner()).map(|()| ran)
     }
 
@@ -170,6 +203,7 @@ impl RegionRead {
             let view = self.view(context, cursors, read, now);
             handler(&view.noting(&expired).counting(&lookups), args)
         })?;
+        self.check_unlocked(Some(&outcome))?;
         context.services.admin.keyspace.add(&lookups);
         self.found_expired(context, args, expired.into_inner()).map(|()| outcome)
     }
@@ -203,6 +237,7 @@ impl RegionRead {
         args: &Args,
         ran: Finished,
     ) -> Option<CommandResult> {
+        self.check_unlocked(Some(&ran.outcome)).ok()?;
         self.found_expired(context, args, ran.expired_by_ms).ok()?;
         context.services.admin.keyspace.add(&ran.lookups);
         Some(ran.outcome)

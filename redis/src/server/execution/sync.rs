@@ -24,15 +24,20 @@ use crate::command::replication::{NO_REPLICAS, NOT_STANDALONE};
 use crate::error::CommandError;
 use crate::identity;
 use crate::keyspace::export::{Export, ExportError, Exported};
+use crate::machine::has_committed_record;
+use crate::server::Context;
 use crate::server::admission;
 use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::responder::{Outcome, Responder, Words};
+use crate::server::spanning::tools::hold_commits;
+use crate::server::spanning::waits;
 use crate::session::Session;
 
 /// Each transfer holds a thread, a snapshot and a batch of records.
 static TRANSFERS: Semaphore = Semaphore::const_new(2);
 const TOO_MANY: &str = "TRYAGAIN two RDB transfers are already in progress";
+const UNRESOLVED: &str = "TRYAGAIN a transaction across Regions has not finished";
 
 /// Largest chunk on its way to the connection.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -78,7 +83,9 @@ pub(crate) async fn send_rdb(
     let catalog = link.context.schema.catalog().current();
     let libraries = catalog.entries(session.namespace(), LIBRARIES);
     let libraries: Vec<Bytes> = libraries.map(|(_, source)| source.clone()).collect();
-    let frozen = FrozenEngine::new(&link.context.engine);
+    let Some(frozen) = snapshot(&link.context).await else {
+        return Ok(Outcome::Reply(Err(CommandError::custom(UNRESOLVED))));
+    };
     Responder { link, session, words: Words::Args(args) }.count(call);
     // The snapshot and the order of its databases are fixed, so SWAPDB may run again.
     link.client.end_work();
@@ -101,6 +108,17 @@ pub(crate) async fn send_rdb(
     link.output.buffer().extend_from_slice(mark.as_bytes());
     drain_output(link).await?;
     Err(CloseReason::Finished)
+}
+
+/// A state in which every spanning transaction is whole.
+async fn snapshot(context: &Context) -> Option<FrozenEngine> {
+    let held = hold_commits(context, waits::deadline(context)).await;
+    let frozen = FrozenEngine::new(&context.engine);
+    drop(held);
+    let is_whole = |it: &FrozenEngine| {
+        matches!(has_committed_record(it.snapshot(), SlotRange::ALL), Ok(false))
+    };
+    tokio::task::spawn_blocking(move || Some(frozen).filter(is_whole)).await.ok()?
 }
 
 async fn forward(

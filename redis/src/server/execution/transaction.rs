@@ -19,8 +19,9 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::key::UserKey;
 use neokv_encoding::level;
-use neokv_encoding::slot::slot_of;
+use neokv_encoding::slot::{SlotRange, slot_of};
 use neokv_resp::Reply;
 
 use super::gathered::WriteAnswer;
@@ -45,9 +46,9 @@ use crate::server::admission::dispatch::{Call, NO_DATABASE, note_refused_watch};
 use crate::server::admission::nested;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::responder::{Outcome, Responder, Words, error_reply};
-use crate::server::routing::Router;
 use crate::server::routing::refusals::NoRoute;
 use crate::server::routing::scope::SlotSet;
+use crate::server::routing::{Router, leader_of_slot};
 use crate::server::tracking;
 use crate::session::Session;
 use crate::session::queue::{Queued, Watched};
@@ -132,7 +133,7 @@ fn check_queued(
     }
     // EXEC is redirected if the transaction turns out to write.
     let allows_follower = session.reads_followers() && !command.is_write();
-    match router.route_slots(context, command, slots, allows_follower, !command.is_write()) {
+    match router.route_slots(context, command, slots, allows_follower, true) {
         Err(NoRoute::Refused(reply)) => Err(reply),
         Ok(_) | Err(NoRoute::NotYet(_)) => Ok(()),
     }
@@ -349,6 +350,8 @@ pub(crate) async fn watch(
 ) -> Result<Outcome, CloseReason> {
     let named = args::rest(args, 1);
     let fits = writer.context.evaluator.interests().may_watch(named);
+    let is_divided = writer.context.services.may_span()
+        && !leader_of_slot(writer.context, 0).is_ok_and(|it| it.descriptor.slots == SlotRange::ALL);
     let refusal = match &writer.session.queue {
         Some(_) => {
             let head = nested::not_in_transaction(call.command.name);
@@ -358,31 +361,47 @@ pub(crate) async fn watch(
             Some(Reply::error(TOO_MANY_WATCHES))
         }
         None if !fits => Some(Reply::error(TOO_MANY_KEYS)),
-        None => writer.session.reserve_watch(named).err().map(|error| error.reply()),
+        None => writer.session.reserve_watch(named, is_divided).err().map(|error| error.reply()),
     };
     if let Some(reply) = refusal {
         note_refused_watch(writer.session, args);
         return Ok(Outcome::Reply(Ok(reply)));
     }
-    let args = mem::take(args);
-    writer.state.first_write.keep(&args);
-    let slots = keys(call.command.keys, &args).map(|key| slot_of(key));
-    let slots = slots.fold([u16::MAX, 0], |[low, high], slot| [low.min(slot), high.max(slot)]);
-    let watch = LogCommand::Client {
-        namespace: writer.context.keyspace(writer.session),
-        command: call.command,
-        args,
-    };
-    let answer = match writes::write_one(writer, call, watch, Vec::new(), false).await? {
-        WriteAnswer::Called(Reply::Integer(token)) => {
-            writer.session.watches.push(Watched { token: token.unsigned_abs(), slots });
-            WriteAnswer::Called(Reply::Ok)
+    writer.state.first_write.keep(args);
+    let mut keys = mem::take(args).split_off(1);
+    keys.sort_by_cached_key(|key| slot_of(key));
+    // Each Region gets a WATCH of its own keys.
+    let mut rest = &keys[..];
+    while !rest.is_empty() {
+        let (own, others) = rest.split_at(in_first_region(writer.context, rest));
+        let slots = [own.first(), own.last()].map(|key| key.map_or(0, |key| slot_of(key)));
+        let (namespace, command) = (writer.context.keyspace(writer.session), call.command);
+        let args = [&[command.name.into()], own].concat();
+        let watch = LogCommand::Client { namespace, command, args };
+        let token = match writes::write_one(writer, call, watch, Vec::new(), false).await? {
+            WriteAnswer::Called(Reply::Integer(token)) => token.unsigned_abs(),
+            // The Region was split meanwhile.
+            _ if in_first_region(writer.context, own) < own.len() => continue,
+            // A client may have sent its transaction already, which must not run unguarded.
+            failure => {
+                writer.session.watches.push(Watched { token: Watched::INVALID, slots });
+                return Ok(failure.into_outcome());
+            }
+        };
+        writer.session.watches.push(Watched { token, slots });
+        if is_divided {
+            let rows = own.iter().map(|key| UserKey::new(namespace, key.clone()).metadata().into());
+            writer.session.watched_rows.push((token, rows.collect()));
         }
-        // A client may have sent its transaction already, which must not run unguarded.
-        failure => {
-            writer.session.watches.push(Watched { token: Watched::INVALID, slots });
-            failure
-        }
-    };
-    Ok(answer.into_outcome())
+        rest = others;
+    }
+    Ok(WriteAnswer::Called(Reply::Ok).into_outcome())
+}
+
+/// How many keys, sorted by slot, share the Region of the first. All, unless requests may span.
+fn in_first_region(context: &Context, keys: &[Bytes]) -> usize {
+    let first = keys.first().filter(|_| context.services.may_span());
+    let region = first.and_then(|key| leader_of_slot(context, slot_of(key)).ok());
+    let slots = region.map_or(SlotRange::ALL, |it| it.descriptor.slots);
+    keys.partition_point(|key| slots.contains(slot_of(key)))
 }

@@ -28,43 +28,36 @@
 //! Regions: a Region for whose replies there is no room goes in the next round
 //! ([`round`](mod@round)).
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use neokv_encoding::slot::slot_of;
 use neokv_engine::simulation::Place;
 use neokv_raftstore::delay_at;
 use neokv_raftstore::{Caller, Done, Progress, ProposeError};
 use neokv_resp::Reply;
 
 use super::gathered::{Group, Terms, Write, WriteAnswer, WritesInOrder};
+use super::grouping::groups;
 use super::loads;
-use super::read_only::is_for_snapshot;
 use super::round::{self, ReplyRoom, RoundPart as _};
 use super::state::Writer;
 use crate::command::declare::Role;
-use crate::command::declare::keys::keys;
 use crate::command::table::Declared;
-use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Bounds, LogCommand};
+use crate::rpc::Reroute;
 use crate::server::Context;
 use crate::server::admission;
-use crate::server::admission::dispatch::{Call, discarded};
+use crate::server::admission::dispatch::Call;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::responder::{Responder, count_slot};
-use crate::server::routing::destination::{Destination, WriteOutcome};
-use crate::server::routing::refusals::{self, NoRoute, abandoned, changing, write_refused};
-use crate::server::routing::{Access, Route, RouteWait, Router};
-use crate::server::spanning::coordinator::may_span;
+use crate::server::routing::destination::WriteOutcome;
+use crate::server::routing::refusals::{self, abandoned, write_refused};
+use crate::server::routing::{Access, RouteWait};
 use crate::stats::Use;
 use crate::topology::Topology;
 
 /// What became of the commands of a group.
 type GroupOutcome = (Vec<usize>, WriteOutcome);
-
-/// A group's [`Group::destination`] and [`Group::reader`].
-type Target<'e> = (&'e Destination, Option<&'e Arc<Context>>);
 
 /// Sends writes through the log, and appends their replies.
 pub(crate) async fn write_all(
@@ -98,7 +91,7 @@ pub(crate) async fn write_one(
         Write { slots, ..Write::new(call, Access::of(writer.session)) },
         command,
     );
-    writes.report_keys = report_keys;
+    (writes.report_keys, writes.may_move) = (report_keys, !call.command.is(Role::RunsTransaction));
     let mut spent = Duration::ZERO;
     loop {
         let stalled = round(writer, &mut writes, spent).await?;
@@ -118,23 +111,27 @@ async fn round(
 ) -> Result<Option<Duration>, CloseReason> {
     super::messages::settle(writer.link, writer.session).await?;
     let (is_last, began) = (writer.routes.wait.is_over(), Instant::now());
-    if writes.is_next_spanning(writer.context) {
-        // It counts its own time as waited.
-        return Ok((!Box::pin(writes.read_spanning(writer)).await?).then_some(Duration::ZERO));
-    }
     let tenants = writer.context.services.tenants();
     let _share = match tenants.reserve_writes(writer.session.namespace(), writes.open()) {
         Ok(share) => share,
         // The namespace's other writes usually end within milliseconds.
         Err(_) if !is_last => return Ok(Some(began.elapsed())),
         Err(error) => {
-            for (place, _) in writes.take_open() {
-                writes.answer(place, WriteAnswer::Rejected(error.reply()));
-            }
+            writes.reject_open(&error.reply());
             return Ok(None);
         }
     };
-    let mut groups = groups(writer, writes, is_last, spent);
+    let mut groups = match terms(writer, spent) {
+        Ok(terms) => groups(writer, writes, is_last, &terms),
+        Err(reply) => {
+            writes.reject_open(&reply);
+            Vec::new()
+        }
+    };
+    if groups.is_empty() && writes.is_next_spanning(writer.context) {
+        // It counts its own time as waited.
+        return Ok((!Box::pin(writes.run_spanning(writer)).await?).then_some(Duration::ZERO));
+    }
     writes.attach_requesters(writer.session, &mut groups);
     if loads::in_advance(writer.context)
         && let Err(reply) = Box::pin(writes.load(writer, &groups)).await?
@@ -150,9 +147,7 @@ async fn round(
     delay_at(Place::Routed).await;
     let is_progress = propose(writer, writes, groups).await?;
     if is_last && !is_progress {
-        for (place, _) in writes.take_open() {
-            writes.answer(place, WriteAnswer::Rejected(refusals::stalled()));
-        }
+        writes.reject_open(&refusals::stalled());
     }
     Ok((!is_progress).then(|| began.elapsed()))
 }
@@ -188,95 +183,6 @@ pub(crate) fn terms(writer: &Writer<'_>, spent: Duration) -> Result<Terms, Reply
         let caller = writer.link.caller.clone().of_tenant(writer.session.namespace());
         Ok(Terms { origin: writer.origin(), caller, timeout, spent })
     }
-}
-
-/// Routes the open commands. One whose Region is not ready waits for the next round, and all
-/// behind it with it, because they may be about the same key; in the last round it is refused.
-fn groups(
-    writer: &mut Writer<'_>,
-    writes: &mut WritesInOrder,
-    is_last: bool,
-    spent: Duration,
-) -> Vec<Group> {
-    let (mut groups, mut open) = (Vec::new(), writes.take_open().into_iter());
-    let terms = match terms(writer, spent) {
-        Ok(terms) => terms,
-        Err(reply) => {
-            open.for_each(|(place, _)| writes.answer(place, WriteAnswer::Rejected(reply.clone())));
-            return groups;
-        }
-    };
-    while let Some((place, command)) = open.next() {
-        match route_write(writer.context, &mut writer.routes.router, writes, place, &command) {
-            Ok(to) => {
-                if let Err(other) = add(&mut groups, to, (place, command), (&terms, open.len())) {
-                    // The next round keeps the order between writes and read-only requests.
-                    writes.reopen([other]);
-                    writes.reopen(open);
-                    break;
-                }
-            }
-            // This command and all behind it wait for the next round.
-            Err(NoRoute::NotYet(_)) if !is_last => {
-                writes.reopen([(place, command)]);
-                writes.reopen(open);
-                writer.routes.router.forget();
-                break;
-            }
-            // It is not served here, or its Region was waited for long enough.
-            Err(NoRoute::Refused(reply) | NoRoute::NotYet(reply)) => {
-                writes.answer(place, WriteAnswer::Rejected(reply));
-            }
-        }
-    }
-    groups
-        .iter()
-        .filter(|group| group.reader.is_none())
-        .for_each(|group| writer.state.written.insert(group.destination.descriptor.slots));
-    groups
-}
-
-/// Where one write goes, and the node if it only reads and runs on a snapshot.
-fn route_write<'e>(
-    context: &'e Arc<Context>,
-    router: &'e mut Router,
-    writes: &mut WritesInOrder,
-    place: usize,
-    command: &LogCommand,
-) -> Result<Target<'e>, NoRoute> {
-    let write = writes.write(place).ok_or_else(|| NoRoute::Refused(changing()))?;
-    let declared = write.call.command;
-    let to = match command {
-        LogCommand::Client { args, .. } if declared.is_write() => {
-            match router.route(context, declared, args, write.access)? {
-                Route::One(to) => to,
-                // Cannot be: commands for every Region are not gathered.
-                Route::Every(..) => return Err(NoRoute::Refused(changing())),
-            }
-        }
-        _ => {
-            let keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
-            let slots = keys.map(|key| slot_of(key)).chain(write.slots.iter().copied());
-            let allows_follower = write.access.readonly && is_read_only(command);
-            router.route_slots(context, declared, slots, allows_follower, may_span(command))?
-        }
-    };
-    write.slot = to.slot;
-    if is_for_snapshot(context, to.destination, command) {
-        return Ok((to.destination, Some(context)));
-    }
-    // Another node knows about its own disk and scripts.
-    if !to.destination.is_elsewhere() {
-        let region = to.destination.descriptor.id;
-        context.admit(region, command).map_err(|error| {
-            let is_busy = || context.services.scripts.check_not_busy(region).is_err();
-            NoRoute::Refused(match declared.is(Role::RunsTransaction) && is_busy() {
-                true => Reply::error(discarded(&error.to_string())),
-                false => error.reply(),
-            })
-        })?;
-    }
-    Ok((to.destination, None))
 }
 
 /// Proposes the groups at the same time, as far as there is room for their replies. The others are
@@ -320,6 +226,12 @@ async fn propose(
                 let (carried_out, left) = places.split_at(done.len());
                 for (&place, done) in carried_out.iter().zip(done) {
                     match done {
+                        Done::Reply(reply)
+                            if let Some(to) = Reroute::of(&reply)
+                                && reroute(writer.context, writes, place, to) =>
+                        {
+                            (has_changed, has_answers) = (true, true);
+                        }
                         Done::Reply(reply) => {
                             writes.answer(place, WriteAnswer::Called(reply));
                             called.push(place);
@@ -363,6 +275,20 @@ async fn propose(
     Ok(has_answers)
 }
 
+/// Handles a request that has needed another Region. False if it is a script without keys, which
+/// its caller routes again.
+#[cold]
+fn reroute(context: &Context, writes: &mut WritesInOrder, place: usize, to: Reroute) -> bool {
+    if writes.reroute(place, to) {
+        return true;
+    } else if writes.may_move && !context.services.may_span() {
+        return false;
+    }
+    // Its leader has heard of a format level before this store.
+    writes.answer(place, WriteAnswer::Rejected(to.error()));
+    true
+}
+
 /// Appends the replies that are known, in the client's order; each is dropped as soon as it is
 /// copied, because together they may be large.
 fn answer_writes(
@@ -402,44 +328,16 @@ fn failed(topology: &dyn Topology, slot: u16, error: &ProposeError) -> WriteAnsw
     if is_refusal(error) { WriteAnswer::Rejected(reply) } else { WriteAnswer::Called(reply) }
 }
 
-/// Adds a command, with its place among the writes, to the group of its Region. It comes back if
-/// only one of the two runs on a snapshot.
-fn add(
-    groups: &mut Vec<Group>,
-    (to, reader): Target<'_>,
-    (place, command): (usize, LogCommand),
-    (terms, following): (&Terms, usize),
-) -> Result<(), (usize, LogCommand)> {
-    let is_same = |group: &Group| group.destination.descriptor.id == to.descriptor.id;
-    // Nearly always the last one.
-    let known = match groups.last() {
-        Some(last) if is_same(last) => groups.last_mut(),
-        _ => groups.iter_mut().find(|group| is_same(group)),
-    };
-    match known {
-        Some(group) if group.reader.is_some() != reader.is_some() => return Err((place, command)),
-        Some(group) => {
-            group.places.push(place);
-            group.commands.push(command);
-        }
-        None => {
-            // Those that follow the first command usually go to its Region.
-            let room = if groups.is_empty() { following + 1 } else { 1 };
-            let (mut places, mut commands) = (Vec::with_capacity(room), Vec::with_capacity(room));
-            places.push(place);
-            commands.push(command);
-            let (terms, reader) = (terms.clone(), reader.cloned());
-            groups.push(Group { destination: to.clone(), places, commands, terms, reader });
-        }
-    }
-    Ok(())
-}
-
 /// Proposes the groups, all at the same time, and waits until every Region has answered.
 pub(crate) async fn propose_all(mut groups: Vec<Group>) -> Vec<GroupOutcome> {
     if let [group] = &mut groups[..] {
         let outcome = group.propose().await;
         return vec![(std::mem::take(&mut group.places), outcome)];
+    }
+    // One that may wait for locks does nothing until it is polled.
+    if groups.iter().any(|group| group.locks.is_some()) {
+        let outcomes = futures_util::future::join_all(groups.iter_mut().map(Group::propose)).await;
+        return groups.into_iter().map(|group| group.places).zip(outcomes).collect();
     }
     let proposals: Vec<_> = groups.iter_mut().map(Group::propose).collect();
     let mut outcomes = Vec::with_capacity(proposals.len());

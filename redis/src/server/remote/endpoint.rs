@@ -45,7 +45,7 @@ use crate::server::execution::region_read::{Ran, RegionRead};
 use crate::server::feed;
 use crate::server::responder::error_reply;
 use crate::server::routing::refusals::write_refused;
-use crate::server::spanning::participant;
+use crate::server::spanning::{participant, waits};
 use crate::server::tracking::{polls, relay};
 use crate::stats::Use;
 
@@ -177,9 +177,10 @@ async fn dispatch(
         Body::Resync(counts) => Some(notices::resync(context, &counts)),
         Body::Query(Query { question: Some(question) }) => notices::answer(context, question).await,
         Body::Query(_) => None,
-        Body::ReadRecords(_) | Body::ReadRange(_) | Body::EndWatch(_) => {
+        Body::ReadRecords(_) | Body::ReadRange(_) | Body::EndWatch(_) | Body::TakeStep(_) => {
             return Ok(participant::answer(context, head, request).await.map(Unencoded::Ready));
         }
+        Body::IsRunning(id) => Some(Response::ack(participant::is_running(context, &id))),
         Body::PollHeads(_) | Body::ReadPage(_) | Body::AdvanceHeads(_) => {
             Some(feed::leader::answer(context, request).await)
         }
@@ -257,9 +258,13 @@ async fn read(
     let mut seeds = SplitMix64::new(head.seed);
     let (mut replies, mut bytes) = (Vec::new(), 0);
     let mut loaded = Loaded::of_forwarded_reads(context);
-    for at in 0..arrived.len() {
-        let read = permitted.clone().of(0, seeds.next_u64());
-        let outcome = read_one(context, read, (arrived, at), &mut loaded).await?;
+    let mut deadline = None;
+    for (at, call) in arrived.iter().flat_map(LogCommand::calls).enumerate() {
+        let mut read = permitted.clone().of(0, seeds.next_u64());
+        let outcome = match read.wait_for_locks(context, call, &mut deadline).await {
+            Ok(_claims) => read_one(context, read, (arrived, at), &mut loaded).await?,
+            Err(error) => Err(error),
+        };
         let mut reply = outcome.unwrap_or_else(|error| error_reply(&error));
         if reply_bytes(&reply) > MOST_BYTES {
             reply = CommandError::LimitExceeded.reply();
@@ -380,6 +385,11 @@ async fn write(
         // Not an error reply, which would end the attempts to put back a popped element.
         return Err(Refusal::Busy(arrived.iter().map(LogCommand::weight).sum()));
     }
+    let first = arrived.first().filter(|_| region.is_serving());
+    let _claims = match waits::before_request(context, &region, first).await {
+        Ok(claims) => claims,
+        Err(error) => return Ok(vec![Some(error.reply()); arrived.len()]),
+    };
     // If another store leads the Region, its disk counts.
     let refusal = |command: &LogCommand| {
         let refusal = context.admit(id, command).err().filter(|_| region.is_serving());

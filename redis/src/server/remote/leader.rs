@@ -128,6 +128,22 @@ impl RemoteLeader {
         }
     }
 
+    /// Makes a call that may change data. `None` if nothing has happened, and it may go again.
+    pub(crate) async fn write_for(
+        &self,
+        region: &Descriptor,
+        head: Head,
+        body: Body,
+    ) -> Result<Option<Response>, ProposeError> {
+        let call = self.call(head, body);
+        let answer = tokio::select! {
+            biased;
+            answer = self.send(&call) => answer,
+            _ = self.successor(region) => return Err(unknown("the leader was replaced")),
+        };
+        written(region.id, self.follow(answer, &call).await)
+    }
+
     /// Returns when another store is known to lead the Region.
     async fn successor(&self, region: &Descriptor) -> u64 {
         loop {

@@ -8,7 +8,7 @@
 //! | --- | --- |
 //! | all keys in one Region that is led here | it runs |
 //! | `--cluster-mode`, keys of different slots | `CROSSSLOT Keys in request don't hash to the …` |
-//! | keys in different Regions | the same, unless it is a [spanning](super::spanning) read |
+//! | keys in different Regions | the same, unless requests may [span](super::spanning) Regions |
 //! | no Region for the slot | `CLUSTERDOWN Hash slot not served` |
 //! | another store leads the Region | `MOVED slot address`; CLUSTERDOWN if that is unknown |
 //! | the same, and the replica here has stopped or its disk is full | the same |
@@ -39,8 +39,7 @@ pub(crate) mod scope;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use neokv_encoding::level;
-use neokv_encoding::slot::{SlotRange, slot_of};
+use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 use neokv_raftstore::ReadError;
 use neokv_resp::Reply;
 use tokio::time::Instant;
@@ -51,6 +50,7 @@ pub use self::refusals::{NoRoute, changing, read_refused, write_refused};
 use self::scope::SlotSet;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Merge, Scope};
+use crate::command::table::Declared;
 use crate::command::{Args, Command, Handler, scan};
 use crate::server::Context;
 use crate::topology::{RegionInfo, Topology};
@@ -95,8 +95,10 @@ pub struct RouteWait {
     waited: Duration,
     /// The refusals of the Regions that are not asked again, by Region.
     unready: BTreeMap<u64, ReadError>,
-    /// Likewise, the refusal of a spanning read, which the next ones get at once.
+    /// Likewise, the refusal of a spanning request, which the next ones get at once.
     pub(crate) spanning: Option<Box<Reply>>,
+    /// Set once a read has waited for a lock in vain. The next ones do not wait.
+    pub(crate) lock_deadline: Option<Instant>,
 }
 
 impl RouteWait {
@@ -190,8 +192,15 @@ impl Router {
                 let slot = others.next().unwrap_or(0);
                 let destination =
                     self.find(context, command, slot, access.allows_follower(command))?;
-                let is_read = matches!(command.handler, Handler::Read(..));
-                check_same_place(context, destination, (slot, others), is_read)?;
+                check_same_place(context, destination, (slot, others), true)?;
+                if command.keys.len() > 1 && context.services.may_span() {
+                    check_same_place(
+                        context,
+                        destination,
+                        (slot, unnamed_slots(command, args)),
+                        true,
+                    )?;
+                }
                 Ok(Route::One(Place { destination, slot }))
             }
             Scope::EveryRegion(merge) => {
@@ -217,7 +226,7 @@ impl Router {
     }
 
     /// The Region of a transaction or a script with keys in these slots. Without any, a Region that
-    /// is led here if there is one. `may_span` says whether it could run as a spanning read.
+    /// is led here if there is one. `may_span` says whether it could run as a spanning request.
     pub(crate) fn route_slots(
         &mut self,
         context: &Context,
@@ -274,11 +283,16 @@ pub fn forwards(context: &Context, command: &Command) -> bool {
     context.proxy || matches!(command.scope(), Scope::Slot(_) | Scope::EveryRegion(_))
 }
 
-/// Whether the keys of a read may be in several Regions. A store that redirects its clients does
-/// not follow the changes of others' keys, so it could not invalidate what they cache.
-pub(crate) fn reads_may_span(context: &Context) -> bool {
-    let serves_all = context.proxy || context.store.config().stands_alone;
-    serves_all && !context.cluster_mode && context.level() >= level::SPANNING_READS
+/// The lowest and the highest slot of the keys that a call's patterns may name.
+pub(crate) fn unnamed_slots(command: &Command, args: &Args) -> impl Iterator<Item = u16> + use<> {
+    let names_keys = command.spec().unnamed_keys.is_some_and(|denial| denial(args).is_some());
+    let words = if names_keys { args } else { &[] };
+    let prefixes = words.iter().filter_map(|it| it.get(..it.iter().position(|it| *it == b'*')?));
+    let ranges = prefixes.map(|prefix| match neokv_encoding::slot::hash_tag(prefix) == prefix {
+        true => [0, SLOTS - 1],
+        false => [slot_of(prefix); 2],
+    });
+    ranges.reduce(|[a, b], [low, high]| [low.min(a), high.max(b)]).into_iter().flatten()
 }
 
 /// The leader of a slot, on whichever store.
@@ -427,8 +441,8 @@ fn check_same_place(
     if others.all(fits) {
         return Ok(());
     }
-    if may_span && reads_may_span(context) {
-        // The caller runs it as a spanning read, unless the Regions have merged by then.
+    if may_span && context.services.may_span() {
+        // The caller runs it as a spanning request, unless the Regions have merged by then.
         return Err(NoRoute::NotYet(changing()));
     }
     context.services.count_cross_region();

@@ -1,23 +1,33 @@
-//! What the leader of a Region does for a spanning read.
+//! What the leader of a Region does for a spanning request.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_commands::command::spanning::Step;
+use neokv_commands::command::table;
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::Head as JournalHead;
 use neokv_encoding::key::UserKey;
+use neokv_encoding::level;
+use neokv_encoding::spanning::{TransactionId, lock_key};
 use neokv_engine::read_pool::Purpose;
 use neokv_engine::simulation::{self, Place};
+use neokv_engine::watches::owner_of;
 use neokv_engine::{Direction, KeyRange, Read, ReadBudget, RowKeys};
 use neokv_raftstore::loader::Plan;
-use neokv_raftstore::{ReadError, Region, delay_at};
+use neokv_raftstore::{Caller, Done, ReadError, ReadPoint, Region, delay_at};
+use neokv_resp::Reply;
 use tokio::time::{Instant, sleep};
 
+use super::waits::{self, slot_of_row};
 use crate::error::CommandError;
 use crate::evaluate::ReadWatch;
-use crate::machine::RedisMachine;
+use crate::keyspace::journal;
+use crate::machine::{LogCommand, RedisMachine};
 use crate::rpc::{
-    Body, EndWatch, Head, ReadRange, ReadRecords, Records, Refusal, Response, RowPage,
+    Body, EndWatch, Head, ReadRange, ReadRecords, Records, Refusal, Response, RowPage, StepResult,
+    TakeStep,
 };
 use crate::server::Context;
 use crate::server::execution::loads::{self, Loaded};
@@ -34,10 +44,13 @@ const PAGE_BYTES: usize = 256 << 10;
 /// How long validation waits for this Region's clock to pass a deadline.
 const CLOCK_WAIT: Duration = Duration::from_millis(250);
 
+/// How long a transaction waits for a lock before its coordinator hears of it.
+const LOCK_WAIT: Duration = Duration::from_millis(200);
+
 /// Why a call has no result.
 enum Failure {
     Refused(Refusal),
-    /// The watch is broken or lost.
+    /// The watch or the lock is broken or lost.
     Changed,
     /// The client gets this error.
     Command(CommandError),
@@ -67,6 +80,7 @@ pub(crate) async fn answer(
         Body::EndWatch(call) if call.validates => {
             leader.validate(ended, call).await.map(|()| Response::ack(true))
         }
+        Body::TakeStep(call) => Box::pin(leader.step(call)).await.map(Response::StepResult),
         _ => Err(Failure::Changed),
     };
     answered.or_else(|failure| match failure {
@@ -80,6 +94,12 @@ pub(crate) async fn answer(
     })
 }
 
+/// Whether this store still coordinates the transaction with this ID.
+pub(crate) fn is_running(context: &Context, id: &[u8]) -> bool {
+    TransactionId::decode(id)
+        .is_ok_and(|id| context.evaluator.contention.running.lock().contains(&id))
+}
+
 struct Participant<'a> {
     context: &'a Context,
     region: Arc<Region<RedisMachine>>,
@@ -87,9 +107,103 @@ struct Participant<'a> {
 }
 
 impl Participant<'_> {
-    /// Watches keys, and reads the records of the first ones.
-    async fn records(&self, ReadRecords { watch: token, keys }: ReadRecords) -> Outcome<Records> {
+    /// Logs a step of a transaction, and reports on the Region afterwards.
+    async fn step(&self, TakeStep { words, watches, wounds }: TakeStep) -> Outcome<StepResult> {
         let Participant { context, region, head } = self;
+        let (id, step) = Step::parse(&words).ok_or(Failure::Command(CommandError::Syntax))?;
+        let mut result =
+            StepResult { journal: JournalHead::default().encode().into(), ..StepResult::default() };
+        let keys: Arc<[Bytes]> = match &step {
+            Step::Begin(keys) | Step::Lock(keys) => keys[..].into(),
+            _ => Arc::default(),
+        };
+        let (place, until) =
+            ((region.descriptor().slots, head.namespace), Instant::now() + LOCK_WAIT);
+        if !keys.is_empty()
+            && let Err(holder) =
+                waits::before_lock(context, place, (id, wounds), &keys, until).await
+        {
+            result.holder = holder.map(TransactionId::encode).unwrap_or_default().into();
+            return Ok(result);
+        }
+        match self.propose(&step, words).await? {
+            Reply::Integer(clock) => result.clock = Some(clock.unsigned_abs()),
+            Reply::Bulk(record) => result.record = record,
+            Reply::Error(text) => return Err(Failure::Command(CommandError::Custom(text))),
+            _ => return Ok(result),
+        }
+        if matches!(step, Step::Resolve(..) | Step::Release(_) | Step::Forget) {
+            return Ok(result);
+        }
+        // The step is taken, so no failure may look like a refusal from here on.
+        let lost = |_| Failure::Refused(Refusal::Unknown("the Region has changed".into()));
+        self.report(result, (id, keys), &watches).await.map_err(lost)
+    }
+
+    /// Has a step evaluated and applied. Those that end a transaction pass all admission checks.
+    async fn propose(&self, step: &Step, args: Vec<Bytes>) -> Outcome<Reply> {
+        let Participant { context, region, head } = self;
+        let found = table::find(&args).ok().filter(|_| context.level() >= level::SPANNING);
+        let (_, command) = found.ok_or(Failure::Refused(Refusal::NotReady))?;
+        let request = LogCommand::Client { namespace: head.namespace, command, args };
+        let mut caller = None;
+        if matches!(step, Step::Begin(_) | Step::Lock(_) | Step::Commit(..)) {
+            context.admit(region.id(), &request).map_err(Failure::Command)?;
+            caller =
+                Some(Caller::default().of_tenant(context.services.databases.owner(head.namespace)));
+        }
+        let _no_cut = match step {
+            Step::Commit(..) => Some(context.evaluator.contention.commits.read().await),
+            _ => None,
+        };
+        delay_at(Place::Forwarded).await;
+        let progress = region.propose_for(caller.as_ref(), head.epoch, vec![request]).await;
+        match progress.map_err(|error| Failure::Refused(error.into()))?.done.pop() {
+            Some(Done::Reply(reply)) => Ok(reply),
+            _ => Err(Failure::Refused(Refusal::Changed)),
+        }
+    }
+
+    /// Adds the Region's state to the result of a step, and the records of the keys that it locked.
+    async fn report(
+        &self,
+        result: StepResult,
+        (id, keys): (TransactionId, Arc<[Bytes]>),
+        watches: &[u64],
+    ) -> Outcome<StepResult> {
+        let Participant { context, region, head } = self;
+        let (term, point) = (region.serving_term(), region.read_applied(head.epoch)?);
+        let (own, slots, max_bytes) = (Arc::clone(&keys), point.descriptor.slots, head.reply_bytes);
+        let work = move |read: &dyn Read| {
+            Ok((records(read, (&own, Some(&id.encode())), max_bytes)?, journal::head(read, slots)?))
+        };
+        let ((found, journal), now_ms) = self.read(&point, &keys, work).await?;
+        // The watched keys are locked, so a watch that holds now holds until the Commit.
+        let tenure = (region.id(), (term.unwrap_or(0), head.epoch.version));
+        Ok(StepResult {
+            journal: journal.encode().into(),
+            now_ms,
+            max_bytes: context.command_bytes(),
+            no_space: context.disk.check().err().map(|error| error.to_string()),
+            watched_until_ms: context.evaluator.interests().hold_until(tenure, watches),
+            values: found.values,
+            legacy_values: found.legacy_values,
+            ..result
+        })
+    }
+
+    /// Reads the records of the first keys. Unless a transaction holds them, it watches all.
+    async fn records(&self, call: ReadRecords) -> Outcome<Records> {
+        let (Participant { context, region, head }, ReadRecords { watch: token, keys, holder }) =
+            (self, call);
+        let (keys, max_bytes) = (Arc::<[Bytes]>::from(keys), head.reply_bytes);
+        let (own, is_locked) = (Arc::clone(&keys), holder.is_some());
+        let work = move |read: &dyn Read| records(read, (&own, holder.as_deref()), max_bytes);
+        if is_locked {
+            return Ok(self.read(&region.read_applied(head.epoch)?, &keys, work).await?.0);
+        }
+        let deadline = Instant::now() + LOCK_WAIT;
+        let _claims = waits::claim(context, &keys, deadline).await.map_err(|_| Failure::Changed)?;
         let watch = match token {
             Some(token) => context.evaluator.read_watch(token).ok_or(Failure::Changed)?,
             None => {
@@ -105,19 +219,20 @@ impl Participant<'_> {
             }
             watch.keys.add(key);
         }
-        let (keys, max_bytes) = (Arc::<[Bytes]>::from(keys), head.reply_bytes);
-        let own = Arc::clone(&keys);
-        let work = move |read: &dyn Read| records(read, &own, max_bytes);
-        let (records, now_ms) = self.read(&watch, &keys, work).await?;
+        let (records, now_ms) = unchanged(&watch, self.read(&watch.point, &keys, work).await)?;
         let watch = token.unwrap_or_else(|| context.evaluator.keep_read_watch(watch));
         Ok(Records { watch, now_ms, ..records })
     }
 
-    /// Reads the first rows of a range, which belongs to a watched key.
+    /// Reads the first rows of a range, which belongs to a watched or locked key.
     async fn range(&self, call: ReadRange) -> Outcome<RowPage> {
+        if call.holder.is_some() {
+            let point = self.region.read_applied(self.head.epoch)?;
+            return Ok(self.read(&point, &[], move |read| page(read, &call)).await?.0);
+        }
         let watch = self.context.evaluator.read_watch(call.watch).ok_or(Failure::Changed)?;
         slot_in(&watch, &call.start)?;
-        Ok(self.read(&watch, &[], move |read| page(read, &call)).await?.0)
+        Ok(unchanged(&watch, self.read(&watch.point, &[], move |read| page(read, &call)).await)?.0)
     }
 
     /// Checks that the watched keys are as they were read, and that the same deadlines have passed.
@@ -145,14 +260,13 @@ impl Participant<'_> {
     /// `records`. Returns the Region's time too.
     async fn read<T: Send + 'static>(
         &self,
-        watch: &Arc<ReadWatch>,
+        point: &ReadPoint,
         records: &[Bytes],
         work: impl Fn(&dyn Read) -> Result<T, CommandError> + Send + Sync + 'static,
     ) -> Outcome<(T, u64)> {
-        let (tried, needs_disk) =
-            self.region.read_budgeted(&watch.point, BUDGET, |read, now| {
-                (Some((work(read), now)).filter(|_| !read.is_spent()), read.needs_disk())
-            })?;
+        let (tried, needs_disk) = self.region.read_budgeted(point, BUDGET, |read, now| {
+            (Some((work(read), now)).filter(|_| !read.is_spent()), read.needs_disk())
+        })?;
         let (result, now_ms) = match tried {
             Some(done) => done,
             None => {
@@ -161,16 +275,16 @@ impl Participant<'_> {
                 }
                 let turn = loads::read_turn(self.context, self.head.namespace).await;
                 let _turn = turn.map_err(Failure::Command)?;
-                let (region, point) = (Arc::clone(&self.region), watch.point.clone());
+                let (region, point) = (Arc::clone(&self.region), point.clone());
                 let read = move || region.read_snapshot(&point, |read, now| (work(read), now));
                 let read = neokv_raftstore::spawn_blocking(|| simulation::with_stalls(read)).await;
                 read.map_err(|_| Failure::Refused(Refusal::NotReady))??
             }
         };
-        // Rows of two states would look like a corrupt key.
-        match watch.keys.has_changed() {
-            true => Err(Failure::Changed),
-            false => Ok((result.map_err(Failure::Command)?, now_ms)),
+        match result {
+            Ok(result) => Ok((result, now_ms)),
+            Err(CommandError::Locked(_)) => Err(Failure::Changed),
+            Err(error) => Err(Failure::Command(error)),
         }
     }
 
@@ -188,6 +302,19 @@ impl Participant<'_> {
 
 type Outcome<T> = Result<T, Failure>;
 
+/// What was read under a watch, if that still holds. Rows of two states would look corrupt.
+fn unchanged<T>(watch: &ReadWatch, read: Outcome<T>) -> Outcome<T> {
+    if watch.keys.has_changed() { Err(Failure::Changed) } else { read }
+}
+
+/// Fails unless a key has exactly this lock, or none. A deposed leader that has the lock has the
+/// key's current rows.
+fn check_holder(read: &dyn Read, key: &[u8], holder: Option<&[u8]>) -> Result<(), CommandError> {
+    let may_be_locked = read.may_be_locked(slot_of_row(key));
+    let lock = if may_be_locked { read.get(Family::Expire, &lock_key(key))? } else { None };
+    if lock.as_deref() == holder { Ok(()) } else { Err(CommandError::Locked(Bytes::new())) }
+}
+
 /// The slot of a row, which must be in the watch's Region.
 fn slot_in(watch: &ReadWatch, row: &[u8]) -> Outcome<u16> {
     let slot = row.first_chunk().map(|slot| u16::from_be_bytes(*slot));
@@ -196,9 +323,14 @@ fn slot_in(watch: &ReadWatch, row: &[u8]) -> Outcome<u16> {
 }
 
 /// The records of the first keys, up to the one that reaches `max_bytes`.
-fn records(read: &dyn Read, keys: &[Bytes], max_bytes: u64) -> Result<Records, CommandError> {
+fn records(
+    read: &dyn Read,
+    (keys, holder): (&[Bytes], Option<&[u8]>),
+    max_bytes: u64,
+) -> Result<Records, CommandError> {
     let (mut records, mut bytes) = (Records::default(), 0);
     for key in keys {
+        check_holder(read, key, holder)?;
         let record = read.get(Family::Metadata, key)?;
         let legacy = match record {
             Some(_) => None,
@@ -218,6 +350,8 @@ fn records(read: &dyn Read, keys: &[Bytes], max_bytes: u64) -> Result<Records, C
 
 fn page(read: &dyn Read, call: &ReadRange) -> Result<RowPage, CommandError> {
     let family = if call.is_by_score { Family::ZsetScore } else { Family::Subkey };
+    let (prefix, name) = owner_of(family, &call.start).ok_or(CommandError::Syntax)?;
+    check_holder(read, &[prefix, name].concat(), call.holder.as_deref())?;
     let direction = if call.is_reverse { Direction::Reverse } else { Direction::Forward };
     let mut rows = read.cursor(family, KeyRange::new(&*call.start, &*call.end), direction)?;
     let (mut page, mut bytes) = (RowPage::default(), 0);

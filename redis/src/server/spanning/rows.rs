@@ -1,7 +1,7 @@
-//! The rows of a spanning read, as its evaluation sees them.
+//! The rows of a spanning request, as its evaluation sees them.
 //!
 //! The evaluation has a thread, which asks the coordinator's task for what it lacks, and waits.
-//! Watched rows do not change, so whatever was fetched may be dropped and fetched again.
+//! Watched or locked rows do not change, so whatever was fetched may be dropped and fetched again.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -9,7 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::Head;
 use neokv_encoding::key::{SubkeyFamilyRef, prefix_end};
+use neokv_encoding::metadata::KeyRecord;
+use neokv_encoding::side;
 use neokv_engine::simulation::{self, Place};
 use neokv_engine::watches::owner_of;
 use neokv_engine::{Direction, EngineError, ForeignRows, KeyRange, Result};
@@ -39,8 +42,8 @@ pub(super) struct Record {
 
 /// What an evaluation waits for.
 pub(super) enum Fetch {
-    /// A record. Those of further keys may come with it.
-    Record(Bytes, oneshot::Sender<Vec<Record>>),
+    /// A record. Those of further keys may come with it, and so does the latest clock.
+    Record(Bytes, oneshot::Sender<(Vec<Record>, u64)>),
     /// Rows of a key whose record it has read.
     Range(ReadRange, oneshot::Sender<RowPage>),
 }
@@ -56,6 +59,8 @@ struct Cache {
     bytes: usize,
     /// Reads of pages since the last one was fetched.
     hits: u64,
+    clock: u64,
+    has_journal: bool,
 }
 
 /// All rows of a range, in order.
@@ -65,16 +70,31 @@ struct Page {
 }
 
 impl FetchedRows {
-    pub(super) fn new(first: Vec<Record>, coordinator: mpsc::UnboundedSender<Fetch>) -> Self {
+    pub(super) fn new(
+        (first, clock): (Vec<Record>, u64),
+        has_journal: bool,
+        coordinator: mpsc::UnboundedSender<Fetch>,
+    ) -> Self {
         let (records, pages, bytes) = Default::default();
-        let mut cache = Cache { coordinator, records, pages, bytes, hits: 0 };
+        let mut cache = Cache { coordinator, records, pages, bytes, hits: 0, clock, has_journal };
         cache.add_records(first);
         FetchedRows(Mutex::new(cache))
     }
 }
 
 impl ForeignRows for FetchedRows {
+    fn clock(&self) -> u64 {
+        self.0.lock().clock
+    }
+
     fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>> {
+        if family == Family::SlotStats {
+            // Each Region counts its keys when it takes their rows.
+            return Ok(None);
+        } else if family == Family::Expire && key == Head::key(0) {
+            let head = Head { is_on: self.0.lock().has_journal, ..Head::default() };
+            return Ok(Some(head.encode().into()));
+        }
         let (prefix, name) = owner_of(family, key).ok_or_else(|| no_key(family))?;
         let present = |value: &Bytes| (!value.is_empty()).then(|| value.clone());
         let mut cache = self.0.lock();
@@ -83,9 +103,11 @@ impl ForeignRows for FetchedRows {
         } else if let Ok(SubkeyFamilyRef::V1String { .. }) = SubkeyFamilyRef::decode(key) {
             return Ok(present(&cache.record(&[prefix, name].concat())?.legacy_value));
         }
+        let collection = collection_of(family, key).ok_or_else(|| no_key(family))?;
+        if !cache.is_stored(family, collection)? {
+            return Ok(None);
+        }
         // The rows after it come too, because look-ups often follow the order of another key.
-        let version_end = prefix.len() + size_of::<u32>() + name.len() + size_of::<u64>();
-        let collection = key.get(..version_end).ok_or_else(|| no_key(family))?;
         let rest = KeyRange::new(key, prefix_end(collection));
         let row = cache.page(family, &rest, Direction::Forward)?.first(&rest, Direction::Forward);
         Ok(row.filter(|row| row.0 == key).map(|row| row.1))
@@ -101,6 +123,10 @@ impl ForeignRows for FetchedRows {
             return Err(no_key(family));
         }
         let mut cache = self.0.lock();
+        let collection = collection_of(family, &range.start).ok_or_else(|| no_key(family))?;
+        if !cache.is_stored(family, collection)? {
+            return Ok(None);
+        }
         while !range.is_empty() {
             let page = cache.page(family, &range, direction)?;
             match (page.first(&range, direction), direction) {
@@ -113,16 +139,32 @@ impl ForeignRows for FetchedRows {
     }
 }
 
+/// What all rows of one version of a key begin with.
+fn collection_of(family: Family, row: &[u8]) -> Option<&[u8]> {
+    let (prefix, name) = owner_of(family, row)?;
+    row.get(..prefix.len() + size_of::<u32>() + name.len() + size_of::<u64>())
+}
+
 fn no_key(family: Family) -> EngineError {
-    let detail = format!("a spanning read needs rows of {} outside its keys", family.name());
+    let detail = format!("a spanning request needs rows of {} outside its keys", family.name());
     EngineError::Invalid { detail }
 }
 
 impl Cache {
+    /// Whether a collection is the stored one of its key. One that the request has created is not.
+    fn is_stored(&mut self, family: Family, collection: &[u8]) -> Result<bool> {
+        let (prefix, name) = owner_of(family, collection).ok_or_else(|| no_key(family))?;
+        let version = collection.last_chunk().map(|it| side::owner(u64::from_be_bytes(*it)));
+        let record = KeyRecord::decode(&self.record(&[prefix, name].concat())?.value);
+        Ok(matches!(record, Ok(KeyRecord::Parts(header)) if Some(header.version) == version))
+    }
+
     fn record(&mut self, key: &[u8]) -> Result<&Record> {
         if !self.records.contains_key(key) {
-            let records = self.fetch(|reply| Fetch::Record(Bytes::copy_from_slice(key), reply))?;
+            let (records, clock) =
+                self.fetch(|reply| Fetch::Record(Bytes::copy_from_slice(key), reply))?;
             self.add_records(records);
+            self.clock = clock;
         }
         self.records.get(key).ok_or(INTERRUPTED)
     }
@@ -168,6 +210,7 @@ impl Cache {
         let rows = (4 * std::mem::take(&mut self.hits)).clamp(PAGE_ROWS.0, PAGE_ROWS.1);
         let call = ReadRange {
             watch: 0,
+            holder: None,
             is_by_score: family == Family::ZsetScore,
             start: range.start.clone().into(),
             end: range.end.clone().into(),

@@ -93,7 +93,7 @@ async fn namespaces_share_no_scripts_keys_or_channels() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_without_keys_runs_in_the_region_of_its_first_key() {
-    let (node, port, _dir) = standalone(3, &[]).await;
+    let (node, port, _dir) = standalone(3, &["--format-level=6"]).await;
     let cluster = divided(true, &[]).await;
     for port in [port, cluster.port(1)] {
         let mut client = Client::connect(port).await;

@@ -15,7 +15,7 @@ use crate::testing::stores::TwoStores;
 
 async fn cluster() -> Cluster {
     let cluster = divided(true, &[]).await;
-    cluster.activate(level::SPANNING_READS);
+    cluster.activate(level::SPANNING);
     cluster
 }
 
@@ -54,32 +54,20 @@ async fn commands_transactions_and_scripts_read_any_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_writes_watches_or_blocks_stays_in_one_region() {
-    let cluster = cluster().await;
-    let mut client = cluster.client(1).await;
-    for before in [["PING", "MULTI", "INCR key:0"], ["WATCH key:0", "MULTI", "PING"]] {
-        client.pipeline(&before).await;
-        client.check(&[("MGET key:0 key:1", "QUEUED"), ("EXEC", "CROSSSLOT …")]).await;
-    }
-    let lines = [
-        ("EVAL return 2 key:0 key:1", "CROSSSLOT …"),
-        ("XREAD BLOCK 1 STREAMS key:0 key:1 0 0", "CROSSSLOT …"),
-        ("EXISTS key:0 key:1", "0"),
-    ];
-    client.check(&lines).await;
-    stop(cluster).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn cluster_mode_earlier_levels_and_stores_that_redirect_refuse() {
     for option in ["--cluster-mode=yes", "--format-level=6"] {
         let (node, port, _dir) = standalone(3, &[option]).await;
-        let lines = ["MGET key:0 key:1", "EVAL_RO return 2 key:0 key:1"];
+        let lines = [
+            "MGET key:0 key:1",
+            "DEL key:0 key:1",
+            "EVAL_RO return 2 key:0 key:1",
+            "BLPOP key:0 key:1 0",
+        ];
         Client::connect(port).await.check(&lines.map(|line| (line, "CROSSSLOT …"))).await;
         node.stop().await;
     }
     let cluster = divided(false, &[]).await;
-    cluster.activate(level::SPANNING_READS);
+    cluster.activate(level::SPANNING);
     cluster.client(1).await.check(&[("MGET key:0 key:1", "CROSSSLOT …")]).await;
     cluster.stop().await;
 }
@@ -93,7 +81,11 @@ async fn a_leader_validates_only_with_its_quorum_and_at_the_time_of_the_read() {
     let head = Target { region: 1, version, ..Target::default() }.head(Kind::Read);
     let watch = async || {
         let keys = vec![UserKey::new(0, "key:0".into()).metadata().into()];
-        let opened = answer(context, head, Body::ReadRecords(ReadRecords { watch: None, keys }));
+        let opened = answer(
+            context,
+            head,
+            Body::ReadRecords(ReadRecords { watch: None, keys, holder: None }),
+        );
         let Ok(Response::Records(records)) = opened.await else { panic!("no watch") };
         records.watch
     };
@@ -183,7 +175,7 @@ async fn a_read_never_sees_a_write_without_the_one_before_it() {
     let reading = async {
         while !is_done.load(Ordering::Relaxed) {
             let reply = reader.ask(script).await;
-            assert!(["0", "1"].contains(&&*reply) || reply.contains("kept changing"), "{reply}");
+            assert!(["0", "1"].contains(&&*reply), "{reply}");
         }
     };
     tokio::join!(writing, reading);

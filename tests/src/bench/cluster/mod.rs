@@ -22,6 +22,7 @@
 //! | [`systems`] | the processes |
 //! | `report` | the table and its targets |
 //! | [`elastic`], `growth` | splits, merges, more stores and hibernation |
+//! | [`spanning`] | requests across Regions |
 
 pub mod client;
 pub mod elastic;
@@ -30,6 +31,7 @@ mod growth;
 pub mod load;
 mod report;
 pub mod resp;
+pub mod spanning;
 pub mod systems;
 
 use std::io;

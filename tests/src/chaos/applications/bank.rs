@@ -13,13 +13,21 @@ use crate::cluster::client::{Client, Outcome};
 
 const JOURNAL: &str = "{bank}journal";
 const ACCOUNTS: u8 = 4;
-const BALANCES: &str = "MGET {bank}0 {bank}1 {bank}2 {bank}3";
+
+/// Without the tag, each account is in another quarter of the slots.
+fn account(books: &Shared, number: u8) -> String {
+    if books.open().spans { format!("bank{number}") } else { format!("{{bank}}{number}") }
+}
+
+fn read_balances(books: &Shared) -> String {
+    (0..ACCOUNTS).fold("MGET".into(), |line, number| format!("{line} {}", account(books, number)))
+}
 
 /// A transfer, and now and then an audit.
 pub(super) fn step(client: &mut Client, books: &Shared) -> io::Result<()> {
     transfer(client, books)?;
     if fastrand::u8(..4) == 0
-        && let Some(replies) = snapshot(client, JOURNAL, &[BALANCES])
+        && let Some(replies) = snapshot(client, JOURNAL, &[&read_balances(books)])
     {
         replies.iter().try_for_each(audit)?;
     }
@@ -29,7 +37,7 @@ pub(super) fn step(client: &mut Client, books: &Shared) -> io::Result<()> {
 fn transfer(client: &mut Client, books: &Shared) -> io::Result<()> {
     let first = fastrand::u8(..ACCOUNTS);
     let second = (first + fastrand::u8(1..ACCOUNTS)) % ACCOUNTS;
-    let [from, to] = [first, second].map(|account| format!("{{bank}}{account}"));
+    let [from, to] = [first, second].map(|number| account(books, number));
     let reads = commands(&[&format!("WATCH {from} {to}"), &format!("MGET {from} {to}")]);
     let read = client.pipeline(JOURNAL, &reads);
     let [Outcome::Answered(Value::Simple(_)), Outcome::Answered(Value::Array(balances))] =
@@ -51,6 +59,9 @@ fn transfer(client: &mut Client, books: &Shared) -> io::Result<()> {
     match client.continue_pipeline(&writes).pop() {
         None | Some(Outcome::Answered(Value::NilArray)) => {}
         Some(Outcome::Answered(Value::Error(text))) if text.starts_with("EXECABORT") => {}
+        // Until an upgrade has finished.
+        Some(Outcome::Answered(Value::Error(text)))
+            if text.starts_with("CROSSSLOT") && books.open().spans => {}
         Some(outcome) => {
             let mut books = books.open();
             let is_done = books.enter(job, outcome)?.is_some();
@@ -69,7 +80,7 @@ fn audit(balances: &Value) -> io::Result<()> {
 
 /// The total is right, and the journal has each transfer once.
 pub(super) fn check(client: &mut Client, books: &Shared) -> io::Result<()> {
-    let reads = [BALANCES, "LRANGE {bank}journal 0 -1"];
+    let reads = [&*read_balances(books), "LRANGE {bank}journal 0 -1"];
     let [balances, journal] = final_snapshot(client, JOURNAL, reads)?;
     audit(&balances)?;
     books.open().check(&texts(&journal)?)

@@ -39,6 +39,8 @@ impl Shared {
 /// The jobs of one application.
 #[derive(Default)]
 pub(super) struct Books {
+    /// Whether the cluster takes keys of several Regions together.
+    pub(super) spans: bool,
     jobs: u64,
     acknowledged: BTreeSet<String>,
     unknown: BTreeSet<String>,

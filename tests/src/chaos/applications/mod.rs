@@ -1,4 +1,5 @@
 //! Four small applications that run beside the recorded clients, each within one hash tag.
+//! Where the cluster allows it, the bank has none.
 //!
 //! | module | what it uses | what must hold, besides the [`books`] |
 //! | --- | --- | --- |
@@ -63,6 +64,14 @@ pub(super) struct Applications {
 }
 
 impl Applications {
+    /// For stores with these arguments.
+    pub(super) fn new(stores: &[String]) -> Applications {
+        let (it, line) = (Applications::default(), stores.join("="));
+        let spans = line.contains("--proxy") && line.contains("--cluster-mode=no");
+        it.books.iter().for_each(|books| books.open().spans = spans);
+        it
+    }
+
     /// Runs them while something happens, and then until each has completed another job.
     pub(super) fn run<T>(
         &self,

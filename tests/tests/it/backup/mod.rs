@@ -14,6 +14,7 @@ mod releases;
 mod s3;
 mod standalone;
 mod target;
+mod transfers;
 mod without_meta;
 
 use std::collections::BTreeMap;

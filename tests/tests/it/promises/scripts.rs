@@ -23,7 +23,7 @@ fn loses_no_job(client: &mut Connection, rest: &str, error: &str) {
 #[test]
 fn a_call_that_redis_would_run_undoes_its_script_even_under_pcall() {
     // `a` and `b` are in different Regions.
-    let server = neokv(&["--initial-regions=2"]);
+    let server = neokv(&["--initial-regions=2", "--format-level=6"]);
     let mut client = server.connect().unwrap();
     check(&mut client, &[("SADD {a}set b", "1")]);
     for (words, error) in [

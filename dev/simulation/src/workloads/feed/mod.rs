@@ -63,6 +63,7 @@ async fn write(id: usize, scenario: &Scenario) -> Vec<Write> {
             let rng = &mut session.rng;
             let commands = Vec::from_iter((0..pick(rng, [1, 1, 2, 4])).map(|_| {
                 number += 1;
+                let tag = if scenario.data_path.spans { pick(rng, TAGS) } else { tag };
                 let (op, key) = pick(rng, [("set", 's'), ("append", 's'), ("rpush", 'l')]);
                 format!("{op} {tag}{key} {id}.{number};")
             }));

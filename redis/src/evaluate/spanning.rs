@@ -1,0 +1,142 @@
+//! An evaluation's part in spanning requests: running one, taking its steps, and putting off the
+//! requests that it holds up.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use neokv_commands::command::spanning::Step;
+use neokv_encoding::region::{Descriptor, RegionState};
+use neokv_encoding::slot::{SLOTS, SlotRange};
+use neokv_encoding::spanning::Writes;
+use neokv_engine::{Engine, ForeignRows, Unapplied};
+use neokv_raftstore::{Attachments, Outcome};
+use neokv_resp::Reply;
+
+use super::RedisEvaluator;
+use super::run::{Checkpoint, Deferral, Effects, Run};
+use crate::command::CommandResult;
+use crate::error::CommandError;
+use crate::fence::REFUSAL;
+use crate::machine::{LogCommand, Statement};
+use crate::rpc::Reroute;
+
+/// The result of a spanning request, before it is validated or committed.
+pub(crate) struct Evaluated {
+    pub(crate) reply: Reply,
+    /// The latest deadline that it has taken for passed, and the earliest that it has not.
+    pub(crate) expired_ms: u64,
+    pub(crate) live_until_ms: u64,
+    /// Of the keys that it has written.
+    pub(crate) writes: Writes,
+    /// The same for the change journal.
+    pub(crate) effects: Bytes,
+    /// Whether it has run a command that a nearly full disk refuses.
+    pub(crate) needs_space: bool,
+    messages: Effects,
+}
+
+impl Evaluated {
+    /// Sends its messages and keyspace events, and returns its reply.
+    pub(crate) fn publish(self) -> Reply {
+        self.messages.settle(true);
+        self.reply
+    }
+}
+
+impl RedisEvaluator {
+    /// Runs a request on the rows of several Regions, at their clock. It may block.
+    pub(crate) fn run_spanning(
+        &self,
+        engine: &Engine,
+        rows: &dyn ForeignRows,
+        request: &LogCommand,
+        requesters: &Attachments,
+    ) -> Option<Evaluated> {
+        // To its commands the keyspace is one Region, with an ID that no real one has.
+        let (id, epoch, peers) = Default::default();
+        let all =
+            Descriptor { id, epoch, peers, slots: SlotRange::ALL, state: RegionState::Normal };
+        let cx = self.read_context(engine, Arc::new(all), 0);
+        let mut run = Run::new(self, &cx, Unapplied::default(), requesters);
+        (run.holds_writes, run.is_spanning) = (false, true);
+        run.draft.redirect(rows);
+        let Outcome::Reply(reply) = run.requests(std::slice::from_ref(request)).pop()? else {
+            return None;
+        };
+        let Run { draft, effects: messages, needs_space, .. } = run;
+        let (expired_ms, live_until_ms) = (draft.expired_ms(), draft.seen_live_until_ms());
+        let (writes, effects) = draft.into_writes();
+        Some(Evaluated { reply, expired_ms, live_until_ms, writes, effects, needs_space, messages })
+    }
+}
+
+/// Whether a request is a step of a transaction.
+#[inline]
+pub(super) fn is_step(request: &LogCommand) -> bool {
+    matches!(request, LogCommand::Client { command, .. } if command.is_step())
+}
+
+impl Run<'_> {
+    /// Stamps the entry above the versions and the time of all transactions that it resolves.
+    pub(super) fn adopt_clocks(&mut self, requests: &[LogCommand]) {
+        let steps = requests.iter().filter(|it| is_step(it)).flat_map(LogCommand::calls);
+        for (_, step) in steps.filter_map(|(_, words)| Step::parse(words)) {
+            step.writes().into_iter().for_each(|writes| self.draft.advance_clock(writes.clock));
+        }
+    }
+
+    /// Takes a step. A write fence refuses only the decision to write.
+    pub(super) fn step(&mut self, statement: &Statement) -> CommandResult {
+        if self.fenced.refuses(statement)
+            && let Some((_, Step::Commit(writes, _))) = Step::parse(&statement.args)
+            && writes.changes.iter().any(|change| !change.rows.is_empty())
+        {
+            return Err(CommandError::custom(REFUSAL));
+        }
+        self.draft.run(statement)
+    }
+
+    /// Notes the error of a command, if its whole request must run later or elsewhere.
+    #[cold]
+    pub(super) fn note_obstacle(&mut self, error: &CommandError) {
+        match error {
+            CommandError::Locked(key) => self.deferral = Some(Deferral::Locked(key.clone())),
+            // Any slot outside the Region makes the request a spanning one.
+            CommandError::CrossRegion(_) => self.needs_slot(self.cx.descriptor.slots.end % SLOTS),
+            _ => {}
+        }
+    }
+
+    /// Notes that the current request needs a key of another Region.
+    pub(super) fn needs_slot(&mut self, slot: u16) {
+        match self.may_span {
+            true => self.deferral = Some(Deferral::Elsewhere(slot)),
+            false => self.evaluator.services.count_cross_region(),
+        }
+    }
+
+    /// Undoes a request that cannot run here now, and returns what its client's store is told.
+    #[cold]
+    pub(super) fn defer(
+        &mut self,
+        request: &LogCommand,
+        why: Deferral,
+        before: Checkpoint,
+    ) -> Outcome<Reply> {
+        self.rollback(before);
+        self.aborted = None;
+        match why {
+            Deferral::Elsewhere(slot) => Outcome::Reply(Reroute(slot).reply()),
+            Deferral::Locked(key) => {
+                self.evaluator.contention.note_met(request, key);
+                Outcome::Misrouted
+            }
+        }
+    }
+
+    /// Fails if a watched key is locked: its holder may have committed a change.
+    pub(super) fn check_watched_locks(&self, watches: &[u64]) -> Result<(), CommandError> {
+        let keys = self.evaluator.interests.watched_keys(self.region(), watches);
+        keys.iter().try_for_each(|key| self.draft.view(key.namespace).check_lock(key))
+    }
+}

@@ -1,0 +1,125 @@
+//! Running a spanning request on the blocking pool, while its task fetches the rows that it needs.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use neokv_engine::simulation;
+use neokv_raftstore::{Attachments, Caller};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, timeout};
+
+use super::calls::{CALL_TIMEOUT, Failure, Outcome, error};
+use super::rows::{Fetch, FetchedRows, Record};
+use crate::evaluate::{Evaluated, has_script};
+use crate::machine::LogCommand;
+use crate::rpc::{ReadRange, RowPage};
+use crate::scripts::TIME_LIMIT;
+use crate::server::Context;
+use crate::server::remote::Origin;
+use crate::tenants::ReadTurn;
+
+/// Maximum keys of one request. Each takes 100 to 300 bytes on its leader.
+pub(super) const MAX_KEYS: usize = 100_000;
+
+/// Bytes of records that all participants together return at once.
+pub(super) const RECORD_BYTES: u64 = 1 << 20;
+
+/// How many of the following keys are asked for with a record that is missing.
+pub(super) const RECORDS_AHEAD: usize = 4096;
+
+pub(super) const TOO_MANY_KEYS: &str = "ERR a request across Regions may use at most 100000 keys";
+pub(super) const CRASHED: &str = "ERR internal error in a request across Regions; see the log";
+const NO_THREAD: &str = "BUSY too many requests across Regions are in progress; retry later";
+const TOO_SLOW: &str =
+    "ERR a request across Regions exceeded the time limit, and changed nothing; do less at once";
+
+/// A client's request whose keys span Regions.
+pub(crate) struct Request {
+    pub(crate) context: Arc<Context>,
+    pub(crate) origin: Origin,
+    /// A command, a script or a transaction. Its watches are in `watches` instead.
+    pub(crate) command: LogCommand,
+    pub(crate) requesters: Attachments,
+    /// The token of each WATCH, and its keys by their rows in `metadata`.
+    pub(crate) watches: Vec<(u64, Vec<Bytes>)>,
+    /// Its home, if it declares no key.
+    pub(crate) slot: u16,
+    pub(crate) caller: Caller,
+}
+
+/// Where an evaluation's rows come from. They do not change, or else the attempt fails.
+pub(super) trait RowSource {
+    /// The latest clock of the Regions so far.
+    fn clock(&self) -> u64;
+
+    /// Whether the effects of writes are needed.
+    fn has_journal(&self) -> bool;
+
+    /// The record of a key, and perhaps of others.
+    async fn records_from(&mut self, key: Bytes) -> Outcome<Vec<Record>>;
+
+    /// Rows of a key whose record it has given.
+    async fn page(&mut self, call: ReadRange) -> Outcome<RowPage>;
+}
+
+impl Request {
+    /// A request without watches, of an ordinary client.
+    pub(crate) fn new(context: &Arc<Context>, origin: Origin, command: LogCommand) -> Request {
+        let (requesters, watches, slot, caller) = Default::default();
+        Request { context: Arc::clone(context), origin, command, requesters, watches, slot, caller }
+    }
+
+    /// Waits for a thread, and for a script's memory.
+    pub(super) async fn turn(&self) -> Outcome<ReadTurn<'_>> {
+        // Not the places of other reads: participants need those, and two stores would deadlock.
+        let (tenants, evaluator) = (self.context.services.tenants(), &self.context.evaluator);
+        let namespace = self.origin.namespace;
+        let turn = async {
+            match has_script(&self.command) {
+                true => tenants.script_turn(namespace, &evaluator.read_only_scripts).await,
+                false => tenants.spanning_turn(namespace, &evaluator.spanning_reads).await,
+            }
+        };
+        let turn = timeout(CALL_TIMEOUT, turn).await.map_err(|_| error(NO_THREAD))?;
+        turn.map_err(|refusal| Failure::Error(refusal.reply()))
+    }
+
+    /// Runs it, beginning with these records. The caller has its turn.
+    pub(super) async fn evaluate(
+        self: &Arc<Self>,
+        source: &mut impl RowSource,
+        records: Vec<Record>,
+    ) -> Outcome<Evaluated> {
+        let (own, (sender, fetches)) = (Arc::clone(self), mpsc::unbounded_channel());
+        let rows = FetchedRows::new((records, source.clock()), source.has_journal(), sender);
+        let thread = neokv_raftstore::spawn_blocking(move || {
+            let Request { context, command, requesters, .. } = &*own;
+            simulation::with_stalls(|| {
+                context.evaluator.run_spanning(&context.engine, &rows, command, requesters)
+            })
+        });
+        let (evaluated, served) = tokio::join!(biased; thread, self.serve(source, fetches));
+        served?;
+        evaluated.ok().flatten().ok_or_else(|| error(CRASHED))
+    }
+
+    /// Fetches rows until the evaluation ends. After a failure, its reads fail too.
+    async fn serve(
+        &self,
+        source: &mut impl RowSource,
+        mut fetches: mpsc::UnboundedReceiver<Fetch>,
+    ) -> Outcome<()> {
+        let quota = self.context.services.tenants().time_limit(self.origin.namespace);
+        let deadline = Instant::now() + quota.unwrap_or(TIME_LIMIT);
+        while let Some(fetch) = fetches.recv().await {
+            match fetch {
+                _ if Instant::now() >= deadline => return Err(error(TOO_SLOW)),
+                Fetch::Record(key, reply) => {
+                    drop(reply.send((source.records_from(key).await?, source.clock())));
+                }
+                Fetch::Range(call, reply) => drop(reply.send(source.page(call).await?)),
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,464 @@
+//! The protocol of a spanning transaction. It locks its keys through their Regions' logs, runs on
+//! the coordinator, and commits in one entry.
+//!
+//! ```text
+//! home          Begin ──────────────────── Commit ──────────────── Forget
+//! other Regions         Lock ─────────────────────────── Resolve
+//! coordinator                   evaluate           reply
+//! ```
+//!
+//! The **home** is the lowest slot of its declared keys. Its Region keeps the **record**, which is
+//! pending from Begin and holds all writes from Commit. [`Step`] says what each entry does.
+//!
+//! Anyone may [`settle`] a transaction: an older one that needs its keys (wound-wait), or the
+//! [`sweeper`](super::sweeper). So a lock never expires, and a dead coordinator blocks nothing.
+//!
+//! # Invariants
+//!
+//! * A lock is taken only after the record exists, and released only when no Commit can follow. So
+//!   a Commit that finds the record pending proves that all locks have held.
+//! * Nothing that an attempt has read reaches the client before its Commit, even without writes.
+//! * A key is locked at most once for an ID: after a lost Lock, the attempt ends.
+//! * The record is deleted only while it is pending, or after every key is resolved.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use neokv_commands::command::spanning::{Journaled, Step};
+use neokv_encoding::hlc;
+use neokv_encoding::spanning::{Change, TransactionId, Writes};
+use neokv_engine::simulation::{Place, chooses};
+use neokv_raftstore::Caller;
+use neokv_resp::Reply;
+use tokio::time::{Instant, timeout_at};
+
+use super::calls::{self, Failure, Leader, Outcome, Participants, Taken, error, garbled, not_yet};
+use super::evaluation::{MAX_KEYS, RECORD_BYTES, RECORDS_AHEAD, Request, RowSource, TOO_MANY_KEYS};
+use super::rows::Record;
+use super::waits::{declared_keys, slot_of_row};
+use crate::evaluate::{Evaluated, has_script};
+use crate::rpc::{Body, ReadRange, ReadRecords, Response, RowPage, TakeStep};
+use crate::server::routing::NoRoute;
+use crate::server::routing::refusals::{abandoned, stalled};
+
+/// Maximum bytes of a transaction's keys, rows and effects. Its record is one row.
+const MAX_BYTES: u64 = 64 << 20;
+
+/// What a key or a row counts as, besides its bytes.
+const OVERHEAD: usize = 64;
+
+/// For this long, a transaction that holds no lock yet waits even for younger ones.
+const PATIENCE: Duration = Duration::from_millis(100);
+
+const CONTENDED: &str = "TRYAGAIN timed out waiting for keys that other transactions across \
+    Regions have locked; nothing was changed. Retry, or give the keys one hash tag";
+const TOO_LARGE: &str = "ERR the request would write too much data across Regions; nothing was \
+    changed. Split it, or give its keys one hash tag";
+const SKEWED: &str = "TRYAGAIN the clocks of two Regions differ by more than --max-clock-offset; \
+    nothing was changed. Run neoctl doctor";
+const JOURNAL_STARTS: &str = "TRYAGAIN the change journal is starting; nothing was changed";
+
+/// Runs a request, in as many attempts as its time allows. All of them have one age.
+pub(super) async fn run(request: &Arc<Request>, participants: Participants) -> Outcome<Reply> {
+    let (evaluator, began) = (&request.context.evaluator, Instant::now());
+    let mut keys = BTreeSet::from_iter(declared_keys(&request.command));
+    keys.extend(request.watches.iter().flat_map(|(_, keys)| keys).cloned());
+    check_keys(&keys)?;
+    // Transactions of one store queue here, where they cost no log entry and abort nobody.
+    let latched = timeout_at(participants.deadline, evaluator.contention.latch(&keys)).await;
+    let _latches = latched.map_err(|_| not_yet(Reply::error(CONTENDED)))?;
+    // A script must not hold locks while it waits for one that needs them.
+    let _turn = if has_script(&request.command) { Some(request.turn().await?) } else { None };
+    let home = keys.first().map_or(request.slot, |key| slot_of_row(key));
+    let (age_us, coordinator) = (crate::clock::now_us(), request.context.store.id());
+    loop {
+        let id = TransactionId { age_us, coordinator, number: evaluator.next_id(), home };
+        let mut attempt = Attempt::new(Arc::clone(request), participants.clone(), id, began);
+        let outcome = attempt.run(keys.iter().cloned().collect()).await;
+        tokio::spawn(async move { attempt.finish().await });
+        match outcome {
+            Err(Failure::Conflict) if participants.is_late() => {
+                return Err(not_yet(Reply::error(CONTENDED)));
+            }
+            Err(Failure::Conflict) => {}
+            Err(Failure::NoRoute(NoRoute::NotYet(why))) => {
+                participants.pause().await.map_err(|_| not_yet(why))?;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// One attempt. It counts as running until it is dropped.
+struct Attempt {
+    request: Arc<Request>,
+    participants: Participants,
+    id: TransactionId,
+    began: Instant,
+    state: State,
+    /// The keys that it holds, or may hold.
+    keys: BTreeSet<Bytes>,
+    regions: Summary,
+}
+
+enum State {
+    /// It has no record and no lock.
+    New,
+    /// No Commit has taken effect, or can.
+    Pending,
+    /// A Commit may have taken effect.
+    InDoubt,
+    Committed(Unresolved),
+}
+
+/// The changes of a committed transaction that its home has not written, and the home's journal
+/// clock.
+struct Unresolved(Writes, u64);
+
+/// What the participants have reported with their locks.
+#[derive(Default)]
+struct Summary {
+    clock: u64,
+    journaled: Journaled,
+    /// Whether a Region lacks the journal that the home has.
+    lacks_journal: bool,
+    /// The smallest write limit.
+    max_bytes: Option<u64>,
+    /// The refusal of a store whose disk is nearly full.
+    no_space: Option<String>,
+    /// The watches that hold, each with the first deadline of its keys.
+    watches: BTreeMap<u64, u64>,
+    /// For each answer: the least and the most that its Region's time was when the request began.
+    times_ms: Vec<(u64, u64)>,
+}
+
+impl Attempt {
+    fn new(request: Arc<Request>, all: Participants, id: TransactionId, began: Instant) -> Attempt {
+        let is_new = request.context.evaluator.contention.running.lock().insert(id);
+        assert!(is_new, "transaction {id} runs twice");
+        let (keys, regions) = Default::default();
+        Attempt { request, participants: all, id, began, state: State::New, keys, regions }
+    }
+
+    async fn run(&mut self, mut keys: Vec<Bytes>) -> Outcome<Reply> {
+        let request = Arc::clone(&self.request);
+        let mut records = self.begin(&mut keys).await?;
+        records.extend(self.lock(keys).await?);
+        if chooses(Place::EarlySweep) {
+            let (all, id, keys) = (self.participants.clone(), self.id, self.keys.clone());
+            tokio::spawn(async move { settle(&all, id, keys.into_iter().collect()).await });
+        }
+        let turn = if has_script(&request.command) { None } else { Some(request.turn().await?) };
+        let Some(mut evaluated) = self.evaluate(records).await? else { return Ok(Reply::NilArray) };
+        let (commit, bytes) = self.prepare(&mut evaluated)?;
+        // Turns bound the memory of large writes too, until they are resolved.
+        let is_large = bytes > RECORD_BYTES;
+        let _turn = turn.filter(|_| is_large);
+        self.commit(commit).await?;
+        let reply = evaluated.publish();
+        if is_large {
+            self.finish().await;
+        }
+        Ok(reply)
+    }
+
+    /// Step 1: writes the record, and locks the keys of the home's Region. Leaves the others.
+    async fn begin(&mut self, keys: &mut Vec<Bytes>) -> Outcome<Vec<Record>> {
+        loop {
+            let home = self.participants.leader(self.id.home)?;
+            let is_home = |key: &&Bytes| home.slots().contains(slot_of_row(key));
+            let own = Vec::from_iter(keys.iter().take_while(is_home).cloned());
+            self.keys.extend(own.iter().cloned());
+            let sent = Instant::now();
+            let outcome = self.try_lock(&home, &own, RECORD_BYTES).await;
+            // A Begin without an answer may have left locks, which the next attempt needs.
+            if let Ok(Some(_)) | Err(Failure::Conflict) = outcome {
+                self.state = State::Pending;
+            }
+            if let Some(taken) = outcome? {
+                keys.drain(..own.len());
+                let journal = Some(taken.journal).filter(|it| it.is_on);
+                self.regions.journaled.generation = journal.map_or(0, |it| it.generation);
+                return self.note(own, taken, sent);
+            }
+        }
+    }
+
+    /// Step 2: locks further keys, in all their Regions at once.
+    async fn lock(&mut self, mut keys: Vec<Bytes>) -> Outcome<Vec<Record>> {
+        assert!(matches!(self.state, State::Pending), "a lock would have no pending record");
+        self.keys.extend(keys.iter().cloned());
+        check_keys(&self.keys)?;
+        let mut records = Vec::new();
+        while !keys.is_empty() {
+            let (groups, sent) = (self.participants.by_region(&mut keys, |it| it), Instant::now());
+            let (mut is_changing, bytes) =
+                (!keys.is_empty(), RECORD_BYTES / groups.len().max(1) as u64);
+            let locking = groups.iter().map(|(leader, own)| self.try_lock(leader, own, bytes));
+            let outcomes = join_all(locking).await;
+            for ((_, own), outcome) in groups.into_iter().zip(outcomes) {
+                is_changing |= outcome.is_err();
+                match outcome {
+                    Ok(Some(taken)) => records.extend(self.note(own, taken, sent)?),
+                    Ok(None) | Err(Failure::NoRoute(_)) => keys.extend(own),
+                    Err(failure) => return Err(failure),
+                }
+            }
+            if is_changing {
+                self.participants.pause().await?;
+            }
+        }
+        Ok(records)
+    }
+
+    /// Asks one Region for locks. `None` if another transaction was in the way.
+    async fn try_lock(&self, to: &Leader, keys: &[Bytes], bytes: u64) -> Outcome<Option<Taken>> {
+        let (step, wounds) = match self.state {
+            State::New => (Step::Begin(keys.to_vec()), self.began.elapsed() >= PATIENCE),
+            _ => (Step::Lock(keys.to_vec()), true),
+        };
+        let call = TakeStep { words: step.words(self.id), watches: self.watches_of(keys), wounds };
+        let taken = match to.take(call, bytes).await {
+            Err(Failure::Unknown) if self.participants.is_late() => Err(Failure::Error(stalled())),
+            // A late copy could lock the keys again after Resolve, which would then write twice.
+            Err(Failure::Unknown) => Err(Failure::Conflict),
+            outcome => outcome,
+        }?;
+        if taken.result.clock.is_some() {
+            return Ok(Some(taken));
+        }
+        let holder = TransactionId::decode(&taken.result.holder).ok();
+        if let Some(younger) = holder.filter(|holder| self.id < *holder) {
+            settle(&self.participants, younger, keys.to_vec()).await?;
+        }
+        if self.participants.is_late() { Err(Failure::Conflict) } else { Ok(None) }
+    }
+
+    /// The tokens of the watches that are wholly among these sorted keys.
+    fn watches_of(&self, keys: &[Bytes]) -> Vec<u64> {
+        let is_among = |watched: &[Bytes]| watched.iter().all(|it| keys.binary_search(it).is_ok());
+        self.request.watches.iter().filter(|it| is_among(&it.1)).map(|it| it.0).collect()
+    }
+
+    /// Notes what a participant has reported with the locks of these keys.
+    fn note(&mut self, keys: Vec<Bytes>, taken: Taken, sent: Instant) -> Outcome<Vec<Record>> {
+        let (Taken { result, journal, .. }, tokens) = (taken, self.watches_of(&keys));
+        let all = &mut self.regions;
+        let clock = hlc::merge(result.clock.ok_or_else(garbled)?, hlc::from_ms(result.now_ms));
+        all.clock = hlc::merge(all.clock, clock);
+        all.journaled.clock = all.journaled.clock.max(journal.clock);
+        all.lacks_journal |= !journal.is_on || journal.generation != all.journaled.generation;
+        all.max_bytes = Some(all.max_bytes.unwrap_or(MAX_BYTES).min(result.max_bytes));
+        all.no_space = all.no_space.take().or(result.no_space);
+        all.watches
+            .extend(tokens.into_iter().filter_map(|it| Some((it, result.watched_until_ms?))));
+        let before = |at: Instant| {
+            let passed = u64::try_from((at - self.began).as_millis()).unwrap_or(u64::MAX);
+            result.now_ms.saturating_sub(passed)
+        };
+        all.times_ms.push((before(Instant::now()), before(sent)));
+        calls::records(keys, result.values, result.legacy_values)
+    }
+
+    /// Step 3: runs the request at the latest time of its Regions. `None` if a watch is broken.
+    async fn evaluate(&mut self, mut records: Vec<Record>) -> Outcome<Option<Evaluated>> {
+        let request = Arc::clone(&self.request);
+        loop {
+            let watches = request.watches.iter().map(|it| self.regions.watches.get(&it.0));
+            let watched_until_ms =
+                watches.map(|it| it.map_or(0, |ms| *ms)).fold(u64::MAX, u64::min);
+            if watched_until_ms <= hlc::ms(self.clock()) {
+                return Ok(None);
+            }
+            let began = Instant::now();
+            let evaluated = request.evaluate(self, std::mem::take(&mut records)).await?;
+            // An undeclared key is locked later, and its Region may have seen a deadline pass.
+            if hlc::ms(self.clock()) < evaluated.live_until_ms.min(watched_until_ms) {
+                // The time that a script takes does not count against the write timeout.
+                self.participants.deadline += began.elapsed();
+                return Ok(Some(evaluated));
+            } else if self.participants.is_late() {
+                return Err(Failure::Conflict);
+            }
+        }
+    }
+
+    /// Makes the Commit, unless a limit forbids it. Returns its size too.
+    fn prepare(&self, evaluated: &mut Evaluated) -> Outcome<(Step, u64)> {
+        let Writes { clock, changes } = std::mem::take(&mut evaluated.writes);
+        let mut written = BTreeMap::from_iter(changes.into_iter().map(|it| (it.key.clone(), it)));
+        let unchanged = |key: &Bytes| Change { key: key.clone(), ..Change::default() };
+        let change = |key| written.remove(key).unwrap_or_else(|| unchanged(key));
+        let changes = Vec::from_iter(self.keys.iter().map(change));
+        assert!(written.is_empty(), "transaction {} has written a key without its lock", self.id);
+
+        let Summary { journaled, lacks_journal, max_bytes, no_space, .. } = &self.regions;
+        let effects = std::mem::take(&mut evaluated.effects);
+        let bytes = (changes.iter().map(bytes_of).sum::<usize>() + effects.len()) as u64;
+        if bytes > max_bytes.unwrap_or(MAX_BYTES) {
+            return Err(error(TOO_LARGE));
+        } else if let Some(refusal) = no_space.clone().filter(|_| evaluated.needs_space) {
+            return Err(Failure::Error(Reply::error(refusal)));
+        } else if self.is_skewed() {
+            return Err(error(SKEWED));
+        } else if *lacks_journal && self.has_journal() {
+            return Err(not_yet(Reply::error(JOURNAL_STARTS)));
+        } else if self.request.caller.has_left() && self.began.elapsed() >= Caller::GRACE {
+            return Err(Failure::Error(abandoned()));
+        }
+        let writes = Writes { clock: hlc::merge(clock, self.clock()), changes };
+        Ok((Step::Commit(writes, Journaled { effects, ..journaled.clone() }), bytes))
+    }
+
+    /// Whether a Commit would spread a wrong clock from one Region to the others.
+    fn is_skewed(&self) -> bool {
+        let limit = self.request.context.settings.config.max_clock_offset;
+        let latest = self.regions.times_ms.iter().map(|it| it.0).max().unwrap_or(0);
+        let earliest = self.regions.times_ms.iter().map(|it| it.1).min().unwrap_or(0);
+        !limit.is_zero() && Duration::from_millis(latest.saturating_sub(earliest)) > limit
+    }
+
+    /// Step 4: has the home decide.
+    async fn commit(&mut self, commit: Step) -> Outcome<()> {
+        let decision = match self.participants.at_home(self.id, &commit).await {
+            Ok(Taken { result, .. }) if result.clock.is_none() => Decision::Aborted,
+            Ok(Taken { slots, journal, .. }) => {
+                let Step::Commit(mut writes, _) = commit else { unreachable!("it is no Commit") };
+                writes.changes.retain(|change| !slots.contains(slot_of_row(&change.key)));
+                Decision::Committed(Unresolved(writes, journal.clock))
+            }
+            Err(Failure::Unknown) => {
+                self.state = State::InDoubt;
+                abort(&self.participants, self.id).await.map_err(|_| Failure::Unknown)?
+            }
+            Err(failure) => return Err(failure),
+        };
+        match decision {
+            Decision::Committed(unresolved) => self.state = State::Committed(unresolved),
+            Decision::Aborted => return Err(Failure::Conflict),
+            // Somebody else has settled it, one way or the other.
+            Decision::NoRecord => return Err(Failure::Unknown),
+        }
+        Ok(())
+    }
+
+    /// Leaves no lock or record behind. The sweeper repeats what fails.
+    async fn finish(&mut self) {
+        let all = Participants::new(Arc::clone(&self.request.context), self.request.origin);
+        let contention = &all.context.evaluator.contention;
+        let keys = Vec::from_iter(std::mem::take(&mut self.keys));
+        let _left_to_the_sweeper = match std::mem::replace(&mut self.state, State::New) {
+            State::Committed(unresolved) => {
+                contention.committed.fetch_add(1, Ordering::Relaxed);
+                resolve(&all, self.id, unresolved).await
+            }
+            State::InDoubt => settle(&all, self.id, keys).await,
+            State::New => Ok(()),
+            State::Pending => {
+                contention.aborted.fetch_add(1, Ordering::Relaxed);
+                // Only the coordinator knows that no Commit follows, and need not wait for Abort.
+                tokio::join!(biased; abort(&all, self.id), release(&all, self.id, keys)).1
+            }
+        };
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        self.request.context.evaluator.contention.running.lock().remove(&self.id);
+    }
+}
+
+impl RowSource for Attempt {
+    fn clock(&self) -> u64 {
+        self.regions.clock
+    }
+
+    fn has_journal(&self) -> bool {
+        self.regions.journaled.generation != 0
+    }
+
+    /// Locks the key, if it was not declared.
+    async fn records_from(&mut self, key: Bytes) -> Outcome<Vec<Record>> {
+        if !self.keys.contains(&key) {
+            return self.lock(vec![key]).await;
+        }
+        let leader = self.participants.leader(slot_of_row(&key))?;
+        let following = self.keys.range(key..).take(RECORDS_AHEAD).cloned();
+        let keys = Vec::from_iter(following.filter(|it| leader.slots().contains(slot_of_row(it))));
+        let holder = Some(self.id.encode().into());
+        let call = ReadRecords { watch: None, keys: keys.clone(), holder };
+        match leader.ask(Body::ReadRecords(call), RECORD_BYTES).await? {
+            Response::Records(found) => calls::records(keys, found.values, found.legacy_values),
+            _ => Err(garbled()),
+        }
+    }
+
+    async fn page(&mut self, call: ReadRange) -> Outcome<RowPage> {
+        let leader = self.participants.leader(slot_of_row(&call.start))?;
+        let holder = Some(self.id.encode().into());
+        leader.page(ReadRange { holder, ..call }).await
+    }
+}
+
+/// What the home says of a transaction.
+enum Decision {
+    Committed(Unresolved),
+    Aborted,
+    /// It was aborted earlier, or has committed and is forgotten.
+    NoRecord,
+}
+
+/// Ends any transaction, and frees those of these keys that it holds.
+pub(super) async fn settle(all: &Participants, id: TransactionId, keys: Vec<Bytes>) -> Outcome<()> {
+    match abort(all, id).await? {
+        Decision::Committed(unresolved) => resolve(all, id, unresolved).await,
+        Decision::Aborted | Decision::NoRecord => release(all, id, keys).await,
+    }
+}
+
+/// Aborts a transaction unless it has committed.
+async fn abort(all: &Participants, id: TransactionId) -> Outcome<Decision> {
+    let Taken { result, journal, .. } = loop {
+        match all.at_home(id, &Step::Abort).await {
+            Err(Failure::Unknown) => all.pause().await?,
+            outcome => break outcome?,
+        }
+    };
+    if result.record.is_empty() {
+        return Ok(if result.clock.is_some() { Decision::Aborted } else { Decision::NoRecord });
+    }
+    let writes = Writes::decode(&result.record).ok().flatten().ok_or_else(garbled)?;
+    Ok(Decision::Committed(Unresolved(writes, journal.clock)))
+}
+
+/// Steps 5 and 6: has every key take its change, and then deletes the record.
+async fn resolve(all: &Participants, id: TransactionId, unresolved: Unresolved) -> Outcome<()> {
+    let Unresolved(Writes { clock, changes }, journal_clock) = unresolved;
+    let step = |changes| Step::Resolve(Writes { clock, changes }, journal_clock);
+    all.for_each_key(id, (changes, |change| &change.key), step).await?;
+    // The keys are free by now, whatever becomes of this.
+    let _left_to_the_sweeper = all.at_home(id, &Step::Forget).await;
+    Ok(())
+}
+
+async fn release(all: &Participants, id: TransactionId, keys: Vec<Bytes>) -> Outcome<()> {
+    all.for_each_key(id, (keys, |key| key), Step::Release).await
+}
+
+fn check_keys(keys: &BTreeSet<Bytes>) -> Outcome<()> {
+    if keys.len() > MAX_KEYS {
+        return Err(error(TOO_MANY_KEYS));
+    }
+    let bytes = keys.iter().map(|key| key.len() + OVERHEAD).sum::<usize>();
+    if bytes as u64 > MAX_BYTES / 4 { Err(error(TOO_LARGE)) } else { Ok(()) }
+}
+
+fn bytes_of(change: &Change) -> usize {
+    let rows = change.rows.iter().map(|(_, key, it)| key.len() + it.as_ref().map_or(0, Bytes::len));
+    rows.chain([change.key.len()]).map(|bytes| bytes + OVERHEAD).sum()
+}

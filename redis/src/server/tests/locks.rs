@@ -1,0 +1,211 @@
+//! Transactions whose keys are in several Regions: `key:0`, `key:1` and `key:3` are in three.
+
+use bytes::Bytes;
+use neokv_commands::command::spanning::{Journaled, Step};
+use neokv_encoding::family::Family;
+use neokv_encoding::key::UserKey;
+use neokv_encoding::level;
+use neokv_encoding::slot::slot_of;
+use neokv_encoding::spanning::{Change, TransactionId, Writes};
+
+use super::setups::{divided, standalone, until};
+use crate::rpc::{Body, Kind, Response, TakeStep, Target};
+use crate::server::spanning::participant::answer;
+use crate::testing::client::Client;
+use crate::testing::cluster::Cluster;
+
+async fn cluster(options: &[&str]) -> Cluster {
+    let cluster = divided(true, options).await;
+    cluster.activate(level::SPANNING);
+    cluster
+}
+
+/// Stops a cluster once it has no lock or record.
+async fn stop(cluster: Cluster) {
+    for node in 1..=3 {
+        let is_free = |info: &str| info.contains("cross_region_locks:0");
+        until(&mut cluster.client(node).await, "INFO neokv", is_free).await;
+    }
+    cluster.stop().await;
+}
+
+fn row(key: &'static str) -> Bytes {
+    UserKey::new(0, key.into()).metadata().into()
+}
+
+/// A transaction on `key:0` and `key:1` whose steps the test takes. It counts as running on node 3.
+struct Stalled<'a>(&'a Cluster, TransactionId);
+
+impl Stalled<'_> {
+    async fn lock(cluster: &Cluster, age_us: u64) -> Stalled<'_> {
+        let id = TransactionId { age_us, coordinator: 3, number: age_us, home: slot_of(b"key:0") };
+        cluster.context(3).evaluator.contention.running.lock().insert(id);
+        let it = Stalled(cluster, id);
+        assert!(it.take(1, Step::Begin(vec![row("key:0")])).await);
+        assert!(it.take(2, Step::Lock(vec![row("key:1")])).await);
+        it
+    }
+
+    async fn take(&self, node: u64, step: Step) -> bool {
+        let version = self.0.region(node, node).descriptor().epoch.version;
+        let head = Target { region: node, version, ..Target::default() }.head(Kind::Write);
+        let call = TakeStep { words: step.words(self.1), ..TakeStep::default() };
+        match answer(self.0.context(node), head, Body::TakeStep(call)).await {
+            Ok(Response::StepResult(result)) => result.clock.is_some(),
+            _ => panic!("{step:?} has no result"),
+        }
+    }
+
+    /// Decides to delete both keys.
+    async fn commit(&self) -> bool {
+        let delete = |key| {
+            let rows = vec![(Family::Metadata, row(key), None)];
+            Change { key: row(key), breaks_watches: true, rows }
+        };
+        let writes = Writes { clock: 0, changes: vec![delete("key:0"), delete("key:1")] };
+        self.take(1, Step::Commit(writes, Journaled::default())).await
+    }
+
+    fn lose_coordinator(&self) {
+        self.0.context(3).evaluator.contention.running.lock().remove(&self.1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_transactions_and_scripts_write_any_keys() {
+    let cluster = cluster(&[]).await;
+    let mut client = cluster.client(1).await;
+    let undeclared = "EVAL \"return redis.call('incr', redis.call('getdel', KEYS[1]))\" 1 key:1";
+    let lines = [
+        ("MSET key:0 a key:1 key:3 key:3 5", "OK"),
+        ("MSETNX new 1 key:3 1", "0"),
+        (undeclared, "6"),
+        ("MGET key:0 key:1 key:3 new", "[a nil 6 nil]"),
+        ("RPUSH key:1 x y", "2"),
+        ("EXPIRE key:1 9000", "1"),
+        ("RENAME key:1 key:3", "OK"),
+        ("LMOVE key:3 key:0 LEFT LEFT", "WRONGTYPE …"),
+        ("LMOVE key:3 key:1 LEFT LEFT", "x"),
+        ("PERSIST key:3", "1"),
+        ("DBSIZE", "3"),
+        ("TXNFORGET x", "ERR unknown command…"),
+    ];
+    client.check(&lines).await;
+    client.pipeline(&["MULTI", "MOVE key:1 1", "DEL key:0 none", "INCR key:3"]).await;
+    client.check(&[("EXEC", "[1 1 WRONGTYPE …"), ("KEYS *", "[key:3]")]).await;
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_guards_keys_of_other_regions() {
+    let cluster = cluster(&[]).await;
+    let (mut client, mut other) = (cluster.client(1).await, cluster.client(2).await);
+    for (between, reply) in
+        [("MSETNX a 1 b 1", "[1]"), ("SET key:3 1", "nil"), ("MSET key:1 1 b 1", "nil")]
+    {
+        client.pipeline(&["WATCH key:1 key:3", "MULTI", "INCR key:0"]).await;
+        other.call(between).await;
+        client.check(&[("EXEC", reply)]).await;
+    }
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_blocked_client_is_served_from_any_region() {
+    let cluster = cluster(&[]).await;
+    let (mut client, mut other) = (cluster.client(1).await, cluster.client(1).await);
+    client.check(&[("BLPOP key:0 key:1 0.01", "nil")]).await;
+    for (take, put, reply) in [
+        ("BLPOP key:0 key:1 key:3 0", "RPUSH key:3 a", "[key:3 a]"),
+        ("BLMOVE key:0 key:1 LEFT LEFT 0", "RPUSH key:0 b", "b"),
+        ("BLPOP key:3 0", "RENAME key:1 key:3", "[key:3 b]"),
+        ("XREAD BLOCK 0 STREAMS key:0 key:1 $ $", "XADD key:1 7 f v", "[[key:1 [[7-0 [f v]]]]]"),
+    ] {
+        client.send(take).await;
+        until(&mut other, "INFO clients", |info| info.contains("blocked_clients:1")).await;
+        other.call(put).await;
+        assert_eq!(client.receive().await, reply);
+    }
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn competing_pipelines_keep_their_order_and_lose_nothing() {
+    let cluster = cluster(&["--write-timeout=60s"]).await;
+    let work = async |node: u64, [own, other]: [&str; 2]| {
+        let push = |key: &str, it: u32| format!("redis.call('rpush','{key}','{node}.{it}')");
+        let line = |it| match it % 2 {
+            0 => format!("EVAL {}{} 1 {own}", push(other, 99), push(own, it)),
+            _ => format!("RPUSH {own} {node}.{it}"),
+        };
+        let mut client = cluster.client(node).await;
+        client.pipeline(&Vec::from_iter((0..30).map(line))).await;
+        let list = client.ask(&format!("LRANGE {own} 0 -1")).await;
+        let numbers =
+            list.split(['[', ' ', ']']).filter_map(|it| it.strip_prefix(&format!("{node}.")));
+        assert!(numbers.map(|it| it.parse::<u32>().unwrap()).eq(0..30), "{list}");
+    };
+    tokio::join!(
+        work(1, ["key:1", "key:3"]),
+        work(2, ["key:3", "key:0"]),
+        work(3, ["key:0", "key:1"])
+    );
+    cluster.client(1).await.check(&[("LLEN key:0", "45"), ("LLEN key:3", "45")]).await;
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_without_its_coordinator_ends_as_its_record_says() {
+    let cluster = cluster(&["--write-timeout=60s"]).await;
+    let mut client = cluster.client(1).await;
+    client.pipeline(&["SET key:0 a", "SET key:1 b"]).await;
+    let pending = Stalled::lock(&cluster, 1).await;
+    pending.lose_coordinator();
+    client.check(&[("GET key:1", "b"), ("GET key:0", "a")]).await;
+    assert!(!pending.commit().await);
+
+    let committed = Stalled::lock(&cluster, 2).await;
+    assert!(committed.commit().await);
+    committed.lose_coordinator();
+    client.check(&[("DBSIZE", "0"), ("GET key:1", "nil")]).await;
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_transaction_aborts_a_younger_one() {
+    let cluster = cluster(&[]).await;
+    let younger = Stalled::lock(&cluster, u64::MAX).await;
+    cluster.client(1).await.check(&[("MSET key:1 1 key:3 1", "OK")]).await;
+    assert!(!younger.commit().await);
+    younger.lose_coordinator();
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_too_long_is_refused_and_changes_nothing() {
+    let cluster = cluster(&["--write-timeout=2s"]).await;
+    let older = Stalled::lock(&cluster, 1).await;
+    let script = "EVAL \"redis.call('incr', KEYS[1]) redis.pcall('get', 'key:1')\" 1 {key:1}n";
+    let lines = ["MSET key:1 1 key:3 1", "SET key:1 1", "GET key:1", "MGET key:1 key:3", script];
+    let asking = lines.iter().flat_map(|line| [(1, line), (2, line)]).map(async |(node, line)| {
+        let reply = cluster.client(node).await.ask(line).await;
+        assert!(
+            reply.starts_with("TRYAGAIN") && reply.contains("locked"),
+            "{node}: {line}: {reply}"
+        );
+    });
+    futures_util::future::join_all(asking).await;
+    older.lose_coordinator();
+    until(&mut cluster.client(1).await, "DBSIZE", |keys| keys == "0").await;
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_past_the_write_limit_changes_nothing() {
+    let (node, port, _dir) = standalone(3, &["--memory=64mb"]).await;
+    let mut client = Client::connect(port).await;
+    let script = "EVAL \"for i = 1, 70 do redis.call('set', KEYS[i % 2 + 1] .. i, \
+        string.rep('x', 1e6)) end\" 2 {key:0} {key:1}";
+    client.check(&[(script, "ERR …"), ("DBSIZE", "0")]).await;
+    node.stop().await;
+}
