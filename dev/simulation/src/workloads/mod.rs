@@ -22,8 +22,11 @@ mod model;
 mod queues;
 mod transfers;
 
+use std::time::Duration;
+
 use futures_util::future::try_join_all;
 use neokv_resp::client::Value;
+use tokio::time::timeout;
 
 use crate::scenario::{FAULTS, Scenario, Workload, host_name};
 use crate::session::{Call, Session, back_off, show};
@@ -46,15 +49,19 @@ pub async fn run(scenario: &Scenario) -> Checked {
     if scenario.is_proxy { no_lock_remains(scenario).await } else { Ok(()) }
 }
 
-/// Waits until no store that answers has a lock or a record of a transaction.
+/// Waits until no store that runs has a lock or a record of a transaction.
 async fn no_lock_remains(scenario: &Scenario) -> Checked {
     let session = Session::new(scenario);
-    for host in scenario.stores() {
+    let losses = scenario.faults.iter().filter(|fault| fault.during.end == u64::MAX);
+    let lost = Vec::from_iter(losses.flat_map(|fault| fault.hosts.clone()));
+    for host in scenario.stores().filter(|host| !lost.contains(host)) {
         // Not as a call of the session: the rest of INFO must stay out of the digest.
-        while let Some(mut connection) = session.connect(host).await
-            && let Ok(info) = clients::call(&mut connection, &["INFO", "neokv"]).await
-            && !show(&info).contains("cross_region_locks:0")
-        {
+        while let Some(mut connection) = session.connect(host).await {
+            let asking = clients::call(&mut connection, &["INFO", "neokv"]);
+            let info = timeout(Duration::from_secs(1), asking).await;
+            if matches!(info, Ok(Ok(info)) if show(&info).contains("cross_region_locks:0")) {
+                break;
+            }
             let remains = |_| format!("a lock or record remains: on {}", host_name(host));
             back_off(&Call::default()).await.map_err(remains)?;
         }
