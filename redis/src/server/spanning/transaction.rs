@@ -34,7 +34,7 @@ use neokv_encoding::spanning::{Change, TransactionId, Writes};
 use neokv_engine::simulation::{Place, chooses};
 use neokv_raftstore::Caller;
 use neokv_resp::Reply;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::calls::{self, Failure, Leader, Outcome, Participants, Taken, error, garbled, not_yet};
 use super::evaluation::{MAX_KEYS, RECORD_BYTES, RECORDS_AHEAD, Request, RowSource, TOO_MANY_KEYS};
@@ -53,6 +53,9 @@ const OVERHEAD: usize = 64;
 
 /// For this long, a transaction that holds no lock yet waits even for younger ones.
 const PATIENCE: Duration = Duration::from_millis(100);
+
+/// The longest pause before another attempt.
+const MAX_BACKOFF: Duration = Duration::from_millis(250);
 
 const CONTENDED: &str = "TRYAGAIN timed out waiting for keys that other transactions across \
     Regions have locked; nothing was changed. Retry, or give the keys one hash tag";
@@ -84,7 +87,9 @@ pub(super) async fn run(request: &Arc<Request>, participants: Participants) -> O
             Err(Failure::Conflict) if participants.is_late() => {
                 return Err(not_yet(Reply::error(CONTENDED)));
             }
-            Err(Failure::Conflict) => {}
+            // The older transaction that has aborted it needs time to take the locks. Otherwise
+            // this one would take them again, and neither would ever commit.
+            Err(Failure::Conflict) => sleep((began.elapsed() / 2).min(MAX_BACKOFF)).await,
             Err(Failure::NoRoute(NoRoute::NotYet(why))) => {
                 participants.pause().await.map_err(|_| not_yet(why))?;
             }
