@@ -116,7 +116,10 @@ fn the_server_and_its_files_give_the_same_answers() {
         "keys big",
     ];
     let online = lines.map(|line| real.json(line));
-    assert_eq!(online[0]["rows"].as_array().unwrap().len(), 204);
+    // The timer of write-behind may have divided the rows among several files.
+    let all = column(&real.json("sst list --family subkey")["rows"], "/name");
+    let listed = all.iter().map(|file| real.json(&format!("sst keys --limit 0 {file}")));
+    assert_eq!(listed.map(|it| it["rows"].as_array().unwrap().len()).sum::<usize>(), 204);
     real.0.process("store-1").unwrap().kill();
     for (line, online) in lines.iter().zip(online) {
         assert!(real.json(line) == online, "{line}");

@@ -1,7 +1,8 @@
 //! What the loads of a command bring into memory.
 
+use neokv_encoding::family::Family;
 use neokv_engine::read_pool::Purpose;
-use neokv_engine::{Engine, Options};
+use neokv_engine::{Direction, Engine, KeyRange, Options};
 use neokv_raftstore::loader::Plan;
 
 use crate::command::table;
@@ -198,8 +199,16 @@ fn tried(bench: &Bench, lines: impl Iterator<Item = String>) -> usize {
 #[test]
 fn a_bulk_load_leaves_its_look_ups_to_the_pool() {
     let mut bench = filled();
-    // The timer of write-behind may have moved the fields out of the cache.
-    bench.warm(|_| (0..200).for_each(|at| drop(load(&bench, &format!("HSET hash f{at} v")))));
+    // Otherwise the timer of write-behind would decide what is in files.
+    reopen(&mut bench);
+    (0..200).for_each(|at| drop(load(&bench, &format!("HSET hash f{at} v"))));
+    bench.warm(|read| {
+        // A look-up of a new key may need any block. A scan leaves the row cache alone.
+        for family in [Family::Metadata, Family::Subkey, Family::SlotStats] {
+            let mut rows = read.cursor(family, KeyRange::all(), Direction::Forward).unwrap();
+            while rows.next().unwrap().is_some() {}
+        }
+    });
     assert_eq!(tried(&bench, (0..200).map(|at| format!("HSET hash f{at} cached"))), 200);
     assert_eq!(tried(&bench, (0..200).map(|at| format!("SET new{at} value"))), 16);
     reopen(&mut bench);
