@@ -134,8 +134,9 @@ impl<'a> Preflight<'a> {
             what: "the application would fail on the target",
             place: self.live.url.address(),
             why,
-            hint: "give the target one Region and --cluster-mode no, with --proxy in a cluster; if \
-                   the application no longer does this, cut over with --allow-cross-slot",
+            hint: "run the target at format level 7 with --cluster-mode no, and --proxy in a \
+                   cluster; if the application no longer does this, cut over with \
+                   --allow-cross-slot",
         })
     }
 }

@@ -57,6 +57,8 @@ pub struct Activity {
     pub(crate) cross_region: Option<(u64, std::time::Duration)>,
     /// Locks and records of transactions across Regions, in all replicas of the store.
     pub(crate) locks: usize,
+    /// Whether the keys of a request may be in several Regions.
+    pub(crate) may_span: bool,
     /// The master, if this store presents itself as a replica. Its port is 0 if it is not known.
     pub(crate) replica_of: Option<(String, u16)>,
     /// Connections with a subscription.

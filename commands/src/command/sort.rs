@@ -8,7 +8,7 @@
 //! whose ALPHA weights are equal keep their stored order.
 //!
 //! The keys of BY and GET follow from the data, so routing cannot know them. One that belongs to
-//! another Region fails the command with CROSSSLOT.
+//! another Region makes the request a spanning one, or else fails it with CROSSSLOT.
 
 mod pattern;
 

@@ -38,6 +38,8 @@ pub(crate) struct Span {
 /// Which keys the target lets a client use together.
 pub(crate) struct Placement {
     is_cluster_mode: bool,
+    /// Whether the keys of a request may be in several Regions.
+    may_span: bool,
     /// The first slot of each Region.
     starts: Vec<u16>,
 }
@@ -47,9 +49,11 @@ impl Placement {
         target: &mut Target<'_>,
         survey: &Survey,
     ) -> Result<Placement, MigrateError> {
-        let info = target.require(0, &[b"INFO", b"cluster"])?;
+        let info = target.require(0, &[b"INFO", b"cluster", b"neokv"])?;
+        let info = info.as_text().unwrap_or_default();
         Ok(Placement {
-            is_cluster_mode: info.as_text().unwrap_or_default().contains("cluster_enabled:1"),
+            is_cluster_mode: info.contains("cluster_enabled:1"),
+            may_span: info.contains("cross_region_enabled:1"),
             starts: survey.regions.iter().map(|(slots, _)| slots.start).collect(),
         })
     }
@@ -59,7 +63,7 @@ impl Placement {
         if self.is_cluster_mode {
             return Some("slot");
         }
-        self.starts.iter().any(|start| *start > 0).then_some("Region")
+        (!self.may_span && self.starts.iter().any(|start| *start > 0)).then_some("Region")
     }
 
     /// Why the target refuses this command from a client, if it does.

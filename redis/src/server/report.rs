@@ -73,6 +73,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         tracking: services.tracking().counts(namespace),
         cross_region: services.admin.cross_region.seen(),
         locks: context.engine.locks().len(),
+        may_span: context.services.may_span(),
         read_pool: context.store.read_pool().stats(),
         flow: context.store.flow().stats(),
         replica_of: crate::command::sentinel::replica_of(context),

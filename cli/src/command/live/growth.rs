@@ -24,9 +24,9 @@ pub(super) fn of_sizes(known: &DescribeReply) -> Option<Finding> {
         name_regions(&ids),
         Size(limit)
     );
-    let next = "if keys that are used together share a {hash tag}, run neoctl meta settings \
-                --split on -w; otherwise accept the size with neoctl meta settings --split-size \
-                SIZE -w";
+    let next = "run neoctl meta settings --split on -w, if keys that are used together share a \
+                {hash tag} or may span Regions (docs/applications.md); otherwise accept the size \
+                with neoctl meta settings --split-size SIZE -w";
     (!ids.is_empty()).then(|| Severity::Warning.finding(what, next))
 }
 
@@ -40,7 +40,8 @@ pub(super) fn of_refusals(store: u64, info: &str) -> Option<Finding> {
          since its start, the last {} ago",
         Age(age * 1000)
     );
-    let next = "give keys that are used together one {hash tag}; or run neoctl meta settings \
-                --split off -w, then neoctl region merge until one Region is left";
+    let next = "start the stores with --proxy at format level 7, or give keys that are used \
+                together one {hash tag}; or run neoctl meta settings --split off -w, then neoctl \
+                region merge until one Region is left";
     Some(Severity::Warning.finding(what, next))
 }

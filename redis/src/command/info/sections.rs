@@ -127,6 +127,7 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
             }
         }
         "NeoKV" => {
+            out.put("cross_region_enabled", u8::from(activity.may_span));
             out.put("cross_region_locks", activity.locks);
             out.put("cross_region_refusals", activity.cross_region.map_or(0, |(count, _)| count));
             if let Some((_, age)) = activity.cross_region {

@@ -155,7 +155,8 @@ fn a_cut_over_is_refused_if_the_target_would_refuse_the_application() {
         ("--initial-regions=2", "MSET a 1 b 2", r#"MSET on "b" and "a""#),
         ("--initial-regions=2", script, "a transaction or script"),
     ] {
-        let (source, target) = (redis_with(&[], &[&["RPUSH a 1 2"]]), neokv(&[option]));
+        let target = neokv(&[option, "--format-level=6"]);
+        let source = redis_with(&[], &[&["RPUSH a 1 2"]]);
         let (mut client, mut tool) = (source.connect().unwrap(), start(&target, &source, &[]));
         catch_up(&mut tool, &source);
         run_all(&mut client, &[line]);
@@ -194,7 +195,8 @@ fn a_command_during_the_comparison_stops_the_cut_over_too() {
 #[test]
 fn keys_of_one_region_expiry_and_other_databases_do_not_stop_a_cut_over() {
     let source = redis_with(&[], &[&["DEBUG SET-ACTIVE-EXPIRE 0"]]);
-    let (target, mut client) = (neokv(&["--initial-regions=2"]), source.connect().unwrap());
+    let target = neokv(&["--initial-regions=2", "--format-level=6"]);
+    let mut client = source.connect().unwrap();
     let mut tool = start(&target, &source, &["--database=0"]);
     catch_up(&mut tool, &source);
     run_all(&mut client, &["MSET b 1 c 1", "MSET a 1 d 1", "PEXPIRE a 1", "PEXPIRE b 1"]);

@@ -138,8 +138,8 @@ fn every_write_is_followed(source: &Server, cases: &[&str]) -> String {
     untested.retain(|name| !cases::UNSUPPORTED.split(' ').any(|it| it == name));
     assert_eq!(untested, BTreeSet::new());
     succeed(&target, &["verify"]);
-    // One MSETEX spans the Regions.
-    cut_over(&target, source, &["--allow-cross-slot"]);
+    // One MSETEX spans the Regions, which the target allows.
+    cut_over(&target, source, &[]);
     tool.output()
 }
 
