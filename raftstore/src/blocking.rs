@@ -2,8 +2,10 @@
 
 use std::any::Any;
 use std::io;
+use std::pin::pin;
+use std::time::Duration;
 
-use futures_util::TryFutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use neokv_engine::simulation::{self, Place, Simulator};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinError, JoinHandle};
@@ -69,6 +71,24 @@ async fn simulated(simulator: &dyn Simulator, work: Work) -> Erased {
         // It has panicked, which fails the simulation.
         Err(_) => std::future::pending().await,
     }
+}
+
+/// Waits for a future on a thread that may block. `None` only in a simulation, if it never ends.
+#[doc(hidden)]
+pub fn block_on<T>(runtime: &Handle, future: impl Future<Output = T>) -> Option<T> {
+    if !simulation::is_active() {
+        return Some(runtime.block_on(future));
+    }
+    // A simulated thread can only sleep, for 10 ms or more. It must end even if its server is
+    // killed, and so runs no task.
+    let mut future = pin!(tokio::task::coop::unconstrained(future));
+    for _ in 0..10_000 {
+        match future.as_mut().now_or_never() {
+            None => std::thread::sleep(Duration::from_millis(10)),
+            done => return done,
+        }
+    }
+    None
 }
 
 /// Marks a place at which a simulation may delay a task.

@@ -157,7 +157,7 @@ pub use attachments::Attachments;
 #[doc(hidden)]
 pub use backoff::Backoff;
 #[doc(hidden)]
-pub use blocking::{delay_at, spawn_blocking};
+pub use blocking::{block_on, delay_at, spawn_blocking};
 #[doc(hidden)]
 pub use changes::{ChangeFeed, DataChange};
 pub use clock::Clock;

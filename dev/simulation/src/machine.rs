@@ -18,7 +18,7 @@ pub const CLIENT_PORT: u16 = 6379;
 /// The port of a meta server for stores and tools.
 pub const META_PORT: u16 = 8010;
 /// The port of any server for Raft.
-const RAFT_PORT: u16 = 8011;
+pub const RAFT_PORT: u16 = 8011;
 
 /// Seconds without a heartbeat after which a store's replicas are replaced.
 const DOWN_AFTER: u64 = 15;

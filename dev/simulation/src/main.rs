@@ -42,7 +42,7 @@
 //! | operator | drains, evictions, splits, merges, moves, leader transfers and `recover` |
 //! | administrators | concurrent changes of ACL users and function libraries, through any store |
 //! | sizes | each key counts as 64 KiB, because the sizes of files depend on RocksDB's threads |
-//! | not simulated | races outside marked places, a full disk under a compaction, a `recover` that loses writes, clock drift, clones, restored meta servers, TLS, backups, earlier releases |
+//! | not simulated | races outside marked places, a full disk under a compaction, a `recover` that loses writes, clock drift, clones, restored meta servers, TLS, the files of backups, earlier releases |
 //!
 //! A run fails if:
 //!
@@ -76,7 +76,7 @@
 //! | Workload | Must hold |
 //! | --- | --- |
 //! | append | transactions and scripts over several lists are strictly serializable |
-//! | transfers | with `WATCH`, every read sees the same total |
+//! | transfers | with `WATCH`, every read sees the same total; with `--spanning`, so does the cut of a backup |
 //! | leases | a key or hash field lives while it is renewed, and never comes back; clock faults allow their offset (`docs/guarantees.md`) |
 //! | queues | no job is given twice, only an unanswered pop loses one, and no waiter sleeps beside one |
 //! | model | commands on large strings, lists, hashes, sets, sorted sets and streams reply as a model does |
@@ -125,6 +125,7 @@ mod campaign;
 mod catalog;
 mod clients;
 mod clock;
+mod cut;
 mod disk;
 mod faults;
 mod feed_bugs;

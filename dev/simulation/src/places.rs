@@ -88,6 +88,9 @@ impl Places {
         if let Some((_, until_ms)) = self.held.get(&(host, place)).filter(|it| it.0 > now) {
             *self.counts.entry(place).or_default() += 1;
             return until_ms - now;
+        } else if place == Place::LostStep {
+            // Half of them arrive when their transaction has probably ended.
+            return clock::draw(|rng| if rng.bool() { rng.u64(100..1000) } else { 0 });
         } else if !self.chooses(place) {
             return 0;
         }

@@ -278,7 +278,7 @@ impl Session {
 }
 
 /// A command without the braces of its hash tags. Those of Lua's tables stay.
-fn without_tags(command: &str) -> String {
+pub fn without_tags(command: &str) -> String {
     let inner = command.split('{').skip(1).filter_map(|rest| Some(rest.split_once('}')?.0));
     let tags = inner.filter(|tag| tag.chars().all(char::is_alphanumeric));
     tags.fold(command.into(), |text, tag| text.replace(&format!("{{{tag}}}"), tag))

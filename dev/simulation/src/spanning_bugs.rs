@@ -46,14 +46,11 @@ pub const SPANNING_BUGS: &[Bug] = &[
     Bug {
         name: "spanning: a deposed leader validates",
         seeds: (400, "untagged, DeposedLeaders"),
-        edits: &[
-            [PARTICIPANT, "region.read_index(head.epoch).await", "region.read_applied(head.epoch)"],
-            [
-                PARTICIPANT,
-                "self.region.read_index(self.head.epoch).await",
-                "{ let epoch = self.head.epoch; self.region.read_applied(epoch) }",
-            ],
-        ],
+        edits: &[[
+            PARTICIPANT,
+            "self.region.read_index(self.head.epoch).await",
+            "{ let epoch = self.head.epoch; self.region.read_applied(epoch) }",
+        ]],
     },
     Bug {
         name: "spanning: a lock expires",
@@ -250,6 +247,15 @@ pub const SPANNING_BUGS: &[Bug] = &[
             STEPS,
             "tx.journal().0.record_spanning(journal_clock, &[])",
             "tx.journal().0.record_spanning(0, &[])",
+        ]],
+    },
+    Bug {
+        name: "spanning: a cut has a committed record",
+        seeds: TRANSFERS,
+        edits: &[[
+            "raftstore/src/operation/cut.rs",
+            "self.machine.is_settled(state, it.slots)",
+            "true",
         ]],
     },
     Bug {

@@ -61,6 +61,17 @@ fn requests_across_regions_are_serializable_while_those_split_and_merge() {
 }
 
 #[test]
+fn transfers_across_regions_are_whole_although_coordinators_die() {
+    let [first, second] = [(); 2].map(|()| simulate("--spanning --seed 1 --trace"));
+    let printed = String::from_utf8_lossy(&first.stdout);
+    assert!(first.status.success() && first.stdout == second.stdout, "{printed}");
+    assert!(
+        printed.contains("LostCoordinators") && printed.contains("a cut is whole"),
+        "{printed}"
+    );
+}
+
+#[test]
 fn the_change_feed_survives_trims_and_merges_and_repeats() {
     let [first, second] = [(); 2].map(|()| simulate("--feed --seed 15 --trace"));
     let printed = String::from_utf8_lossy(&first.stdout);

@@ -27,7 +27,7 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use neokv_engine::histogram::Histogram;
-use neokv_engine::{Engine, Read};
+use neokv_engine::{Engine, Read, simulation};
 use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use tokio::time::timeout;
 use tonic::{Response, Status, Streaming};
@@ -41,6 +41,7 @@ pub use self::proto::{Clients, Restore, SlotCounts};
 pub(crate) use self::proto::{EventKind, Outcome, ReplicaStatus, Request};
 pub use self::routes::WithInspection;
 use self::session::Session;
+use crate::blocking::block_on;
 
 /// The messages and the server of `proto/inspection.proto`.
 mod proto {
@@ -209,16 +210,21 @@ impl inspection_server::Inspection for Inspection {
         let process = self.process.clone();
         let (ask, mut asked) = mpsc::channel::<(Question, oneshot::Sender<Answer>)>(1);
         let (tell, mut told) = mpsc::channel(1);
-        std::thread::Builder::new().name("inspection".into()).spawn(move || {
+        let runtime = tokio::runtime::Handle::current();
+        let serve = move || {
             let mut session = Session::new(&*store, traffic);
             session.process = process;
-            while let Some((question, place)) = asked.blocking_recv() {
+            while let Some((question, place)) = block_on(&runtime, asked.recv()).flatten() {
                 drop(place.send(session.answer(question)));
             }
             // The permit last: whoever waits for it closes the engine.
             drop(session);
             drop((store, permit));
-        })?;
+        };
+        match simulation::simulator() {
+            Some(simulator) => simulator.spawn(Box::new(serve)),
+            None => drop(std::thread::Builder::new().name("inspection".into()).spawn(serve)?),
+        }
         // The thread waits for no socket. The time that it takes for an answer is not idle time.
         let mut questions = request.into_inner();
         let pass_on = async move {

@@ -18,6 +18,7 @@ use futures_util::future::join_all;
 use neokv_engine::Read;
 use tokio::sync::oneshot;
 
+use crate::blocking::block_on;
 use crate::machine::StateMachine;
 use crate::records;
 use crate::store::Inner;
@@ -49,7 +50,7 @@ impl<M: StateMachine> Inner<M> {
             };
             let _over = tokio::time::timeout(limit.min(MAX_PAUSE), paused).await;
         });
-        let _timed_out = drained.blocking_recv();
+        let _timed_out = block_on(&self.handle, drained);
         WritePause { _resume: resume }
     }
 
@@ -66,6 +67,6 @@ impl<M: StateMachine> Inner<M> {
                 (region.published.clock() == clock).then_some(region.id)
             })
         });
-        self.handle.block_on(join_all(checks)).into_iter().flatten().collect()
+        block_on(&self.handle, join_all(checks)).unwrap_or_default().into_iter().flatten().collect()
     }
 }

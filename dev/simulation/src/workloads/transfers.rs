@@ -7,9 +7,10 @@
 use futures_util::future::join_all;
 
 use super::{Checked, leaves, numbers, violation};
-use crate::pace;
+use crate::cut::Cut;
 use crate::scenario::{Scenario, pick};
-use crate::session::{Call, Request, Session, back_off};
+use crate::session::{Call, Request, Session, back_off, without_tags};
+use crate::{clock, pace, trace};
 
 const ACCOUNTS: [&str; 4] = ["{t}0", "{t}1", "{t}2", "{t}3"];
 const BANK: &str = "{t}";
@@ -23,10 +24,34 @@ pub async fn run(scenario: &Scenario) -> Checked {
     let mut session = Session::new(scenario);
     session.insist(BANK, Request::plain(format!("SETNX {BANK}0 {TOTAL}"))).await?;
     let clients = join_all((0..3).map(|_| transfer(Session::new(scenario))));
-    let (transfers, mut audits, quiet) =
-        tokio::join!(clients, audit(Session::new(scenario)), watch_quiet_key(scenario));
+    let auditor = audit(Session::new(scenario));
+    let (transfers, mut audits, quiet, cuts) =
+        tokio::join!(clients, auditor, watch_quiet_key(scenario), audit_cuts(scenario));
     audits.push(session.insist(BANK, read_all()).await?);
-    quiet.and(check(&audits, &transfers.concat()))
+    quiet.and(check(&audits, &transfers.concat())).and(cuts)
+}
+
+/// Checks the total in the cuts that a backup would copy.
+async fn audit_cuts(scenario: &Scenario) -> Checked {
+    while scenario.data_path.spans && pace::next_turn(6000).await {
+        let Some(balances) = balances_in_cut(scenario).await else { continue };
+        if balances.iter().sum::<i64>() != TOTAL {
+            return Err(format!(
+                "a cut divides a transfer: {balances:?} at {} ms",
+                clock::now_ms()
+            ));
+        }
+        trace::note("backup", "a cut is whole".into());
+    }
+    Ok(())
+}
+
+async fn balances_in_cut(scenario: &Scenario) -> Option<Vec<i64>> {
+    let (mut cut, mut balances) = (Cut::take(scenario).await?, Vec::new());
+    for account in ACCOUNTS {
+        balances.push(cut.number(&without_tags(account)).await?);
+    }
+    Some(balances)
 }
 
 async fn watch_quiet_key(scenario: &Scenario) -> Checked {

@@ -172,7 +172,10 @@ impl Leader {
         if chooses(Place::LostStep) {
             // The step itself may arrive at any later time.
             let leader = self.clone();
-            tokio::spawn(async move { leader.send(step, reply_bytes).await });
+            tokio::spawn(async move {
+                delay_at(Place::LostStep).await;
+                leader.send(step, reply_bytes).await
+            });
             delay_at(Place::Step).await;
             return Err(Failure::Unknown);
         }
