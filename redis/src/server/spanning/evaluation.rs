@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use neokv_encoding::metadata::KeyRecord;
 use neokv_engine::simulation;
 use neokv_raftstore::{Attachments, Caller};
 use tokio::sync::mpsc;
@@ -10,6 +11,8 @@ use tokio::time::{Instant, timeout};
 
 use super::calls::{CALL_TIMEOUT, Failure, Outcome, error};
 use super::rows::{Fetch, FetchedRows, Record};
+use crate::command::Handler;
+use crate::command::declare::ReadMode;
 use crate::evaluate::{Evaluated, has_script};
 use crate::machine::LogCommand;
 use crate::rpc::{ReadRange, RowPage};
@@ -26,6 +29,9 @@ pub(super) const RECORD_BYTES: u64 = 1 << 20;
 
 /// How many of the following keys are asked for with a record that is missing.
 pub(super) const RECORDS_AHEAD: usize = 4096;
+
+/// The words of a small command, and the bytes of those and of its records.
+const SMALL: (usize, usize) = (64, 8 << 10);
 
 pub(super) const TOO_MANY_KEYS: &str = "ERR a request across Regions may use at most 100000 keys";
 pub(super) const CRASHED: &str = "ERR internal error in a request across Regions; see the log";
@@ -90,17 +96,40 @@ impl Request {
         source: &mut impl RowSource,
         records: Vec<Record>,
     ) -> Outcome<Evaluated> {
+        if let Some(evaluated) = self.evaluate_here(source, &records) {
+            return Ok(evaluated);
+        }
         let (own, (sender, fetches)) = (Arc::clone(self), mpsc::unbounded_channel());
         let rows = FetchedRows::new((records, source.clock()), source.has_journal(), sender);
-        let thread = neokv_raftstore::spawn_blocking(move || {
-            let Request { context, command, requesters, .. } = &*own;
-            simulation::with_stalls(|| {
-                context.evaluator.run_spanning(&context.engine, &rows, command, requesters)
-            })
-        });
+        let thread =
+            neokv_raftstore::spawn_blocking(move || simulation::with_stalls(|| own.run(&rows)));
         let (evaluated, served) = tokio::join!(biased; thread, self.serve(source, fetches));
         served?;
         evaluated.ok().flatten().ok_or_else(|| error(CRASHED))
+    }
+
+    /// Runs a small command on short strings without a thread. `None` if it needs one.
+    fn evaluate_here(&self, source: &impl RowSource, records: &[Record]) -> Option<Evaluated> {
+        let LogCommand::Client { command, args, .. } = &self.command else { return None };
+        let may_be_slow = command.is_leader_only(args)
+            || matches!(command.handler, Handler::Evaluated | Handler::Read(_, ReadMode::Blocking));
+        let has_parts =
+            |it: &Record| matches!(KeyRecord::decode(&it.value), Ok(KeyRecord::Parts(_)));
+        let values = records.iter().flat_map(|it| [&it.value, &it.legacy_value]).chain(args);
+        let is_small = args.len() <= SMALL.0 && values.map(Bytes::len).sum::<usize>() <= SMALL.1;
+        if may_be_slow || !is_small || records.iter().any(has_parts) {
+            return None;
+        }
+        // Nobody receives, so a fetch fails at once.
+        let (sender, _) = mpsc::unbounded_channel();
+        let rows =
+            FetchedRows::new((records.to_vec(), source.clock()), source.has_journal(), sender);
+        self.run(&rows).filter(|_| !rows.has_missed())
+    }
+
+    fn run(&self, rows: &FetchedRows) -> Option<Evaluated> {
+        let Request { context, command, requesters, .. } = self;
+        context.evaluator.run_spanning(&context.engine, rows, command, requesters)
     }
 
     /// Fetches rows until the evaluation ends. After a failure, its reads fail too.

@@ -207,7 +207,8 @@ impl Participant<'_> {
         let watch = match token {
             Some(token) => context.evaluator.read_watch(token).ok_or(Failure::Changed)?,
             None => {
-                let point = region.read_index(head.epoch).await?;
+                // Validation would show that these rows were stale.
+                let point = region.read_applied(head.epoch)?;
                 delay_at(Place::Permitted).await;
                 Arc::new(ReadWatch { point, keys: context.engine.watch_keys() })
             }

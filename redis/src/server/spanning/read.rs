@@ -1,10 +1,9 @@
 //! The protocol of a spanning read. It sees one instant, logs nothing and holds up no write.
 //!
-//! 1. **Watch.** Each participant confirms its leadership, watches its keys, and then returns their
-//!    records.
+//! 1. **Watch.** Each participant watches its keys, and then returns their records.
 //! 2. **Evaluate.** The request runs on the coordinator, which fetches further rows as they are
 //!    needed. A key that was not declared is watched before it is read.
-//! 3. **Validate.** Each participant confirms its leadership again, and then that its watch holds.
+//! 3. **Validate.** Each participant confirms its leadership, and then that its watch holds.
 //!
 //! ```text
 //! Region 1   watch a ─────── a is unchanged ──────┼─── validate

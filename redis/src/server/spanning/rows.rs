@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
-use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
@@ -16,7 +15,9 @@ use neokv_encoding::side;
 use neokv_engine::simulation::{self, Place};
 use neokv_engine::watches::owner_of;
 use neokv_engine::{Direction, EngineError, ForeignRows, KeyRange, Result};
+use neokv_raftstore::block_on;
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::rpc::{ReadRange, RowPage};
@@ -34,6 +35,7 @@ const PAGE_ROWS: (u64, u64) = (64, 4096);
 const INTERRUPTED: EngineError = EngineError::BudgetExceeded;
 
 /// A key's row in `metadata`, and else its string of the older format. Empty means absent.
+#[derive(Clone)]
 pub(super) struct Record {
     pub(super) key: Bytes,
     pub(super) value: Bytes,
@@ -59,6 +61,7 @@ struct Cache {
     bytes: usize,
     /// Reads of pages since the last one was fetched.
     hits: u64,
+    has_missed: bool,
     clock: u64,
     has_journal: bool,
 }
@@ -75,10 +78,16 @@ impl FetchedRows {
         has_journal: bool,
         coordinator: mpsc::UnboundedSender<Fetch>,
     ) -> Self {
-        let (records, pages, bytes) = Default::default();
-        let mut cache = Cache { coordinator, records, pages, bytes, hits: 0, clock, has_journal };
+        let (records, pages, bytes, hits, has_missed) = Default::default();
+        let mut cache =
+            Cache { coordinator, records, pages, bytes, hits, has_missed, clock, has_journal };
         cache.add_records(first);
         FetchedRows(Mutex::new(cache))
+    }
+
+    /// Whether the first records did not suffice.
+    pub(super) fn has_missed(&self) -> bool {
+        self.0.lock().has_missed
     }
 }
 
@@ -234,24 +243,13 @@ impl Cache {
 
     /// Asks the coordinator, and waits for its answer.
     fn fetch<T>(&mut self, request: impl FnOnce(oneshot::Sender<T>) -> Fetch) -> Result<T> {
+        self.has_missed = true;
         if self.bytes > MAX_BYTES {
             (self.records, self.pages, self.bytes) = Default::default();
         }
-        let (sender, mut answer) = oneshot::channel();
+        let (sender, answer) = oneshot::channel();
         self.coordinator.send(request(sender)).map_err(|_| INTERRUPTED)?;
-        if !simulation::is_active() {
-            return answer.blocking_recv().map_err(|_| INTERRUPTED);
-        }
-        // A simulated thread can only sleep, for 10 ms or more. It must end even if its server is
-        // killed, and so never answers.
-        for _ in 0..10_000 {
-            match answer.try_recv() {
-                Err(oneshot::error::TryRecvError::Empty) => {}
-                answered => return answered.map_err(|_| INTERRUPTED),
-            }
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        Err(INTERRUPTED)
+        block_on(&Handle::current(), answer).and_then(|it| it.ok()).ok_or(INTERRUPTED)
     }
 }
 

@@ -57,6 +57,9 @@ const PATIENCE: Duration = Duration::from_millis(100);
 /// The longest pause before another attempt.
 const MAX_BACKOFF: Duration = Duration::from_millis(250);
 
+/// A busy coordinator sends Forget at multiples of this time, so that several share an entry.
+const FORGET_TICK_US: u64 = 20_000;
+
 const CONTENDED: &str = "TRYAGAIN timed out waiting for keys that other transactions across \
     Regions have locked; nothing was changed. Retry, or give the keys one hash tag";
 const TOO_LARGE: &str = "ERR the request would write too much data across Regions; nothing was \
@@ -359,7 +362,7 @@ impl Attempt {
         let _left_to_the_sweeper = match std::mem::replace(&mut self.state, State::New) {
             State::Committed(unresolved) => {
                 contention.committed.fetch_add(1, Ordering::Relaxed);
-                resolve(&all, self.id, unresolved).await
+                resolve(&all, self.id, unresolved, true).await
             }
             State::InDoubt => settle(&all, self.id, keys).await,
             State::New => Ok(()),
@@ -421,7 +424,7 @@ enum Decision {
 /// Ends any transaction, and frees those of these keys that it holds.
 pub(super) async fn settle(all: &Participants, id: TransactionId, keys: Vec<Bytes>) -> Outcome<()> {
     match abort(all, id).await? {
-        Decision::Committed(unresolved) => resolve(all, id, unresolved).await,
+        Decision::Committed(unresolved) => resolve(all, id, unresolved, false).await,
         Decision::Aborted | Decision::NoRecord => release(all, id, keys).await,
     }
 }
@@ -442,10 +445,19 @@ async fn abort(all: &Participants, id: TransactionId) -> Outcome<Decision> {
 }
 
 /// Steps 5 and 6: has every key take its change, and then deletes the record.
-async fn resolve(all: &Participants, id: TransactionId, unresolved: Unresolved) -> Outcome<()> {
+async fn resolve(
+    all: &Participants,
+    id: TransactionId,
+    unresolved: Unresolved,
+    may_wait: bool,
+) -> Outcome<()> {
     let Unresolved(Writes { clock, changes }, journal_clock) = unresolved;
     let step = |changes| Step::Resolve(Writes { clock, changes }, journal_clock);
     all.for_each_key(id, (changes, |change| &change.key), step).await?;
+    if may_wait && all.context.evaluator.contention.running.lock().len() > 1 {
+        sleep(Duration::from_micros(FORGET_TICK_US - crate::clock::now_us() % FORGET_TICK_US))
+            .await;
+    }
     // The keys are free by now, whatever becomes of this.
     let _left_to_the_sweeper = all.at_home(id, &Step::Forget).await;
     Ok(())

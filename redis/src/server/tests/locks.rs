@@ -155,6 +155,20 @@ async fn competing_pipelines_keep_their_order_and_lose_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn transactions_that_abort_each_other_all_commit() {
+    let cluster = cluster(&["--write-timeout=60s"]).await;
+    // Each takes the other's first key second.
+    let work = async |node: u64, [first, second]: [&str; 2]| {
+        let script = format!("redis.call('incr', KEYS[1]) redis.call('incr', '{second}')");
+        let line = format!("EVAL \"{script}\" 2 {first} a{node}");
+        cluster.client(node).await.check(&[(&line[..], "nil"); 20]).await;
+    };
+    tokio::join!(work(1, ["key:1", "key:3"]), work(2, ["key:3", "key:1"]));
+    cluster.client(3).await.check(&[("MGET key:1 key:3", "[40 40]")]).await;
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_without_its_coordinator_ends_as_its_record_says() {
     let cluster = cluster(&["--write-timeout=60s"]).await;
     let mut client = cluster.client(1).await;
