@@ -12,7 +12,7 @@
 //! | [`scenario`], [`trace`] | what a seed draws, and what is recorded |
 //! | [`pace`], [`places`] | when clients send, and what happens at the servers' marked places |
 //! | [`machine`] | a server with its directory |
-//! | [`clients`], [`session`], [`operator`], [`recover`] | who uses the cluster, with [`async_client`] |
+//! | [`clients`], [`session`], [`operator`], [`recover`], [`cut`] | who uses the cluster, with [`async_client`] |
 //! | [`liveness`], [`invariants`], [`recovery`] | what is checked |
 //! | [`workloads`] | what is sent on the data path, and its checkers |
 //! | [`catalog`] | users and function libraries: their changes, and their checks |

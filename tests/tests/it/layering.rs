@@ -52,6 +52,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "neokv-engine",
             "neokv-inspect",
             "neokv-meta",
+            "neokv-net",
             "neokv-raftstore",
             "neokv-redis",
             "neokv-resp",
