@@ -37,6 +37,7 @@ pub fn guess(bytes: &[u8]) -> Vec<Explained> {
         Family::ALL.iter().map(|family| key(*family, bytes)).collect();
     readings.extend(values.iter().map(|read| read(bytes)));
     readings.extend(super::journal::keyless(bytes));
+    readings.extend(super::spanning::keyless(bytes));
     // The keys of this family are fixed texts, and other bytes hardly ever equal one of them.
     for reading in
         readings.iter_mut().filter(|reading| reading.what == "default key" && reading.is_clean())

@@ -231,7 +231,7 @@ pub fn value(family: Family, key: &[u8], value: &[u8]) -> Explained {
         }
         Family::Expire
             if key.is_empty()
-                && let Some(row) = journal::keyless(value) =>
+                && let Some(row) = journal::keyless(value).or_else(|| spanning::keyless(value)) =>
         {
             row
         }
