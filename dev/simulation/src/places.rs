@@ -12,7 +12,7 @@ use std::time::Duration;
 use neokv_engine::simulation::{self, Place, Simulator};
 
 use crate::clock::{self, Disk};
-use crate::scenario::{FAULTS, METAS, Scenario};
+use crate::scenario::{FAULTS, METAS, Plot, Scenario};
 use crate::{pace, threads};
 
 /// How long a trap holds its place before the fault begins.
@@ -26,6 +26,9 @@ struct Places {
     held: BTreeMap<(usize, Place), (u64, u64)>,
     /// When an evaluation was last repeated.
     repeated_ms: u64,
+    plot: Option<Plot>,
+    /// Whether the next delay of a step is its coordinator's wait for a lost answer.
+    is_answer_lost: bool,
     traps: Vec<Place>,
     /// When a trap's fault begins, and where.
     trapped: Option<(u64, (usize, Place))>,
@@ -37,7 +40,9 @@ thread_local! {
 
 /// Connects the servers to the simulation.
 pub fn start(scenario: &Scenario) {
-    PLACES.with_borrow_mut(|places| places.percent.clone_from(&scenario.data_path.percent));
+    PLACES.with_borrow_mut(|places| {
+        (places.percent, places.plot) = (scenario.data_path.percent.clone(), scenario.plot);
+    });
     simulation::activate(&Hooks);
 }
 
@@ -71,6 +76,8 @@ impl Places {
         let percent = self.percent.get(&place);
         let is_chosen = percent.is_some_and(|percent| clock::draw(|rng| rng.u8(..100)) < *percent);
         *self.counts.entry(place).or_default() += usize::from(is_chosen);
+        self.is_answer_lost =
+            is_chosen && place == Place::LostStep && self.plot == Some(Plot::LostAnswers);
         is_chosen
     }
 
@@ -89,8 +96,14 @@ impl Places {
             *self.counts.entry(place).or_default() += 1;
             return until_ms - now;
         } else if place == Place::LostStep {
-            // Half of them arrive when their transaction has probably ended.
-            return clock::draw(|rng| if rng.bool() { rng.u64(100..1000) } else { 0 });
+            let is_late = match self.plot {
+                Some(Plot::LateSteps) => true,
+                Some(Plot::LostAnswers) => false,
+                _ => clock::draw(|rng| rng.bool()),
+            };
+            return if is_late { clock::draw(|rng| rng.u64(100..1000)) } else { 0 };
+        } else if std::mem::take(&mut self.is_answer_lost) {
+            return clock::draw(|rng| rng.u64(100..400));
         } else if !self.chooses(place) {
             return 0;
         }

@@ -13,7 +13,7 @@ const ANY_HOLDER: [&str; 3] = [PARTICIPANT, "lock.as_deref() == holder", "true"]
 const LISTS: (u64, &str) = (200, "untagged");
 const TRANSFERS: (u64, &str) = (200, "transfers");
 const LEASES: (u64, &str) = (200, "leases");
-const FEED: (u64, &str) = (200, "feed");
+const FEED: (u64, &str) = (1000, "SkewedFeed");
 
 pub const SPANNING_BUGS: &[Bug] = &[
     Bug {
@@ -121,7 +121,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
     },
     Bug {
         name: "spanning: a lost Lock is sent again",
-        seeds: (400, "transfers"),
+        seeds: (1000, "LateSteps"),
         edits: &[[
             TRANSACTION,
             "to.take(call, bytes).await",
@@ -196,7 +196,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
     },
     Bug {
         name: "spanning: a forgotten commit runs again",
-        seeds: LISTS,
+        seeds: (1000, "LostAnswers"),
         edits: &[[
             TRANSACTION,
             "abort(&self.participants, self.id).await",

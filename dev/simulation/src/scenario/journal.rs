@@ -68,7 +68,9 @@ impl Scenario {
         let is_trimmed = match self.plot {
             Some(Plot::TrimmedPages) => true,
             // A trim would end the silence that these need.
-            Some(Plot::LostQuorum | Plot::DeposedLeaders | Plot::UnreadMerges) => false,
+            Some(
+                Plot::LostQuorum | Plot::DeposedLeaders | Plot::UnreadMerges | Plot::SkewedFeed,
+            ) => false,
             _ => rng.u8(..3) == 0,
         };
         let (retention_ms, max_bytes) = match is_trimmed {

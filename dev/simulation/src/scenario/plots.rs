@@ -47,6 +47,12 @@ pub enum Plot {
     SwitchedJournal,
     /// Stores fail between the steps of their transactions across Regions.
     LostCoordinators,
+    /// Steps that their coordinator has given up arrive after their transaction has ended.
+    LateSteps,
+    /// Others settle a transaction while its coordinator waits for a lost answer.
+    LostAnswers,
+    /// The feed takes its time from a Region that is ahead, and that no transaction touches.
+    SkewedFeed,
 }
 
 impl Plot {
@@ -61,7 +67,7 @@ impl Plot {
 
     /// When the change feed is read again, if it must not be now.
     pub fn unread_until_ms(self, now_ms: u64) -> Option<u64> {
-        end_of(UNREAD_MS, now_ms).filter(|_| self == Plot::UnreadMerges)
+        end_of(UNREAD_MS, now_ms).filter(|_| matches!(self, Plot::UnreadMerges | Plot::SkewedFeed))
     }
 }
 
@@ -122,6 +128,8 @@ impl Scenario {
             Plot::SkewedLeaders => self.skewed_leaders(rng),
             Plot::SwitchedJournal => self.switched_journal(rng),
             Plot::LostCoordinators => self.lost_coordinators(rng),
+            Plot::LateSteps | Plot::LostAnswers => self.lost_steps(),
+            Plot::SkewedFeed => self.skewed_feed(),
             Plot::NoisyLoad => {
                 self.regions = 8;
                 self.rest_ms = 200;

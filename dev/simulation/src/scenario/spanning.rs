@@ -50,8 +50,32 @@ impl Scenario {
             (Place::LostStep, pick(rng, [0, 3, 10])),
             (Place::EarlySweep, pick(rng, [0, 10, 40])),
         ]);
+        // These need their workload, and set the marked places themselves.
+        let aimed = match (workload, seed % 11) {
+            (Workload::Transfers, 3) => Some(Plot::LateSteps),
+            (Workload::Untagged, 3) => Some(Plot::LostAnswers),
+            (Workload::Feed, 3 | 5 | 7) => Some(Plot::SkewedFeed),
+            _ => None,
+        };
+        if let Some(plot) = aimed {
+            self.delay_ms = self.delay_ms.min(4);
+            self.follow((plot, 3, 3), rng);
+        }
         if workload == Workload::Feed {
             self.enable_journal(rng);
+        }
+    }
+
+    pub(super) fn lost_steps(&mut self) {
+        let sweeps = if self.plot == Some(Plot::LostAnswers) { 60 } else { 0 };
+        self.data_path.percent =
+            [(Place::Step, 50), (Place::LostStep, 15), (Place::EarlySweep, sweeps)].into();
+    }
+
+    pub(super) fn skewed_feed(&mut self) {
+        self.data_path.percent.clear();
+        for (at, host) in every(16_000).zip(self.stores()) {
+            self.faults.push(Fault::new(at..at + 12_000, Kind::ClockOffset(4000), vec![host]));
         }
     }
 

@@ -48,9 +48,31 @@ enum Fact {
 pub async fn run(scenario: &Scenario) -> Checked {
     // The long leases outlast an election.
     let holders = [(0, 400), (1, 1000), (2, 4500)];
-    try_join_all(holders.map(|(holder, ttl_ms)| hold_many(scenario, holder, ttl_ms)))
-        .await
-        .map(drop)
+    let holders = holders.map(|(holder, ttl_ms)| hold_many(scenario, holder, ttl_ms));
+    tokio::try_join!(biased; try_join_all(holders), count_fields(scenario)).map(drop)
+}
+
+/// Keeps a hash locked while its fields expire. Its length must stay that of its fields.
+async fn count_fields(scenario: &Scenario) -> Checked {
+    if !scenario.data_path.spans {
+        return Ok(());
+    }
+    let mut session = Session::new(scenario);
+    while pace::next_turn(400).await {
+        let now = clock::now_ms();
+        let commands = format!(
+            "EXISTS other{now},HSET fields lasting 1,HSETEX fields PX 300 FIELDS 1 {now} 1,\
+             HLEN fields,HVALS fields"
+        );
+        let request = Request::transaction(&Vec::from_iter(commands.split(',').map(String::from)));
+        let call = session.call("fields", request).await;
+        if let [_, _, _, length, ones @ ..] = numbers(&call)?.as_slice()
+            && *length != ones.iter().sum::<i64>()
+        {
+            return violation("a hash has a wrong length", [&call]);
+        }
+    }
+    Ok(())
 }
 
 async fn hold_many(scenario: &Scenario, holder: u8, ttl_ms: u64) -> Checked {

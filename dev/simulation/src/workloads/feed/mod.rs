@@ -16,12 +16,15 @@ use futures_util::future::join_all;
 use self::check::{History, Look, Write};
 use self::consumer::Consumer;
 use super::{Checked, leaves};
-use crate::scenario::{FAULTS, Scenario, pick};
+use crate::scenario::{FAULTS, Plot, Scenario, pick};
 use crate::session::{Request, Session, back_off};
 use crate::{clock, pace, trace};
 
 /// Each has a string and a list. Their slots are spread over the whole range.
 const TAGS: [&str; 6] = ["feed{b}", "feed{c}", "feed{d}", "feed{a}", "feed{g}", "feed{h}"];
+
+/// Those that start out in the first two of three Regions.
+const LOW_TAGS: [&str; 2] = ["feed{b}", "feed{c}"];
 
 pub async fn run(scenario: &Scenario) -> Checked {
     let mut session = Session::new(scenario);
@@ -56,20 +59,28 @@ pub async fn run(scenario: &Scenario) -> Checked {
 
 async fn write(id: usize, scenario: &Scenario) -> Vec<Write> {
     let (mut session, mut writes, mut number) = (Session::new(scenario), Vec::new(), 0);
+    let is_skewed = scenario.plot == Some(Plot::SkewedFeed);
     while pace::next_turn(700).await {
         let tag = pick(&mut session.rng, TAGS);
         let (mut units, mut requests) = (Vec::new(), Vec::new());
         for _ in 0..session.depth() {
             let rng = &mut session.rng;
-            let commands = Vec::from_iter((0..pick(rng, [1, 1, 2, 4])).map(|_| {
+            let count = pick(rng, [1, 1, 2, 4]);
+            let commands = Vec::from_iter((0..count).map(|_| {
                 number += 1;
-                let tag = if scenario.data_path.spans { pick(rng, TAGS) } else { tag };
+                let tag = match scenario.data_path.spans {
+                    true if is_skewed && count > 1 => pick(rng, LOW_TAGS),
+                    true => pick(rng, TAGS),
+                    false => tag,
+                };
                 let (op, key) = pick(rng, [("set", 's'), ("append", 's'), ("rpush", 'l')]);
                 format!("{op} {tag}{key} {id}.{number};")
             }));
             requests.push(match commands.as_slice() {
                 [only] => Request::plain(only.clone()),
-                _ if scenario.data_path.avoids_evaluation => Request::transaction(&commands),
+                _ if is_skewed || scenario.data_path.avoids_evaluation => {
+                    Request::transaction(&commands)
+                }
                 // It is undone if that key is out of its reach.
                 _ if rng.u8(..8) == 0 => {
                     Request::script(tag, &[&commands[..], &["EXISTS elsewhere".into()]].concat())
