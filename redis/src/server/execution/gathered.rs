@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::Either;
+use futures_util::future::{BoxFuture, Either};
 use neokv_commands::machine::loads::add_request;
 use neokv_encoding::slot::SlotRange;
 use neokv_engine::read_pool::Purpose;
@@ -142,18 +142,27 @@ pub struct Terms {
 
 impl Group {
     /// Hands the commands to the Region: writes are on their way when this returns.
+    #[inline]
     pub fn propose(&mut self) -> impl Future<Output = WriteOutcome> {
+        if self.reader.is_none() && self.locks.is_none() && !self.needs_timer() {
+            return Either::Left(self.submit());
+        }
+        Either::Right(self.propose_boxed())
+    }
+
+    /// The rarer cases, in a box so that they take no memory from the usual one.
+    fn propose_boxed(&mut self) -> BoxFuture<'_, WriteOutcome> {
         if let Some(context) = self.reader.take() {
             // No outcome can be unknown, so the time limit of the transaction or script suffices.
-            return Either::Right(Either::Left(Box::pin(async move {
+            return Box::pin(async move {
                 let (to, requests) = (&self.destination, mem::take(&mut self.commands));
                 let Terms { origin, caller, .. } = &self.terms;
                 read_only::run(&context, to, *origin, requests, caller.attachments()).await
-            })));
+            });
         }
         match self.locks.take() {
-            Some(context) => Either::Right(Either::Right(Box::pin(self.propose_unlocked(context)))),
-            None => Either::Left(self.propose_now()),
+            Some(context) => Box::pin(self.propose_unlocked(context)),
+            None => Box::pin(self.propose_now()),
         }
     }
 
@@ -170,32 +179,36 @@ impl Group {
         self.propose_now().await
     }
 
-    #[inline]
     fn propose_now(&mut self) -> impl Future<Output = WriteOutcome> {
-        let deadline = self.time_limit().map(|limit| Instant::now() + limit);
-        let (commands, Terms { origin, caller, .. }) = (mem::take(&mut self.commands), &self.terms);
-        let proposed = self.destination.propose_for(Some(caller), commands, *origin);
-        let Some(deadline) = deadline else { return Either::Left(proposed) };
-        // In a box, so that the timer takes no memory from writes that have none.
-        Either::Right(Box::pin(async move {
+        let deadline = self.needs_timer().then(|| Instant::now() + self.time_limit());
+        let proposed = self.submit();
+        async move {
+            let Some(deadline) = deadline else { return proposed.await };
             let why = "the leader did not answer within the write timeout";
             let answered = tokio::time::timeout_at(deadline, proposed).await;
             answered.unwrap_or_else(|_| Err(ProposeError::Unknown { why: why.into() }))
-        }))
+        }
     }
 
-    /// How long to wait for the answer. `None` for a first attempt in this store, where the
-    /// proposer keeps the deadline without a timer for each write.
-    fn time_limit(&self) -> Option<Duration> {
+    #[inline]
+    fn submit(&mut self) -> impl Future<Output = WriteOutcome> {
+        let (commands, Terms { origin, caller, .. }) = (mem::take(&mut self.commands), &self.terms);
+        self.destination.propose_for(Some(caller), commands, *origin)
+    }
+
+    /// For a first attempt in this store, the proposer keeps the deadline.
+    fn needs_timer(&self) -> bool {
+        !self.terms.spent.is_zero() || self.destination.is_elsewhere()
+    }
+
+    /// How long to wait for the answer.
+    fn time_limit(&self) -> Duration {
         let Terms { timeout, spent, .. } = self.terms;
-        if spent.is_zero() && !self.destination.is_elsewhere() {
-            return None;
-        }
         let words = self.commands.iter().flat_map(LogCommand::calls).flat_map(|(_, args)| args);
         let millis = words.map(Bytes::len).sum::<usize>() / BYTES_PER_MILLISECOND;
         let for_size = Duration::from_millis(u64::try_from(millis).unwrap_or(0));
         // A little longer than the leader waits: it may know that nothing has happened.
-        Some(timeout.saturating_sub(spent) + timeout / 8 + for_size)
+        timeout.saturating_sub(spent) + timeout / 8 + for_size
     }
 
     /// Whether a reply may be as large as what is stored.

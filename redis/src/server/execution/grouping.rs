@@ -71,7 +71,9 @@ pub(super) fn groups(
     }
     for group in groups.iter_mut().filter(|group| group.reader.is_none()) {
         writer.state.written.insert(group.destination.descriptor.slots);
-        group.locks = waits::has_locks(writer.context).then(|| Arc::clone(writer.context));
+        if waits::has_locks(writer.context) {
+            group.locks = Some(Arc::clone(writer.context));
+        }
     }
     groups
 }
@@ -135,10 +137,12 @@ fn route_write<'e>(
 #[inline]
 fn may_leave(context: &Context, region: SlotRange, request: &LogCommand) -> bool {
     let names_keys = || request.calls().any(|(it, _)| it.spec().unnamed_keys.is_some());
-    let is_simple = matches!(request, LogCommand::Client { command, .. }
-        if command.is_write() && command.keys.len() == 1);
+    let is_simple = || {
+        matches!(request, LogCommand::Client { command, .. }
+        if command.is_write() && command.keys.len() == 1)
+    };
     region != SlotRange::ALL
-        && !is_simple
+        && !is_simple()
         && context.services.may_span()
         && (has_script(request) || names_keys())
 }
