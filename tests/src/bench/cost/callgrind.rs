@@ -54,9 +54,10 @@ impl Callgrind {
 
     /// The words before a program that run it under callgrind, which may start to count later.
     pub(super) fn launcher(&self, counts_at_once: bool) -> Vec<OsString> {
+        // The first script waits for seconds while valgrind translates its code.
         let fixed = format!(
-            "valgrind --tool=callgrind --collect-systime=yes --separate-threads=yes \
-             --instr-atstart={}",
+            "env NEOKV_WRITE_TIMEOUT=60s valgrind --tool=callgrind --collect-systime=yes \
+             --separate-threads=yes --instr-atstart={}",
             if counts_at_once { "yes" } else { "no" }
         );
         let profile = format!("--callgrind-out-file={}/%p", self.0.path().display());
