@@ -12,7 +12,7 @@ const ANY_HOLDER: [&str; 3] = [PARTICIPANT, "lock.as_deref() == holder", "true"]
 
 const LISTS: (u64, &str) = (200, "untagged");
 const TRANSFERS: (u64, &str) = (200, "transfers");
-const LEASES: (u64, &str) = (200, "leases");
+const LEASES: (u64, &str) = (400, "leases");
 const FEED: (u64, &str) = (1000, "SkewedFeed");
 
 pub const SPANNING_BUGS: &[Bug] = &[
