@@ -70,12 +70,13 @@ fn run(
         runs.extend(seed.is_multiple_of(10).then_some((Oracle::Redis, &redis, CROWDED)));
         runs.retain(|(oracle, ..)| !only_valkey || *oracle == Oracle::Valkey);
         for (oracle, server, count) in runs {
-            let run = Run::new(&neokv, (oracle, server), seed, protocol)?;
-            let mut run = match count {
-                CROWDED => run.crowded(),
-                _ if regions > 1 => run.spanning(),
-                _ => run,
-            };
+            let mut run = Run::new(&neokv, (oracle, server), seed, protocol)?;
+            if count == CROWDED {
+                run = run.crowded();
+            }
+            if regions > 1 {
+                run = run.spanning();
+            }
             if let Err(difference) = run.commands(count) {
                 println!("{oracle:?}, {difference}");
                 clean = false;
