@@ -6,6 +6,7 @@
 use neoctl::output::paint::Tone;
 use neoctl::survey::Region;
 use neokv_encoding::raft::PeerRole;
+use neokv_encoding::slot::SlotRange;
 
 use super::{Effect, is_error, refuse};
 use crate::content::Content;
@@ -96,6 +97,9 @@ fn split(model: &Model, region: &Region) -> Result<Confirmation, String> {
 
 fn merge(model: &Model, region: &Region) -> Result<Confirmation, String> {
     let (id, slots) = (region.descriptor.id, region.descriptor.slots);
+    if slots == SlotRange::ALL {
+        return Err(format!("Region {id} is the only Region"));
+    }
     let beside = [Some(slots.end), slots.start.checked_sub(1)].into_iter().flatten();
     let neighbours = beside.filter_map(|slot| Some(&model.survey()?.region_of(slot)?.descriptor));
     let choices = neighbours.map(|other| Choice {
@@ -104,7 +108,8 @@ fn merge(model: &Model, region: &Region) -> Result<Confirmation, String> {
     });
     let choices: Vec<_> = choices.collect();
     if choices.is_empty() {
-        return Err(format!("Region {id} has no adjacent Region"));
+        // A store reports the parent of a split before it has started the child.
+        return Err(format!("no store has reported a Region next to Region {id} yet; try again"));
     }
     let note = "The Region with the lower slots absorbs the other, whose writes pause briefly.";
     Ok(Confirmation { change: Change::Merge, choices, selected: 0, note: note.into() })

@@ -50,6 +50,8 @@ fn keys_transfer_split_merge_and_drain() {
 
     terminal.start(&format!("neotui --meta {meta} --write --interval 200ms"));
     terminal.shows("HEALTHY");
+    terminal.press("M");
+    terminal.shows(&format!("cannot merge: Region {id} is the only Region"));
     terminal.press("S");
     terminal.shows(&format!("neoctl region split {id} --write"));
     terminal.press("Enter");
@@ -71,7 +73,9 @@ fn keys_transfer_split_merge_and_drain() {
     terminal.press("1");
     terminal.shows(&format!("Region {id} → {id} + {other} at slot 5000"));
 
+    // The child of a split can appear one poll after the event.
     terminal.press("2 Home");
+    terminal.shows("5000-16383");
     confirm(&terminal, "M", &format!("region merge {id} {other} --write"));
     reaches(&cluster, "a merge", |it| it.regions.len() == 1);
     terminal.press("1");
@@ -133,4 +137,14 @@ fn a_change_is_only_made_as_it_was_shown() {
     program.0.polled(survey.at_ms, Ok((survey, sample)));
     assert!(footer(&mut program, "y").starts_with("cancelled: the cluster has changed"));
     assert!(footer(&mut program, "/ 'zzz enter D").contains("the filter hides every row"));
+}
+
+#[test]
+fn a_merge_is_refused_until_an_adjacent_region_is_known() {
+    let mut program = Program::writable();
+    let (mut survey, sample) = busy::poll(HEALTHY);
+    survey.regions.retain(|id, _| *id == 1);
+    program.0.polled(survey.at_ms, Ok((survey, sample)));
+    let refusal = "cannot merge: no store has reported a Region next to Region 1 yet";
+    assert!(footer(&mut program, "M").starts_with(refusal));
 }
