@@ -4,6 +4,7 @@
 use neokv_inspect::online::WriteFlow;
 
 use super::{Finding, Level, Verdict};
+use crate::output::amount::Size;
 
 /// The alert `NeoKVExpiryBacklog` has the same threshold.
 const MAX_EXPIRY_LAG_MS: u64 = 60_000;
@@ -22,8 +23,7 @@ impl Verdict {
             };
             let what = format!("{cause} limits writes on store {id}");
             let next = format!("this is normal in a bulk load; otherwise {remedy}, or add stores");
-            let mib = *rate >> 20;
-            let detail = Some(format!("to {mib} MiB/s; {shed} got BUSY since its start"));
+            let detail = Some(format!("to {}/s; {shed} got BUSY since its start", Size(*rate)));
             self.notes.push(Finding { detail, ..Level::Healthy.finding(what, next) });
         }
         if *expiry_lag_ms > MAX_EXPIRY_LAG_MS {
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     fn check(cause: &str, expiry_lag_ms: u64) -> (Level, Vec<(Severity, String)>) {
-        let flow = WriteFlow { cause: cause.into(), rate: 16 << 20, shed: 3, expiry_lag_ms };
+        let flow = WriteFlow { cause: cause.into(), rate: 16 << 10, shed: 3, expiry_lag_ms };
         let mut verdict = Verdict::default();
         verdict.add_flow(2, &flow);
         (verdict.level, verdict.for_doctor().into_iter().map(|it| (it.severity, it.what)).collect())
@@ -51,7 +51,7 @@ mod tests {
 
     #[test]
     fn a_limit_is_only_a_note() {
-        let what = "compaction limits writes on store 2 (to 16 MiB/s; 3 got BUSY since its start)";
+        let what = "compaction limits writes on store 2 (to 16 KiB/s; 3 got BUSY since its start)";
         let expected = vec![(Severity::Note, what.to_owned())];
         assert_eq!(check("compaction", 0), (Level::Healthy, expected));
     }
