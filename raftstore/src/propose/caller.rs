@@ -30,8 +30,11 @@ impl Caller {
         self.0.get().is_some()
     }
 
-    pub(super) fn left_before(&self, time: Instant) -> bool {
-        self.0.get().is_some_and(|left| *left < time)
+    /// Whether the client has closed its side right after it `sent` a write, as `nc` does. That is
+    /// too early for a timeout, so it will not send the write again.
+    #[doc(hidden)]
+    pub fn has_half_closed(&self, sent: Instant) -> bool {
+        self.0.get().is_some_and(|left| *left < sent + Caller::GRACE / 10)
     }
 
     /// Puts the writes of this clone under flow control, in the share of a tenant. They may then

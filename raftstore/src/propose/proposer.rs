@@ -144,9 +144,10 @@ impl<M: StateMachine> Proposer<M> {
         }
         // Two bounds on what waits: bytes in the whole store, commands in this Region.
         let busy = || ProposeError::Busy { region, waiting: quota.used() };
-        let is_urgent = || submission.commands.iter().all(|command| machine.is_urgent(command));
-        let excess = || is_urgent().then(|| quota.take_always(submission.weight));
-        submission.share = Some(quota.take(submission.weight).or_else(excess).ok_or_else(busy)?);
+        let bytes = submission.weight;
+        let excess =
+            || self.may_exceed(&self.queue.lock(), &submission).then(|| quota.take_always(bytes));
+        submission.share = Some(quota.take(bytes).or_else(excess).ok_or_else(busy)?);
         let wake = {
             // Compared under the lock under which they change: whoever closes or stalls the queue
             // answers what is in it, and finds nothing that comes later.
@@ -163,7 +164,8 @@ impl<M: StateMachine> Proposer<M> {
             if queue.is_stalled() {
                 return Err(ProposeError::NoSpace);
             }
-            if !queue.has_room(submission.commands.len(), &self.limits) && !is_urgent() {
+            let has_room = queue.has_room(submission.commands.len(), &self.limits);
+            if !has_room && !self.may_exceed(&queue, &submission) {
                 return Err(busy());
             }
             queue.push(submission);
@@ -174,6 +176,12 @@ impl<M: StateMachine> Proposer<M> {
             self.wake.notify_one();
         }
         Ok(wait)
+    }
+
+    /// Whether a submission may wait although the queue is full.
+    #[cold]
+    fn may_exceed(&self, queue: &Queue<M::Command, M::Reply>, new: &SubmissionOf<M>) -> bool {
+        new.commands.iter().all(|it| self.parts.machine.is_urgent(it)) || queue.is_newcomer(new)
     }
 
     /// Whether the Region takes writes that were routed by this version of its epoch.

@@ -280,14 +280,12 @@ impl<C, R> Queue<C, R> {
         self.waiting.capacity()
     }
 
-    /// Keeps flow control from making writes count as abandoned whose client has closed its side
-    /// at once, as `nc` does. That is too early for a timeout, so it will not send them again.
+    /// Keeps flow control from making writes count as abandoned whose client has only
+    /// [half closed](Caller::has_half_closed) its connection.
     pub(super) fn keep_half_closed(&mut self) {
         for answer in self.waiting.iter_mut().map(|it| &mut it.answer) {
-            answer.is_kept |= answer
-                .caller
-                .as_ref()
-                .is_some_and(|(caller, since)| caller.left_before(*since + Caller::GRACE / 10));
+            let caller = answer.caller.as_ref();
+            answer.is_kept |= caller.is_some_and(|(it, since)| it.has_half_closed(*since));
         }
     }
 

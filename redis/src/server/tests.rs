@@ -14,6 +14,7 @@ mod observed;
 mod one_server;
 mod operators;
 mod overlap;
+mod overload;
 mod pubsub;
 mod ranks;
 mod relays;

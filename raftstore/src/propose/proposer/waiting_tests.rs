@@ -244,6 +244,17 @@ async fn tenants_get_equal_bytes_whatever_their_connections_and_sizes() {
     }
 }
 
+#[tokio::test]
+async fn a_tenant_competes_although_another_has_filled_the_queue() {
+    let proposer = proposer();
+    let is_queued = |tenant| {
+        let caller = Caller::default().of_tenant(tenant);
+        proposer.submit(epoch(), vec![100], Some(&caller)).is_ok()
+    };
+    assert!((0..10).all(|_| is_queued(0)));
+    assert_eq!([0, 1, 1].map(is_queued), [false, true, false]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn writes_leave_at_the_rate_of_the_limit() {
     let (proposer, mut credit, began) = (proposer(), Credit::default(), Instant::now());

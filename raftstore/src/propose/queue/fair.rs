@@ -70,6 +70,12 @@ impl<C, R> Queue<C, R> {
         self.bytes > credit.min(limits.entry_bytes) || self.commands > limits.entry_commands
     }
 
+    /// Whether only other tenants are waiting. They must not keep this one from competing.
+    pub(in crate::propose) fn is_newcomer(&self, new: &Submission<C, R>) -> bool {
+        let mut others = self.waiting.iter().filter_map(Submission::tenant).peekable();
+        new.tenant().is_some_and(|own| others.peek().is_some() && others.all(|it| it != own))
+    }
+
     /// The credit that the next submission needs.
     pub(in crate::propose) fn next_cost(&self, limits: &EntryLimits) -> usize {
         self.waiting.front().map_or(0, |next| next.cost(limits))

@@ -20,8 +20,9 @@
 //! and all of this holds for it as well.
 //!
 //! Rounds without progress share one `--write-timeout`, so that a client hears of a failure before
-//! its own timeout makes it send the write again. If the client has left, a write that has waited
-//! for a second is refused instead of proposed.
+//! its own timeout makes it send the write again. For the same reason, once flow control has shed a
+//! write, the later ones of its batch are refused without a wait. If the client has left, a write
+//! that has waited for a second is refused instead of proposed.
 //!
 //! Replies are handed on in the client's order, after each round as far as they are known without a
 //! gap. Those that are held meanwhile are bounded for the connection, whatever the number of
@@ -42,6 +43,7 @@ use super::round::{self, ReplyRoom, RoundPart as _};
 use super::state::Writer;
 use crate::command::declare::Role;
 use crate::command::table::Declared;
+use crate::evaluate::is_read_only;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{Bounds, LogCommand};
 use crate::rpc::Reroute;
@@ -112,15 +114,24 @@ async fn round(
     super::messages::settle(writer.link, writer.session).await?;
     let (is_last, began) = (writer.routes.wait.is_over(), Instant::now());
     let tenants = writer.context.services.tenants();
+    let timeout = writer.context.settings.config.write_timeout;
     let _share = match tenants.reserve_writes(writer.session.namespace(), writes.open()) {
         Ok(share) => share,
-        // The namespace's other writes usually end within milliseconds.
-        Err(_) if !is_last => return Ok(Some(began.elapsed())),
+        // The namespace's other writes usually end within milliseconds. Flow control may take half
+        // of the timeout after this, and the log needs the rest.
+        Err(_) if !is_last && spent < timeout / 4 => return Ok(Some(began.elapsed())),
         Err(error) => {
             writes.reject_open(&error.reply());
             return Ok(None);
         }
     };
+    if let Some(refusal) = &writer.routes.wait.busy {
+        let open = writes.take_open().into_iter();
+        let (reads, others): (Vec<_>, _) = open.partition(|(_, request)| is_read_only(request));
+        writes.reopen(others);
+        writes.reject_open(refusal);
+        writes.reopen(reads);
+    }
     let mut groups = match terms(writer, spent) {
         Ok(terms) => groups(writer, writes, is_last, &terms),
         Err(reply) => {
@@ -129,8 +140,12 @@ async fn round(
         }
     };
     if groups.is_empty() && writes.is_next_spanning(writer.context) {
-        // It counts its own time as waited.
-        return Ok((!Box::pin(writes.run_spanning(writer)).await?).then_some(Duration::ZERO));
+        if !Box::pin(writes.run_spanning(writer)).await? {
+            // It has counted its own time as waited.
+            return Ok(Some(Duration::ZERO));
+        }
+        note_if_left(writer, began);
+        return Ok(None);
     }
     writes.attach_requesters(writer.session, &mut groups);
     if loads::in_advance(writer.context)
@@ -145,11 +160,24 @@ async fn round(
         !group.destination.is_elsewhere() && writer.context.services.may_publish(&group.commands)
     });
     delay_at(Place::Routed).await;
-    let is_progress = propose(writer, writes, groups).await?;
+    let is_progress = propose(writer, writes, (groups, began)).await?;
     if is_last && !is_progress {
         writes.reject_open(&refusals::stalled());
     }
+    if is_progress {
+        note_if_left(writer, began);
+    }
     Ok((!is_progress).then(|| began.elapsed()))
+}
+
+/// A client that has left during a round may have timed out. The rest of its batch then counts as
+/// having waited as long.
+#[inline]
+fn note_if_left(writer: &mut Writer<'_>, began: Instant) {
+    let caller = &writer.link.caller;
+    if caller.has_left() && !caller.has_half_closed(began.into()) {
+        writer.routes.wait.came_back(began.elapsed());
+    }
 }
 
 /// Gives the Regions a moment to change, after a round without progress. Returns the time since
@@ -203,11 +231,12 @@ async fn propose_within_room(
     Ok(outcomes)
 }
 
-/// Proposes the groups, and notes what became of each command. False if no command got its reply.
+/// Proposes the groups of the round that `began`, and notes what became of each command. False if
+/// no command got its reply.
 async fn propose(
     writer: &mut Writer<'_>,
     writes: &mut WritesInOrder,
-    groups: Vec<Group>,
+    (groups, began): (Vec<Group>, Instant),
 ) -> Result<bool, CloseReason> {
     if groups.is_empty() {
         return Ok(false);
@@ -254,7 +283,8 @@ async fn propose(
             }
             // The whole group failed, and every command of it is answered with the error.
             Err(error) => {
-                has_changed = true;
+                (has_changed, has_answers) = (true, true);
+                note_if_shed(writer, &error, began);
                 for place in places {
                     let slot = writes.write(place).map_or(0, |write| write.slot);
                     let answer = failed(&*writer.context.topology, slot, &error);
@@ -262,7 +292,6 @@ async fn propose(
                         called.push(place);
                     }
                     writes.answer(place, answer);
-                    has_answers = true;
                 }
             }
         }
@@ -273,6 +302,16 @@ async fn propose(
     }
     count_writes(writer.responder(), writes, &called);
     Ok(has_answers)
+}
+
+/// Keeps the rest of the batch from waiting as long again. A full queue refuses at once, and says
+/// nothing about the next write.
+#[cold]
+fn note_if_shed(writer: &mut Writer<'_>, error: &ProposeError, began: Instant) {
+    let timeout = writer.context.settings.config.write_timeout;
+    if matches!(error, ProposeError::Busy { .. }) && began.elapsed() >= timeout / 4 {
+        writer.routes.wait.busy = Some(write_refused(&*writer.context.topology, 0, error).into());
+    }
 }
 
 /// Handles a request that has needed another Region. False if it is a script without keys, which

@@ -99,6 +99,8 @@ pub struct RouteWait {
     pub(crate) spanning: Option<Box<Reply>>,
     /// Set once a read has waited for a lock in vain. The next ones do not wait.
     pub(crate) lock_deadline: Option<Instant>,
+    /// The refusal of a write that flow control has shed. The next ones get it at once.
+    pub(crate) busy: Option<Box<Reply>>,
 }
 
 impl RouteWait {
