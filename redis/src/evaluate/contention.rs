@@ -56,7 +56,7 @@ pub(crate) struct Contention {
 /// What a request has waited for, and gets before any transaction locks it again.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Claimed {
-    /// For a flush: a Region's keys in a namespace. Transactions that are older may finish.
+    /// For a flush: a Region's keys in a namespace. Older transactions have a moment to finish.
     Region {
         first_slot: u16,
         owner: u32,
@@ -112,10 +112,10 @@ impl Contention {
         !claimed.is_empty() && keys.iter().any(|it| claimed.contains_key(&Claimed::Key(it.clone())))
     }
 
-    /// Whether a flush of a Region has waited since before a transaction began.
-    pub(crate) fn is_flushing(&self, slots: SlotRange, owner: u32, id: TransactionId) -> bool {
+    /// Whether a flush of a Region has waited since before this time.
+    pub(crate) fn is_flushing(&self, slots: SlotRange, owner: u32, before_us: u64) -> bool {
         let since = |since_us| Claimed::Region { first_slot: slots.start, owner, since_us };
-        self.claimed.lock().range(since(0)..since(id.age_us)).next().is_some()
+        self.claimed.lock().range(since(0)..since(before_us)).next().is_some()
     }
 
     /// Notes that a request has met a lock. It may not have declared that key.

@@ -21,6 +21,7 @@ use crate::command::{Args, Command, CommandResult, Handler, args, pubsub, table}
 use crate::error::{CommandError, shown};
 use crate::functions::BoundCall;
 use crate::machine::{Mark, Statement};
+use crate::namespace::OPEN_NAMESPACE;
 use crate::rpc::{Reroute, RunningFunction};
 
 const MAY_WRITE: &str = "ERR Can not execute a script with write flag using *_ro command.";
@@ -138,7 +139,10 @@ impl Run<'_> {
         let services = &*self.evaluator.services;
         let (owner, seed) = (services.databases.owner(*namespace), self.draft.seed());
         let aborted = |abort: Abort| Reply::error(abort.to_string());
-        let _slot = services.scripts.admit(owner, body).map_err(|error| error.reply())?;
+        // A spanning script has its tenant's turn already. If it counted again, it could keep out a
+        // script that holds up the Region whose lock it needs.
+        let sharer = if self.is_spanning { OPEN_NAMESPACE } else { owner };
+        let _slot = services.scripts.admit(sharer, body).map_err(|error| error.reply())?;
         let mut interpreter = services.scripts.take_interpreter(owner).map_err(aborted)?;
         let shown = function.as_ref().map(|call| RunningFunction::words(command.name, call));
         let region = self.holds_writes.then(|| self.region());
@@ -228,15 +232,18 @@ impl Calls<'_, '_> {
             return observe(evaluator, call, || self.session_command(command, &args));
         }
         self.check_keys(command, &args)?;
-        if self.needs_space && command.has(Flag::DenyOom) {
+        let needs_space = self.needs_space && command.has(Flag::DenyOom);
+        if needs_space {
             evaluator.disk.check()?;
         }
         self.needs_space &= !command.is_write();
         let mut statement = Statement { namespace: self.namespace, command, args };
         evaluator.services.translate_database(&mut statement)?;
-        let before = self.run.draft.mark();
+        let (before, had_need) = (self.run.draft.mark(), self.run.needs_space);
         let call = (self.namespace, position, command, statement.args.as_slice());
         let reply = observe(evaluator, call, || self.run.command(&statement))?;
+        // The disks of other Regions refuse only what this one would.
+        self.run.needs_space = had_need || needs_space;
         self.run.draft.release(self.start, before);
         // Its arguments enter the log, and may be far larger than the rows that it wrote.
         if self.run.draft.is_over_limit() {

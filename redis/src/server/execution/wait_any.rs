@@ -18,6 +18,7 @@ use neokv_resp::Reply;
 use super::park;
 use super::state::Writer;
 use crate::command::declare::keys::{FindKeys, retain_awaited};
+use crate::error::CommandError;
 use crate::machine::{LogCommand, Statement};
 use crate::server::Context;
 use crate::server::connection::link::Interrupt;
@@ -41,7 +42,7 @@ pub(super) async fn take(
     statement: &mut Statement,
     terms: WaitTerms,
 ) -> Attempt<Interrupt> {
-    let (origin, mut has_data) = (writer.origin(), false);
+    let (origin, mut has_data, mut refusal) = (writer.origin(), false, None);
     if !terms.is_resumed {
         // A look takes no locks, and fixes what `$` means.
         let Some(mut parts) = parts(writer.context, statement) else { return Attempt::Retry };
@@ -57,18 +58,32 @@ pub(super) async fn take(
         if !(has_data || is_stream && statement.command.is_write()) {
             return Attempt::TimedOut;
         }
+        refusal = looks.into_iter().find_map(refusal_of);
     }
     let Statement { namespace, command, args } = statement.clone();
     let request =
         Request::new(writer.context, origin, LogCommand::Client { namespace, command, args });
     writer.state.written.insert(SlotRange::ALL);
     match coordinator::run(writer.link, request, &mut RouteWait::default()).await {
+        // It could not wait either, and would only come back here.
+        Ok(Ok(Reply::Nil | Reply::NilArray)) if let Some(reply) = refusal => {
+            Attempt::Served { reply, waited: false }
+        }
         // The Region that had data has not fixed its `$`.
         Ok(Ok(Reply::Nil | Reply::NilArray)) if has_data => Attempt::Ready,
         Ok(Ok(Reply::Nil | Reply::NilArray)) => Attempt::TimedOut,
         Ok(Ok(reply) | Err(NoRoute::Refused(reply))) => Attempt::Served { reply, waited: false },
         Ok(Err(NoRoute::NotYet(_))) => Attempt::Retry,
         Err(reason) => Attempt::Interrupted(Interrupt::Close(reason)),
+    }
+}
+
+/// The error with which a Region has refused a waiter. A key of the wrong type is no refusal: it
+/// may be gone by now.
+fn refusal_of(look: Attempt<Interrupt>) -> Option<Reply> {
+    match look {
+        Attempt::Served { reply, .. } if reply != CommandError::WrongType.reply() => Some(reply),
+        _ => None,
     }
 }
 

@@ -10,7 +10,7 @@ use neokv_encoding::journal::Head as JournalHead;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::spanning::TransactionId;
 use neokv_engine::simulation::{Place, chooses};
-use neokv_raftstore::{ProposeError, ReadError, delay_at};
+use neokv_raftstore::{Caller, ProposeError, ReadError, delay_at};
 use neokv_resp::Reply;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -65,6 +65,8 @@ pub(super) struct Participants {
     pub(super) origin: Origin,
     /// When steps are no longer repeated.
     pub(super) deadline: Instant,
+    /// The client whose departure also ends the steps, and when its request began.
+    client: Option<(Caller, Instant)>,
 }
 
 /// The way to one of them.
@@ -78,11 +80,22 @@ impl Participants {
     /// With the write timeout ahead.
     pub(super) fn new(context: Arc<Context>, origin: Origin) -> Participants {
         let deadline = Instant::now() + context.settings.config.write_timeout;
-        Participants { context, origin, deadline }
+        Participants { context, origin, deadline, client: None }
     }
 
+    pub(super) fn with_client(self, client: Option<(Caller, Instant)>) -> Participants {
+        Participants { client, ..self }
+    }
+
+    /// Whether the client has left, and may have sent its request again by now.
+    pub(super) fn is_abandoned(&self) -> bool {
+        let client = self.client.as_ref();
+        client.is_some_and(|(caller, began)| caller.has_left() && began.elapsed() >= Caller::GRACE)
+    }
+
+    /// Whether steps are no longer repeated.
     pub(super) fn is_late(&self) -> bool {
-        Instant::now() >= self.deadline
+        Instant::now() >= self.deadline || self.is_abandoned()
     }
 
     /// The leader of a slot.
@@ -184,7 +197,7 @@ impl Leader {
 
     async fn send(&self, step: TakeStep, reply_bytes: u64) -> Outcome<Taken> {
         delay_at(Place::Step).await;
-        let Participants { context, origin, deadline } = &self.all;
+        let Participants { context, origin, deadline, .. } = &self.all;
         let Destination { replica, descriptor } = &self.destination;
         let head = Head { reply_bytes, ..Head::new(Kind::Write, descriptor, *origin) };
         // A step that is sent just before the deadline, or is large, must have time to finish.

@@ -6,15 +6,17 @@ use std::sync::atomic::Ordering;
 use neokv_encoding::slot::slot_of;
 use neokv_raftstore::ProposeError;
 use neokv_resp::Reply;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::calls::{Failure, Outcome, Participants};
 pub(crate) use super::evaluation::Request;
 use super::read::SpanningRead;
-use super::transaction;
+use super::transaction::{self, Closed};
 use crate::command::declare::keys::keys;
 use crate::command::{Args, Command, Handler};
 use crate::evaluate::is_read_only;
+use crate::machine::LogCommand;
 use crate::server::Context;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::routing::{self, NoRoute, RouteWait, changing, write_refused};
@@ -50,9 +52,12 @@ pub(crate) async fn run(
         return Ok(Err(NoRoute::Refused(Reply::clone(refusal))));
     }
     let (context, began) = (&link.context, Instant::now());
-    let blocks = request.command.calls().any(|(command, _)| command.blocks.is_some());
+    let blocks =
+        matches!(&request.command, LogCommand::Client { command, .. } if command.blocks.is_some());
+    let (_until_return, closed) = oneshot::channel();
     // In a task of its own, which cleans up even if the client leaves.
-    let running = tokio::spawn(attempts(Request { caller: link.caller.clone(), ..request }));
+    let request = Request { caller: link.caller.clone(), ..request };
+    let running = tokio::spawn(attempts(request, closed));
     // What a blocking command has popped for a client that has left must be put back.
     let ended = if blocks { running.await } else { link.while_open(running).await? };
     Ok(match ended.map_err(|_| CloseReason::Panicked)? {
@@ -66,7 +71,7 @@ pub(crate) async fn run(
             Err(NoRoute::NotYet(refusal))
         }
         Err(Failure::NoRoute(refused)) => Err(refused),
-        Err(Failure::Unknown) if context.settings.options().disconnect_on_unknown => {
+        Err(Failure::Unknown) if !blocks && context.settings.options().disconnect_on_unknown => {
             return Err(CloseReason::OutcomeUnknown);
         }
         Err(Failure::Unknown) => {
@@ -76,12 +81,12 @@ pub(crate) async fn run(
     })
 }
 
-async fn attempts(request: Request) -> Outcome<Reply> {
+async fn attempts(request: Request, closed: Closed) -> Outcome<Reply> {
     let participants = Participants::new(Arc::clone(&request.context), request.origin);
     let request = Arc::new(request);
     let is_read = |(command, _): (&Command, _)| matches!(command.handler, Handler::Read(..));
     let only_reads = is_read_only(&request.command)
-        || matches!(request.command, crate::machine::LogCommand::Client { .. })
+        || matches!(request.command, LogCommand::Client { .. })
             && request.command.calls().all(is_read);
     if only_reads && request.watches.is_empty() {
         let counts = &request.context.services.admin;
@@ -96,5 +101,5 @@ async fn attempts(request: Request) -> Outcome<Reply> {
             };
         }
     }
-    transaction::run(&request, participants).await
+    transaction::run(&request, participants, closed).await
 }

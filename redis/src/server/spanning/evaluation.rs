@@ -1,18 +1,21 @@
 //! Running a spanning request on the blocking pool, while its task fetches the rows that it needs.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::metadata::KeyRecord;
 use neokv_engine::simulation;
 use neokv_raftstore::{Attachments, Caller};
+use neokv_resp::Reply;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::calls::{CALL_TIMEOUT, Failure, Outcome, error};
+use super::calls::{CALL_TIMEOUT, Failure, Outcome, error, not_yet};
 use super::rows::{Fetch, FetchedRows, Record};
 use crate::command::Handler;
 use crate::command::declare::ReadMode;
+use crate::evaluate::contention::Latches;
 use crate::evaluate::{Evaluated, has_script};
 use crate::machine::LogCommand;
 use crate::rpc::{ReadRange, RowPage};
@@ -35,6 +38,8 @@ const SMALL: (usize, usize) = (64, 8 << 10);
 
 pub(super) const TOO_MANY_KEYS: &str = "ERR a request across Regions may use at most 100000 keys";
 pub(super) const CRASHED: &str = "ERR internal error in a request across Regions; see the log";
+pub(super) const CONTENDED: &str = "TRYAGAIN timed out waiting for keys that other transactions \
+    across Regions have locked; nothing was changed. Retry, or give the keys one hash tag";
 const NO_THREAD: &str = "BUSY too many requests across Regions are in progress; retry later";
 const TOO_SLOW: &str =
     "ERR a request across Regions exceeded the time limit, and changed nothing; do less at once";
@@ -73,6 +78,20 @@ impl Request {
     pub(crate) fn new(context: &Arc<Context>, origin: Origin, command: LogCommand) -> Request {
         let (requesters, watches, slot, caller) = Default::default();
         Request { context: Arc::clone(context), origin, command, requesters, watches, slot, caller }
+    }
+
+    /// Waits for this store's earlier transactions on these keys. Here that costs no log entry, and
+    /// aborts nobody.
+    pub(super) async fn queue(
+        &self,
+        keys: &BTreeSet<Bytes>,
+        deadline: Instant,
+    ) -> Outcome<(Latches<'_>, Option<ReadTurn<'_>>)> {
+        let latched = timeout_at(deadline, self.context.evaluator.contention.latch(keys)).await;
+        let latches = latched.map_err(|_| not_yet(Reply::error(CONTENDED)))?;
+        // A script must not hold locks while it waits for one that needs them.
+        let turn = if has_script(&self.command) { Some(self.turn().await?) } else { None };
+        Ok((latches, turn))
     }
 
     /// Waits for a thread, and for a script's memory.

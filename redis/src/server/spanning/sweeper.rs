@@ -1,7 +1,8 @@
 //! Finishes the transactions that have left locks or records in the Regions that this store leads.
 //!
 //! Settling is safe at any time. The delay, and the question to the coordinator, only spare a slow
-//! transaction its abort.
+//! transaction its abort. One that holds up a flush is not spared, because the other Regions have
+//! been flushed already.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,18 +34,22 @@ const MAX_SETTLING: usize = 256;
 /// Sweeps until `stop` changes or its sender is gone.
 pub(crate) async fn run(context: Arc<Context>, mut stop: watch::Receiver<bool>) {
     let contention = &context.evaluator.contention;
-    // When each was first seen, and the last task that has tried to settle it.
-    let mut known = BTreeMap::<TransactionId, (Instant, Option<AbortHandle>)>::new();
+    // When each was first seen, and the last try to settle it.
+    let mut known = BTreeMap::<TransactionId, (Instant, Option<(Instant, AbortHandle)>)>::new();
     let mut settling = JoinSet::new();
     while timeout(INTERVAL, stop.changed()).await.is_err() {
         while settling.try_join_next().is_some() {}
         let found = find(&context).await;
         known.retain(|id, _| found.contains_key(id));
+        // Those that fail again and again, for lack of a quorum, must not starve the others.
+        let mut found = Vec::from_iter(found);
+        found.sort_by_key(|(id, _)| known.get(id).and_then(|(_, last)| Some(last.as_ref()?.0)));
         for (id, keys) in found {
-            let (seen, task) = known.entry(id).or_insert_with(|| (Instant::now(), None));
-            let is_due = seen.elapsed() >= GRACE && task.iter().all(AbortHandle::is_finished);
+            let (seen, last) = known.entry(id).or_insert_with(|| (Instant::now(), None));
+            let is_due = seen.elapsed() >= GRACE && last.iter().all(|(_, task)| task.is_finished());
             if is_due && settling.len() < MAX_SETTLING {
-                *task = Some(settling.spawn(sweep(Arc::clone(&context), id, keys)));
+                let task = settling.spawn(sweep(Arc::clone(&context), id, keys));
+                *last = Some((Instant::now(), task));
             }
         }
         let oldest = known.values().map(|(seen, _)| seen.elapsed().as_millis()).max().unwrap_or(0);
@@ -87,7 +92,8 @@ pub(super) fn read_rows(context: &Context) -> BTreeMap<TransactionId, Vec<Bytes>
 }
 
 async fn sweep(context: Arc<Context>, id: TransactionId, keys: Vec<Bytes>) {
-    if is_running(&context, id).await {
+    let is_in_the_way = keys.iter().any(|key| waits::holds_up_flush(&context, key));
+    if !is_in_the_way && is_running(&context, id).await {
         return;
     }
     let origin =

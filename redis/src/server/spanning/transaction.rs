@@ -22,6 +22,7 @@
 //! * The record is deleted only while it is pending, or after every key is resolved.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -32,12 +33,14 @@ use neokv_commands::command::spanning::{Journaled, Step};
 use neokv_encoding::hlc;
 use neokv_encoding::spanning::{Change, TransactionId, Writes};
 use neokv_engine::simulation::{Place, chooses};
-use neokv_raftstore::Caller;
 use neokv_resp::Reply;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
 
 use super::calls::{self, Failure, Leader, Outcome, Participants, Taken, error, garbled, not_yet};
-use super::evaluation::{MAX_KEYS, RECORD_BYTES, RECORDS_AHEAD, Request, RowSource, TOO_MANY_KEYS};
+use super::evaluation::{
+    CONTENDED, MAX_KEYS, RECORD_BYTES, RECORDS_AHEAD, Request, RowSource, TOO_MANY_KEYS,
+};
 use super::rows::Record;
 use super::waits::{declared_keys, slot_of_row};
 use crate::evaluate::{Evaluated, has_script};
@@ -60,25 +63,32 @@ const MAX_BACKOFF: Duration = Duration::from_millis(250);
 /// A busy coordinator sends Forget at multiples of this time, so that several share an entry.
 const FORGET_TICK_US: u64 = 20_000;
 
-const CONTENDED: &str = "TRYAGAIN timed out waiting for keys that other transactions across \
-    Regions have locked; nothing was changed. Retry, or give the keys one hash tag";
 const TOO_LARGE: &str = "ERR the request would write too much data across Regions; nothing was \
     changed. Split it, or give its keys one hash tag";
 const SKEWED: &str = "TRYAGAIN the clocks of two Regions differ by more than --max-clock-offset; \
     nothing was changed. Run neoctl doctor";
 const JOURNAL_STARTS: &str = "TRYAGAIN the change journal is starting; nothing was changed";
 
+/// Is ready once the client's connection has ended.
+pub(super) type Closed = oneshot::Receiver<Infallible>;
+
 /// Runs a request, in as many attempts as its time allows. All of them have one age.
-pub(super) async fn run(request: &Arc<Request>, participants: Participants) -> Outcome<Reply> {
+pub(super) async fn run(
+    request: &Arc<Request>,
+    participants: Participants,
+    closed: Closed,
+) -> Outcome<Reply> {
     let (evaluator, began) = (&request.context.evaluator, Instant::now());
+    let participants = participants.with_client(Some((request.caller.clone(), began)));
     let mut keys = BTreeSet::from_iter(declared_keys(&request.command));
     keys.extend(request.watches.iter().flat_map(|(_, keys)| keys).cloned());
     check_keys(&keys)?;
-    // Transactions of one store queue here, where they cost no log entry and abort nobody.
-    let latched = timeout_at(participants.deadline, evaluator.contention.latch(&keys)).await;
-    let _latches = latched.map_err(|_| not_yet(Reply::error(CONTENDED)))?;
-    // A script must not hold locks while it waits for one that needs them.
-    let _turn = if has_script(&request.command) { Some(request.turn().await?) } else { None };
+    let _turn = tokio::select! {
+        biased;
+        turn = request.queue(&keys, participants.deadline) => turn?,
+        // Its arguments no longer count against any budget.
+        _ = closed => return Err(Failure::Error(abandoned())),
+    };
     let home = keys.first().map_or(request.slot, |key| slot_of_row(key));
     let (age_us, coordinator) = (crate::clock::now_us(), request.context.store.id());
     loop {
@@ -315,7 +325,7 @@ impl Attempt {
             return Err(error(SKEWED));
         } else if *lacks_journal && self.has_journal() {
             return Err(not_yet(Reply::error(JOURNAL_STARTS)));
-        } else if self.request.caller.has_left() && self.began.elapsed() >= Caller::GRACE {
+        } else if self.participants.is_abandoned() {
             return Err(Failure::Error(abandoned()));
         }
         let writes = Writes { clock: hlc::merge(clock, self.clock()), changes };
@@ -341,6 +351,8 @@ impl Attempt {
             }
             Err(Failure::Unknown) => {
                 self.state = State::InDoubt;
+                // A client that has only closed its sending side still wants the outcome.
+                self.participants = self.participants.clone().with_client(None);
                 abort(&self.participants, self.id).await.map_err(|_| Failure::Unknown)?
             }
             Err(failure) => return Err(failure),

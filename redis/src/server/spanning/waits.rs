@@ -109,6 +109,7 @@ pub(crate) async fn before_read<'c>(
 }
 
 /// Waits until a Region has no lock in a namespace, and holds back new transactions meanwhile.
+/// The sweeper aborts those that take long.
 async fn before_flush(context: &Context, slots: SlotRange, namespace: u32) -> Waited<'_> {
     let (databases, deadline) = (&context.services.databases, deadline(context));
     let (owner, since_us) = (databases.owner(namespace), crate::clock::now_us());
@@ -118,6 +119,15 @@ async fn before_flush(context: &Context, slots: SlotRange, namespace: u32) -> Wa
         until_released(context, &key, holder(context, &key), deadline).await?;
     }
     Ok(claims)
+}
+
+/// Whether a flush waits for the lock of a key.
+pub(super) fn holds_up_flush(context: &Context, key: &[u8]) -> bool {
+    let Ok((slot, namespace)) = decode_metadata_prefix(key) else { return false };
+    let owner = context.services.databases.owner(namespace);
+    context.store.region_of_slot(slot).is_some_and(|region| {
+        context.evaluator.contention.is_flushing(region.descriptor().slots, owner, u64::MAX)
+    })
 }
 
 /// Waits for those of the keys that are locked.
@@ -159,7 +169,7 @@ pub(super) async fn before_lock(
                 return Err(Some(other));
             }
             until_released(context, key, Some(other), deadline).await.map_err(|_| other)?;
-        } else if contention.is_flushing(slots, owner, id) {
+        } else if contention.is_flushing(slots, owner, id.age_us) {
             timeout_at(deadline, unclaimed).await.map_err(|_| None)?;
         } else {
             let until = *gives_way_until.get_or_insert_with(|| Instant::now() + GIVE_WAY);

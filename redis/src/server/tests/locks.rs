@@ -8,7 +8,7 @@ use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
 use neokv_encoding::spanning::{Change, TransactionId, Writes};
 
-use super::setups::{divided, standalone, until};
+use super::setups::{DEADLINE, divided, standalone, until};
 use crate::rpc::{Body, Kind, Response, TakeStep, Target};
 use crate::server::spanning::participant::answer;
 use crate::testing::client::Client;
@@ -221,5 +221,66 @@ async fn a_transaction_past_the_write_limit_changes_nothing() {
     let script = "EVAL \"for i = 1, 70 do redis.call('set', KEYS[i % 2 + 1] .. i, \
         string.rep('x', 1e6)) end\" 2 {key:0} {key:1}";
     client.check(&[(script, "ERR …"), ("DBSIZE", "0")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_flush_aborts_a_transaction_that_takes_long() {
+    let cluster = cluster(&["--write-timeout=20s"]).await;
+    let mut client = cluster.client(3).await;
+    client.pipeline(&["SET key:0 a", "SET key:1 b", "SET key:3 c"]).await;
+    let slow = Stalled::lock(&cluster, 1).await;
+    client.check(&[("FLUSHALL", "OK"), ("DBSIZE", "0")]).await;
+    assert!(!slow.commit().await);
+    slow.lose_coordinator();
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_requests_of_departed_clients_stop_waiting() {
+    let cluster = cluster(&["--write-timeout=10m"]).await;
+    let (older, contention) =
+        (Stalled::lock(&cluster, 1).await, &cluster.context(1).evaluator.contention);
+    let (mut first, mut second) = (cluster.client(1).await, cluster.client(1).await);
+    let (mut other, id) = (cluster.client(1).await, second.ask("CLIENT ID").await);
+    first.send("MSET key:1 1 key:3 1").await;
+    until(&mut other, "PING", |_| !contention.running.lock().is_empty()).await;
+    // The second waits behind the first, for a key that the older one does not hold.
+    second.send("MSET {key:0}n 2 key:3 2").await;
+    let is_waiting = || contention.contended().iter().any(|(key, _)| *key == row("key:3"));
+    until(&mut other, "PING", |_| is_waiting()).await;
+    other.check(&[(&format!("CLIENT KILL ID {id}"), "1")]).await;
+    other.check(&[("MSET {key:0}n 3 {key:3}n 3", "OK")]).await;
+
+    drop(first);
+    until(&mut other, "PING", |_| contention.running.lock().is_empty()).await;
+    older.lose_coordinator();
+    other.check(&[("MGET key:1 key:3 {key:0}n", "[nil nil 3]")]).await;
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_that_is_refused_gets_the_error() {
+    let (node, port, _dir) = standalone(3, &["--memory=128mb"]).await;
+    let (mut client, keys) = (Client::connect(port).await, " key:1".repeat(60_000));
+    let reply = tokio::time::timeout(DEADLINE, client.ask(&format!("BLPOP key:0{keys} 0"))).await;
+    assert!(reply.as_ref().is_ok_and(|it| it.starts_with("OOM")), "{reply:?}");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_disk_refuses_the_same_scripts_as_in_one_region() {
+    let (node, port, _dir) = standalone(3, &["--disk-reserve=1024gb"]).await;
+    let (mut client, set) = (Client::connect(port).await, "redis.call('set', KEYS[2], 1)");
+    for (start, is_allowed) in [
+        ("", !node.context().disk.refusing()),
+        ("#!lua flags=allow-oom\\n", true),
+        ("redis.call('del', KEYS[1]) ", true),
+    ] {
+        for keys in ["key:0 {key:0}n", "key:0 key:1"] {
+            let reply = client.ask(&format!("EVAL \"{start}{set}\" 2 {keys}")).await;
+            assert_eq!(reply == "nil", is_allowed, "{start}{keys}: {reply}");
+        }
+    }
     node.stop().await;
 }
