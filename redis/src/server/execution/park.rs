@@ -100,13 +100,39 @@ pub(crate) async fn attempt<I>(
             other => other,
         });
     }
-    // A deposed leader would not have heard of the data.
-    let is_current =
-        async || region.read_index(epoch).await.is_ok() && region.serving_term() == term;
     match unclaimed {
-        Attempt::TimedOut if !is_current().await => Attempt::Retry,
+        Attempt::TimedOut => {
+            confirm_timeout(context, (region, epoch, term), statement, terms).await
+        }
         other => other,
     }
+}
+
+/// Checks that a command which was parked in `term` has not missed any data.
+async fn confirm_timeout<I>(
+    context: &Context,
+    (region, epoch, term): (&Region<RedisMachine>, Epoch, Option<u64>),
+    statement: &Statement,
+    terms: &WaitTerms,
+) -> Attempt<I> {
+    // A deposed leader would not have heard of the data.
+    if region.read_index(epoch).await.is_err() || region.serving_term() != term {
+        return Attempt::Retry;
+    }
+    // An element may have been promised to a waiter that has left, and not be passed on yet.
+    let must_look = terms.limit != Some(Duration::ZERO) && may_pop(context, statement);
+    if must_look { Attempt::Ready } else { Attempt::TimedOut }
+}
+
+/// Whether a command pops elements, and memory shows that one of its keys exists.
+fn may_pop(context: &Context, statement: &Statement) -> bool {
+    let Statement { namespace, command, args } = statement;
+    let (awaited, read) = (command.keys.get(..1).unwrap_or_default(), context.engine.cached_read());
+    command.blocks.is_some_and(|blocks| blocks.key_type() != KeyType::Stream)
+        && keys(awaited, args).any(|key| {
+            let row = UserKey::new(*namespace, key.clone()).metadata();
+            matches!(read.get(Family::Metadata, &row), Ok(Some(_)))
+        })
 }
 
 /// Waits while the command is parked. Returns what has happened unless an entry has claimed it.

@@ -1,13 +1,19 @@
 //! Clients that wait on a proxy.
 
 use std::collections::BTreeSet;
+use std::future::pending;
 use std::time::Duration;
 
 use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
 
 use super::setups::{proxies, until};
+use crate::command::table;
+use crate::machine::Statement;
 use crate::process::open_files::OpenFiles;
+use crate::server::execution::loads::Loaded;
+use crate::server::execution::park;
+use crate::server::remote::attempt::WaitTerms;
 use crate::testing::client::Client;
 use crate::testing::cluster::{Cluster, Wires};
 
@@ -70,6 +76,35 @@ async fn a_wake_up_that_is_not_used_is_passed_on() {
         assert_eq!(woken(&mut second).await, "[q job]");
         cluster.stop().await;
     }
+}
+
+/// The wake-up may be passed on too late, for example behind a slow script.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_does_not_time_out_beside_an_unused_element() {
+    let cluster = proxies(&[1]).await;
+    cluster.activate(level::MAX);
+    let region = cluster.region(1, 1);
+    let pass_over = async |node: u64| {
+        let (command, args) = (table::lookup(b"blpop").unwrap(), ["blpop", "q", "0"]);
+        let mut statement = Statement { namespace: 0, command, args: args.map(Into::into).into() };
+        let mut terms = WaitTerms { arrived: 0, takes: false, is_resumed: false, limit: None };
+        let (place, terms) =
+            ((&region, region.descriptor().epoch), (&mut terms, Loaded::default()));
+        let first =
+            park::attempt(cluster.context(1), place, &mut statement, terms, pending::<()>());
+        let second = async {
+            parked(&cluster, 1).await;
+            let (mut producer, mut client) = (cluster.client(1).await, cluster.client(node).await);
+            client.send("BLPOP q 4").await;
+            parked(&cluster, 2).await;
+            producer.check(&[("RPUSH q job", "1")]).await;
+            client.receive().await
+        };
+        tokio::join!(first, second).1
+    };
+    assert_eq!([pass_over(1).await, pass_over(2).await], ["[q job]"; 2]);
+    drop(region);
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
