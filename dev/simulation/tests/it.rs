@@ -45,6 +45,14 @@ fn a_restored_directory_loses_no_write() {
     pass(5, "restore the copy");
 }
 
+/// The meta servers die after a heartbeat, while the store fetches the catalog.
+#[test]
+fn a_copy_from_the_first_seconds_without_meta_servers_loses_no_write() {
+    let output = simulate("--spanning --seed 894 --trace");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains("restore the copy"), "{printed}");
+}
+
 #[test]
 fn a_dead_store_is_replaced_although_the_meta_leader_keeps_changing() {
     pass(39, "RestlessMeta");

@@ -202,7 +202,6 @@ impl Talk {
                     saying.await
                 }
             };
-            self.note_heard(said.is_ok());
             match said {
                 Ok(()) if !has_joined => {
                     has_joined = true;
@@ -210,6 +209,7 @@ impl Talk {
                 }
                 Ok(()) => last = None,
                 Err(error) => {
+                    self.note_heard(false);
                     // Said once, however often it is tried.
                     if last.as_ref() != Some(&error) {
                         tracing::warn!(%error, "failed to report to the meta servers");
@@ -292,6 +292,8 @@ impl Talk {
     async fn heartbeat(&self) -> Result<(), MetaError> {
         let asked = Instant::now();
         let reply = self.meta.heartbeat(self.request().await).await?;
+        // At once: following the reply can take seconds, and the meta servers may be gone by then.
+        self.note_heard(true);
         if let Some(message) = reply.routes
             && let Err(error) = self.routes.replace(&message).await
         {
