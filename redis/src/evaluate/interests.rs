@@ -140,6 +140,11 @@ impl Interests {
         self.with_queue(region, key, |_| ()).is_some()
     }
 
+    /// Whether waiters of a key were passed over for one that may not have taken its element.
+    pub(crate) fn has_passed_over(&self, region: u64, key: &UserKey) -> bool {
+        self.with_queue(region, key, |queue| queue.has_passed_over).unwrap_or(false)
+    }
+
     /// How many keys have waiters, and how many of them have waiters of a consumer group.
     pub(crate) fn awaited_keys(&self) -> [usize; 2] {
         let regions = self.regions.lock();

@@ -39,6 +39,8 @@ pub(super) type Turn = (Id, Place);
 pub(super) struct Queue {
     waiters: BTreeMap<Place, Arc<Waiter>>,
     lanes: BTreeMap<Lane, BTreeSet<Turn>>,
+    /// Whether a waiter has got nothing because the elements were promised to earlier ones.
+    pub(super) has_passed_over: bool,
 }
 
 impl Queue {

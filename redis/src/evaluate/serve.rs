@@ -124,6 +124,9 @@ impl Run<'_> {
             // A waiter that is only told of the data is promised one element.
             let is_exhausted = || self.supply(key).elements.is_none_or(|count| count <= promised);
             if matches!(lane, Lane::Pop(_)) && is_exhausted() {
+                if promised > 0 {
+                    interests.with_queue(region, key, |queue| queue.has_passed_over = true);
+                }
                 return;
             }
             match self.serve(&waiter, key) {

@@ -4,6 +4,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::metadata::KeyType;
@@ -120,19 +121,17 @@ async fn confirm_timeout<I>(
         return Attempt::Retry;
     }
     // An element may have been promised to a waiter that has left, and not be passed on yet.
-    let must_look = terms.limit != Some(Duration::ZERO) && may_pop(context, statement);
-    if must_look { Attempt::Ready } else { Attempt::TimedOut }
-}
-
-/// Whether a command pops elements, and memory shows that one of its keys exists.
-fn may_pop(context: &Context, statement: &Statement) -> bool {
-    let Statement { namespace, command, args } = statement;
-    let (awaited, read) = (command.keys.get(..1).unwrap_or_default(), context.engine.cached_read());
-    command.blocks.is_some_and(|blocks| blocks.key_type() != KeyType::Stream)
-        && keys(awaited, args).any(|key| {
-            let row = UserKey::new(*namespace, key.clone()).metadata();
-            matches!(read.get(Family::Metadata, &row), Ok(Some(_)))
-        })
+    let (interests, read) = (context.evaluator.interests(), context.engine.cached_read());
+    let may_have_element = |key: &Bytes| {
+        let key = UserKey::new(statement.namespace, key.clone());
+        interests.has_passed_over(region.id(), &key)
+            && matches!(read.get(Family::Metadata, &key.metadata()), Ok(Some(_)))
+    };
+    let has_waited = terms.limit != Some(Duration::ZERO);
+    match has_waited && keys(statement.command.keys, &statement.args).any(may_have_element) {
+        true => Attempt::Ready,
+        false => Attempt::TimedOut,
+    }
 }
 
 /// Waits while the command is parked. Returns what has happened unless an entry has claimed it.
