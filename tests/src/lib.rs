@@ -15,6 +15,7 @@
 //! | [`client`], [`async_client`] | a connection, for threads and for tasks |
 //! | `caretaker` | ends a server where this program is interrupted |
 //! | [`process`] | a server |
+//! | [`pause`] | SIGSTOP that waits for its effect |
 //! | [`oracle`], [`ledger`] | what is done with one |
 //! | [`cluster`] | meta servers and stores, and faults |
 //! | [`slow_disk`] | a disk that takes time, or hangs |
@@ -34,5 +35,6 @@ pub mod cluster;
 pub mod ledger;
 pub mod migration;
 pub mod oracle;
+pub mod pause;
 pub mod process;
 pub mod slow_disk;

@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Signal, kill_process};
 use tempfile::TempDir;
 
 use crate::caretaker::Caretaker;
@@ -419,9 +419,7 @@ impl Server {
 
     /// Sends a signal to the process.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
-        let pid = self.pid().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        let pid = pid.ok_or_else(|| io::Error::other("the server does not run"))?;
-        Ok(kill_process(pid, signal)?)
+        Ok(kill_process(self.running_pid()?, signal)?)
     }
 
     /// The exit status, once the process has ended by itself.

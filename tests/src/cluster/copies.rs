@@ -3,7 +3,6 @@
 use std::io;
 use std::path::Path;
 use std::process::{Command, ExitStatus};
-use std::time::Duration;
 
 use tempfile::TempDir;
 
@@ -11,9 +10,6 @@ use super::Cluster;
 use super::machine::run;
 use super::member::{Node, Release};
 use crate::process::Server;
-
-/// Time for the threads of a process to stop after SIGSTOP.
-const STOPPING: Duration = Duration::from_millis(100);
 
 /// How a process that was refused has exited.
 #[derive(Clone, Debug)]
@@ -55,7 +51,6 @@ impl Cluster {
         let (member, copy) = (self.store(store)?, TempDir::with_prefix("neokv-copy-")?);
         if member.runs {
             self.pause(store)?;
-            std::thread::sleep(STOPPING);
         }
         run(Command::new("cp").arg("-aT").arg(member.server.data()).arg(copy.path()))?;
         if member.runs {

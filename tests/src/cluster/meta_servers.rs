@@ -4,8 +4,6 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use rustix::process::Signal;
-
 use super::member::{Member, Node, Release};
 use super::meta::Meta;
 use super::network::{Network, Place};
@@ -101,12 +99,12 @@ impl Cluster {
 
     /// Stops a meta server (SIGSTOP), until [`resume_meta`](Self::resume_meta).
     pub fn pause_meta(&self, number: usize) -> io::Result<()> {
-        self.member(Node::Meta(number))?.server.signal(Signal::STOP)
+        self.member(Node::Meta(number))?.server.pause()
     }
 
     /// Lets a meta server go on that was paused (SIGCONT).
     pub fn resume_meta(&self, number: usize) -> io::Result<()> {
-        self.member(Node::Meta(number))?.server.signal(Signal::CONT)
+        self.member(Node::Meta(number))?.server.resume()
     }
 
     /// Waits until another meta server leads. This one is not asked, because it may not answer.

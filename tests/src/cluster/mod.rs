@@ -390,12 +390,12 @@ impl Cluster {
 
     /// Stops a store in the middle of whatever it does (SIGSTOP), until [`resume`](Self::resume).
     pub fn pause(&self, store: usize) -> io::Result<()> {
-        self.store(store)?.server.signal(Signal::STOP)
+        self.store(store)?.server.pause()
     }
 
     /// Lets a store go on that was paused (SIGCONT).
     pub fn resume(&self, store: usize) -> io::Result<()> {
-        self.store(store)?.server.signal(Signal::CONT)
+        self.store(store)?.server.resume()
     }
 
     /// Waits until every store that runs says `cluster_state:ok`.

@@ -6,10 +6,11 @@ use std::io;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Pid;
 
 use crate::caretaker::Caretaker;
 use crate::cluster::Cluster;
+use crate::pause::{pause, resume};
 use crate::process::built_binary;
 
 /// A process that is killed when this is dropped.
@@ -40,12 +41,12 @@ impl Tool {
 
     /// Stops the process until [`Tool::resume`].
     pub fn pause(&self) -> io::Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), Signal::STOP)?)
+        pause(Pid::from_child(&self.child))
     }
 
     /// Lets a paused process go on.
     pub fn resume(&self) -> io::Result<()> {
-        Ok(kill_process(Pid::from_child(&self.child), Signal::CONT)?)
+        resume(Pid::from_child(&self.child))
     }
 
     /// Its stdout and stderr so far.

@@ -13,7 +13,6 @@ use neokv_tests::chaos::{FAULTS, MIXED_RELEASES, Plan, check, run};
 use neokv_tests::cluster::client::Client;
 use neokv_tests::cluster::{Release, sandbox};
 use neokv_tests::process::Server;
-use rustix::process::Signal;
 
 use crate::length::short_or_long;
 
@@ -115,13 +114,30 @@ fn the_watchdog_counts_time_without_a_write_only_with_a_healthy_majority() {
     watchdog.set_stores(vec![(Ipv4Addr::LOCALHOST, server.port()).into()]);
     watchdog.watch(|| {
         watchdog.set_healthy(false);
-        server.signal(Signal::STOP).unwrap();
+        server.pause().unwrap();
         std::thread::sleep(limit);
-        server.signal(Signal::CONT).unwrap();
+        server.resume().unwrap();
         watchdog.check().unwrap();
 
         server.kill().unwrap();
         let error = watchdog.check().unwrap_err().to_string();
         assert!(error.contains("took no write"), "{error}");
     });
+}
+
+#[test]
+fn every_thread_has_stopped_when_a_pause_returns() {
+    let server = Server::neokv(&[]).unwrap();
+    let threads = format!("/proc/{}/task", server.pid().unwrap());
+    for _ in 0..100 {
+        server.pause().unwrap();
+        for thread in std::fs::read_dir(&threads).unwrap() {
+            // A thread that was ending may be gone, or dead.
+            let status = std::fs::read_to_string(thread.unwrap().path().join("status"));
+            let status = status.unwrap_or_default();
+            assert!(!status.contains("State:\tS"), "{status}");
+        }
+        server.resume().unwrap();
+        std::thread::sleep(Duration::from_millis(1));
+    }
 }

@@ -3,8 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use neokv_tests::pause::{pause, resume};
 use neokv_tests::process::Server;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Pid;
 use tempfile::TempDir;
 
 use super::archive::{JOURNAL_ON, OFTEN, Place, Running, entries_after, reply, source};
@@ -234,11 +235,11 @@ fn a_slow_backup_from_before_the_journal_is_not_the_newest() {
     let mut slow = Running::start(neoctl(&create));
     let data = Path::new(location).join("data");
     until("it has its cut", || data.read_dir().is_ok_and(|files| files.count() > 0));
-    kill_process(Pid::from_child(&slow.0), Signal::STOP).unwrap();
+    pause(Pid::from_child(&slow.0)).unwrap();
     say(&mut client, JOURNAL_ON);
     say(&mut client, "RPUSH jobs a");
     let follower = place.follow(&dir);
-    kill_process(Pid::from_child(&slow.0), Signal::CONT).unwrap();
+    resume(Pid::from_child(&slow.0)).unwrap();
     assert!(slow.0.wait().unwrap().success());
     say(&mut client, "RPUSH jobs b");
     follower.stop();

@@ -184,9 +184,14 @@ fn a_command_during_the_comparison_stops_the_cut_over_too() {
     run_all(&mut client, &["RPOPLPUSH a b"]);
     std::thread::scope(|scope| {
         let cut_over = scope.spawn(|| cut_over(&target, &source, &[]));
-        until("the comparison", || info(&mut client, "replication", "connected_slaves") == 2);
+        let mut compares = false;
+        until("the comparison", || {
+            compares = info(&mut client, "replication", "connected_slaves") == 2;
+            compares || cut_over.is_finished()
+        });
         tool.resume().unwrap();
         let (code, said) = cut_over.join().unwrap();
+        assert!(compares, "the cut-over ended before its comparison: {said}");
         assert!(code == 6 && said.contains("CROSSSLOT"), "{code}: {said}");
     });
     catch_up(&mut tool, &source);

@@ -20,11 +20,11 @@ fn fail_over(oracle: Oracle) {
     replicate(&standby, &master);
 
     // The tool is the first replica, and the first to have everything.
-    standby.signal(Signal::STOP).unwrap();
+    standby.pause().unwrap();
     run_all(&mut old, &["INCR n"]);
     catch_up(&mut tool, &master);
     run_all(&mut old, &["FAILOVER"]);
-    standby.signal(Signal::CONT).unwrap();
+    standby.resume().unwrap();
     until("the choice", || ask(&mut old, "INFO replication").contains("role:slave"));
     assert_eq!(info(&mut old, "replication", "master_port"), u64::from(standby.port()));
 
