@@ -195,11 +195,11 @@ impl Talk {
                     true => self.heartbeat().await,
                 }
             });
-            let said = match tokio::time::timeout(UNHEARD, &mut saying).await {
-                Ok(said) => said,
-                Err(_) => {
-                    self.note_heard(false);
-                    saying.await
+            // Again and again: a slow answer clears the witnesses, and following it may hang too.
+            let said = loop {
+                match tokio::time::timeout(UNHEARD, &mut saying).await {
+                    Ok(said) => break said,
+                    Err(_) => self.note_heard(false),
                 }
             };
             match said {
