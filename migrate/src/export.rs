@@ -60,6 +60,9 @@ pub struct Job<'a> {
     pub databases: BTreeMap<u32, u8>,
     /// The source code of the function libraries.
     pub libraries: &'a [&'a [u8]],
+    /// Whether keys and fields past their deadlines are written too. The change feed needs them: a
+    /// request that began before a deadline may still extend it.
+    pub keeps_expired: bool,
 }
 
 impl Job<'_> {
@@ -74,25 +77,15 @@ impl Job<'_> {
         sink: &mut dyn Write,
         progress: &mut dyn Progress,
     ) -> Result<Written, MigrateError> {
-        self.write_as_of(None, sink, progress)
-    }
-
-    /// The same, with the keys that had not expired at `now_ms`, if that is given.
-    pub(crate) fn write_as_of(
-        &self,
-        now_ms: Option<u64>,
-        sink: &mut dyn Write,
-        progress: &mut dyn Progress,
-    ) -> Result<Written, MigrateError> {
+        let now_ms = |source: &Source| if self.keeps_expired { 0 } else { source.read_at_ms };
         let mut sink = Metered { sink, status: Status::new(progress), bytes: 0 };
         let mut export = Export::new(&mut sink, self.databases.clone());
         for (source, slots) in self.parts {
-            let surveyed =
-                export.survey(&Rows(source), *slots, now_ms.unwrap_or(source.read_at_ms));
+            let surveyed = export.survey(&Rows(source), *slots, now_ms(source));
             surveyed.map_err(|error| self.failed(error))?;
         }
         for (source, slots) in self.parts {
-            let added = export.add(&Rows(source), *slots, now_ms.unwrap_or(source.read_at_ms));
+            let added = export.add(&Rows(source), *slots, now_ms(source));
             added.map_err(|error| self.failed(error))?;
         }
         for source in self.libraries {

@@ -95,10 +95,10 @@ pub(super) fn each_key(
     };
     keyspace.read(|parts| {
         let (place, databases) = ("the source".to_owned(), scope.databases.clone());
-        let job = Job { file: Path::new("a pipe"), place, parts, databases, libraries: &[] };
+        let file = Path::new("a pipe");
+        let job = Job { file, place, parts, databases, libraries: &[], keeps_expired: true };
         std::thread::scope(|threads| {
-            let writer =
-                threads.spawn(move || job.write_as_of(Some(0), &mut output, &mut Vec::new()));
+            let writer = threads.spawn(move || job.write(&mut output, &mut Vec::new()));
             let visited = read();
             match writer.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)) {
                 // Whichever side fails closes the pipe, and so makes the other fail too.

@@ -66,7 +66,8 @@ pub(super) fn run(
     let libraries = Vec::from_iter(catalog.entries(namespace, LIBRARIES).map(|it| &it.1[..]));
     let place = args.target.place();
     let written = keyspace.read(|parts| {
-        let job = Job { file, place, parts, databases, libraries: &libraries };
+        let keeps_expired = feed_id.is_some();
+        let job = Job { file, place, parts, databases, libraries: &libraries, keeps_expired };
         let progress = &mut Stderr::new(environment.stderr, environment.stderr_is_terminal);
         if args.guard.dry_run {
             job.write(&mut io::sink(), progress)

@@ -103,3 +103,25 @@ fn a_store_that_trusts_its_directory_restarts_the_journal_of_its_cluster() {
     cluster.add_store(&["--trust-directory", "--journal-retention=1h"]).unwrap();
     until("the cursor is lost", || ask(&mut client, &read).starts_with("-CHANGESLOST"));
 }
+
+#[test]
+fn an_export_with_a_feed_id_keeps_what_the_feed_has_not_deleted() {
+    let (place, (_server, mut client, dir)) = (Place::new(), source(&[]));
+    // Nothing is purged in import mode, as nothing is while a running script still uses the key.
+    for line in ["IMPORTMODE ON", "RPUSH jobs a", "PEXPIRE jobs 1"] {
+        say(&mut client, line);
+    }
+    until("the deadline", || ask(&mut client, "EXISTS jobs") == "0");
+    let export = format!("{dir} export {}", path(place.folder.path(), "dump.rdb"));
+    let counts = |it: serde_json::Value| ["keys", "expired"].map(|name| it[name].as_u64().unwrap());
+    assert_eq!(counts(run(&export)), [0, 1]);
+
+    say(&mut client, JOURNAL_ON);
+    let exported = run(&export);
+    let id = exported["feed_id"].as_str().unwrap().to_owned();
+    assert_eq!(counts(exported), [1, 0]);
+    say(&mut client, "IMPORTMODE OFF");
+    until("the purge", || ask(&mut client, "DBSIZE") == "0");
+    let entries = entries_after(&mut client, &id).into_iter().map(|it| it.1.join(" "));
+    assert_eq!(Vec::from_iter(entries), ["db 0 key jobs op del expired 1"]);
+}
