@@ -37,8 +37,8 @@ fn old_lock(name: &str, report: &Report) -> Option<Finding> {
         named(&key),
         holder.home
     );
-    let next = "restore the quorum of that Region, or wait for the script; the locks are then \
-                freed automatically";
+    let next = "restore the quorum of that Region, or end a long script with SCRIPT KILL; the \
+                locks are then freed automatically";
     Some(Severity::Warning.finding(what, next))
 }
 

@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
+use neokv_encoding::hlc;
 use neokv_encoding::journal::Effect;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::level::SPANNING;
@@ -156,6 +157,13 @@ pub(crate) fn frees_locks(words: &Args) -> bool {
     Step::parse(words).is_some_and(|(_, step)| !matches!(step, Step::Begin(_) | Step::Lock(_)))
 }
 
+/// Whether a transaction has its clock from before a Region's was rewound. Its versions are then
+/// below the Region's, and its time would undo the rewind.
+pub(crate) fn predates_rewind(transaction: u64, region: u64) -> bool {
+    hlc::era(transaction) < hlc::era(region)
+        && hlc::ms(transaction) >= hlc::ms(region) + hlc::MIN_REWIND_MS
+}
+
 fn apply(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let (id, step) = Step::parse(args).ok_or(CommandError::Syntax)?;
     let is_for_home = !matches!(step, Step::Lock(_) | Step::Resolve(..) | Step::Release(_));
@@ -168,7 +176,7 @@ fn apply(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         Step::Commit(writes, journaled) => commit(tx, id, writes, journaled)?,
         Step::Resolve(writes, journal_clock) => {
             // A repeated Resolve writes no row, so it is not logged, and must change nothing else.
-            if resolve(tx, id, &writes)? {
+            if resolve(tx, id, &writes)? && !predates_rewind(writes.clock, tx.clock()) {
                 tx.journal().0.record_spanning(journal_clock, &[]);
             }
             true

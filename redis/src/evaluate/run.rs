@@ -1,5 +1,6 @@
 //! One evaluation: the requests of an entry, one after the other.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -52,6 +53,8 @@ pub(super) struct Run<'e> {
     pub(super) is_spanning: bool,
     /// The error with which a kill or a limit has ended the current request, or a script in it.
     pub(super) aborted: Option<Reply>,
+    /// Set by a kill or the time limit: the request's error if it would have to run again.
+    pub(super) stopped: Option<Cow<'static, str>>,
     /// The keys that the current request has read, if its client wants to know.
     pub(super) read_keys: Option<BTreeSet<Bytes>>,
     pub(super) fenced: Fenced<'e>,
@@ -107,6 +110,7 @@ impl<'e> Run<'e> {
             holds_writes: true,
             is_spanning: false,
             aborted: None,
+            stopped: None,
             read_keys: None,
             may_span: evaluator.services.may_span(),
             deferral: None,
@@ -338,13 +342,15 @@ impl<'e> Run<'e> {
         let quota = statements.first().and_then(|it| services.tenants().time_limit(it.namespace));
         let (began, limit) = (Instant::now(), quota.unwrap_or(TIME_LIMIT));
         let (start, mut replies) = (self.draft.mark(), Vec::with_capacity(statements.len()));
+        self.stopped = None;
         for statement in statements {
             if began.elapsed() >= limit {
-                let error = CommandError::custom(format!(
+                let text = format!(
                     "EXECABORT Transaction discarded because it exceeded the time limit of \
                      {limit:?}; split it into smaller transactions"
-                ));
-                self.aborted = Some(error.reply());
+                );
+                let error = CommandError::custom(text.clone());
+                (self.aborted, self.stopped) = (Some(error.reply()), Some(text.into()));
                 return Err(error);
             }
             let before = self.draft.mark();
@@ -357,7 +363,7 @@ impl<'e> Run<'e> {
             };
             self.draft.release(start, before);
             let reply = match result {
-                _ if self.deferral.is_some() => return Ok(Reply::Nil),
+                _ if self.deferral.is_some() => return self.end_deferred(),
                 Ok(reply) => reply,
                 Err(CommandError::LimitExceeded) => return Err(CommandError::custom(TOO_LARGE)),
                 Err(error) if error.is_fault() => return Err(error),

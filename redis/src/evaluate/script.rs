@@ -178,6 +178,14 @@ impl Run<'_> {
                     _ => aborted(abort),
                 });
                 self.aborted = Some(reply.clone());
+                if let (Abort::Killed | Abort::TimeLimit, Reply::Error(why)) = (abort, &reply) {
+                    self.stopped = Some(match stands_alone {
+                        true => why.clone(),
+                        false => {
+                            format!("EXECABORT Transaction discarded because of: {why}").into()
+                        }
+                    });
+                }
                 Err(reply)
             }
         }

@@ -32,6 +32,8 @@ pub(crate) struct Evaluated {
     pub(crate) effects: Bytes,
     /// Whether it has run a command that a nearly full disk refuses.
     pub(crate) needs_space: bool,
+    /// Set by a kill or the time limit: its error if it would have to run again.
+    pub(crate) stopped: Option<Reply>,
     messages: Effects,
 }
 
@@ -63,10 +65,19 @@ impl RedisEvaluator {
         let Outcome::Reply(reply) = run.requests(std::slice::from_ref(request)).pop()? else {
             return None;
         };
-        let Run { draft, effects: messages, needs_space, .. } = run;
+        let Run { draft, effects: messages, needs_space, stopped, .. } = run;
         let (expired_ms, live_until_ms) = (draft.expired_ms(), draft.seen_live_until_ms());
-        let (writes, effects) = draft.into_writes();
-        Some(Evaluated { reply, expired_ms, live_until_ms, writes, effects, needs_space, messages })
+        let ((writes, effects), stopped) = (draft.into_writes(), stopped.map(Reply::Error));
+        Some(Evaluated {
+            reply,
+            expired_ms,
+            live_until_ms,
+            writes,
+            effects,
+            needs_space,
+            stopped,
+            messages,
+        })
     }
 }
 
@@ -113,6 +124,15 @@ impl Run<'_> {
             true => self.deferral = Some(Deferral::Elsewhere(slot)),
             false => self.evaluator.services.count_cross_region(),
         }
+    }
+
+    /// Ends a transaction that must run later or elsewhere. It fails if that would repeat a script
+    /// that was killed.
+    #[cold]
+    pub(super) fn end_deferred(&mut self) -> CommandResult {
+        let Some(text) = self.stopped.clone() else { return Ok(Reply::Nil) };
+        self.deferral = None;
+        Err(CommandError::custom(text))
     }
 
     /// Undoes a request that cannot run here now, and returns what its client's store is told.

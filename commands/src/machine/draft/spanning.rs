@@ -12,6 +12,7 @@ use neokv_engine::watches::owner_of;
 
 use super::Draft;
 use crate::command::CommandResult;
+use crate::command::spanning::predates_rewind;
 use crate::machine::Statement;
 
 impl<'e> Draft<'e> {
@@ -27,7 +28,9 @@ impl<'e> Draft<'e> {
     #[doc(hidden)]
     pub fn advance_clock(&mut self, clock: u64) {
         assert!(self.logged.is_empty(), "a draft's stamp has changed after a write");
-        self.head.stamp.hlc = hlc::merge(self.head.stamp.hlc, clock);
+        if !predates_rewind(clock, self.head.stamp.hlc) {
+            self.head.stamp.hlc = hlc::merge(self.head.stamp.hlc, clock);
+        }
     }
 
     /// Runs a command with a version that none of its keys has ever had.

@@ -217,6 +217,8 @@ impl Leader {
         match timeout_at(until, asking).await.map_err(|_| Failure::Unknown)? {
             Ok(Some(Response::StepResult(result))) => {
                 let journal = JournalHead::decode(&result.journal).map_err(|_| Failure::Unknown)?;
+                // A journal that a rewind has switched off still has the wrong time.
+                let journal = if journal.is_on { journal } else { JournalHead::default() };
                 Ok(Taken { result, slots: self.slots(), journal })
             }
             Ok(Some(Response::Error(it))) => Err(Failure::Error(Reply::error(it.text))),

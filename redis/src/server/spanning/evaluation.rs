@@ -1,7 +1,7 @@
 //! Running a spanning request on the blocking pool, while its task fetches the rows that it needs.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use neokv_encoding::metadata::KeyRecord;
@@ -24,19 +24,18 @@ use crate::server::Context;
 use crate::server::remote::Origin;
 use crate::tenants::ReadTurn;
 
-/// Maximum keys of one request. Each takes 100 to 300 bytes on its leader.
-pub(super) const MAX_KEYS: usize = 100_000;
-
 /// Bytes of records that all participants together return at once.
 pub(super) const RECORD_BYTES: u64 = 1 << 20;
 
 /// How many of the following keys are asked for with a record that is missing.
-pub(super) const RECORDS_AHEAD: usize = 4096;
+const RECORDS_AHEAD: u64 = 4096;
+
+/// What a participant counts for the record of an absent key.
+const MIN_RECORD_BYTES: u64 = 2 * size_of::<Bytes>() as u64;
 
 /// The words of a small command, and the bytes of those and of its records.
 const SMALL: (usize, usize) = (64, 8 << 10);
 
-pub(super) const TOO_MANY_KEYS: &str = "ERR a request across Regions may use at most 100000 keys";
 pub(super) const CRASHED: &str = "ERR internal error in a request across Regions; see the log";
 pub(super) const CONTENDED: &str = "TRYAGAIN timed out waiting for keys that other transactions \
     across Regions have locked; nothing was changed. Retry, or give the keys one hash tag";
@@ -56,6 +55,8 @@ pub(crate) struct Request {
     /// Its home, if it declares no key.
     pub(crate) slot: u16,
     pub(crate) caller: Caller,
+    /// Set once a kill or the time limit has ended a run: the error in place of another.
+    pub(crate) stopped: OnceLock<Reply>,
 }
 
 /// Where an evaluation's rows come from. They do not change, or else the attempt fails.
@@ -73,11 +74,33 @@ pub(super) trait RowSource {
     async fn page(&mut self, call: ReadRange) -> Outcome<RowPage>;
 }
 
+/// A key, and as many of those after it as may fit into an answer. `declared` has a Region's keys
+/// in the order of the request, which is the likely order of their use.
+pub(super) fn with_following(key: &Bytes, declared: &[Bytes], max_bytes: u64) -> Vec<Bytes> {
+    let count = (max_bytes / MIN_RECORD_BYTES).min(RECORDS_AHEAD) as usize;
+    let following = declared.iter().skip_while(|it| *it != key).skip(1).take(count);
+    std::iter::once(key).chain(following).cloned().collect()
+}
+
 impl Request {
     /// A request without watches, of an ordinary client.
     pub(crate) fn new(context: &Arc<Context>, origin: Origin, command: LogCommand) -> Request {
-        let (requesters, watches, slot, caller) = Default::default();
-        Request { context: Arc::clone(context), origin, command, requesters, watches, slot, caller }
+        let (requesters, watches, slot, caller, stopped) = Default::default();
+        let context = Arc::clone(context);
+        Request { context, origin, command, requesters, watches, slot, caller, stopped }
+    }
+
+    /// Fails if a run was killed or out of time. Another run would undo that.
+    pub(super) fn check_may_run(&self) -> Outcome<()> {
+        self.stopped.get().map_or(Ok(()), |error| Err(Failure::Error(error.clone())))
+    }
+
+    /// The outcome of an attempt, unless it asks for another that must not run.
+    pub(super) fn conclude(&self, outcome: Outcome<Reply>) -> Outcome<Reply> {
+        if matches!(outcome, Err(Failure::Conflict | Failure::NoRoute(_))) {
+            self.check_may_run()?;
+        }
+        outcome
     }
 
     /// Waits for this store's earlier transactions on these keys. Here that costs no log entry, and
@@ -115,6 +138,7 @@ impl Request {
         source: &mut impl RowSource,
         records: Vec<Record>,
     ) -> Outcome<Evaluated> {
+        self.check_may_run()?;
         if let Some(evaluated) = self.evaluate_here(source, &records) {
             return Ok(evaluated);
         }
@@ -148,7 +172,12 @@ impl Request {
 
     fn run(&self, rows: &FetchedRows) -> Option<Evaluated> {
         let Request { context, command, requesters, .. } = self;
-        context.evaluator.run_spanning(&context.engine, rows, command, requesters)
+        let evaluated =
+            context.evaluator.run_spanning(&context.engine, rows, command, requesters)?;
+        if let Some(stopped) = &evaluated.stopped {
+            self.stopped.get_or_init(|| stopped.clone());
+        }
+        Some(evaluated)
     }
 
     /// Fetches rows until the evaluation ends. After a failure, its reads fail too.

@@ -9,6 +9,7 @@
 //! | [`participant`] | the calls of a coordinator, on a leader |
 //! | [`rows`] | the rows that an evaluation has fetched |
 //! | [`calls`] | the way to the participants |
+//! | [`limits`] | how large a request may be |
 //! | [`evaluation`] | running a request |
 //! | [`read`] | the protocol of a read, which logs nothing |
 //! | [`transaction`] | the protocol of a transaction, with locks and a record |
@@ -19,6 +20,7 @@
 mod calls;
 pub(crate) mod coordinator;
 mod evaluation;
+mod limits;
 pub(crate) mod participant;
 mod read;
 mod rows;

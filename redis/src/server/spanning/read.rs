@@ -31,9 +31,8 @@ use neokv_encoding::hlc;
 use neokv_resp::Reply;
 
 use super::calls::{self, Failure, Leader, Outcome, Participants, error, garbled};
-use super::evaluation::{
-    CRASHED, MAX_KEYS, RECORD_BYTES, RECORDS_AHEAD, Request, RowSource, TOO_MANY_KEYS,
-};
+use super::evaluation::{CRASHED, RECORD_BYTES, Request, RowSource, with_following};
+use super::limits::{MAX_KEYS, TOO_MANY_KEYS};
 use super::rows::Record;
 use super::waits::{declared_keys, slot_of_row};
 use crate::evaluate::Evaluated;
@@ -68,7 +67,7 @@ impl SpanningRead {
     pub(super) async fn attempt(&mut self, request: &Arc<Request>) -> Outcome<Reply> {
         let outcome = self.steps(request).await;
         self.release();
-        outcome
+        request.conclude(outcome)
     }
 
     async fn steps(&mut self, request: &Arc<Request>) -> Outcome<Reply> {
@@ -160,8 +159,7 @@ impl RowSource for SpanningRead {
         self.add_key(&key)?;
         let max_bytes = self.record_bytes();
         let part = self.part_of(&key)?;
-        let following = part.keys.iter().skip_while(|it| **it != key).skip(1).take(RECORDS_AHEAD);
-        let keys = std::iter::once(&key).chain(following).cloned().collect();
+        let keys = with_following(&key, &part.keys, max_bytes);
         let (records, now_ms) = part.records(keys, max_bytes).await?;
         self.now_ms = self.now_ms.max(now_ms);
         Ok(records)

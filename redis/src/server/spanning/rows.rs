@@ -180,8 +180,10 @@ impl Cache {
 
     fn add_records(&mut self, records: Vec<Record>) {
         for it in records {
-            self.bytes += OVERHEAD + it.key.len() + it.value.len() + it.legacy_value.len();
-            self.records.insert(it.key.clone(), it);
+            let bytes = OVERHEAD + it.key.len() + it.value.len() + it.legacy_value.len();
+            if self.records.insert(it.key.clone(), it).is_none() {
+                self.bytes += bytes;
+            }
         }
     }
 

@@ -31,6 +31,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use neokv_commands::command::spanning::{Journaled, Step};
 use neokv_encoding::hlc;
+use neokv_encoding::slot::SlotRange;
 use neokv_encoding::spanning::{Change, TransactionId, Writes};
 use neokv_engine::simulation::{Place, chooses};
 use neokv_resp::Reply;
@@ -38,21 +39,14 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::calls::{self, Failure, Leader, Outcome, Participants, Taken, error, garbled, not_yet};
-use super::evaluation::{
-    CONTENDED, MAX_KEYS, RECORD_BYTES, RECORDS_AHEAD, Request, RowSource, TOO_MANY_KEYS,
-};
+use super::evaluation::{CONTENDED, RECORD_BYTES, Request, RowSource, with_following};
+use super::limits::{MAX_BYTES, TOO_LARGE, bytes_of, check_keys};
 use super::rows::Record;
 use super::waits::{declared_keys, slot_of_row};
 use crate::evaluate::{Evaluated, has_script};
 use crate::rpc::{Body, ReadRange, ReadRecords, Response, RowPage, TakeStep};
 use crate::server::routing::NoRoute;
 use crate::server::routing::refusals::{abandoned, stalled};
-
-/// Maximum bytes of a transaction's keys, rows and effects. Its record is one row.
-const MAX_BYTES: u64 = 64 << 20;
-
-/// What a key or a row counts as, besides its bytes.
-const OVERHEAD: usize = 64;
 
 /// For this long, a transaction that holds no lock yet waits even for younger ones.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -63,8 +57,6 @@ const MAX_BACKOFF: Duration = Duration::from_millis(250);
 /// A busy coordinator sends Forget at multiples of this time, so that several share an entry.
 const FORGET_TICK_US: u64 = 20_000;
 
-const TOO_LARGE: &str = "ERR the request would write too much data across Regions; nothing was \
-    changed. Split it, or give its keys one hash tag";
 const SKEWED: &str = "TRYAGAIN the clocks of two Regions differ by more than --max-clock-offset; \
     nothing was changed. Run neoctl doctor";
 const JOURNAL_STARTS: &str = "TRYAGAIN the change journal is starting; nothing was changed";
@@ -96,7 +88,7 @@ pub(super) async fn run(
         let mut attempt = Attempt::new(Arc::clone(request), participants.clone(), id, began);
         let outcome = attempt.run(keys.iter().cloned().collect()).await;
         tokio::spawn(async move { attempt.finish().await });
-        match outcome {
+        match request.conclude(outcome) {
             Err(Failure::Conflict) if participants.is_late() => {
                 return Err(not_yet(Reply::error(CONTENDED)));
             }
@@ -120,6 +112,8 @@ struct Attempt {
     state: State,
     /// The keys that it holds, or may hold.
     keys: BTreeSet<Bytes>,
+    /// The declared keys of each Region from which it has fetched further records.
+    declared: Vec<(SlotRange, Vec<Bytes>)>,
     regions: Summary,
 }
 
@@ -158,8 +152,17 @@ impl Attempt {
     fn new(request: Arc<Request>, all: Participants, id: TransactionId, began: Instant) -> Attempt {
         let is_new = request.context.evaluator.contention.running.lock().insert(id);
         assert!(is_new, "transaction {id} runs twice");
-        let (keys, regions) = Default::default();
-        Attempt { request, participants: all, id, began, state: State::New, keys, regions }
+        let (keys, declared, regions) = Default::default();
+        Attempt {
+            request,
+            participants: all,
+            id,
+            began,
+            state: State::New,
+            keys,
+            declared,
+            regions,
+        }
     }
 
     async fn run(&mut self, mut keys: Vec<Bytes>) -> Outcome<Reply> {
@@ -408,11 +411,18 @@ impl RowSource for Attempt {
             return self.lock(vec![key]).await;
         }
         let leader = self.participants.leader(slot_of_row(&key))?;
-        let following = self.keys.range(key..).take(RECORDS_AHEAD).cloned();
-        let keys = Vec::from_iter(following.filter(|it| leader.slots().contains(slot_of_row(it))));
+        let slots = leader.slots();
+        if !self.declared.iter().any(|it| it.0 == slots) {
+            let all = declared_keys(&self.request.command).into_iter();
+            self.declared.push((slots, all.filter(|it| slots.contains(slot_of_row(it))).collect()));
+        }
+        // Together, the Regions' answers must fit into the evaluation's cache.
+        let max_bytes = RECORD_BYTES / self.declared.len() as u64;
+        let own = self.declared.iter().find(|it| it.0 == slots).map_or(&[][..], |it| &it.1);
+        let keys = with_following(&key, own, max_bytes);
         let holder = Some(self.id.encode().into());
         let call = ReadRecords { watch: None, keys: keys.clone(), holder };
-        match leader.ask(Body::ReadRecords(call), RECORD_BYTES).await? {
+        match leader.ask(Body::ReadRecords(call), max_bytes).await? {
             Response::Records(found) => calls::records(keys, found.values, found.legacy_values),
             _ => Err(garbled()),
         }
@@ -477,17 +487,4 @@ async fn resolve(
 
 async fn release(all: &Participants, id: TransactionId, keys: Vec<Bytes>) -> Outcome<()> {
     all.for_each_key(id, (keys, |key| key), Step::Release).await
-}
-
-fn check_keys(keys: &BTreeSet<Bytes>) -> Outcome<()> {
-    if keys.len() > MAX_KEYS {
-        return Err(error(TOO_MANY_KEYS));
-    }
-    let bytes = keys.iter().map(|key| key.len() + OVERHEAD).sum::<usize>();
-    if bytes as u64 > MAX_BYTES / 4 { Err(error(TOO_LARGE)) } else { Ok(()) }
-}
-
-fn bytes_of(change: &Change) -> usize {
-    let rows = change.rows.iter().map(|(_, key, it)| key.len() + it.as_ref().map_or(0, Bytes::len));
-    rows.chain([change.key.len()]).map(|bytes| bytes + OVERHEAD).sum()
 }

@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use neokv_commands::command::spanning::{Journaled, Step};
+use neokv_commands::keyspace::journal;
 use neokv_encoding::family::Family;
+use neokv_encoding::journal::Head;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::level;
 use neokv_encoding::slot::slot_of;
 use neokv_encoding::spanning::{Change, TransactionId, Writes};
+use neokv_encoding::{hlc, level};
 
 use super::setups::{DEADLINE, divided, standalone, until};
 use crate::rpc::{Body, Kind, Response, TakeStep, Target};
@@ -31,6 +33,14 @@ async fn stop(cluster: Cluster) {
 
 fn row(key: &'static str) -> Bytes {
     UserKey::new(0, key.into()).metadata().into()
+}
+
+/// The head of the journal of the Region that a node leads.
+fn journal_of(cluster: &Cluster, node: u64) -> Head {
+    let region = cluster.region(node, node);
+    let point = region.read_applied(region.descriptor().epoch).unwrap();
+    let head = region.read_snapshot(&point, |read, _| journal::head(read, point.descriptor.slots));
+    head.unwrap().unwrap()
 }
 
 /// A transaction on `key:0` and `key:1` whose steps the test takes. It counts as running on node 3.
@@ -63,7 +73,9 @@ impl Stalled<'_> {
             Change { key: row(key), breaks_watches: true, rows }
         };
         let writes = Writes { clock: 0, changes: vec![delete("key:0"), delete("key:1")] };
-        self.take(1, Step::Commit(writes, Journaled::default())).await
+        let generation = journal_of(self.0, 1).generation;
+        let journaled = Journaled { generation, ..Journaled::default() };
+        self.take(1, Step::Commit(writes, journaled)).await
     }
 
     fn lose_coordinator(&self) {
@@ -282,5 +294,81 @@ async fn a_full_disk_refuses_the_same_scripts_as_in_one_region() {
             assert_eq!(reply == "nil", is_allowed, "{start}{keys}: {reply}");
         }
     }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_in_flight_does_not_undo_a_rewind() {
+    let cluster = cluster(&["--journal-retention=1h"]).await;
+    let mut client = cluster.client(1).await;
+    let is_journaled = |_: &str| (1..=3).all(|node| journal_of(&cluster, node).is_on);
+    until(&mut client, "PING", is_journaled).await;
+    let tomorrow = hlc::from_ms(crate::clock::now_us() / 1000 + 86_400_000);
+    let resolve = || {
+        let changes = vec![Change { key: row("key:1"), ..Change::default() }];
+        Step::Resolve(Writes { clock: tomorrow, changes }, tomorrow)
+    };
+    let early = Stalled::lock(&cluster, 1).await;
+    assert!(early.commit().await && early.take(2, resolve()).await);
+    early.lose_coordinator();
+
+    let (late, region) = (Stalled::lock(&cluster, 2).await, cluster.region(2, 2));
+    assert!(late.commit().await);
+    assert!(region.rewind_clock().await.unwrap().as_secs() > 80_000);
+    until(&mut client, "PING", is_journaled).await;
+    assert!(late.take(2, resolve()).await);
+    assert!(region.clock_ahead().as_secs() < 60, "{:?}", region.clock_ahead());
+    let head = journal_of(&cluster, 2);
+    assert!(head.is_on && head.clock < tomorrow, "{head:?}");
+    late.lose_coordinator();
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_killed_script_does_not_run_again() {
+    let (node, port, _dir) = standalone(3, &["--write-timeout=60s"]).await;
+    let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
+    let script = "\"while redis.call('get', KEYS[1]) do end return 1\" 2 key:0 key:1";
+    // A write breaks the watch of a read, and a flush aborts a transaction.
+    for (name, conflict) in [("EVAL_RO", "DEL key:0"), ("EVAL", "FLUSHALL")] {
+        let line = format!("{name} {script}");
+        for is_queued in [false, true] {
+            other.check(&[("SET key:0 1", "OK"), ("CONFIG RESETSTAT", "OK")]).await;
+            if is_queued {
+                client.check(&[("MULTI", "OK"), (&line, "QUEUED")]).await;
+            }
+            client.send(if is_queued { "EXEC" } else { &line }).await;
+            until(&mut other, "INFO commandstats", |it| it.contains("cmdstat_get:")).await;
+            other.call(conflict).await;
+            other.check(&[("SCRIPT KILL", "OK")]).await;
+            let reply = client.receive().await;
+            assert!(reply.contains("ERR Script killed"), "{line}: {reply}");
+            assert_eq!(reply.starts_with("EXECABORT"), is_queued, "{line}: {reply}");
+        }
+    }
+
+    // This transaction begins in one Region, and turns out to need another after the kill.
+    let endless = "EVAL \"while true do end\" 1 key:0";
+    let undeclared = "EVAL redis.call([[incr]],[[key:1]]) 0";
+    client.check(&[("MULTI", "OK"), (endless, "QUEUED"), (undeclared, "QUEUED")]).await;
+    client.send("EXEC").await;
+    until(&mut other, "SCRIPT KILL", |reply| reply == "OK").await;
+    let reply = client.receive().await;
+    assert!(reply.starts_with("EXECABORT") && reply.contains("killed"), "{reply}");
+    other.check(&[("DBSIZE", "0")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_may_name_more_records_than_its_coordinator_keeps() {
+    let (node, port, _dir) = standalone(16, &["--write-timeout=60s", "--memory=1gb"]).await;
+    let mut client = Client::connect(port).await;
+    let (keys, value) = (Vec::from_iter((0..20_000).map(|it| format!("k{it}"))), "x".repeat(1000));
+    for part in keys.chunks(2000) {
+        let pairs = String::from_iter(part.iter().map(|key| format!(" {key} {value}")));
+        assert_eq!(client.ask(&format!("MSET{pairs}")).await, "OK");
+    }
+    assert_eq!(client.ask(&format!("DEL {}", keys.join(" "))).await, "20000");
+    client.check(&[("DBSIZE", "0")]).await;
     node.stop().await;
 }
