@@ -176,7 +176,9 @@ fn apply(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         Step::Commit(writes, journaled) => commit(tx, id, writes, journaled)?,
         Step::Resolve(writes, journal_clock) => {
             // A repeated Resolve writes no row, so it is not logged, and must change nothing else.
-            if resolve(tx, id, &writes)? && !predates_rewind(writes.clock, tx.clock()) {
+            if resolve(tx, id, &writes)? {
+                let is_stale = predates_rewind(writes.clock, tx.clock());
+                let journal_clock = if is_stale { 0 } else { journal_clock };
                 tx.journal().0.record_spanning(journal_clock, &[]);
             }
             true

@@ -171,8 +171,13 @@ impl Run<'_> {
                 services.scripts.return_interpreter(owner, interpreter);
                 if was_hindered && reply.is_error() { Err(discarded(reply)) } else { Ok(reply) }
             }
-            Err(abort) => {
-                let reply = calls.aborted.unwrap_or_else(|| match abort {
+            Err(mut abort) => {
+                let mut of_call = calls.aborted;
+                if running.kill.is_killed() {
+                    // The kill goes before a failed call, which may ask for another run.
+                    (abort, of_call, self.deferral) = (Abort::Killed, None, None);
+                }
+                let reply = of_call.unwrap_or_else(|| match abort {
                     Abort::Killed if services.scripts.is_stopping() => Reply::error(STOPPING),
                     Abort::Killed if function.is_some() => Reply::error(FUNCTION_KILLED),
                     _ => aborted(abort),

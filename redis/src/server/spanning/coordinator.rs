@@ -81,7 +81,8 @@ pub(crate) async fn run(
     })
 }
 
-async fn attempts(request: Request, closed: Closed) -> Outcome<Reply> {
+async fn attempts(mut request: Request, closed: Closed) -> Outcome<Reply> {
+    request.watches.sort_by(|one, other| one.1.first().cmp(&other.1.first()));
     let participants = Participants::new(Arc::clone(&request.context), request.origin);
     let request = Arc::new(request);
     let is_read = |(command, _): (&Command, _)| matches!(command.handler, Handler::Read(..));

@@ -24,15 +24,6 @@ use crate::server::Context;
 use crate::server::remote::Origin;
 use crate::tenants::ReadTurn;
 
-/// Bytes of records that all participants together return at once.
-pub(super) const RECORD_BYTES: u64 = 1 << 20;
-
-/// How many of the following keys are asked for with a record that is missing.
-const RECORDS_AHEAD: u64 = 4096;
-
-/// What a participant counts for the record of an absent key.
-const MIN_RECORD_BYTES: u64 = 2 * size_of::<Bytes>() as u64;
-
 /// The words of a small command, and the bytes of those and of its records.
 const SMALL: (usize, usize) = (64, 8 << 10);
 
@@ -50,7 +41,8 @@ pub(crate) struct Request {
     /// A command, a script or a transaction. Its watches are in `watches` instead.
     pub(crate) command: LogCommand,
     pub(crate) requesters: Attachments,
-    /// The token of each WATCH, and its keys by their rows in `metadata`.
+    /// The token of each WATCH, and its keys by their rows in `metadata`. The coordinator sorts
+    /// them by their first keys.
     pub(crate) watches: Vec<(u64, Vec<Bytes>)>,
     /// Its home, if it declares no key.
     pub(crate) slot: u16,
@@ -74,20 +66,20 @@ pub(super) trait RowSource {
     async fn page(&mut self, call: ReadRange) -> Outcome<RowPage>;
 }
 
-/// A key, and as many of those after it as may fit into an answer. `declared` has a Region's keys
-/// in the order of the request, which is the likely order of their use.
-pub(super) fn with_following(key: &Bytes, declared: &[Bytes], max_bytes: u64) -> Vec<Bytes> {
-    let count = (max_bytes / MIN_RECORD_BYTES).min(RECORDS_AHEAD) as usize;
-    let following = declared.iter().skip_while(|it| *it != key).skip(1).take(count);
-    std::iter::once(key).chain(following).cloned().collect()
-}
-
 impl Request {
     /// A request without watches, of an ordinary client.
     pub(crate) fn new(context: &Arc<Context>, origin: Origin, command: LogCommand) -> Request {
         let (requesters, watches, slot, caller, stopped) = Default::default();
         let context = Arc::clone(context);
         Request { context, origin, command, requesters, watches, slot, caller, stopped }
+    }
+
+    /// The tokens of the watches that are wholly among these sorted keys.
+    pub(super) fn watches_of(&self, keys: &[Bytes]) -> Vec<u64> {
+        let first = self.watches.partition_point(|it| it.1.first() < keys.first());
+        let near = self.watches.iter().skip(first).take_while(|it| it.1.first() <= keys.last());
+        let is_among = |watched: &[Bytes]| watched.iter().all(|it| keys.binary_search(it).is_ok());
+        near.filter(|it| is_among(&it.1)).map(|it| it.0).collect()
     }
 
     /// Fails if a run was killed or out of time. Another run would undo that.

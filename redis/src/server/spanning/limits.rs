@@ -1,7 +1,5 @@
 //! How large a spanning request may be.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use neokv_encoding::spanning::Change;
 
@@ -25,13 +23,12 @@ pub(super) const TOO_LARGE: &str = "ERR the request would write too much data ac
 const KEYS_TOO_LARGE: &str = "ERR the keys of a request across Regions exceed 16 MiB; nothing \
     was changed. Split it, or give its keys one hash tag";
 
-/// Fails if a transaction may not lock all of these keys.
-pub(super) fn check_keys(keys: &BTreeSet<Bytes>) -> Outcome<()> {
-    if keys.len() > MAX_KEYS {
+/// Fails if a transaction may not lock so many keys, of so many bytes in all.
+pub(super) fn check_keys(count: usize, bytes: usize) -> Outcome<()> {
+    if count > MAX_KEYS {
         return Err(error(TOO_MANY_KEYS));
     }
-    let bytes = keys.iter().map(|key| key.len() + OVERHEAD).sum::<usize>();
-    if bytes > MAX_KEY_BYTES { Err(error(KEYS_TOO_LARGE)) } else { Ok(()) }
+    if bytes + count * OVERHEAD > MAX_KEY_BYTES { Err(error(KEYS_TOO_LARGE)) } else { Ok(()) }
 }
 
 /// What a change counts as, against [`MAX_BYTES`].

@@ -8,6 +8,7 @@
 //! | [`waits`] | how other requests wait for locked keys |
 //! | [`participant`] | the calls of a coordinator, on a leader |
 //! | [`rows`] | the rows that an evaluation has fetched |
+//! | [`lookahead`] | which records are fetched together |
 //! | [`calls`] | the way to the participants |
 //! | [`limits`] | how large a request may be |
 //! | [`evaluation`] | running a request |
@@ -21,6 +22,7 @@ mod calls;
 pub(crate) mod coordinator;
 mod evaluation;
 mod limits;
+mod lookahead;
 pub(crate) mod participant;
 mod read;
 mod rows;

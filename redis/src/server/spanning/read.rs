@@ -31,8 +31,9 @@ use neokv_encoding::hlc;
 use neokv_resp::Reply;
 
 use super::calls::{self, Failure, Leader, Outcome, Participants, error, garbled};
-use super::evaluation::{CRASHED, RECORD_BYTES, Request, RowSource, with_following};
+use super::evaluation::{CRASHED, Request, RowSource};
 use super::limits::{MAX_KEYS, TOO_MANY_KEYS};
+use super::lookahead::{RECORD_BYTES, with_following};
 use super::rows::Record;
 use super::waits::{declared_keys, slot_of_row};
 use crate::evaluate::Evaluated;

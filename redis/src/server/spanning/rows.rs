@@ -3,7 +3,7 @@
 //! The evaluation has a thread, which asks the coordinator's task for what it lacks, and waits.
 //! Watched or locked rows do not change, so whatever was fetched may be dropped and fetched again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use bytes::Bytes;
@@ -22,13 +22,13 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::rpc::{ReadRange, RowPage};
 
-/// Above this size, all rows are dropped before the next fetch.
+/// Above this size, rows are evicted before the next fetch.
 const MAX_BYTES: usize = 16 << 20;
 
 /// Bytes that a row takes besides its key and value.
 const OVERHEAD: usize = 128;
 
-/// The rows of the smallest page and of the largest.
+/// The rows of the smallest page, until the cache has been full, and of the largest.
 const PAGE_ROWS: (u64, u64) = (64, 4096);
 
 /// Ends an evaluation whose attempt has failed. The coordinator knows why.
@@ -58,7 +58,10 @@ struct Cache {
     records: BTreeMap<Bytes, Record>,
     /// By the start of their ranges.
     pages: BTreeMap<(Family, Vec<u8>), Page>,
-    bytes: usize,
+    record_bytes: usize,
+    page_bytes: usize,
+    /// The rows of the smallest page.
+    min_rows: u64,
     /// Reads of pages since the last one was fetched.
     hits: u64,
     has_missed: bool,
@@ -78,9 +81,18 @@ impl FetchedRows {
         has_journal: bool,
         coordinator: mpsc::UnboundedSender<Fetch>,
     ) -> Self {
-        let (records, pages, bytes, hits, has_missed) = Default::default();
-        let mut cache =
-            Cache { coordinator, records, pages, bytes, hits, has_missed, clock, has_journal };
+        let mut cache = Cache {
+            coordinator,
+            records: BTreeMap::new(),
+            pages: BTreeMap::new(),
+            record_bytes: 0,
+            page_bytes: 0,
+            min_rows: PAGE_ROWS.0,
+            hits: 0,
+            has_missed: false,
+            clock,
+            has_journal,
+        };
         cache.add_records(first);
         FetchedRows(Mutex::new(cache))
     }
@@ -182,7 +194,7 @@ impl Cache {
         for it in records {
             let bytes = OVERHEAD + it.key.len() + it.value.len() + it.legacy_value.len();
             if self.records.insert(it.key.clone(), it).is_none() {
-                self.bytes += bytes;
+                self.record_bytes += bytes;
             }
         }
     }
@@ -193,7 +205,7 @@ impl Cache {
         if self.cached_page(family, range, direction).is_none() {
             let page = self.fetch_page(family, range, direction)?;
             let bytes = page.rows.iter().map(|(key, value)| OVERHEAD + key.len() + value.len());
-            self.bytes += OVERHEAD + 3 * page.range.start.len() + bytes.sum::<usize>();
+            self.page_bytes += OVERHEAD + 3 * page.range.start.len() + bytes.sum::<usize>();
             // A page that starts inside the new one would hide the rest of it.
             let (start, end) =
                 ((family, page.range.start.clone()), (family, page.range.end.clone()));
@@ -218,7 +230,7 @@ impl Cache {
 
     fn fetch_page(&mut self, family: Family, range: &KeyRange, to: Direction) -> Result<Page> {
         // Pages grow in a scan, and stay small for scattered look-ups.
-        let rows = (4 * std::mem::take(&mut self.hits)).clamp(PAGE_ROWS.0, PAGE_ROWS.1);
+        let rows = (4 * std::mem::take(&mut self.hits)).clamp(self.min_rows, PAGE_ROWS.1);
         let call = ReadRange {
             watch: 0,
             holder: None,
@@ -243,11 +255,26 @@ impl Cache {
         Ok(Page { range, rows })
     }
 
+    /// Drops all pages, and the records too if they take most of the room.
+    fn evict(&mut self) {
+        // SINTER reads its sets in turns, so from now on a page of each must fit.
+        let collections = self.pages.keys().map(|(family, start)| collection_of(*family, start));
+        let collections = BTreeSet::from_iter(collections).len();
+        let rows = self.pages.values().map(|page| page.rows.len()).sum::<usize>();
+        if let Some(share) = rows.checked_div(2 * collections) {
+            self.min_rows = (share as u64).min(PAGE_ROWS.0);
+        }
+        (self.pages, self.page_bytes) = Default::default();
+        if self.record_bytes > MAX_BYTES / 2 {
+            (self.records, self.record_bytes) = Default::default();
+        }
+    }
+
     /// Asks the coordinator, and waits for its answer.
     fn fetch<T>(&mut self, request: impl FnOnce(oneshot::Sender<T>) -> Fetch) -> Result<T> {
         self.has_missed = true;
-        if self.bytes > MAX_BYTES {
-            (self.records, self.pages, self.bytes) = Default::default();
+        if self.record_bytes + self.page_bytes > MAX_BYTES {
+            self.evict();
         }
         let (sender, answer) = oneshot::channel();
         self.coordinator.send(request(sender)).map_err(|_| INTERRUPTED)?;

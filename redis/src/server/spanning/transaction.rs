@@ -31,7 +31,6 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use neokv_commands::command::spanning::{Journaled, Step};
 use neokv_encoding::hlc;
-use neokv_encoding::slot::SlotRange;
 use neokv_encoding::spanning::{Change, TransactionId, Writes};
 use neokv_engine::simulation::{Place, chooses};
 use neokv_resp::Reply;
@@ -39,8 +38,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use super::calls::{self, Failure, Leader, Outcome, Participants, Taken, error, garbled, not_yet};
-use super::evaluation::{CONTENDED, RECORD_BYTES, Request, RowSource, with_following};
+use super::evaluation::{CONTENDED, Request, RowSource};
 use super::limits::{MAX_BYTES, TOO_LARGE, bytes_of, check_keys};
+use super::lookahead::{Lookahead, RECORD_BYTES};
 use super::rows::Record;
 use super::waits::{declared_keys, slot_of_row};
 use crate::evaluate::{Evaluated, has_script};
@@ -74,7 +74,7 @@ pub(super) async fn run(
     let participants = participants.with_client(Some((request.caller.clone(), began)));
     let mut keys = BTreeSet::from_iter(declared_keys(&request.command));
     keys.extend(request.watches.iter().flat_map(|(_, keys)| keys).cloned());
-    check_keys(&keys)?;
+    check_keys(keys.len(), keys.iter().map(Bytes::len).sum())?;
     let _turn = tokio::select! {
         biased;
         turn = request.queue(&keys, participants.deadline) => turn?,
@@ -112,8 +112,9 @@ struct Attempt {
     state: State,
     /// The keys that it holds, or may hold.
     keys: BTreeSet<Bytes>,
-    /// The declared keys of each Region from which it has fetched further records.
-    declared: Vec<(SlotRange, Vec<Bytes>)>,
+    key_bytes: usize,
+    /// Made when the records that came with the locks do not suffice.
+    lookahead: Option<Lookahead>,
     regions: Summary,
 }
 
@@ -152,15 +153,16 @@ impl Attempt {
     fn new(request: Arc<Request>, all: Participants, id: TransactionId, began: Instant) -> Attempt {
         let is_new = request.context.evaluator.contention.running.lock().insert(id);
         assert!(is_new, "transaction {id} runs twice");
-        let (keys, declared, regions) = Default::default();
+        let (state, (keys, key_bytes, lookahead, regions)) = (State::New, Default::default());
         Attempt {
             request,
             participants: all,
             id,
             began,
-            state: State::New,
+            state,
             keys,
-            declared,
+            key_bytes,
+            lookahead,
             regions,
         }
     }
@@ -193,7 +195,7 @@ impl Attempt {
             let home = self.participants.leader(self.id.home)?;
             let is_home = |key: &&Bytes| home.slots().contains(slot_of_row(key));
             let own = Vec::from_iter(keys.iter().take_while(is_home).cloned());
-            self.keys.extend(own.iter().cloned());
+            self.add_keys(&own)?;
             let sent = Instant::now();
             let outcome = self.try_lock(&home, &own, RECORD_BYTES).await;
             // A Begin without an answer may have left locks, which the next attempt needs.
@@ -212,8 +214,7 @@ impl Attempt {
     /// Step 2: locks further keys, in all their Regions at once.
     async fn lock(&mut self, mut keys: Vec<Bytes>) -> Outcome<Vec<Record>> {
         assert!(matches!(self.state, State::Pending), "a lock would have no pending record");
-        self.keys.extend(keys.iter().cloned());
-        check_keys(&self.keys)?;
+        self.add_keys(&keys)?;
         let mut records = Vec::new();
         while !keys.is_empty() {
             let (groups, sent) = (self.participants.by_region(&mut keys, |it| it), Instant::now());
@@ -242,7 +243,8 @@ impl Attempt {
             State::New => (Step::Begin(keys.to_vec()), self.began.elapsed() >= PATIENCE),
             _ => (Step::Lock(keys.to_vec()), true),
         };
-        let call = TakeStep { words: step.words(self.id), watches: self.watches_of(keys), wounds };
+        let call =
+            TakeStep { words: step.words(self.id), watches: self.request.watches_of(keys), wounds };
         let taken = match to.take(call, bytes).await {
             Err(Failure::Unknown) if self.participants.is_late() => Err(Failure::Error(stalled())),
             // A late copy could lock the keys again after Resolve, which would then write twice.
@@ -259,15 +261,16 @@ impl Attempt {
         if self.participants.is_late() { Err(Failure::Conflict) } else { Ok(None) }
     }
 
-    /// The tokens of the watches that are wholly among these sorted keys.
-    fn watches_of(&self, keys: &[Bytes]) -> Vec<u64> {
-        let is_among = |watched: &[Bytes]| watched.iter().all(|it| keys.binary_search(it).is_ok());
-        self.request.watches.iter().filter(|it| is_among(&it.1)).map(|it| it.0).collect()
+    /// Counts keys as held, and fails if they are too many.
+    fn add_keys(&mut self, keys: &[Bytes]) -> Outcome<()> {
+        let new = keys.iter().filter(|key| self.keys.insert(Bytes::clone(key)));
+        self.key_bytes += new.map(Bytes::len).sum::<usize>();
+        check_keys(self.keys.len(), self.key_bytes)
     }
 
     /// Notes what a participant has reported with the locks of these keys.
     fn note(&mut self, keys: Vec<Bytes>, taken: Taken, sent: Instant) -> Outcome<Vec<Record>> {
-        let (Taken { result, journal, .. }, tokens) = (taken, self.watches_of(&keys));
+        let (Taken { result, journal, .. }, tokens) = (taken, self.request.watches_of(&keys));
         let all = &mut self.regions;
         let clock = hlc::merge(result.clock.ok_or_else(garbled)?, hlc::from_ms(result.now_ms));
         all.clock = hlc::merge(all.clock, clock);
@@ -411,15 +414,8 @@ impl RowSource for Attempt {
             return self.lock(vec![key]).await;
         }
         let leader = self.participants.leader(slot_of_row(&key))?;
-        let slots = leader.slots();
-        if !self.declared.iter().any(|it| it.0 == slots) {
-            let all = declared_keys(&self.request.command).into_iter();
-            self.declared.push((slots, all.filter(|it| slots.contains(slot_of_row(it))).collect()));
-        }
-        // Together, the Regions' answers must fit into the evaluation's cache.
-        let max_bytes = RECORD_BYTES / self.declared.len() as u64;
-        let own = self.declared.iter().find(|it| it.0 == slots).map_or(&[][..], |it| &it.1);
-        let keys = with_following(&key, own, max_bytes);
+        let ahead = self.lookahead.get_or_insert_with(|| Lookahead::new(&self.request.command));
+        let (keys, max_bytes) = ahead.plan(&key, leader.slots());
         let holder = Some(self.id.encode().into());
         let call = ReadRecords { watch: None, keys: keys.clone(), holder };
         match leader.ask(Body::ReadRecords(call), max_bytes).await? {

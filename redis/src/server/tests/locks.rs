@@ -305,21 +305,24 @@ async fn a_transaction_in_flight_does_not_undo_a_rewind() {
     until(&mut client, "PING", is_journaled).await;
     let tomorrow = hlc::from_ms(crate::clock::now_us() / 1000 + 86_400_000);
     let resolve = || {
-        let changes = vec![Change { key: row("key:1"), ..Change::default() }];
+        let rows = vec![(Family::Metadata, row("key:1"), None)];
+        let changes = vec![Change { key: row("key:1"), breaks_watches: true, rows }];
         Step::Resolve(Writes { clock: tomorrow, changes }, tomorrow)
     };
     let early = Stalled::lock(&cluster, 1).await;
     assert!(early.commit().await && early.take(2, resolve()).await);
     early.lose_coordinator();
 
+    client.check(&[("SET key:1 v", "OK")]).await;
     let (late, region) = (Stalled::lock(&cluster, 2).await, cluster.region(2, 2));
     assert!(late.commit().await);
     assert!(region.rewind_clock().await.unwrap().as_secs() > 80_000);
     until(&mut client, "PING", is_journaled).await;
+    let newest = journal_of(&cluster, 2).newest;
     assert!(late.take(2, resolve()).await);
     assert!(region.clock_ahead().as_secs() < 60, "{:?}", region.clock_ahead());
     let head = journal_of(&cluster, 2);
-    assert!(head.is_on && head.clock < tomorrow, "{head:?}");
+    assert!(head.is_on && head.clock < tomorrow && head.newest == newest, "{head:?}");
     late.lose_coordinator();
     stop(cluster).await;
 }
@@ -371,4 +374,31 @@ async fn a_write_may_name_more_records_than_its_coordinator_keeps() {
     assert_eq!(client.ask(&format!("DEL {}", keys.join(" "))).await, "20000");
     client.check(&[("DBSIZE", "0")]).await;
     node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_command_may_read_more_collections_than_its_coordinator_keeps() {
+    let (node, port, _dir) = standalone(16, &["--memory=1gb"]).await;
+    let mut client = Client::connect(port).await;
+    let members = Vec::from_iter((0..70).map(|it| format!("{it:01000}")));
+    let keys = Vec::from_iter((0..300).map(|it| format!("k{it}")));
+    for key in &keys {
+        assert_eq!(client.ask(&format!("SADD {key} {}", members.join(" "))).await, "70");
+    }
+    assert_eq!(client.ask(&format!("SREM k299 {} {}", members[3], members[68])).await, "2");
+    assert_eq!(client.ask(&format!("SINTERCARD 300 {}", keys.join(" "))).await, "68");
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_that_is_killed_while_it_waits_for_a_lock_does_not_run_again() {
+    let cluster = cluster(&["--write-timeout=5s"]).await;
+    let (mut client, mut other) = (cluster.client(1).await, cluster.client(1).await);
+    let older = Stalled::lock(&cluster, 1).await;
+    client.send("EVAL redis.call([[incr]],[[key:1]]) 2 {key:0}n key:3").await;
+    until(&mut other, "SCRIPT KILL", |reply| reply == "OK").await;
+    let reply = client.receive().await;
+    assert!(reply.starts_with("ERR Script killed"), "{reply}");
+    older.lose_coordinator();
+    stop(cluster).await;
 }
