@@ -67,7 +67,7 @@ impl RedisEvaluator {
         };
         let Run { draft, effects: messages, needs_space, stopped, .. } = run;
         let (expired_ms, live_until_ms) = (draft.expired_ms(), draft.seen_live_until_ms());
-        let ((writes, effects), stopped) = (draft.into_writes(), stopped.map(Reply::Error));
+        let (writes, effects) = draft.into_writes();
         Some(Evaluated {
             reply,
             expired_ms,
@@ -75,7 +75,7 @@ impl RedisEvaluator {
             writes,
             effects,
             needs_space,
-            stopped,
+            stopped: stopped.map(Reply::Error),
             messages,
         })
     }

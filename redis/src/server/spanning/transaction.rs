@@ -59,6 +59,8 @@ const FORGET_TICK_US: u64 = 20_000;
 
 const SKEWED: &str = "TRYAGAIN the clocks of two Regions differ by more than --max-clock-offset; \
     nothing was changed. Run neoctl doctor";
+const AHEAD: &str = "TRYAGAIN the clocks of these Regions are ahead; nothing was changed. Run \
+    neoctl region rewind-clock";
 const JOURNAL_STARTS: &str = "TRYAGAIN the change journal is starting; nothing was changed";
 
 /// Is ready once the client's connection has ended.
@@ -136,6 +138,8 @@ struct Unresolved(Writes, u64);
 #[derive(Default)]
 struct Summary {
     clock: u64,
+    /// Whether some clocks have been rewound more often than others.
+    has_mixed_eras: bool,
     journaled: Journaled,
     /// Whether a Region lacks the journal that the home has.
     lacks_journal: bool,
@@ -153,13 +157,13 @@ impl Attempt {
     fn new(request: Arc<Request>, all: Participants, id: TransactionId, began: Instant) -> Attempt {
         let is_new = request.context.evaluator.contention.running.lock().insert(id);
         assert!(is_new, "transaction {id} runs twice");
-        let (state, (keys, key_bytes, lookahead, regions)) = (State::New, Default::default());
+        let (keys, key_bytes, lookahead, regions) = Default::default();
         Attempt {
             request,
             participants: all,
             id,
             began,
-            state,
+            state: State::New,
             keys,
             key_bytes,
             lookahead,
@@ -273,6 +277,7 @@ impl Attempt {
         let (Taken { result, journal, .. }, tokens) = (taken, self.request.watches_of(&keys));
         let all = &mut self.regions;
         let clock = hlc::merge(result.clock.ok_or_else(garbled)?, hlc::from_ms(result.now_ms));
+        all.has_mixed_eras |= all.clock != 0 && hlc::era(all.clock) != hlc::era(clock);
         all.clock = hlc::merge(all.clock, clock);
         all.journaled.clock = all.journaled.clock.max(journal.clock);
         all.lacks_journal |= !journal.is_on || journal.generation != all.journaled.generation;
@@ -327,6 +332,8 @@ impl Attempt {
             return Err(error(TOO_LARGE));
         } else if let Some(refusal) = no_space.clone().filter(|_| evaluated.needs_space) {
             return Err(Failure::Error(Reply::error(refusal)));
+        } else if self.could_undo_rewind() {
+            return Err(error(AHEAD));
         } else if self.is_skewed() {
             return Err(error(SKEWED));
         } else if *lacks_journal && self.has_journal() {
@@ -336,6 +343,12 @@ impl Attempt {
         }
         let writes = Writes { clock: hlc::merge(clock, self.clock()), changes };
         Ok((Step::Commit(writes, Journaled { effects, ..journaled.clone() }), bytes))
+    }
+
+    /// Whether its time is wrong, and a Region's next rewind would not get past its era.
+    fn could_undo_rewind(&self) -> bool {
+        let limit_ms = || self.request.context.store.config().clock.now_ms() + hlc::MIN_REWIND_MS;
+        self.regions.has_mixed_eras && hlc::ms(self.regions.clock) >= limit_ms()
     }
 
     /// Whether a Commit would spread a wrong clock from one Region to the others.

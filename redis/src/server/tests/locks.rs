@@ -402,3 +402,27 @@ async fn a_script_that_is_killed_while_it_waits_for_a_lock_does_not_run_again() 
     older.lose_coordinator();
     stop(cluster).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_write_that_could_undo_the_next_rewind_is_refused() {
+    let cluster = cluster(&[]).await;
+    let tomorrow_ms = crate::clock::now_us() / 1000 + 86_400_000;
+    let carry_ahead = async |age_us, clocks: [u64; 2]| {
+        let it = Stalled::lock(&cluster, age_us).await;
+        for (node, key, clock) in [(1, "key:0", clocks[0]), (2, "key:1", clocks[1])] {
+            let changes = vec![Change { key: row(key), ..Change::default() }];
+            assert!(it.take(node, Step::Resolve(Writes { clock, changes }, 0)).await);
+        }
+        it.lose_coordinator();
+    };
+    carry_ahead(1, [0, hlc::from_ms(tomorrow_ms)]).await;
+    cluster.region(2, 2).rewind_clock().await.unwrap();
+    carry_ahead(2, [hlc::from_ms(tomorrow_ms), hlc::rewind(0, tomorrow_ms).unwrap()]).await;
+    let (mut client, write) = (cluster.client(3).await, "MSET key:0 a key:1 b");
+    client.check(&[(write, "TRYAGAIN the clocks of these Regions are ahead…")]).await;
+    for node in [1, 2] {
+        cluster.region(node, node).rewind_clock().await.unwrap();
+    }
+    client.check(&[("EXISTS key:0 key:1", "0"), (write, "OK")]).await;
+    stop(cluster).await;
+}
