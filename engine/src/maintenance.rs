@@ -54,7 +54,7 @@ impl Engine {
     pub fn compact(&self, family: Family, range: &KeyRange) -> Result<()> {
         self.drain()?;
         self.compact_files(family, range);
-        self.wait_for_background_work()
+        self.wait_for_jobs()
     }
 
     /// Rewrites every file of `range` in `family`. A failure shows in [`Engine::health`].
@@ -74,12 +74,19 @@ impl Engine {
     }
 
     /// Waits until no flush or compaction is running or due, and the files they replaced are
-    /// deleted.
+    /// deleted. If no snapshot is open, no read starts a compaction until RocksDB is written to.
     ///
     /// # Errors
     /// A background job failed. RocksDB keeps the error of a compaction that met a full disk until
     /// the store is opened again, although it writes and compacts on; this call then does not wait.
     pub fn wait_for_background_work(&self) -> Result<()> {
+        self.wait_for_jobs()?;
+        // RocksDB finds that a bottommost file is due only when a snapshot is released.
+        drop(self.0.db.raw().snapshot());
+        self.wait_for_jobs()
+    }
+
+    fn wait_for_jobs(&self) -> Result<()> {
         let mut options = WaitForCompactOptions::default();
         options.set_wait_for_purge(true);
         Ok(self.0.db.raw().wait_for_compact(&options)?)

@@ -5,7 +5,7 @@ use neokv_engine::{
     BudgetedRead, Direction, Durability, Engine, EngineError, KeyRange, Read, ReadBudget, Result,
 };
 
-use crate::support::{drain, get, keys, open, put, put_hash, settle_files, user};
+use crate::support::{drain, get, keys, open, put, put_hash, user};
 
 const PLENTY: ReadBudget = ReadBudget { rows: 1000, bytes: 1 << 20 };
 
@@ -163,7 +163,7 @@ fn a_budgeted_read_does_not_wait_for_the_disk() {
         Err(EngineError::BudgetExceeded)
     ));
     assert!(cold.is_spent());
-    settle_files(&engine);
+    engine.wait_for_background_work().unwrap();
     // An ordinary read puts the blocks into the cache, where the next budgeted read finds them.
     let snapshot = engine.snapshot();
     assert_eq!(

@@ -7,7 +7,7 @@ use neokv_encoding::family::Family;
 use neokv_engine::{Cursor, Direction, Durability, Engine, KeyRange, Read, ReadBudget};
 use proptest::prelude::*;
 
-use crate::support::{drain, get, keys, open, put, put_hash, settle_files, user};
+use crate::support::{drain, get, keys, open, put, put_hash, user};
 
 fn letters(engine: &Engine) {
     for key in [b"b", b"d", b"f", b"h"] {
@@ -103,7 +103,7 @@ fn the_prefix_filter_hides_no_row() {
             engine.flush().unwrap();
         }
     }
-    settle_files(&engine);
+    engine.wait_for_background_work().unwrap();
     let all = keys(&engine, Family::Subkey, KeyRange::all(), Direction::Forward);
     assert_eq!(all.len(), 3 * 4 * 3 + 1);
     let mut reversed = keys(&engine, Family::Subkey, KeyRange::all(), Direction::Reverse);

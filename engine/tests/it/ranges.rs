@@ -11,7 +11,7 @@ use neokv_engine::{
     ReadBudget, tombstones_skipped,
 };
 
-use crate::support::{open, options, settle_files, user};
+use crate::support::{open, options, user};
 
 const DIRECTIONS: [Direction; 2] = [Direction::Forward, Direction::Reverse];
 
@@ -363,7 +363,7 @@ fn readers_find_ranges_by_themselves_after_a_restart() {
     });
     // Once its blocks are cached, the scan fits into a small budget.
     engine.drain().unwrap();
-    settle_files(&engine);
+    engine.wait_for_background_work().unwrap();
     first(&engine, family, Direction::Forward);
     let read = engine.budgeted_read(ReadBudget { rows: 100, bytes: 1 << 20 });
     assert_eq!(first(&read, family, Direction::Forward), None);

@@ -112,14 +112,6 @@ pub fn flush_and_compact(engine: &Engine) {
     engine.compact(Family::ZsetScore, &KeyRange::all()).unwrap();
 }
 
-/// Waits until no compaction will replace a file whose blocks a test is about to cache. RocksDB
-/// rewrites its bottommost files when the first snapshot after them is released.
-pub fn settle_files(engine: &Engine) {
-    engine.wait_for_background_work().unwrap();
-    drop(engine.snapshot());
-    engine.wait_for_background_work().unwrap();
-}
-
 /// Files of the directory with this extension, sorted.
 pub fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = std::fs::read_dir(dir)

@@ -153,3 +153,17 @@ fn numbers_move_with_the_work() {
     drop(snapshot);
     assert_eq!(engine.stats().open_snapshots, 0);
 }
+
+#[test]
+fn after_background_work_a_read_starts_no_compaction() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    put(&engine, Family::Metadata, b"in a file", b"1");
+    engine.flush().unwrap();
+    put(&engine, Family::Default, b"later", b"1");
+    engine.wait_for_background_work().unwrap();
+    let before = engine.sst_files().unwrap();
+    assert!(get(&engine.snapshot(), Family::Metadata, b"in a file").is_some());
+    engine.wait_for_background_work().unwrap();
+    assert_eq!(engine.sst_files().unwrap(), before);
+}
