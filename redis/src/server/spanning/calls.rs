@@ -1,6 +1,7 @@
 //! The calls of a coordinator, and how they find their participants.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -67,6 +68,8 @@ pub(super) struct Participants {
     pub(super) deadline: Instant,
     /// The client whose departure also ends the steps, and when its request began.
     client: Option<(Caller, Instant)>,
+    /// Whether the request has waited for another transaction.
+    has_waited: Arc<AtomicBool>,
 }
 
 /// The way to one of them.
@@ -80,7 +83,7 @@ impl Participants {
     /// With the write timeout ahead.
     pub(super) fn new(context: Arc<Context>, origin: Origin) -> Participants {
         let deadline = Instant::now() + context.settings.config.write_timeout;
-        Participants { context, origin, deadline, client: None }
+        Participants { context, origin, deadline, client: None, has_waited: Arc::default() }
     }
 
     pub(super) fn with_client(self, client: Option<(Caller, Instant)>) -> Participants {
@@ -96,6 +99,18 @@ impl Participants {
     /// Whether steps are no longer repeated.
     pub(super) fn is_late(&self) -> bool {
         Instant::now() >= self.deadline || self.is_abandoned()
+    }
+
+    /// Notes a wait for another transaction.
+    pub(super) fn note_wait(&self) {
+        self.has_waited.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the time is over because a call that was sent then has no answer. After waits for
+    /// locks, a call that had less than half of the time says nothing about its Region.
+    pub(super) fn has_hung(&self, sent: Instant) -> bool {
+        let is_long = sent.elapsed() >= self.context.settings.config.write_timeout / 2;
+        self.is_late() && (is_long || !self.has_waited.load(Ordering::Relaxed))
     }
 
     /// The leader of a slot.
@@ -202,7 +217,8 @@ impl Leader {
         let head = Head { reply_bytes, ..Head::new(Kind::Write, descriptor, *origin) };
         // A step that is sent just before the deadline, or is large, must have time to finish.
         let bytes = step.words.iter().map(|word| word.len() as u64).sum::<u64>();
-        let grace = context.settings.config.write_timeout / 8 + Duration::from_micros(bytes / 8);
+        let grace = (context.settings.config.write_timeout / 8).max(2 * participant::LOCK_WAIT)
+            + Duration::from_micros(bytes / 8);
         let asking = async {
             let body = Body::TakeStep(step);
             match replica {
@@ -216,6 +232,9 @@ impl Leader {
         let until = Instant::now().max(*deadline) + grace;
         match timeout_at(until, asking).await.map_err(|_| Failure::Unknown)? {
             Ok(Some(Response::StepResult(result))) => {
+                if !result.holder.is_empty() {
+                    self.all.note_wait();
+                }
                 let journal = JournalHead::decode(&result.journal).map_err(|_| Failure::Unknown)?;
                 // A journal that a rewind has switched off still has the wrong time.
                 let journal = if journal.is_on { journal } else { JournalHead::default() };

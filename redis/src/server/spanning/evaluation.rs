@@ -11,7 +11,8 @@ use neokv_resp::Reply;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::calls::{CALL_TIMEOUT, Failure, Outcome, error, not_yet};
+use super::calls::{CALL_TIMEOUT, Failure, Outcome, Participants, error, not_yet};
+use super::participant::LOCK_WAIT;
 use super::rows::{Fetch, FetchedRows, Record};
 use crate::command::Handler;
 use crate::command::declare::ReadMode;
@@ -87,9 +88,10 @@ impl Request {
         self.stopped.get().map_or(Ok(()), |error| Err(Failure::Error(error.clone())))
     }
 
-    /// The outcome of an attempt, unless it asks for another that must not run.
+    /// The outcome of an attempt. A stopped script's error replaces a failure that changed nothing,
+    /// which might invite another run.
     pub(super) fn conclude(&self, outcome: Outcome<Reply>) -> Outcome<Reply> {
-        if matches!(outcome, Err(Failure::Conflict | Failure::NoRoute(_))) {
+        if !matches!(outcome, Ok(_) | Err(Failure::Unknown)) {
             self.check_may_run()?;
         }
         outcome
@@ -100,9 +102,13 @@ impl Request {
     pub(super) async fn queue(
         &self,
         keys: &BTreeSet<Bytes>,
-        deadline: Instant,
+        all: &Participants,
     ) -> Outcome<(Latches<'_>, Option<ReadTurn<'_>>)> {
-        let latched = timeout_at(deadline, self.context.evaluator.contention.latch(keys)).await;
+        let (contention, began) = (&self.context.evaluator.contention, Instant::now());
+        let latched = timeout_at(all.deadline, contention.latch(keys)).await;
+        if began.elapsed() >= LOCK_WAIT {
+            all.note_wait();
+        }
         let latches = latched.map_err(|_| not_yet(Reply::error(CONTENDED)))?;
         // A script must not hold locks while it waits for one that needs them.
         let turn = if has_script(&self.command) { Some(self.turn().await?) } else { None };

@@ -45,7 +45,7 @@ const PAGE_BYTES: usize = 256 << 10;
 const CLOCK_WAIT: Duration = Duration::from_millis(250);
 
 /// How long a transaction waits for a lock before its coordinator hears of it.
-const LOCK_WAIT: Duration = Duration::from_millis(200);
+pub(super) const LOCK_WAIT: Duration = Duration::from_millis(200);
 
 /// Why a call has no result.
 enum Failure {

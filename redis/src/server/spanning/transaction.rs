@@ -79,7 +79,7 @@ pub(super) async fn run(
     check_keys(keys.len(), keys.iter().map(Bytes::len).sum())?;
     let _turn = tokio::select! {
         biased;
-        turn = request.queue(&keys, participants.deadline) => turn?,
+        turn = request.queue(&keys, &participants) => turn?,
         // Its arguments no longer count against any budget.
         _ = closed => return Err(Failure::Error(abandoned())),
     };
@@ -249,8 +249,9 @@ impl Attempt {
         };
         let call =
             TakeStep { words: step.words(self.id), watches: self.request.watches_of(keys), wounds };
+        let (all, sent) = (&self.participants, Instant::now());
         let taken = match to.take(call, bytes).await {
-            Err(Failure::Unknown) if self.participants.is_late() => Err(Failure::Error(stalled())),
+            Err(Failure::Unknown) if all.has_hung(sent) => Err(Failure::Error(stalled())),
             // A late copy could lock the keys again after Resolve, which would then write twice.
             Err(Failure::Unknown) => Err(Failure::Conflict),
             outcome => outcome,
@@ -260,9 +261,9 @@ impl Attempt {
         }
         let holder = TransactionId::decode(&taken.result.holder).ok();
         if let Some(younger) = holder.filter(|holder| self.id < *holder) {
-            settle(&self.participants, younger, keys.to_vec()).await?;
+            settle(all, younger, keys.to_vec()).await?;
         }
-        if self.participants.is_late() { Err(Failure::Conflict) } else { Ok(None) }
+        if all.is_late() { Err(Failure::Conflict) } else { Ok(None) }
     }
 
     /// Counts keys as held, and fails if they are too many.

@@ -209,7 +209,7 @@ async fn an_older_transaction_aborts_a_younger_one() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_waits_too_long_is_refused_and_changes_nothing() {
-    let cluster = cluster(&["--write-timeout=2s"]).await;
+    let cluster = cluster(&[]).await;
     let older = Stalled::lock(&cluster, 1).await;
     let script = "EVAL \"redis.call('incr', KEYS[1]) redis.pcall('get', 'key:1')\" 1 {key:1}n";
     let lines = ["MSET key:1 1 key:3 1", "SET key:1 1", "GET key:1", "MGET key:1 key:3", script];

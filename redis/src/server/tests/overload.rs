@@ -17,7 +17,7 @@ fn large_write() -> String {
 /// Otherwise each of its writes could wait for half the timeout.
 #[tokio::test]
 async fn a_pipeline_waits_in_vain_only_once() {
-    let (node, context, _dir) = open(&[]).await;
+    let (node, context, _dir) = open(&["--write-timeout=10s"]).await;
     let ((mut connection, _theirs), flow) = (connect(&context).await, context.store.flow());
     flow.set_expiry_debt(Duration::ZERO, MAX_EXPIRY_PERCENT);
     let lines = [&large_write(), "EVAL_RO return 1 key:0", "INCR key:0"];

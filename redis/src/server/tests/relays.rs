@@ -94,9 +94,8 @@ async fn a_waiter_does_not_time_out_beside_an_unused_element() {
             park::attempt(cluster.context(1), place, &mut statement, terms, pending::<()>());
         let second = async {
             parked(&cluster, 1).await;
-            let (mut producer, mut client) = (cluster.client(1).await, cluster.client(node).await);
-            client.send("BLPOP q 4").await;
-            parked(&cluster, 2).await;
+            let mut producer = cluster.client(1).await;
+            let mut client = worker(&cluster, node, "BLPOP q 4", 2).await;
             producer.check(&[("RPUSH q job", "1")]).await;
             client.receive().await
         };
