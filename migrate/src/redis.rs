@@ -1,5 +1,6 @@
 //! A Redis client, for both sides of a migration. `neoctl` also uses it for its other commands.
 
+mod socket;
 pub mod tls;
 
 use std::ffi::{OsStr, OsString};
@@ -12,6 +13,7 @@ use neokv_inspect::online::Clients;
 use neokv_options::has_outer_whitespace;
 use neokv_resp::client::{Decoder, Value, encode_command};
 
+use self::socket::Socket;
 use crate::error::MigrateError;
 
 /// What a client needs to be let in. By default nothing.
@@ -107,6 +109,7 @@ impl Connection {
         address: &str,
         credentials: &Credentials,
     ) -> Result<Connection, MigrateError> {
+        let socket = Socket(socket);
         let socket: Box<dyn Stream> = match &credentials.tls {
             Some(tls) => {
                 Box::new(tls.encrypt(address, socket).map_err(|why| failed(address, why))?)

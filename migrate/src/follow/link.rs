@@ -247,7 +247,7 @@ fn reported(applied: u64) -> u64 {
 
 /// Moves the input to the spool, and sends acknowledgements, until either is closed.
 fn receive(connection: &mut Connection, spool: &Spool, gauges: &Gauges) -> Result<(), String> {
-    use io::ErrorKind::{Interrupted, TimedOut, WouldBlock};
+    use io::ErrorKind::{TimedOut, WouldBlock};
     let (mut piece, mut heard) = (vec![0; PIECE_BYTES], Instant::now());
     let mut acknowledged = (0, Instant::now());
     while !spool.is_closed() {
@@ -269,7 +269,7 @@ fn receive(connection: &mut Connection, spool: &Spool, gauges: &Gauges) -> Resul
                 let added = spool.add(piece.split_at(length).0);
                 added.map_err(|why| format!("failed to write to --spool-dir: {why}"))?;
             }
-            Err(error) if !matches!(error.kind(), WouldBlock | TimedOut | Interrupted) => {
+            Err(error) if !matches!(error.kind(), WouldBlock | TimedOut) => {
                 return Err(error.to_string());
             }
             Err(_) if heard.elapsed() >= MIN_REPLY_TIMEOUT => return Err("timed out".to_owned()),

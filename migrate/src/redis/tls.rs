@@ -3,7 +3,6 @@
 mod verifier;
 
 use std::io;
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,6 +13,7 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{self, ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
 use self::verifier::AnyName;
+use super::socket::Socket;
 use crate::error::MigrateError;
 
 /// The certificates of a client. The default is no TLS.
@@ -85,8 +85,8 @@ impl Connector {
     pub(super) fn encrypt(
         &self,
         address: &str,
-        socket: TcpStream,
-    ) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
+        socket: Socket,
+    ) -> io::Result<StreamOwned<ClientConnection, Socket>> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let name = self.name.as_deref().unwrap_or(host.trim_matches(['[', ']']));
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;

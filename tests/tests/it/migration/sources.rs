@@ -3,7 +3,9 @@
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::Command;
+use std::time::Duration;
 
+use neokv_tests::migration::Tool;
 use neokv_tests::process::Server;
 
 use super::{SMALL, exported, fail, neoctl, redis_with, run_all, saved, state, stderr, succeed};
@@ -45,6 +47,25 @@ fn a_server_that_is_loading_is_refused() {
     let from = format!("redis://sesame@127.0.0.1:{}", loading.port());
     let said = fail(&server, &["import", "--from", &from, "-w", "--allow-stale"], 3);
     assert!(said.contains("still loading") && said.contains("loading:0"), "{said}");
+}
+
+/// As by Ctrl-Z and `fg`, while it waits for a reply.
+#[test]
+fn an_import_that_is_suspended_goes_on() {
+    let (source, server) = (redis_with(&[], &[&["SET a 1"]]), neokv(&[]));
+    let from = format!("redis://127.0.0.1:{}", source.port());
+    source.pause().unwrap();
+    let mut import = neoctl(&server, &["--timeout=120s", "import", "--from", &from, "-w"]);
+    let mut tool = Tool::start(&mut import).unwrap();
+    for _ in 0..50 {
+        assert!(!tool.has_succeeded().unwrap());
+        tool.pause().unwrap();
+        tool.resume().unwrap();
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    source.resume().unwrap();
+    until("the end of the import", || tool.has_succeeded().unwrap());
+    check(&mut server.connect().unwrap(), &[("GET a", "\"1\"")]);
 }
 
 #[test]
