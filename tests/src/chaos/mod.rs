@@ -67,12 +67,13 @@
 //! # The previous release
 //!
 //! `mixed-releases` runs once, before the other faults, and starts the cluster on the previous
-//! release, 0.1.4. It upgrades the meta servers and then the stores, rolls one of each back and
-//! forward again, raises the format level, and checks that the old binaries are then rejected.
+//! release, 0.1.5. It upgrades the meta servers and then the stores, and rolls one of each back and
+//! forward again. If this release has a new format level, it raises that, and checks that the old
+//! binaries are then rejected.
 //!
 //! `make previous-release` builds the old binaries from git history, once per machine, and `make
-//! test-long` runs it automatically. Without them, the run uses the current binaries at format
-//! level 5, skips the rejection check and says so.
+//! test-long` runs it automatically. Without them, the run uses the current binaries at the old
+//! format level, skips the rejection check and says so.
 
 mod applications;
 mod faults;

@@ -16,6 +16,9 @@ use crate::cluster::{Exit, Node, Release};
 /// The format level of the previous release, and the one of this release.
 const LEVELS: (u64, u64) = (Release::PREVIOUS_LEVEL as u64, neokv_encoding::level::MAX as u64);
 
+/// Whether there is a level to raise.
+const HAS_NEW_LEVEL: bool = LEVELS.0 < LEVELS.1;
+
 /// Upgrades a cluster that runs the previous release.
 pub(super) fn upgrade(stage: &mut Stage<'_>) -> io::Result<()> {
     for node in stage.cluster.nodes() {
@@ -28,7 +31,8 @@ pub(super) fn upgrade(stage: &mut Stage<'_>) -> io::Result<()> {
                 stage.cluster.restart_meta(leader)?;
             }
             Node::Store(0 | 1) => {
-                if Release::previous_folder().is_some() && request_level(stage).is_ok() {
+                let is_mixed = HAS_NEW_LEVEL && Release::previous_folder().is_some();
+                if is_mixed && request_level(stage).is_ok() {
                     return Err(io::Error::other(
                         "the level was raised although an old store runs",
                     ));
@@ -41,9 +45,12 @@ pub(super) fn upgrade(stage: &mut Stage<'_>) -> io::Result<()> {
         }
     }
     stage.cluster.set_release(Release::Current);
-    stage.cluster.wait_for_finding("format level")?;
     let (meta, store) = (stage.any_meta()?, stage.any()?);
     roll_back(stage, meta, store)?;
+    if !HAS_NEW_LEVEL {
+        return Ok(());
+    }
+    stage.cluster.wait_for_finding("format level")?;
     raise(stage)?;
     match Release::previous_folder() {
         Some(_) => refuse_previous(stage, meta, store),

@@ -143,10 +143,7 @@ fn a_backup_of_format_5_restores_whole() {
 #[test]
 fn a_standalone_directory_of_format_6_opens_whole() {
     if sandbox::test("stored_data::a_standalone_directory_of_format_6_opens_whole") {
-        let (dir, expected) = unpack("format-6-d9b886b-standalone");
-        let (data, program) = (dir.path().join("data"), built_binary("neokv").unwrap());
-        let start = || start_within_retention(program, &["--port=0"], &data);
-        check_server(&data, &expected, start);
+        check_with_journal("format-6-d9b886b-standalone");
     }
 }
 
@@ -160,10 +157,33 @@ fn an_archive_of_format_6_restores_whole() {
     check_restore("format-6-d9b886b-archive", &["archive", "--to", "latest"]);
 }
 
+#[test]
+fn a_standalone_directory_of_format_7_opens_whole() {
+    if sandbox::test("stored_data::a_standalone_directory_of_format_7_opens_whole") {
+        check_with_journal("format-7-1deadd4-standalone");
+    }
+}
+
+#[test]
+fn a_backup_of_format_7_restores_whole() {
+    check_backup("format-7-1deadd4-backup");
+}
+
+#[test]
+fn an_archive_of_format_7_restores_whole() {
+    check_restore("format-7-1deadd4-archive", &["archive", "--to", "latest"]);
+}
+
+fn check_with_journal(sample: &str) {
+    let (dir, expected) = unpack(sample);
+    let (data, program) = (dir.path().join("data"), built_binary("neokv").unwrap());
+    check_server(&data, &expected, || start_within_retention(program, &["--port=0"], &data));
+}
+
 /// Starts a server at a date when the journals of the samples are not yet trimmed.
 fn start_within_retention(program: PathBuf, words: &[&str], data: &Path) -> Server {
-    /// The start of 2027, in milliseconds since 1970.
-    const DATE_MS: i64 = 1_798_761_600_000;
+    /// 2027-01-04, in milliseconds since 1970: after the newest sample was written.
+    const DATE_MS: i64 = 1_799_020_800_000;
     static MACHINE: LazyLock<Machine> = LazyLock::new(|| {
         let now_ms = i64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
         Machine::new("samples").inspect(|it| it.set_clock(DATE_MS - now_ms).unwrap()).unwrap()
@@ -231,6 +251,13 @@ fn a_cluster_of_format_6_opens_whole() {
     }
 }
 
+#[test]
+fn a_cluster_of_format_7_opens_whole() {
+    if sandbox::test("stored_data::a_cluster_of_format_7_opens_whole") {
+        check_cluster("format-7-1deadd4-cluster");
+    }
+}
+
 /// The directories name the ports that the cluster had, so it needs a network of its own.
 fn check_cluster(sample: &str) {
     let (dir, expected) = unpack(sample);
@@ -280,6 +307,7 @@ fn every_directory_of_a_released_cluster_is_consistent() {
         "format-4-668cd97-cluster",
         "format-5-0903af1-cluster",
         "format-6-d9b886b-cluster",
+        "format-7-1deadd4-cluster",
     ] {
         let (dir, _) = unpack(sample);
         for server in ["meta-1", "store-1", "store-2", "store-3"] {
