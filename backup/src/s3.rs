@@ -3,6 +3,9 @@
 //! By default object_store gives up after ten quick retries, and allows 30 s for a request of any
 //! size. A backup must outlast throttling and slow links, but a wrong address should still fail at
 //! once.
+//!
+//! Every request of a backup is safe to repeat: it reads, replaces a whole object, or deletes.
+//! object_store retries only some failures, so [`Transport`] reports the others as one of those.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,6 +18,8 @@ use object_store::client::{
     HttpResponse, HttpService, ReqwestConnector,
 };
 use object_store::{BackoffConfig, Certificate, ClientConfigKey, ClientOptions, RetryConfig};
+use reqwest::Method;
+use reqwest::header::ETAG;
 
 use crate::error::BackupError;
 
@@ -33,6 +38,12 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The slowest upload that does not time out, in bytes per second. Four may share the link.
 const MIN_UPLOAD_RATE: u64 = 25_000;
+
+/// Codes of errors that pass by themselves, although their status may be 400 or 409.
+const TRANSIENT_CODES: &str = "RequestTimeout RequestTimeoutException IncompleteBody BadDigest \
+    PriorRequestNotComplete OperationAborted ConditionalRequestConflict InternalError \
+    ServiceUnavailable SlowDown Throttling ThrottlingException RequestThrottled \
+    RequestLimitExceeded IDPCommunicationError";
 
 /// Sets up the transport. `is_plain`: the endpoint is an `http://` URL.
 pub(crate) fn configure(
@@ -134,31 +145,67 @@ impl Transport {
     async fn upload(&self, request: HttpRequest, bytes: u64) -> Result<HttpResponse, HttpError> {
         let limit = self.timeout.saturating_add(Duration::from_secs(bytes / MIN_UPLOAD_RATE));
         let exchange = async {
-            let (head, body) = self.uploads.execute(request).await?.into_parts();
-            Ok(HttpResponse::from_parts(head, body.bytes().await?.into()))
+            // The reply to a request to delete has status 200, and an error for each key.
+            let lists_errors = request.method() == Method::POST;
+            let response = self.uploads.execute(request).await?;
+            self.receive(response, lists_errors).await
         };
         tokio::time::timeout(limit, exchange).await.unwrap_or_else(|_| {
             let why = format!("failed to send {bytes} bytes within {limit:?}");
             Err(HttpError::new_boxed(HttpErrorKind::Timeout, why.into()))
         })
     }
+
+    async fn download(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let is_object = request.uri().query().is_none();
+        let response = self.downloads.execute(request).await?;
+        // object_store resumes such a body where it broke off, and no other.
+        if is_object && response.status().is_success() && response.headers().contains_key(ETAG) {
+            self.has_responded.store(true, Ordering::Relaxed);
+            return Ok(response);
+        }
+        self.receive(response, false).await
+    }
+
+    /// Reads the whole body, so that a failure in it is one of this attempt.
+    async fn receive(
+        &self,
+        response: HttpResponse,
+        lists_errors: bool,
+    ) -> Result<HttpResponse, HttpError> {
+        self.has_responded.store(true, Ordering::Relaxed);
+        let (head, body) = response.into_parts();
+        let body = body.bytes().await?;
+        if (lists_errors || !head.status.is_success())
+            && let Some(code) = transient_code(&body)
+        {
+            let why = format!("the server replied {code} with status {}", head.status);
+            return Err(HttpError::new_boxed(HttpErrorKind::Request, why.into()));
+        }
+        Ok(HttpResponse::from_parts(head, body.into()))
+    }
+}
+
+fn transient_code(body: &[u8]) -> Option<&str> {
+    let elements = str::from_utf8(body).ok()?.split("<Code>").skip(1);
+    let mut codes = elements.filter_map(|rest| Some(rest.split_once("</Code>")?.0));
+    codes.find(|code| TRANSIENT_CODES.split(' ').any(|listed| listed == *code))
 }
 
 #[async_trait]
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let response = match request.body().content_length() {
-            0 => self.downloads.execute(request).await,
+            0 => self.download(request).await,
             bytes => self.upload(request, bytes as u64).await,
         };
-        let has_responded = self.has_responded.fetch_or(response.is_ok(), Ordering::Relaxed);
         response.map_err(|error| {
             let failures = self.failures.fetch_add(1, Ordering::Relaxed).saturating_add(1);
-            if has_responded || failures < FIRST_CONTACT_ATTEMPTS {
-                return error;
+            // object_store retries the first kind whatever the method, and never the second.
+            match self.has_responded.load(Ordering::Relaxed) || failures < FIRST_CONTACT_ATTEMPTS {
+                true => HttpError::new(HttpErrorKind::Request, error),
+                false => HttpError::new(HttpErrorKind::Unknown, error),
             }
-            // object_store does not retry this kind.
-            HttpError::new(HttpErrorKind::Unknown, error)
         })
     }
 }

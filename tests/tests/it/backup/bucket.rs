@@ -22,10 +22,14 @@ const PIECE: usize = 4000;
 /// A request to delete is a POST, and then a DELETE for each of its keys.
 type Refusal = dyn Fn(&str, &str) -> Option<(u16, &'static str)> + Send + Sync;
 
+/// Given the method and the key, says whether the connection closes in the middle of the reply.
+type Cut = dyn Fn(&str, &str) -> bool + Send + Sync;
+
 /// How a bucket behaves.
 #[derive(Default)]
 pub struct Options {
     pub refusal: Option<Box<Refusal>>,
+    pub cut: Option<Box<Cut>>,
     /// The pause before each [`PIECE`].
     pub pause: Duration,
     pub tls: Option<Arc<ServerConfig>>,
@@ -83,6 +87,11 @@ impl Bucket {
     }
 }
 
+/// The key that a request names; empty for a listing and for a request to delete.
+fn key_of(target: &str) -> &str {
+    target.split('?').next().unwrap().trim_start_matches("/bucket").trim_start_matches('/')
+}
+
 impl State {
     fn serve(&self, socket: impl Read + Write) -> io::Result<()> {
         let mut socket = BufReader::new(socket);
@@ -97,12 +106,22 @@ impl State {
                 socket.read_exact(piece)?;
             }
             let words: Vec<&str> = first.split(' ').collect();
-            let (status, body) = self.reply(words[0], words[1], body);
+            let (mut status, mut body) = self.reply(words[0], words[1], body);
+            let mut range = String::new();
+            if let Some(asked) = head.iter().find_map(|line| line.strip_prefix("range: bytes=")) {
+                range = format!("Content-Range: bytes {asked}/{}\r\n", body.len());
+                let start = asked.split_once('-').unwrap().0.parse().unwrap();
+                (status, body) = (206, body.split_off(start));
+            }
             let head = format!(
-                "HTTP/1.1 {status} -\r\nContent-Length: {}\r\nETag: \"1\"\r\n\
+                "HTTP/1.1 {status} -\r\nContent-Length: {}\r\nETag: \"1\"\r\n{range}\
                  Last-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\r\n",
                 body.len()
             );
+            if self.options.cut.as_ref().is_some_and(|cut| cut(words[0], key_of(words[1]))) {
+                let half = &body[..body.len() / 2];
+                return socket.get_mut().write_all(&[head.as_bytes(), half].concat());
+            }
             for piece in [head.as_bytes(), &body].concat().chunks(PIECE) {
                 std::thread::sleep(self.options.pause);
                 socket.get_mut().write_all(piece)?;
@@ -113,8 +132,7 @@ impl State {
 
     fn reply(&self, method: &str, target: &str, body: Vec<u8>) -> (u16, Vec<u8>) {
         let error = |status, code| (status, format!("<Error><Code>{code}</Code></Error>").into());
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let key = path.trim_start_matches("/bucket").trim_start_matches('/');
+        let (key, query) = (key_of(target), target.split_once('?').unwrap_or_default().1);
         let refusal = |method: &str, key: &str| self.options.refusal.as_ref()?(method, key);
         if let Some((status, code)) = refusal(method, key) {
             return error(status, code);

@@ -1,9 +1,10 @@
-//! Backups in S3 storage that throttles, is slow, or has a CA of its own.
+//! Backups in S3 storage that throttles, fails now and then, is slow, or has a CA of its own.
 
+use std::collections::BTreeMap;
 use std::net::TcpListener;
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use neokv_tests::cluster::name_server::NameServer;
@@ -29,12 +30,89 @@ fn a_backup_outlasts_throttling() {
         let is_manifest = method == "PUT" && key.starts_with("manifests/");
         (is_manifest && refused.fetch_add(1, Ordering::SeqCst) < 12).then_some((503, "SlowDown"))
     };
-    let bucket = Bucket::start(Options { refusal: Some(Box::new(refusal)), ..Options::default() });
-    exits(&mut create(&bucket, &server), 0, "Created backup 1-");
-    exits(&mut create(&bucket, &server), 0, "Created backup 2-");
+    let options = Options { refusal: Some(Box::new(refusal)), ..Options::default() };
+    create_prune_and_verify(&server, options);
+}
+
+/// Says yes to every other request with this method: those for a key, or else those without one.
+fn every_other(wanted: &'static str, has_key: bool) -> impl Fn(&str, &str) -> bool {
+    let seen = Mutex::new(BTreeMap::<String, bool>::new());
+    move |method, key| {
+        let mut seen = seen.lock().unwrap();
+        method == wanted
+            && key.is_empty() != has_key
+            && *seen.entry(key.into()).and_modify(|fails| *fails = !*fails).or_insert(true)
+    }
+}
+
+/// Makes every kind of request that backups have.
+fn create_prune_and_verify(server: &Server, options: Options) {
+    let bucket = Bucket::start(options);
+    exits(&mut create(&bucket, server), 0, "Created backup 1-");
+    exits(&mut create(&bucket, server), 0, "Created backup 2-");
     let prune = format!("backup prune {LOCATION} --keep 1 -w --yes");
     exits(&mut bucket.neoctl(&prune), 0, "Deleted backup 1-");
     exits(&mut bucket.neoctl(&format!("backup verify {LOCATION}")), 0, "is intact");
+    assert_eq!((bucket.count("manifests/"), bucket.count("locks/")), (1, 0));
+}
+
+fn outlasts_error(method: &'static str, has_key: bool, error: (u16, &'static str)) {
+    let (server, fails) = (neokv(&[]), every_other(method, has_key));
+    fill(&mut server.connect().unwrap(), 0);
+    let refusal = move |method: &str, key: &str| fails(method, key).then_some(error);
+    let options = Options { refusal: Some(Box::new(refusal)), ..Options::default() };
+    create_prune_and_verify(&server, options);
+}
+
+fn outlasts_cut(method: &'static str, has_key: bool) {
+    let (server, cut) = (neokv(&[]), every_other(method, has_key));
+    fill(&mut server.connect().unwrap(), 0);
+    create_prune_and_verify(&server, Options { cut: Some(Box::new(cut)), ..Options::default() });
+}
+
+#[test]
+fn an_upload_is_repeated_after_request_timeout() {
+    outlasts_error("PUT", true, (400, "RequestTimeout"));
+}
+
+#[test]
+fn a_read_is_repeated_after_a_transient_error() {
+    outlasts_error("GET", true, (400, "RequestTimeout"));
+    outlasts_error("GET", false, (400, "Throttling"));
+}
+
+#[test]
+fn a_delete_is_repeated_after_a_transient_error() {
+    outlasts_error("POST", false, (409, "OperationAborted"));
+    outlasts_error("DELETE", true, (200, "ServiceUnavailable"));
+}
+
+#[test]
+fn a_listing_that_breaks_off_is_repeated() {
+    outlasts_cut("GET", false);
+}
+
+#[test]
+fn a_delete_whose_reply_breaks_off_is_repeated() {
+    outlasts_cut("POST", false);
+}
+
+#[test]
+fn a_download_that_breaks_off_is_resumed() {
+    outlasts_cut("GET", true);
+}
+
+#[test]
+fn a_permanent_error_is_not_repeated() {
+    let requests = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&requests);
+    let refusal = move |_: &str, _: &str| {
+        counted.fetch_add(1, Ordering::SeqCst);
+        Some((400, "InvalidArgument"))
+    };
+    let bucket = Bucket::start(Options { refusal: Some(Box::new(refusal)), ..Options::default() });
+    exits(&mut bucket.neoctl(&format!("backup list {LOCATION}")), 3, "InvalidArgument");
+    assert_eq!(requests.load(Ordering::SeqCst), 1);
 }
 
 #[test]
