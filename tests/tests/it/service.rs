@@ -492,3 +492,28 @@ fn client_info_is_a_whole_line() {
         assert!(text(&info).ends_with('\n') && text(&info).lines().count() == 1, "{info:?}");
     }
 }
+
+#[test]
+fn readiness_is_sent_to_a_path_and_to_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt as _;
+    use std::os::unix::net::{SocketAddr, UnixDatagram};
+
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("notify").display().to_string();
+    for (name, address) in [
+        (path.clone(), SocketAddr::from_pathname(&path)),
+        (format!("@{path}"), SocketAddr::from_abstract_name(&path)),
+    ] {
+        let socket = UnixDatagram::bind_addr(&address.unwrap()).unwrap();
+        // The server notifies before it prints that it is ready.
+        let _server = Server::neokv_under(&[("NOTIFY_SOCKET", name.as_ref())], &[]).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        let mut buffer = [0; 256];
+        let messages = std::iter::from_fn(|| {
+            let length = socket.recv(&mut buffer).ok()?;
+            Some(String::from_utf8_lossy(&buffer[..length]).into_owned())
+        });
+        let last = messages.last();
+        assert_eq!(last.as_deref(), Some("READY=1\nSTATUS=accepting connections\n"), "{name}");
+    }
+}
