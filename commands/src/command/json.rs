@@ -11,6 +11,7 @@
 //!
 //! * [`input`] checks a client's JSON, and [`text`] finds values in stored text.
 //! * [`path`] parses a path, and [`search`] finds its matches, with [`compare`] and [`regex`].
+//! * [`locate`] follows static paths, any number in one pass, and [`multi_set`] writes them so.
 //! * [`query`] limits the work of a command, and [`imported`] what an import may repeat.
 //! * [`edit`] turns a write into a [`splice`], which is all that apply runs.
 
@@ -20,6 +21,8 @@ mod edit;
 mod get;
 mod imported;
 mod input;
+mod locate;
+mod multi_set;
 mod path;
 mod query;
 mod read;

@@ -1,16 +1,17 @@
-//! JSON with stock clients, and beside Kvrocks.
+//! JSON with stock clients, beside Kvrocks, and with many or deep paths in large documents.
 
 use std::process::Command;
 
 use fastrand::Rng;
 use neokv_resp::client::Value;
+use neokv_tests::client::Connection;
 use neokv_tests::process::Server;
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use crate::clients::{assert_success, installed, source};
 use crate::length::short_or_long;
 use crate::scenario::Scenario;
-use crate::support::neokv;
+use crate::support::{neokv, send, text};
 
 fn run_clients(address: &str, mode: &str) {
     // Node resolves modules from the folder of the script.
@@ -142,4 +143,76 @@ fn random_commands_agree_with_kvrocks() {
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+/// Sends words that are separated by spaces, and returns a reply that is no error.
+fn call(client: &mut Connection, line: &str) -> Value {
+    let reply = client.call(&Vec::from_iter(line.split(' '))).unwrap();
+    assert!(!reply.is_error(), "{line:.60}: {reply:?}");
+    reply
+}
+
+fn parsed(reply: &Value) -> Json {
+    serde_json::from_str(text(reply)).unwrap()
+}
+
+/// A document of 1 MB, in which `$.users.uN.id` is N.
+fn users() -> Json {
+    let user = |id: u32| (format!("u{id}"), json!({"bio": "x".repeat(1000), "id": id}));
+    json!({"users": Json::from_iter((0..1000).map(user))})
+}
+
+#[test]
+fn any_number_of_static_paths_is_read() {
+    let server = neokv(&[]);
+    let client = &mut server.connect().unwrap();
+    call(client, &format!("JSON.SET k $ {}", users()));
+    for (count, more) in [(250, ""), (1000, ""), (1000, " $..none")] {
+        let paths = Vec::from_iter((0..count).map(|id| format!("$.users.u{id}.id")));
+        let mut expected =
+            Json::from_iter(paths.iter().zip(0..).map(|(path, id)| (path, json!([id]))));
+        if !more.is_empty() {
+            expected[more.trim()] = json!([]);
+        }
+        assert_eq!(
+            parsed(&call(client, &format!("JSON.GET k {}{more}", paths.join(" ")))),
+            expected
+        );
+    }
+}
+
+#[test]
+fn a_static_path_is_read_from_any_number_of_keys() {
+    let server = neokv(&[]);
+    let client = &mut server.connect().unwrap();
+    call(client, &format!("JSON.SET k $ {}", users()));
+    let reply = call(client, &format!("JSON.MGET{} $.users.u999.id", " k".repeat(2000)));
+    assert_eq!(reply, Value::Array(vec![Value::Bulk("[999]".into()); 2000]));
+}
+
+#[test]
+fn many_static_paths_are_written() {
+    let (server, mut expected) = (neokv(&[]), users());
+    let client = &mut server.connect().unwrap();
+    call(client, &format!("JSON.SET k $ {expected}"));
+    let mut line = "JSON.MSET".to_owned();
+    for (id, name) in (0..1000).flat_map(|id| [(id, "id"), (id, "new")]) {
+        line += &format!(" k $.users.u{id}.{name} -{id}.5");
+        expected["users"][format!("u{id}")][name] = json!(-f64::from(id) - 0.5);
+    }
+    call(client, &line);
+    assert_eq!(parsed(&send(client, "JSON.GET k")), expected);
+}
+
+#[test]
+fn a_static_path_may_be_as_deep_as_its_document() {
+    let server = neokv(&[]);
+    let client = &mut server.connect().unwrap();
+    let inner = format!(r#"{{"long":"{}","n":1}}"#, "x".repeat(2 << 20));
+    call(client, &format!("JSON.SET k $ {}{inner}{}", "[".repeat(120), "]".repeat(120)));
+    let path = format!("${}", "[0][-1]".repeat(60));
+    assert_eq!(text(&call(client, &format!("JSON.NUMINCRBY k {path}.n 1"))), "[2]");
+    call(client, &format!("JSON.SET k {path}.new 3"));
+    assert_eq!(text(&call(client, &format!("JSON.GET k {path}.new"))), "[3]");
+    assert_eq!(call(client, &format!("JSON.DEL k {path}.n")), Value::Integer(1));
 }

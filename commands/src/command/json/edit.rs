@@ -6,7 +6,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use neokv_resp::Reply;
 
-use super::input::check_size;
+use super::input::{Input, check_size};
 use super::path::Path;
 use super::query::{Query, Work};
 use super::read::{no_key, no_match};
@@ -116,6 +116,15 @@ impl<'a> Editor<'a> {
             self.insert(inside.end, b",")?;
         }
         self.insert(inside.end, children)
+    }
+
+    pub(super) fn add_member(
+        &mut self,
+        object: Node<'_>,
+        name: &[u8],
+        value: &Input,
+    ) -> Result<(), CommandError> {
+        self.append(object, &[name, &b":"[..], value.at_depth(object.depth + 1)?].concat())
     }
 
     /// Removes neighbouring children with the comma after them, or else the one before.

@@ -50,6 +50,13 @@ impl Query<'_> {
         })
     }
 
+    /// Refuses an import if the name of a new member has escapes.
+    pub(super) fn check_new_name(&self, name: &[u8]) -> Result<()> {
+        self.refuse_import("the new name has escapes", || {
+            Ok(name.iter().any(|byte| matches!(byte, b'\\' | b'\'')))
+        })
+    }
+
     fn has_prefix(&self, parent: Node<'_>, mut matches: &[Node<'_>]) -> Result<bool> {
         if matches.len() < 2 {
             return Ok(false);

@@ -14,7 +14,7 @@ use super::text::Node;
 use crate::error::CommandError;
 
 /// The most arrays and objects inside each other.
-const MAX_DEPTH: usize = 128;
+pub(super) const MAX_DEPTH: usize = 128;
 const TOO_DEEP: &str = "a JSON document may nest at most 128 arrays and objects";
 
 /// The longest stored text.

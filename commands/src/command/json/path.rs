@@ -18,6 +18,8 @@ use crate::error::{CommandError, shown};
 
 const MAX_BYTES: usize = 64 << 10;
 
+const SEGMENT_BYTES: u64 = 128;
+
 /// The most filters, parentheses and negations inside each other.
 const MAX_NESTING: usize = 16;
 
@@ -96,6 +98,11 @@ impl Path {
     /// Whether it has only names and indexes, and so at most one match.
     pub(super) fn is_static(&self) -> bool {
         self.segments.iter().all(|segment| segment.single().is_some())
+    }
+
+    /// About how much memory a static path and its lookup take, besides the names.
+    pub(super) fn held_bytes(&self) -> u64 {
+        (self.segments.len() as u64 + 1) * SEGMENT_BYTES
     }
 
     pub(super) fn parse(word: &[u8]) -> Result<Path, CommandError> {

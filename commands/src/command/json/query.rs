@@ -2,6 +2,7 @@
 //!
 //! `$..*..*..*` multiplies its matches, and a filter may search the document for each of them. So
 //! a command counts its work, in bytes scanned, and fails beyond a multiple of its documents.
+//! JSON.GET and JSON.MGET of static paths need no limit: they scan each document a few times.
 
 use std::cell::{Cell, RefCell};
 
@@ -37,6 +38,8 @@ pub(super) struct Work {
     regexes: RefCell<Regexes>,
     /// Whether the command repeats a write of another server.
     is_import: bool,
+    /// Whether the sizes of the documents and of the reply bound the work already.
+    pub(super) is_linear: Cell<bool>,
 }
 
 impl Work {
@@ -78,7 +81,7 @@ impl<'q> Query<'q> {
         }
         self.view.expect_rows(u32::MAX.into())?;
         let allowed = document_bytes.get().saturating_mul(WORK_PER_BYTE).saturating_add(BASE_WORK);
-        if done.get() > allowed.min(MAX_WORK) {
+        if done.get() > allowed.min(MAX_WORK) && !self.work.is_linear.get() {
             let text = "ERR the JSON path takes too much work; use fewer wildcards and filters";
             return Err(CommandError::custom(text));
         }

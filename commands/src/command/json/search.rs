@@ -17,6 +17,13 @@ type Values<'a> = Rc<[Value<'a>]>;
 impl Query<'_> {
     /// The matches of a path in a document. One value may match several times.
     pub(super) fn select<'d>(&self, text: &'d [u8], path: &[Segment]) -> Result<Vec<Node<'d>>> {
+        if path.iter().all(|segment| segment.single().is_some()) {
+            let found = self.locate(text, [path])?.pop().flatten();
+            // An import must know why an index has no match.
+            if found.is_some() || !self.is_import() {
+                return Ok(Vec::from_iter(found));
+            }
+        }
         let root = Node::root(text);
         let (held, cached, nesting, constants) = Default::default();
         Search { query: self, root, held, cached, nesting, constants }.follow(root, path)

@@ -85,14 +85,22 @@ impl<'a> Node<'a> {
 
     /// The elements of an array, or the members of an object.
     pub(super) fn children(&self) -> impl Iterator<Item = Node<'a>> + use<'a> {
+        self.children_by(&UNKNOWN)
+    }
+
+    /// The same, without scanning those whose lengths are known.
+    pub(super) fn children_by<'l>(
+        &self,
+        lengths: &'l Lengths,
+    ) -> impl Iterator<Item = Node<'a>> + use<'a, 'l> {
         let mut rest = if self.is_container() { self.inside() } else { b"" };
         let has_names = self.kind() == Kind::Object;
         let end = self.inside_span().end;
         let depth = self.depth + 1;
         std::iter::from_fn(move || {
-            let name = if has_names { take_value(&mut rest)? } else { b"" };
+            let name = if has_names { take_value(&mut rest, None)? } else { b"" };
             let start = end - rest.len();
-            Some(Node { text: take_value(&mut rest)?, name, start, depth })
+            Some(Node { text: take_value(&mut rest, lengths.at(start))?, name, start, depth })
         })
     }
 
@@ -112,11 +120,45 @@ impl<'a> Node<'a> {
     }
 }
 
+/// Arrays and objects from this length on are worth a place in [`Lengths`].
+pub(super) const LONG_BYTES: usize = 1 << 10;
+
+/// The offsets and lengths of long arrays and objects, ordered by offset.
+#[derive(Default)]
+pub(super) struct Lengths(Vec<(usize, usize)>);
+
+static UNKNOWN: Lengths = Lengths(Vec::new());
+
+impl Lengths {
+    /// Those inside a value, from one scan of it.
+    pub(super) fn of(node: Node<'_>) -> Lengths {
+        let (mut lengths, mut open, mut at) = (Vec::new(), Vec::new(), 0);
+        while let Some(byte) = node.text.get(at).filter(|_| node.text.len() > LONG_BYTES) {
+            match byte {
+                b'"' => at = string_end(node.text, at).unwrap_or(node.text.len()) - 1,
+                b'[' | b'{' => open.push(at),
+                b']' | b'}' => {
+                    let long = open.pop().filter(|start| at - start >= LONG_BYTES);
+                    lengths.extend(long.map(|start| (node.start + start, at + 1 - start)));
+                }
+                _ => {}
+            }
+            at += 1;
+        }
+        lengths.sort_unstable();
+        Lengths(lengths)
+    }
+
+    fn at(&self, start: usize) -> Option<usize> {
+        Some(self.0.get(self.0.binary_search_by_key(&start, |it| it.0).ok()?)?.1)
+    }
+}
+
 /// Takes a value or a name off the front, and skips the comma or colon after it.
-fn take_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+fn take_value<'a>(rest: &mut &'a [u8], known_length: Option<usize>) -> Option<&'a [u8]> {
     let length = match rest.first()? {
         b'"' => string_end(rest, 0)?,
-        b'[' | b'{' => container_end(rest)?,
+        b'[' | b'{' => known_length.or_else(|| container_end(rest))?,
         _ => rest.iter().position(|byte| *byte == b',').unwrap_or(rest.len()),
     };
     let value = rest.get(..length)?;

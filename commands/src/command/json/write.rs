@@ -8,6 +8,7 @@ use neokv_resp::Reply;
 
 use super::edit::{Editor, edit, outermost};
 use super::input::{Input, close};
+use super::multi_set::put_many;
 use super::path::{Path, Selector};
 use super::query::{Query, Work};
 use super::splice::Splice;
@@ -53,7 +54,8 @@ fn put_all(tx: &mut Tx<'_>, triples: &[[Bytes; 3]], mode: Mode) -> CommandResult
     let work = Work::of_write(tx);
     Query { view: tx.view(), work: &work }.check_independent(triples)?;
     let mut is_complete = true;
-    for [key, path, value] in triples {
+    let written = put_many(tx, &work, triples)?;
+    for [key, path, value] in triples.iter().filter(|[key, ..]| !written.contains(key)) {
         Query { view: tx.view(), work: &work }.allow_for(path.len() + value.len())?;
         let path = Path::parse(path)?;
         let value = Input::parse(value)?;
@@ -111,13 +113,10 @@ fn create(editor: &mut Editor<'_>, path: &Path, value: &Input) -> Result<bool, C
     let Some(Selector::Name(name)) = last.single() else {
         return Err(CommandError::custom("ERR array index out of range"));
     };
-    editor.query.refuse_import("the new name has escapes", || {
-        Ok(name.iter().any(|byte| matches!(byte, b'\\' | b'\'')))
-    })?;
+    editor.query.check_new_name(name)?;
     let parent = editor.query.select(editor.text, parent)?.pop();
     let Some(object) = parent.filter(|it| it.kind() == Kind::Object) else { return Ok(false) };
-    editor.append(object, &[name, &b":"[..], value.at_depth(object.depth + 1)?].concat())?;
-    Ok(true)
+    editor.add_member(object, name, value).map(|()| true)
 }
 
 /// Appends the result of a merge patch (RFC 7396). Old members keep their places.

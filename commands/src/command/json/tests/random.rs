@@ -94,3 +94,75 @@ fn every_command_leaves_valid_text_and_an_error_changes_nothing() {
     }
     assert!(changes > 500, "only {changes} commands had an effect");
 }
+
+/// A document in which some values are long enough for their lengths to be looked up.
+fn padded(rng: &mut Rng) -> String {
+    value(rng, 6).replace("é", &"]".repeat(1100))
+}
+
+/// A static path that mostly leads to a value of this document.
+fn static_path(rng: &mut Rng, document: &str) -> String {
+    let (mut path, mut node) = ("$".to_owned(), Node::root(document.as_bytes()));
+    loop {
+        let children = Vec::from_iter(node.children());
+        let Some(at) = rng.choice(0..children.len()).filter(|_| rng.u8(..16) > 0) else {
+            return path + pick(rng, "|||.d|.e|.f|.g|[-9]", '|');
+        };
+        node = children[at];
+        path += &match str::from_utf8(node.name).unwrap() {
+            "" if rng.bool() => format!("[{at}]"),
+            "" => format!("[-{}]", children.len() - at),
+            name => format!("[{name}]"),
+        };
+    }
+}
+
+#[test]
+fn static_paths_find_together_what_the_search_finds() {
+    let mut bench = Bench::new();
+    let mut get = |line: String| match bench.call(words(&line)) {
+        Reply::Bulk(text) => serde_json::from_slice(&text).unwrap(),
+        _ => Value::Null,
+    };
+    for seed in 0..500 {
+        let rng = &mut Rng::with_seed(seed);
+        get(format!("JSON.SET k $ {{\"a\":{}}}", padded(rng)));
+        let document = get("JSON.GET k".into()).to_string();
+        let paths = Vec::from_iter((0..8).map(|_| static_path(rng, &document)));
+        let together = get(format!("JSON.GET k $..b {}", paths.join(" ")));
+        for path in paths.iter().filter(|path| path.ends_with(']')) {
+            // A second selector, which matches nothing, makes it a search.
+            let search = format!("JSON.GET k {},'none']", path.strip_suffix(']').unwrap());
+            assert_eq!(together[path], get(search), "{path} in {document}");
+        }
+    }
+}
+
+#[test]
+fn many_paths_are_set_as_if_in_turn() {
+    let mut bench = Bench::new();
+    for seed in 0..1000 {
+        let rng = &mut Rng::with_seed(seed);
+        let parts = Vec::from_iter((0..40).map(|_| value(rng, 2)));
+        let document = format!("[{}]", parts.join(","));
+        let document = String::from_utf8(Input::parse(document.as_bytes()).unwrap().text).unwrap();
+        let wrapped = format!("{{\"a\":{document},\"b\":{{}}}}");
+        let mut pairs = Vec::new();
+        while pairs.len() < 9 {
+            let path = match rng.u8(..5) {
+                0 => format!("$.b.{}", rng.alphabetic()),
+                _ => static_path(rng, &document).replacen('$', "$.a", 1),
+            };
+            pairs.extend((!path.ends_with("[-9]")).then(|| format!("{path} {}", value(rng, 1))));
+        }
+        run(&mut bench, &format!("JSON.MSET one $ {wrapped} all $ {wrapped}"));
+        let replies = pairs.iter().map(|pair| run(&mut bench, &format!("JSON.SET one {pair}")));
+        let failure = replies.filter(|reply| reply != "OK").max_by_key(String::len);
+        let reply = run(&mut bench, &format!("JSON.MSET all {}", pairs.join(" all ")));
+        assert_eq!(reply, failure.unwrap_or("OK".into()), "{pairs:?} in {wrapped}");
+        if !reply.starts_with("ERR") {
+            let [one, all] = ["one", "all"].map(|key| run(&mut bench, &format!("JSON.GET {key}")));
+            assert_eq!(all, one, "{pairs:?} in {wrapped}");
+        }
+    }
+}
