@@ -87,6 +87,8 @@ pub struct Activity {
     pub databases: BTreeMap<u8, (u64, u64)>,
     /// By the index of each database: its hashes that have expiring fields.
     pub expiring_hashes: BTreeMap<u8, u64>,
+    /// By the index of each database that was counted and has keys.
+    pub(crate) expiring: BTreeMap<u8, Expiring>,
     /// Hash fields that expiry has removed from the replicas of this store.
     pub expired_fields: u64,
 }
@@ -109,8 +111,19 @@ pub struct DiskFacts {
 pub struct ExpiryFacts {
     /// How many.
     pub count: u64,
-    /// False if `count` is RocksDB's estimate, because counting would have taken too long.
+    /// False if `count` is an estimate, because counting would have taken too long.
     pub exact: bool,
+}
+
+/// What expires in one database.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Expiring {
+    pub(crate) keys: u64,
+    /// Hashes with expiring fields.
+    pub(crate) hashes: u64,
+    pub(crate) avg_ttl_ms: u64,
+    /// False if these are estimates.
+    pub(crate) is_exact: bool,
 }
 
 /// Clients and commands.

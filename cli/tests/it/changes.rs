@@ -134,7 +134,7 @@ fn info_does_not_take_records_for_expiring_keys() {
     real.json("flush --write");
     let info = real.redis("INFO keyspace");
     let expires = info.split(',').find_map(|it| it.strip_prefix("expires=")?.parse().ok());
-    assert!(matches!(expires, Some(1000..1200)), "{info}");
+    assert_eq!(expires, Some(1100), "{info}");
 }
 
 #[test]

@@ -54,12 +54,14 @@
 //! | [`feed`] | the change feed, and the upkeep of its journal |
 //! | [`remote`] | running a command on the store that leads the Region |
 //! | [`context`], [`host`], [`report`] | what all connections share, and what commands see of it |
+//! | [`expiring`] | how many keys expire, for the report |
 
 pub(crate) mod admission;
 pub mod connection;
 pub mod context;
 mod exchange;
 pub(crate) mod execution;
+mod expiring;
 pub(crate) mod feed;
 mod host;
 pub mod pipeline;

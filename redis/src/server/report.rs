@@ -3,26 +3,27 @@
 use std::collections::BTreeMap;
 
 use neokv_encoding::family::Family;
-use neokv_encoding::field_expiry::Cause;
+use neokv_encoding::key;
 use neokv_encoding::raft::LogId;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::slot_stats::SlotStats;
-use neokv_encoding::{journal, key};
-use neokv_engine::{Direction, Engine, EngineError, EngineStats, KeyRange, Read};
+use neokv_engine::{Direction, Engine, EngineError, KeyRange, Read};
 use neokv_raftstore::Status;
 
 use super::Context;
+use super::expiring::{self, Counted};
 use super::routing::scope::{self, SlotSet};
 use crate::clock;
-use crate::facts::{Activity, ExpiryFacts, Facts, RaftFacts, ServerFacts};
+use crate::facts::{Activity, Expiring, ExpiryFacts, Facts, RaftFacts, ServerFacts};
 use crate::process::usage::{Cpu, Memory};
 use crate::pubsub::ChannelKind;
 use crate::schema::OPEN_NAMESPACE;
 use crate::stats::errors::without_script_codes;
 
-/// Up to so many keys with an expiry are counted one by one. Beyond that, RocksDB's estimate is
-/// used.
-const COUNTED_EXPIRES: u64 = 1_000;
+/// Rows that may be read to count the keys that expire: for the metrics, which are sampled every
+/// second, and for INFO, whose larger databases share them.
+const METRICS_ROWS: u64 = 2_048;
+const INFO_ROWS: u64 = 32_768;
 
 /// Everything that INFO and the metrics tell. It takes about a millisecond, because it asks engine,
 /// kernel and allocator.
@@ -34,10 +35,12 @@ const COUNTED_EXPIRES: u64 = 1_000;
 pub fn facts(context: &Context, namespace: Option<u32>) -> Facts {
     let facts = facts_without_keys(context, namespace);
     let slots = if namespace.is_some() { scope::counted_slots(context) } else { SlotSet::all() };
-    let counted = Counted { slots, namespace };
-    let keys = keys(&context.engine, &counted).unwrap_or_default();
-    let expires = expires(&context.engine, &facts.engine, &counted, keys).0;
-    Facts { expires, keys: keys.counted, ..facts }
+    let group = |stored| namespace.is_none_or(|it| it == stored).then_some(namespace);
+    let found = keys(&context.engine, &slots, group).unwrap_or_default();
+    let counted = found.into_values().next().unwrap_or_default();
+    let expiring = expiring::count(&context.engine, &counted, METRICS_ROWS).unwrap_or_default();
+    let expires = ExpiryFacts { count: expiring.keys, exact: expiring.is_exact };
+    Facts { expires, keys: counted.keys, ..facts }
 }
 
 /// The facts that need no disk read.
@@ -88,34 +91,26 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         scripts: services.scripts.count(namespace),
         is_keyspace_incomplete,
         partial_expires: Default::default(),
-        databases: others
-            .map(|(index, [keys, expiring, _])| (*index, (*keys, *expiring)))
-            .collect(),
-        expiring_hashes: counted.iter().map(|(index, [.., hashes])| (*index, *hashes)).collect(),
+        databases: others.map(|(index, (keys, it))| (*index, (*keys, it.keys))).collect(),
+        expiring_hashes: counted.iter().map(|(index, (_, it))| (*index, it.hashes)).collect(),
+        expiring: counted.iter().map(|(index, (_, it))| (*index, *it)).collect(),
         expired_fields: context.stats.since_reset().expired_fields,
     }
 }
 
-/// By the index of each database: its keys, those that expire, and those whose fields do.
-fn count_databases(context: &Context, owner: u32) -> Result<BTreeMap<u8, [u64; 3]>, EngineError> {
+/// By the index of each database: its keys, and those that expire.
+fn count_databases(
+    context: &Context,
+    owner: u32,
+) -> Result<BTreeMap<u8, (u64, Expiring)>, EngineError> {
     let (engine, databases) = (&context.engine, &context.services.databases);
-    let slots = scope::counted_slots(context);
-    let (mut by_stored, mut all) = (BTreeMap::<u32, u64>::new(), 0_u64);
-    let mut rows = engine.cursor(Family::SlotStats, KeyRange::all(), Direction::Forward)?;
-    while let Some((row, value)) = rows.next()? {
-        let of_slot = SlotStats::decode(value).map_or(0, |stats| stats.keys);
-        all = all.saturating_add(of_slot);
-        let Ok((slot, stored)) = key::decode_slot_stats(row) else { continue };
-        if slots.contains(slot) && databases.owner(stored) == owner {
-            let sum = by_stored.entry(stored).or_default();
-            *sum = sum.saturating_add(of_slot);
-        }
-    }
-    let described = by_stored.into_iter().map(|(stored, keys)| {
-        let counted = Counted { slots: slots.clone(), namespace: Some(stored) };
-        let (expiring, hashes) =
-            expires(engine, &engine.stats(), &counted, Keys { counted: keys, all });
-        (databases.index(stored), [keys, expiring.count, hashes])
+    let group = |stored| (databases.owner(stored) == owner).then_some(Some(stored));
+    let found = keys(engine, &scope::counted_slots(context), group)?;
+    let larger = found.values().filter(|it| it.keys > METRICS_ROWS).count().max(1);
+    let described = found.values().map(|counted| {
+        let expiring = expiring::count(engine, counted, INFO_ROWS / larger as u64);
+        let index = databases.index(counted.namespace.unwrap_or(owner));
+        (index, (counted.keys, expiring.unwrap_or_default()))
     });
     Ok(described.collect())
 }
@@ -172,126 +167,29 @@ fn server(context: &Context, namespace: Option<u32>) -> ServerFacts {
     }
 }
 
-/// Which keys are counted.
-struct Counted {
-    slots: SlotSet,
-    /// `None`: all.
-    namespace: Option<u32>,
-}
-
-impl Counted {
-    fn has(&self, slot: u16, namespace: u32) -> bool {
-        self.slots.contains(slot) && self.namespace.is_none_or(|counted| counted == namespace)
-    }
-}
-
-/// Numbers of keys in this store.
-#[derive(Clone, Copy, Default)]
-struct Keys {
-    counted: u64,
-    all: u64,
-}
-
 /// The keys of all replicas in this store, in all namespaces.
 pub(crate) fn all_keys(engine: &Engine) -> Option<u64> {
-    keys(engine, &Counted { slots: SlotSet::all(), namespace: None }).ok().map(|keys| keys.all)
+    let found = keys(engine, &SlotSet::all(), |_| Some(None)).ok()?;
+    Some(found.values().map(|counted| counted.keys).sum())
 }
 
-/// Adds up the counts that apply keeps. A count that cannot be read is left out of the sum.
-fn keys(engine: &Engine, counted: &Counted) -> Result<Keys, EngineError> {
-    keys_in(engine, counted, KeyRange::all())
-}
-
-fn keys_in(engine: &Engine, counted: &Counted, range: KeyRange) -> Result<Keys, EngineError> {
-    let mut rows = engine.cursor(Family::SlotStats, range, Direction::Forward)?;
-    let mut keys = Keys::default();
-    while let Some((row, value)) = rows.next()? {
-        let of_slot = SlotStats::decode(value).map_or(0, |stats| stats.keys);
-        // Corrupt counts may be any number.
-        keys.all = keys.all.saturating_add(of_slot);
-        if key::decode_slot_stats(row).is_ok_and(|(slot, namespace)| counted.has(slot, namespace)) {
-            keys.counted = keys.counted.saturating_add(of_slot);
-        }
-    }
-    Ok(keys)
-}
-
-/// The keys with an expiry, and the number of hashes with expiring fields. Each has one row in
-/// family `expire`: a few are counted, many are estimated.
-fn expires(
+/// Adds up the counts that apply keeps for these slots. `group` says whether a stored namespace is
+/// counted, and as which [`Counted::namespace`]. A count that cannot be read is left out.
+fn keys(
     engine: &Engine,
-    stats: &EngineStats,
-    counted: &Counted,
-    keys: Keys,
-) -> (ExpiryFacts, u64) {
-    let Ok(found) = count_expires(engine, counted) else { return Default::default() };
-    let Sample { keys: mut count, mut hashes, rows, is_whole, .. } = found;
-    if !is_whole {
-        // RocksDB estimates the whole store; the counted keys get their share of that.
-        let family = stats.families.iter().find(|stats| stats.family == Family::Expire);
-        let all_rows = family.map_or(0, |stats| stats.keys).max(COUNTED_EXPIRES);
-        let share = scaled(all_rows, keys.counted, keys.all).unwrap_or(0);
-        let share = share.min(beside_journal(engine, counted, &found, keys).unwrap_or(u64::MAX));
-        count = count.max(scaled(share, count, rows).unwrap_or(share));
-        hashes = hashes.max(scaled(share, hashes, rows).unwrap_or(0));
+    slots: &SlotSet,
+    group: impl Fn(u32) -> Option<Option<u32>>,
+) -> Result<BTreeMap<Option<u32>, Counted>, EngineError> {
+    let mut rows = engine.cursor(Family::SlotStats, KeyRange::all(), Direction::Forward)?;
+    let mut found = BTreeMap::new();
+    while let Some((row, value)) = rows.next()? {
+        let Ok((slot, stored)) = key::decode_slot_stats(row) else { continue };
+        let Some(namespace) = group(stored).filter(|_| slots.contains(slot)) else { continue };
+        let counted = found.entry(namespace).or_insert(Counted { namespace, ..Counted::default() });
+        // Corrupt counts may be any number.
+        counted.keys =
+            counted.keys.saturating_add(SlotStats::decode(value).map_or(0, |it| it.keys));
+        counted.slots.insert(SlotRange { start: slot, end: slot.saturating_add(1) });
     }
-    (ExpiryFacts { count, exact: is_whole }, hashes)
-}
-
-/// The rows of all counted keys, extrapolated from the sampled slots, if RocksDB's estimate also
-/// counts records of the change journal.
-fn beside_journal(engine: &Engine, counted: &Counted, sample: &Sample, keys: Keys) -> Option<u64> {
-    let (start, end) = journal::record_bounds(SlotRange::ALL);
-    let bytes = engine.approximate_size(Family::Expire, &KeyRange::new(start, end));
-    bytes.ok().filter(|bytes| *bytes > 0)?;
-    let (slot, rows_of_slot) = sample.last_slot;
-    let before =
-        keys_in(engine, counted, KeyRange::new(Vec::new(), key::slot_prefix(slot))).ok()?;
-    // The sample ends inside its last slot, of which only the expiring keys were seen.
-    scaled(keys.counted, sample.rows, before.counted.saturating_add(rows_of_slot))
-}
-
-fn scaled(number: u64, part: u64, whole: u64) -> Option<u64> {
-    u64::try_from((u128::from(number) * u128::from(part)).checked_div(whole.into())?).ok()
-}
-
-/// The rows of counted keys among the first ones of family `expire`.
-#[derive(Default)]
-struct Sample {
-    rows: u64,
-    /// Those of keys that expire.
-    keys: u64,
-    /// Those of hashes whose fields do.
-    hashes: u64,
-    is_whole: bool,
-    /// The last slot that was examined, and how many of the rows are in it.
-    last_slot: (u16, u64),
-}
-
-/// Counts among the first [`COUNTED_EXPIRES`] rows of the counted slots.
-fn count_expires(engine: &Engine, counted: &Counted) -> Result<Sample, EngineError> {
-    let (mut examined, mut sample) = (0_u64, Sample::default());
-    for slots in counted.slots.ranges() {
-        let (start, end) = key::slot_bounds(*slots);
-        let mut rows =
-            engine.cursor(Family::Expire, KeyRange::new(start, end), Direction::Forward)?;
-        while let Some((row, value)) = rows.next()? {
-            let key = key::ExpireKey::decode(row).ok();
-            if let Some(key) = key.as_ref().filter(|key| key.slot != sample.last_slot.0) {
-                sample.last_slot = (key.slot, 0);
-            }
-            if key.is_some_and(|key| counted.has(key.slot, key.namespace)) {
-                sample.last_slot.1 += 1;
-                let cause = Cause::decode(value).unwrap_or_default();
-                sample.rows += 1;
-                sample.keys += u64::from(cause != Cause::Fields);
-                sample.hashes += u64::from(cause != Cause::Key);
-            }
-            examined += 1;
-            if examined > COUNTED_EXPIRES {
-                return Ok(sample);
-            }
-        }
-    }
-    Ok(Sample { is_whole: true, ..sample })
+    Ok(found)
 }

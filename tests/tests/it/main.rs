@@ -50,6 +50,8 @@ mod functions;
 mod health;
 mod hostile;
 #[cfg(test)]
+mod info;
+#[cfg(test)]
 mod introspection;
 #[cfg(test)]
 mod json;

@@ -143,7 +143,7 @@ fn info_tells_what_happened() {
     assert!(line("cmdstat_get:").starts_with("cmdstat_get:calls=2,"), "{}", line("cmdstat_get:"));
     assert!(line("cmdstat_lpush:").contains("failed_calls=1"), "{}", line("cmdstat_lpush:"));
     assert_eq!(line("errorstat_WRONGTYPE:"), "errorstat_WRONGTYPE:count=1");
-    assert_eq!(line("db0:"), "db0:keys=2,expires=1,avg_ttl=0");
+    assert_eq!(line("db0:").split_once(",avg_ttl=").unwrap().0, "db0:keys=2,expires=1");
     assert_eq!(line("role:"), "role:master");
     assert_eq!(line("process_id:"), format!("process_id:{}", server.pid().unwrap()));
     assert_eq!(line("tcp_port:"), format!("tcp_port:{}", server.port()));

@@ -127,6 +127,8 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
             }
         }
         "NeoKV" => {
+            let counted = activity.expiring.values().map(|it| it.is_exact).reduce(|a, b| a && b);
+            out.put("expires_exact", u8::from(counted.unwrap_or(facts.expires.exact)));
             out.put("cross_region_enabled", u8::from(activity.may_span));
             out.put("cross_region_locks", activity.locks);
             out.put("cross_region_refusals", activity.cross_region.map_or(0, |(count, _)| count));
@@ -347,7 +349,6 @@ fn neokv(source: &InfoSource<'_>, out: &mut Lines) {
     out.bytes("disk_used", disk.used);
     out.bytes("disk_reserve", disk.reserve);
     out.put("disk_writes_refused", u8::from(disk.refusing));
-    out.put("expires_exact", u8::from(source.facts.expires.exact));
 }
 
 fn raft(source: &InfoSource<'_>, out: &mut Lines) {
@@ -394,12 +395,14 @@ fn rocksdb(source: &InfoSource<'_>, out: &mut Lines) {
 }
 
 fn keyspace(facts: &Facts, activity: &Activity, out: &mut Lines) {
-    let first = (&0, &(facts.keys, facts.expires.count));
+    let expires = activity.expiring.get(&0).map_or(facts.expires.count, |it| it.keys);
+    let first = (&0, &(facts.keys, expires));
     for (index, &(keys, expires)) in [first].into_iter().chain(&activity.databases) {
-        let mut line = format!("keys={keys},expires={},avg_ttl=0", expires.min(keys));
-        // Valkey's addition. Without field expiry, the line is that of Redis 7.
-        if let Some(&hashes @ 1..) = activity.expiring_hashes.get(index) {
-            line += &format!(",keys_with_volatile_items={}", hashes.min(keys));
+        let avg_ttl = activity.expiring.get(index).map_or(0, |it| it.avg_ttl_ms);
+        let mut line = format!("keys={keys},expires={},avg_ttl={avg_ttl}", expires.min(keys));
+        // Valkey's name and that of Redis 7.4. Without field expiry, the line is that of Redis 7.2.
+        if let Some(hashes @ 1..) = activity.expiring_hashes.get(index).map(|it| keys.min(*it)) {
+            line += &format!(",keys_with_volatile_items={hashes},subexpiry={hashes}");
         }
         if activity.partial_expires.contains(index) {
             line += ",expires_partial=1";

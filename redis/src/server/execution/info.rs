@@ -39,7 +39,7 @@ pub(crate) async fn reply(
 ) -> Result<Reply, CloseReason> {
     let (context, owner) = (Arc::clone(&link.context), session.namespace());
     let shows_keys = info::shows_keys(args);
-    let counting = tokio::time::timeout(DISK_TIMEOUT, count(&context, owner, shows_keys));
+    let counting = tokio::time::timeout(DISK_TIMEOUT, count(&context, owner));
     let counted = match shows_keys || info::shows("NeoKV", args) {
         true => link.while_open(counting).await?.ok().flatten(),
         false => None,
@@ -58,7 +58,7 @@ pub(crate) async fn reply(
 }
 
 /// Collects the facts on a thread that may wait for the disk. `None` if that has stalled.
-async fn count(context: &Arc<Context>, owner: u32, with_keys: bool) -> Option<(Facts, Activity)> {
+async fn count(context: &Arc<Context>, owner: u32) -> Option<(Facts, Activity)> {
     if context.is_disk_stalled() {
         return None;
     }
@@ -66,7 +66,7 @@ async fn count(context: &Arc<Context>, owner: u32, with_keys: bool) -> Option<(F
     let context = Arc::clone(context);
     let counting = neokv_raftstore::spawn_blocking(move || {
         let (_turn, _meter) = (turn, context.services.tenants().meter(owner));
-        (context.facts(owner), context.activity(owner, with_keys))
+        (context.facts(owner), context.activity(owner, true))
     });
     counting.await.ok()
 }

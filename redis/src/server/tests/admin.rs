@@ -126,8 +126,8 @@ async fn a_swap_serves_waiters_breaks_watches_and_survives_a_restart() {
     check(&mut client, &steps).await;
     assert_eq!(text(&items(pop.await.unwrap())[1]), "a");
     assert_eq!(
-        client.text("INFO keyspace").await,
-        "# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\ndb1:keys=2,expires=1,avg_ttl=0\r\n"
+        client.text("INFO keyspace").await.rsplit_once(",avg_ttl=").unwrap().0,
+        "# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\ndb1:keys=2,expires=1"
     );
     node.stop().await;
     let (node, _, mut client) = serve(&dir).await;

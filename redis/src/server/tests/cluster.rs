@@ -80,8 +80,9 @@ async fn commands_without_keys_cover_the_slots_that_a_node_leads() {
         assert!(keys.contains(&random) || (keys.is_empty() && random == "nil"), "{random}");
         let info = client.text("INFO keyspace").await;
         let (count, expires) = (keys.len(), if node == 1 { keys.len() } else { 0 });
-        let line = format!("db0:keys={count},expires={expires},avg_ttl=0");
-        assert_eq!(info.lines().nth(1), (count > 0).then_some(line.as_str()));
+        let line = format!("db0:keys={count},expires={expires}");
+        let counts = info.lines().nth(1).map(|it| it.split_once(",avg_ttl=").unwrap().0);
+        assert_eq!(counts, (count > 0).then_some(line.as_str()));
     }
     let mut idle = cluster.client(3).await;
     for line in ["FLUSHALL nonsense", "SCAN 0 COUNT"] {

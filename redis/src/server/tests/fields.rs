@@ -48,7 +48,8 @@ async fn a_watch_breaks_when_a_field_expires_but_not_when_it_is_purged() {
     client.check(&[("WATCH h", "OK"), ("HEXPIRE h 999 FIELDS 1 stays", "[1]")]).await;
     assert!(!commits(&mut client).await);
     let keyspace = client.text("INFO keyspace").await;
-    assert!(keyspace.contains("db0:keys=2,expires=0,avg_ttl=0,keys_with_volatile_items=1\r\n"));
+    let line = "db0:keys=2,expires=0,avg_ttl=0,keys_with_volatile_items=1,subexpiry=1\r\n";
+    assert!(keyspace.contains(line), "{keyspace}");
     node.stop().await;
 }
 
