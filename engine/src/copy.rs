@@ -5,7 +5,7 @@
 //! | tables (`*.sst`) | a second name of the same file, where the file system can | they are most of the bytes, and RocksDB never changes one |
 //! | tables in `behind/` | copied | they become tables of the copy, which RocksDB may note in them |
 //! | logs, manifest, marker, ... | copied | who opens the copy changes them |
-//! | `LOCK`, RocksDB's own messages, other directories | not there | nothing of the state is in them |
+//! | `LOCK`, RocksDB's own messages, `dump.rdb`, other directories | not there | nothing of the state is in them |
 //!
 //! The directory is only read. A server that starts on it meanwhile is not held up; the copy is of
 //! no use then, and that is found out.
@@ -72,10 +72,11 @@ fn list(dir: &Path) -> Result<Listing> {
     for entry in entries {
         let entry = entry.map_err(failed)?;
         let name = entry.file_name();
-        let is_message = name.as_encoded_bytes().starts_with(b"LOG") || name == "LOCK";
+        let begins = |start: &[u8]| name.as_encoded_bytes().starts_with(start);
+        let is_state = !(begins(b"LOG") || begins(b"dump.rdb") || name == "LOCK");
         let found: PathBuf = entry.path();
         match fs::metadata(&found) {
-            Ok(found) if found.is_file() && !is_message => {
+            Ok(found) if found.is_file() && is_state => {
                 files.insert(name, (found.len(), found.modified().map_err(failed)?));
             }
             Ok(_) => {}

@@ -10,6 +10,11 @@ use crate::value::{Element, ValueType};
 
 const UNEXPECTED_EXPIRY: Error = Error::Invalid("the value has no room for field expiry");
 
+/// Redis stores a field's expiry relative to a base, plus 1. With this base, that is the time.
+const REDIS_BASE_MS: u64 = 1;
+/// The latest expiry of a field that Redis loads.
+const REDIS_MAX_MS: u64 = (1 << 48) - 1;
+
 /// Encodes the elements of one value. They follow a count, which [`Encoder::put_count`] writes.
 pub(crate) struct Encoder {
     pub kind: ValueType,
@@ -18,11 +23,14 @@ pub(crate) struct Encoder {
     pub stream: StreamEncoder,
     /// Whether each field of a hash is followed by its expiry, as in Valkey 9.
     pub has_field_expiry: bool,
+    /// Whether the expiry precedes its field instead, as in Redis 7.4.
+    pub is_for_redis: bool,
 }
 
 impl Encoder {
     pub fn new(kind: ValueType) -> Encoder {
-        Encoder { kind, size: 0, stream: StreamEncoder::default(), has_field_expiry: false }
+        let stream = StreamEncoder::default();
+        Encoder { kind, size: 0, stream, has_field_expiry: false, is_for_redis: false }
     }
 
     pub fn with_field_expiry(kind: ValueType) -> Result<Encoder> {
@@ -38,6 +46,7 @@ impl Encoder {
             ValueType::List => types::LIST,
             ValueType::Set => types::SET,
             ValueType::Zset => types::ZSET,
+            ValueType::Hash if self.is_for_redis => types::HASH_EXPIRING,
             ValueType::Hash if self.has_field_expiry => types::HASH_EXPIRING_EARLY,
             ValueType::Hash => types::HASH,
             ValueType::Stream => types::STREAM_2,
@@ -50,6 +59,9 @@ impl Encoder {
         if self.kind == ValueType::Json {
             put_length(module::JSON | 3, out);
             out.push(module::STRING);
+        }
+        if self.is_for_redis {
+            put_time(REDIS_BASE_MS, out);
         }
         let count =
             if self.kind == ValueType::Stream { self.stream.nodes(size, first) } else { size };
@@ -66,6 +78,9 @@ impl Encoder {
         expire_ms: Option<u64>,
         out: &mut Vec<u8>,
     ) -> Result<()> {
+        if self.is_for_redis {
+            put_length(expire_ms.map_or(0, |ms| ms.clamp(REDIS_BASE_MS, REDIS_MAX_MS)), out);
+        }
         match (self.kind, element) {
             (ValueType::String | ValueType::Json, Element::Bytes(bytes)) => {
                 out.extend_from_slice(bytes)
@@ -85,6 +100,7 @@ impl Encoder {
             _ => return Err(Error::Invalid("an element does not fit the type")),
         }
         match (self.has_field_expiry, expire_ms) {
+            _ if self.is_for_redis => {}
             (true, Some(ms)) => put_time(ms, out),
             (true, None) => out.extend_from_slice(&(-1_i64).to_le_bytes()),
             (false, Some(_)) => return Err(UNEXPECTED_EXPIRY),

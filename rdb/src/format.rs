@@ -10,6 +10,8 @@ pub(crate) const MAGIC: &[u8] = b"REDIS0010";
 pub(crate) const VALKEY_VERSION: u16 = 80;
 /// What a file of that version begins with. It is as long as [`MAGIC`].
 pub(crate) const VALKEY_MAGIC: &[u8] = b"VALKEY080";
+/// What a file of Redis 7.4 begins with: the first version of Redis that has field expiry.
+pub(crate) const REDIS_7_4_MAGIC: &[u8] = b"REDIS0012";
 /// Files end with a checksum from this version on.
 pub(crate) const CHECKSUM_VERSION: u16 = 5;
 /// Redis 8.6 adds idempotent producers to streams, and module metadata to keys.

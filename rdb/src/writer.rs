@@ -5,7 +5,7 @@ use std::io::Write;
 use crate::checksum::{BUFFER_BYTES, CRC, Digest};
 use crate::encode::{Encoder, put_length, put_string, put_time};
 use crate::error::{Error, Result};
-use crate::format::{MAGIC, VALKEY_MAGIC, opcodes};
+use crate::format::{MAGIC, REDIS_7_4_MAGIC, VALKEY_MAGIC, opcodes};
 use crate::libraries::put_library;
 use crate::value::{Element, KeyHead};
 
@@ -19,6 +19,7 @@ pub struct Writer<W> {
     database: Option<u64>,
     value: Option<OpenValue>,
     allows_field_expiry: bool,
+    is_for_redis: bool,
 }
 
 struct OpenValue {
@@ -39,7 +40,14 @@ impl<W: Write> Writer<W> {
             database: None,
             value: None,
             allows_field_expiry: false,
+            is_for_redis: false,
         }
+    }
+
+    /// Begins a file that gets the version of Redis 7.4, not of Valkey 9, if fields expire.
+    #[doc(hidden)]
+    pub fn for_redis(sink: W) -> Writer<W> {
+        Writer { is_for_redis: true, ..Writer::new(sink) }
     }
 
     /// Makes the file one of Valkey 9, which can hold field expiry and which Redis does not load.
@@ -50,7 +58,8 @@ impl<W: Write> Writer<W> {
         if !self.allows_field_expiry {
             let header = self.buffer.get_mut(..VALKEY_MAGIC.len()).filter(|_| self.flushed == 0);
             let late = Error::Invalid("the file was begun in a version without field expiry");
-            header.ok_or(late)?.copy_from_slice(VALKEY_MAGIC);
+            let magic = if self.is_for_redis { REDIS_7_4_MAGIC } else { VALKEY_MAGIC };
+            header.ok_or(late)?.copy_from_slice(magic);
             self.allows_field_expiry = true;
         }
         Ok(())
@@ -75,7 +84,8 @@ impl<W: Write> Writer<W> {
     /// Also if the key is no hash, or it is too late for [`Writer::allow_field_expiry`].
     pub fn begin_key_with_expiry(&mut self, key: &KeyHead, size: u64) -> Result<()> {
         self.allow_field_expiry()?;
-        self.begin_with(Encoder::with_field_expiry(key.kind)?, key, size)
+        let encoder = Encoder::with_field_expiry(key.kind)?;
+        self.begin_with(Encoder { is_for_redis: self.is_for_redis, ..encoder }, key, size)
     }
 
     fn begin_with(&mut self, encoder: Encoder, key: &KeyHead, size: u64) -> Result<()> {

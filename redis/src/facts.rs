@@ -89,6 +89,9 @@ pub struct Activity {
     pub expiring_hashes: BTreeMap<u8, u64>,
     /// By the index of each database that was counted and has keys.
     pub(crate) expiring: BTreeMap<u8, Expiring>,
+    pub(crate) saves: crate::admin::SaveStatus,
+    /// Write commands that have succeeded since the start.
+    pub(crate) writes: u64,
     /// Hash fields that expiry has removed from the replicas of this store.
     pub expired_fields: u64,
 }

@@ -62,7 +62,7 @@ use crate::facts::Facts;
 use crate::identity::NodeIdentity;
 use crate::machine::{Bounds, RedisMachine};
 use crate::process::memory_limit::memory_limit;
-use crate::server::execution::{indexer, park};
+use crate::server::execution::{indexer, park, save};
 use crate::server::feed::{keeper, poller};
 use crate::server::spanning::sweeper;
 use crate::server::tracking::feeds;
@@ -158,6 +158,7 @@ impl Node {
             identity,
         });
         context.services.databases.adopt(order);
+        save::recover(&context);
         health::starting(&context);
         let (stop, _) = watch::channel(false);
         let (server, disk_watcher, tasks, sampler, recorder) = Default::default();
@@ -304,6 +305,7 @@ impl Node {
     }
 
     async fn close(mut self) {
+        self.context.services.admin.saves.is_cancelled.store(true, Ordering::Relaxed);
         if let Some(server) = self.server.take() {
             let left = server.stop(GRACE).await;
             if left > 0 {
@@ -313,6 +315,7 @@ impl Node {
                 );
             }
         }
+        save::finish(&self.context).await;
         if let Some(sampler) = self.sampler.take() {
             sampler.abort();
             // It has the store too, until it is gone.

@@ -136,12 +136,17 @@ enum Step {
 impl<W: Write> Export<W> {
     /// Begins a file. `databases` has the index in the file for each stored namespace to include.
     pub fn new(sink: W, databases: BTreeMap<u32, u8>) -> Export<W> {
-        Export {
-            writer: Writer::new(sink),
-            databases,
-            counts: Exported::default(),
-            is_surveyed: false,
-        }
+        Export::with_writer(Writer::new(sink), databases)
+    }
+
+    /// The same, for a file that Redis loads even if hashes have expiring fields.
+    #[doc(hidden)]
+    pub fn for_redis(sink: W, databases: BTreeMap<u32, u8>) -> Export<W> {
+        Export::with_writer(Writer::for_redis(sink), databases)
+    }
+
+    fn with_writer(writer: Writer<W>, databases: BTreeMap<u32, u8>) -> Export<W> {
+        Export { writer, databases, counts: Exported::default(), is_surveyed: false }
     }
 
     /// Writes the source of a function library.

@@ -8,8 +8,8 @@ use crate::error::shown;
 
 /// Commands of Redis and Valkey that may be missing here. Rules written for those servers name
 /// them, while any other unknown name is probably a typo that would leave a command allowed.
-const FOREIGN: &str = "bgrewriteaof bgsave clusterscan commandlog debug failover lastsave latency \
-    lolwut migrate module pfdebug pfselftest psync replicaof restore-asking save slaveof \
+const FOREIGN: &str = "bgrewriteaof clusterscan commandlog debug failover latency \
+    lolwut migrate module pfdebug pfselftest psync replicaof restore-asking slaveof \
     client|capa client|import-source cluster|addslots cluster|addslotsrange cluster|bumpepoch \
     cluster|cancelslotmigrations cluster|count-failure-reports cluster|delslots \
     cluster|delslotsrange cluster|failover cluster|flushslot cluster|flushslots cluster|forget \

@@ -9,6 +9,7 @@ mod loopback;
 mod pause;
 mod readiness;
 mod refusals;
+mod saves;
 mod slow_log;
 mod spikes;
 
@@ -22,6 +23,7 @@ pub(crate) use self::keyspace::KeyspaceStats;
 pub(crate) use self::loopback::{Loopback, Rebind};
 pub(crate) use self::pause::Pause;
 pub(crate) use self::readiness::Readiness;
+pub(crate) use self::saves::{SaveStatus, Saves};
 pub(crate) use self::slow_log::CommandLog;
 pub(crate) use self::spikes::Spikes;
 use crate::budget::Shares;
@@ -46,6 +48,7 @@ pub struct Admin {
     pub(crate) feed: std::sync::Arc<crate::feed::Feed>,
     pub(crate) keyspace: KeyspaceStats,
     pub(crate) readiness: Readiness,
+    pub(crate) saves: Saves,
     pub(crate) cross_region: refusals::Refusals,
     /// Whether the node serves all slots: it is standalone, or a proxy.
     pub(crate) serves_all: bool,

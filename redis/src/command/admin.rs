@@ -120,7 +120,7 @@ fn monitor(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     Ok(pubsub::IN_INBOX)
 }
 
-/// The options change nothing: every acknowledged write is in the log already.
+/// Only SAVE changes anything: every acknowledged write is in the log already.
 fn shutdown(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     const OPTIONS: [&str; 5] = ["nosave", "save", "now", "force", "abort"];
     let given = args::rest(args, 1);
@@ -134,6 +134,7 @@ fn shutdown(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
         return Err(CommandError::custom("ERR No shutdown in progress."));
     }
     tracing::info!(peer = %cx.session.client.peer, "received SHUTDOWN");
+    cx.host.services().admin.saves.is_due_at_stop.fetch_or(save, Ordering::Relaxed);
     cx.host.services().admin.shutdown.notify_one();
     // Clients take any reply for a failure.
     (cx.session.replies, cx.session.closing) = (ReplyMode::Off, true);

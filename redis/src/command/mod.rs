@@ -10,6 +10,7 @@
 //! | [`admin`] | SLOWLOG, COMMANDLOG, MONITOR, SHUTDOWN and SWAPDB |
 //! | [`acl`] | ACL, and the checks of a user's rules |
 //! | `latency`, `module` | LATENCY and MODULE |
+//! | `save` | SAVE, BGSAVE and LASTSAVE |
 //! | `timestamp` | TIMESTAMP |
 //! | [`import`] | IMPORTMODE |
 //! | `catalog`, `audit` | how commands change users and function libraries; who has done so |
@@ -37,6 +38,7 @@ pub mod pubsub;
 #[cfg(test)]
 mod reference;
 pub mod replication;
+pub(crate) mod save;
 pub mod script;
 pub(crate) mod sentinel;
 pub(crate) mod shown;

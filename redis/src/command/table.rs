@@ -29,6 +29,7 @@ const TABLES: &[&[CommandSpec]] = &[
     super::module::SPECS,
     super::timestamp::SPECS,
     super::import::SPECS,
+    super::save::SPECS,
 ];
 
 static ROWS: LazyLock<Rows> = LazyLock::new(|| Rows::new(TABLES));

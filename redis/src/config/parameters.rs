@@ -97,7 +97,7 @@ parameters! {
     "commandlog-request-larger-than", Number(-1, MAX), "-1";
     "daemonize", Fixed("it is immutable, and the server stays in the foreground"), "no";
     "databases", FixedOr("1", "the number of databases is fixed"), "16";
-    "dbfilename", Fixed("RDB files are not written"), "dump.rdb";
+    "dbfilename", Fixed("clients cannot choose which file is written"), "dump.rdb";
     "dynamic-hz", YesNo, "yes";
     "hash-max-listpack-entries" or "hash-max-ziplist-entries", Number(0, MAX), "512";
     "hash-max-listpack-value" or "hash-max-ziplist-value", Bytes(0), "64";
@@ -136,7 +136,7 @@ parameters! {
     "repl-timeout", Number(1, INT), "60";
     "replica-read-only" or "slave-read-only", Fixed("only the leader accepts writes"), "yes";
     "replicaof" or "slaveof", Fixed("Redis replication is not supported"), "";
-    "save", Fixed("RDB snapshots are not needed, because every write is logged"), "";
+    "save", Fixed("every write is logged, and only SAVE and BGSAVE write an RDB file"), "";
     "set-max-intset-entries", Number(0, MAX), "512";
     "set-max-listpack-entries", Number(0, MAX), "128";
     "set-max-listpack-value", Bytes(0), "64";
@@ -287,7 +287,7 @@ mod tests {
         assert_eq!(parse("databases", "1000"), Err(why));
         assert_eq!(
             parse("dbfilename", "other.rdb"),
-            always("dump.rdb", "RDB files are not written")
+            always("dump.rdb", "clients cannot choose which file is written")
         );
         assert_eq!(parse("slave-read-only", "no"), always("yes", "only the leader accepts writes"));
         assert!(parse("tcp-keepalive", "0").is_err_and(|why| why.contains("always on")));

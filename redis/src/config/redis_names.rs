@@ -19,12 +19,11 @@ pub(super) fn hint(program: Program, name: &str) -> Option<String> {
         Some(format!("--{} ({} in the file)", option.name, option.toml()))
     };
     let advice = match name.as_str() {
-        "appendfsync" | "appendonly" | "save" | "appendfilename" | "dbfilename" => {
-            match instead("sync") {
-                Some(sync) => format!("every write is logged, and {sync} sets the fsync policy"),
-                None => "neostore logs and fsyncs every write; remove this setting".to_owned(),
-            }
-        }
+        "dbfilename" => "BGSAVE always writes dump.rdb in --dir; remove this setting".to_owned(),
+        "appendfsync" | "appendonly" | "save" | "appendfilename" => match instead("sync") {
+            Some(sync) => format!("every write is logged, and {sync} sets the fsync policy"),
+            None => "neostore logs and fsyncs every write; remove this setting".to_owned(),
+        },
         "maxmemory" | "maxmemory-policy" => {
             format!("keys are never evicted, and {} limits the caches", instead("memory")?)
         }

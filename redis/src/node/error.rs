@@ -17,6 +17,10 @@ use crate::metrics::MetricsError;
 use crate::server::ListenError;
 use crate::server::connection::tls::TlsError;
 
+/// The advice for a directory that was prepared as for Redis.
+const IMPORT: &str =
+    "move the RDB file elsewhere, start the server, and load it with neoctl import";
+
 /// The advice for a full disk. Recovery writes what it reads from the log to files, and an empty
 /// store writes its first records. Neither can wait, so a start on a full disk fails.
 const FREE_SPACE: &str = "free up space on that disk and restart; no data is lost";
@@ -206,6 +210,7 @@ impl NodeError {
                 EngineError::FormatVersion { .. } => {
                     "run the release that wrote this directory, or use a different --dir"
                 }
+                EngineError::ForeignDirectory { found, .. } if found.ends_with(".rdb") => IMPORT,
                 EngineError::ForeignStore { .. } | EngineError::ForeignDirectory { .. } => {
                     "set --dir to this store's data directory, or to an empty directory"
                 }

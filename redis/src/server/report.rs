@@ -14,6 +14,8 @@ use super::Context;
 use super::expiring::{self, Counted};
 use super::routing::scope::{self, SlotSet};
 use crate::clock;
+use crate::command::declare::Flag;
+use crate::command::table;
 use crate::facts::{Activity, Expiring, ExpiryFacts, Facts, RaftFacts, ServerFacts};
 use crate::process::usage::{Cpu, Memory};
 use crate::pubsub::ChannelKind;
@@ -94,8 +96,17 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         databases: others.map(|(index, (keys, it))| (*index, (*keys, it.keys))).collect(),
         expiring_hashes: counted.iter().map(|(index, (_, it))| (*index, it.hashes)).collect(),
         expiring: counted.iter().map(|(index, (_, it))| (*index, *it)).collect(),
+        saves: services.admin.saves.status(),
+        writes: writes(context),
         expired_fields: context.stats.since_reset().expired_fields,
     }
+}
+
+/// The write commands that have succeeded since the start, those of scripts included.
+pub(crate) fn writes(context: &Context) -> u64 {
+    let counts = context.stats.command_counts(&context.stats.since_start());
+    let writes = table::all().zip(counts).filter(|(command, _)| command.has(Flag::Write));
+    writes.map(|(_, count)| count.calls.saturating_sub(count.failed)).sum()
 }
 
 /// By the index of each database: its keys, and those that expire.

@@ -8,7 +8,7 @@ use neokv_tests::cluster::PATIENCE;
 use neokv_tests::process::{Server, free_port};
 
 use crate::scenario::Scenario;
-use crate::support::{array, ask, check, http, info, neokv, send, show, text, until};
+use crate::support::{ask, check, http, neokv, send, show, until};
 
 const PROXY: [&str; 2] = ["--proxy", "--cluster-mode=no"];
 const NOAUTH: &str = "-NOAUTH Authentication required.";
@@ -202,16 +202,4 @@ fn rules_may_name_what_only_redis_8_has() {
         let reply = ask(&mut server.connect().unwrap(), &format!("ACL SETUSER u {typo}"));
         assert!(reply.contains("Unknown command or category"), "{typo}: {reply}");
     }
-}
-
-#[test]
-fn info_says_that_no_change_waits_for_a_save() {
-    let server = neokv(&[]);
-    let mut client = server.connect().unwrap();
-    let now = |client: &mut Connection| text(&array(client, "TIME")[0]).parse::<u64>().unwrap();
-    let before = now(&mut client);
-    check(&mut client, &[("SET k v", "OK")]);
-    assert_eq!(info(&mut client, "persistence", "rdb_changes_since_last_save"), 0);
-    let saved = info(&mut client, "persistence", "rdb_last_save_time");
-    assert!((before..=now(&mut client)).contains(&saved), "{saved}");
 }

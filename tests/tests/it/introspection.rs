@@ -77,6 +77,8 @@ const DIFFERENCES: &[(&str, &[&str], &str)] = &[
     ("dump", &["complexity"], "the key is not counted apart from its value"),
     ("restore", &["arguments", "complexity"], "takes APPEND, for large keys in pieces"),
     ("sync", &["flags", "complexity"], "sends a file, and there is no asynchronous loading"),
+    ("save", &["flags"], "there is no asynchronous loading"),
+    ("bgsave", &["flags"], "there is no asynchronous loading"),
     ("replconf", &["doc_flags"], "it is for redis-cli, and not internal to replication"),
     ("sort", &["key specifications"], "the key after STORE is found, because it is routed"),
     ("hrandfield", &["complexity"], SEEKS),
@@ -101,7 +103,7 @@ const DIFFERENCES: &[(&str, &[&str], &str)] = &[
     ("acl|load", &["complexity"], "there is no ACL file"),
     ("acl|save", &["complexity"], "there is no ACL file"),
     ("monitor", &["complexity"], "Redis states none"),
-    ("shutdown", &["complexity"], "there is nothing to save"),
+    ("shutdown", &["complexity"], "it saves only if it is told to"),
 ];
 
 /// A description as fields with text, in which the order of sets does not count.

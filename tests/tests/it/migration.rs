@@ -7,6 +7,7 @@ mod fields;
 mod follow;
 mod json;
 mod mirror;
+mod save;
 mod sources;
 mod tls;
 mod users;
@@ -239,7 +240,9 @@ fn a_cluster_takes_one_database_and_gives_it_back() {
     let export =
         |file: &str| until("an export", || cluster.neoctl(&format!("export {file}")).is_ok());
     assert_eq!(state_of_file(export), state(&redis));
-    assert!(show(&cluster.ask(0, "SYNC").unwrap()).contains("neoctl export"));
+    for line in ["SYNC", "SAVE", "BGSAVE"] {
+        assert!(show(&cluster.ask(0, line).unwrap()).contains("neoctl export"), "{line}");
+    }
 }
 
 #[test]
@@ -482,7 +485,7 @@ fn restore_refuses_what_redis_refuses() {
 }
 
 #[test]
-fn replicas_and_saves_are_told_what_to_use() {
+fn replicas_and_rewrites_are_told_what_to_use() {
     let server = neokv(&[]);
     let mut connection = server.connect().unwrap();
     for (line, advice) in [
@@ -491,9 +494,7 @@ fn replicas_and_saves_are_told_what_to_use() {
         // What a replica falls back to.
         ("SYNC", "replicas are not supported"),
         ("REPLICAOF NO ONE", "neoctl import"),
-        ("SAVE", "neoctl backup"),
-        ("BGSAVE", "neoctl backup"),
-        ("LASTSAVE", "neoctl backup"),
+        ("BGREWRITEAOF", "neoctl backup"),
     ] {
         let reply = send(&mut connection, line);
         assert!(reply.is_error() && text(&reply).contains(advice), "{line}: {reply:?}");

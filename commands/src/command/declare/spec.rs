@@ -71,6 +71,10 @@ pub enum Role {
     SwapsDatabases,
     /// The connection streams an RDB file.
     SendsRdb,
+    /// The connection has an RDB file written into the data directory.
+    SavesRdb,
+    /// Besides that, the reply does not wait for the file.
+    InBackground,
     /// Its reply may count keys, which a proxy collects from all Regions.
     CountsKeys,
     /// Describes the node. In a script that is the node which runs it.

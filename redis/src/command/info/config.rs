@@ -187,6 +187,7 @@ fn follows_secret_name(args: &Args, at: usize) -> bool {
 fn reset_stat(cx: &mut SessionCx<'_>, _: &Args) -> CommandResult {
     cx.host.stats().reset();
     cx.host.services().admin.keyspace.reset();
+    cx.host.services().admin.saves.reset_stats();
     Ok(Reply::Ok)
 }
 
@@ -263,6 +264,10 @@ impl<'a> Configuration<'a> {
             (EventClasses::OPTION, _) => OptionValue::Text(self.services.events.get().to_string()),
             (RETENTION, _) => {
                 OptionValue::Time(Duration::from_millis(self.services.feed().retention_ms()))
+            }
+            // A script that copies `dump.rdb` has its own working directory.
+            ("dir", OptionValue::Path(dir)) => {
+                OptionValue::Path(std::path::absolute(dir).unwrap_or_else(|_| dir.clone()))
             }
             (SIZE, _) => OptionValue::Number(self.services.feed().max_bytes()),
             (BIND, OptionValue::Addresses(bound)) => {
@@ -379,6 +384,7 @@ impl<'a> Configuration<'a> {
                 (BUFFER_LIMIT, OptionValue::Number(hard)) => {
                     is_buffer_limit(&text, hard).map_err(|why| failed(name, why))?
                 }
+                ("dir", _) if option.kind.parse(&text).as_ref() == Some(&setting.value) => true,
                 (_, value) => option.kind.parse(&text) == Some(value),
             };
             if is_same {

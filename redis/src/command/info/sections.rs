@@ -108,7 +108,7 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
             let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
             out.put("module", format_args!("name={JSON_NAME},ver={JSON_VERSION},{rest}"));
         }
-        "Persistence" => out.put("loading", u8::from(activity.is_loading)),
+        "Persistence" => saves(activity, out),
         "Stats" => {
             let ([hits, misses], [commands, input, output]) = (activity.lookups, activity.rates);
             out.put("expired_fields", activity.expired_fields);
@@ -149,6 +149,20 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
         "Keyspace" => keyspace(facts, activity, out),
         _ => {}
     }
+}
+
+fn saves(activity: &Activity, out: &mut Lines) {
+    let saves = &activity.saves;
+    let seconds = |time: Option<Duration>| time.map_or(-1, |time| i128::from(time.as_secs()));
+    out.put("loading", u8::from(activity.is_loading));
+    out.put("rdb_changes_since_last_save", activity.writes.saturating_sub(saves.saved_writes));
+    out.put("rdb_bgsave_in_progress", u8::from(saves.running_since.is_some()));
+    out.put("rdb_last_save_time", saves.saved_at);
+    out.put("rdb_last_bgsave_status", if saves.failures == 0 { "ok" } else { "err" });
+    out.put("rdb_last_bgsave_time_sec", seconds(saves.last_duration));
+    out.put("rdb_current_bgsave_time_sec", seconds(saves.running_since.map(|it| it.elapsed())));
+    out.put("rdb_saves", saves.begun);
+    out.put("rdb_saves_consecutive_failures", saves.failures);
 }
 
 fn flow(stats: &FlowStats, out: &mut Lines) {
@@ -244,15 +258,8 @@ fn memory(source: &InfoSource<'_>, out: &mut Lines) {
 fn persistence(source: &InfoSource<'_>, out: &mut Lines) {
     let sync = source.settings.list.iter().find(|setting| setting.option.name == "sync");
     out.put("async_loading", 0);
-    // Nothing is ever saved or rewritten in the background, so nothing is under way or has failed.
-    for name in ["rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"] {
-        out.put(name, 0);
-    }
-    out.put("rdb_saves", 0);
-    // Every write is in the log before its reply, so no change waits for a save.
-    out.put("rdb_changes_since_last_save", 0);
-    out.put("rdb_last_save_time", source.facts.time_usec / 1_000_000);
-    out.put("rdb_last_bgsave_status", "ok");
+    out.put("aof_rewrite_in_progress", 0);
+    out.put("aof_rewrite_scheduled", 0);
     out.put("aof_last_bgrewrite_status", "ok");
     out.put("aof_enabled", 1);
     if let Some(OptionValue::Word(word)) = sync.map(|setting| &setting.value) {

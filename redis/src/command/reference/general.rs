@@ -56,7 +56,7 @@ pub(super) const MISSING: &[(&str, &str)] = &[
     ("Script debugging", "script|debug"),
     ("Debugging HyperLogLogs", "pfdebug pfselftest"),
     ("Moving keys to another server (use `DUMP` and `RESTORE`)", "migrate"),
-    ("Persistence (use [`neoctl backup`](backup.md))", "save bgsave bgrewriteaof lastsave"),
+    ("Rewriting the log, which is trimmed automatically", "bgrewriteaof"),
     ("Redis replication (see [Migration](migrate.md))", "replicaof psync failover"),
     (
         "Administration",

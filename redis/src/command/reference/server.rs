@@ -63,9 +63,9 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "info",
         "Adds the sections `neokv`, `raft` and `rocksdb`. Fields that do not apply, such as fork \
          times, the replication backlog, lazy freeing, the Git commit, thread activity and TLS \
-         certificates, are omitted. Every write is logged, so `rdb_changes_since_last_save` is 0 \
-         and `rdb_last_save_time` is now; neither tells of \
-         [backups](alerts.md#neokvbackuptooold). Tenants see the error codes of scripts as \
+         certificates, are omitted. `rdb_changes_since_last_save` counts write commands since \
+         the last save or start; they are in the log already. \
+         Tenants see the error codes of scripts as \
          `errorstat_OTHER`. `keyspace_hits` and \
          `keyspace_misses` count the keys of read commands, on the node that reads them.",
     ),
@@ -85,6 +85,11 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
         "sync replconf",
         "Only for [`redis-cli --rdb`](migrate.md#moving-out) on a standalone server. No writes \
          follow the file, and replicas are refused.",
+    ),
+    (
+        "save bgsave shutdown",
+        "Only a standalone server [writes an RDB file](backup.md#bgsave), and only when it is told \
+         to. `SAVE` holds up no other client, and a failure does not stop writes or the shutdown.",
     ),
     ("config|get", "Returns NeoKV's options and a subset of Redis's parameters."),
     (

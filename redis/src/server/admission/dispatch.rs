@@ -64,9 +64,9 @@ pub(crate) const NO_DATABASE: &str =
 /// Commands of Redis that are refused with advice.
 const UNSUPPORTED: &[(&str, &str)] = &[
     (
-        "every write is logged, so there is nothing to save; for a copy of the data, use neoctl \
-         backup create or redis-cli --rdb",
-        "save bgsave lastsave bgrewriteaof",
+        "the log is trimmed automatically; for a copy of the data, use BGSAVE or neoctl backup \
+         create",
+        "bgrewriteaof",
     ),
     (
         "Redis replication is not supported; copy data with neoctl import or neoctl export",

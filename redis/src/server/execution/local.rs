@@ -5,6 +5,7 @@ use neokv_resp::Reply;
 use super::info;
 use super::messages;
 use super::replicated;
+use super::save;
 use super::swap;
 use crate::command::declare::{CommandGroup, Role, SessionCx};
 use crate::command::replication::WaitRequest;
@@ -83,6 +84,9 @@ pub(crate) async fn session_outcome(
         }
         _ if call.command.is(Role::SwapsDatabases) => {
             Box::pin(swap::swap_databases(link, session, args)).await
+        }
+        _ if call.command.is(Role::SavesRdb) => {
+            Box::pin(save::run(link, (call.command, args), may_block)).await?
         }
         _ if call.command.is(Role::CountsKeys) && !session.client.is_for_sentinel => {
             Ok(Box::pin(info::reply(link, session, args)).await?)

@@ -15,6 +15,7 @@
 //! | [`messages`] | a client's messages, sent and received |
 //! | [`scan`], [`scan_cursors`], [`flush`], [`info`] | commands over all Regions |
 //! | [`replicated`], [`sync`] | WAIT; SYNC, for `redis-cli --rdb` |
+//! | [`save`] | SAVE and BGSAVE |
 //! | [`restore`] | clearing a Region, and writing rows of a backup to it |
 //! | [`indexer`] | building the rank indexes that queries need |
 
@@ -39,6 +40,7 @@ pub(crate) mod replicated;
 #[doc(hidden)]
 pub mod restore;
 pub(crate) mod round;
+pub(crate) mod save;
 pub(crate) mod scan;
 mod scan_cursors;
 pub(crate) mod state;

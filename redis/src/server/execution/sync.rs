@@ -37,7 +37,7 @@ use crate::session::Session;
 /// Each transfer holds a thread, a snapshot and a batch of records.
 static TRANSFERS: Semaphore = Semaphore::const_new(2);
 const TOO_MANY: &str = "TRYAGAIN two RDB transfers are already in progress";
-const UNRESOLVED: &str = "TRYAGAIN a transaction across Regions has not finished";
+pub(super) const UNRESOLVED: &str = "TRYAGAIN a transaction across Regions has not finished";
 
 /// Largest chunk on its way to the connection.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -78,12 +78,7 @@ pub(crate) async fn send_rdb(
         Ok(permit) => permit,
         Err(text) => return Ok(Outcome::Reply(Err(CommandError::custom(text)))),
     };
-    let databases = link.context.services.databases.indexes(session.namespace());
-    let now_ms = link.context.store.regions().iter().map(|it| it.now_ms()).min().unwrap_or(0);
-    let catalog = link.context.schema.catalog().current();
-    let libraries = catalog.entries(session.namespace(), LIBRARIES);
-    let libraries: Vec<Bytes> = libraries.map(|(_, source)| source.clone()).collect();
-    let Some(frozen) = snapshot(&link.context).await else {
+    let Some(contents) = Contents::take(&link.context, session.namespace()).await else {
         return Ok(Outcome::Reply(Err(CommandError::custom(UNRESOLVED))));
     };
     Responder { link, session, words: Words::Args(args) }.count(call);
@@ -92,7 +87,7 @@ pub(crate) async fn send_rdb(
     let (sender, chunks) = mpsc::channel(2);
     let encoder = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        encode(&frozen, &libraries, databases, now_ms, Chunks(sender))
+        contents.encode(Export::new, Chunks(sender))
     });
     let mark = format!("{:020}{:020}", identity::random(), identity::random());
     link.output.buffer().extend_from_slice(format!("$EOF:{mark}\r\n").as_bytes());
@@ -108,6 +103,39 @@ pub(crate) async fn send_rdb(
     link.output.buffer().extend_from_slice(mark.as_bytes());
     drain_output(link).await?;
     Err(CloseReason::Finished)
+}
+
+/// What an RDB file holds: one namespace at one instant.
+pub(super) struct Contents {
+    frozen: FrozenEngine,
+    libraries: Vec<Bytes>,
+    databases: BTreeMap<u32, u8>,
+    now_ms: u64,
+}
+
+impl Contents {
+    /// `None` if a spanning transaction would be incomplete. SWAPDB must not run meanwhile.
+    pub(super) async fn take(context: &Context, namespace: u32) -> Option<Contents> {
+        let databases = context.services.databases.indexes(namespace);
+        let now_ms = context.store.regions().iter().map(|it| it.now_ms()).min().unwrap_or(0);
+        let catalog = context.schema.catalog().current();
+        let libraries = catalog.entries(namespace, LIBRARIES);
+        let libraries = libraries.map(|(_, source)| source.clone()).collect();
+        Some(Contents { frozen: snapshot(context).await?, libraries, databases, now_ms })
+    }
+
+    /// Writes the file. Blocks on the disk and on the sink.
+    pub(super) fn encode<W: Write>(
+        self,
+        begin: fn(W, BTreeMap<u32, u8>) -> Export<W>,
+        sink: W,
+    ) -> Result<Exported, ExportError> {
+        let mut export = begin(sink, self.databases);
+        export.survey(self.frozen.snapshot(), SlotRange::ALL, self.now_ms)?;
+        self.libraries.iter().try_for_each(|source| export.add_library(source))?;
+        export.add(self.frozen.snapshot(), SlotRange::ALL, self.now_ms)?;
+        export.finish()
+    }
 }
 
 /// A state in which every spanning transaction is whole.
@@ -151,18 +179,4 @@ async fn drain_output(link: &mut Link) -> Result<(), CloseReason> {
         let writable = tokio::time::timeout(STALL_TIMEOUT, link.stream.socket().writable());
         link.while_open(writable).await?.map_err(|_| CloseReason::Idle)??;
     }
-}
-
-fn encode(
-    frozen: &FrozenEngine,
-    libraries: &[Bytes],
-    databases: BTreeMap<u32, u8>,
-    now_ms: u64,
-    sink: Chunks,
-) -> Result<Exported, ExportError> {
-    let mut export = Export::new(sink, databases);
-    export.survey(frozen.snapshot(), SlotRange::ALL, now_ms)?;
-    libraries.iter().try_for_each(|source| export.add_library(source))?;
-    export.add(frozen.snapshot(), SlotRange::ALL, now_ms)?;
-    export.finish()
 }

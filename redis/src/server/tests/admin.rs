@@ -181,3 +181,20 @@ async fn shutdown_asks_for_a_stop_and_has_no_reply() {
     node.context().services.admin.shutdown.notified().await;
     node.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_one_save_runs_at_a_time() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, _, mut client) = serve(&dir).await;
+    let running = node.context().services.admin.saves.begin().unwrap();
+    let busy = "ERR Background save already in progress";
+    client.check(&[("BGSAVE", busy), ("BGSAVE SCHEDULE", busy), ("SAVE", busy)]).await;
+    let info = client.text("INFO persistence").await;
+    assert!(
+        info.contains("rdb_bgsave_in_progress:1\r") && info.contains("rdb_saves:1\r"),
+        "{info}"
+    );
+    drop(running);
+    client.check(&[("SAVE", "OK")]).await;
+    node.stop().await;
+}

@@ -154,6 +154,7 @@ async fn beyond_its_quota_a_client_can_only_connect_find_its_way_and_leave() {
     for line in ["PUBLISH c m", "SCRIPT LOAD return", "SUBSCRIBE c", "INFO", "PUBSUB NUMPAT"] {
         shop.check(&[(line, "THROTTLED …")]).await;
     }
+    shop.check(&[("BGSAVE", "NOPERM …"), ("SAVE", "NOPERM …")]).await;
     let essential = [
         (SHOP, "OK"),
         ("PING", "PONG"),

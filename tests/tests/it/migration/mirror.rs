@@ -36,7 +36,7 @@ fn source_with(extra: &[&str], lines: &[&[&str]]) -> (Server, Connection) {
     (source, client)
 }
 
-fn redis_release(name: &str, extra: &[&str]) -> Server {
+pub(super) fn redis_release(name: &str, extra: &[&str]) -> Server {
     let program =
         format!("{}/.cache/neokv/{name}/bin/redis-server", std::env::var("HOME").unwrap());
     Server::valkey_at(Path::new(&program), extra).unwrap()

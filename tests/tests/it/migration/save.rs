@@ -1,0 +1,252 @@
+//! SAVE and BGSAVE, as backup scripts for Redis use them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use neokv_tests::client::Connection;
+use neokv_tests::process::{Server, neokv_binary};
+
+use super::mirror::redis_release;
+use super::{
+    DATABASE_3, LARGE, LIBRARY, SMALL, neoctl, redis_with, run_all, saved, state, state_of_file,
+    stderr, succeed,
+};
+use crate::permissions::exposed;
+use crate::small_disk::small_disk;
+use crate::support::{array, ask, check, info, neokv, noise, number, send, text, until};
+
+const STARTED: &str = "Background saving started";
+
+/// The file that the server names.
+fn named_file(client: &mut Connection) -> PathBuf {
+    let mut get = |name| text(&array(client, &format!("CONFIG GET {name}"))[1]).to_owned();
+    Path::new(&get("dir")).join(get("dbfilename"))
+}
+
+/// Does what a script does, and `meanwhile` after BGSAVE has replied.
+fn bgsave(client: &mut Connection, meanwhile: &[&str]) -> PathBuf {
+    let before = number(client, "LASTSAVE");
+    check(client, &[("BGSAVE", STARTED)]);
+    run_all(client, meanwhile);
+    until("the save", || number(client, "LASTSAVE") > before);
+    named_file(client)
+}
+
+/// Asks a Redis that has loaded a copy of a file.
+fn loaded(file: &Path, line: &str) -> String {
+    let dir = tempfile::tempdir().unwrap();
+    fs::copy(file, dir.path().join("dump.rdb")).unwrap();
+    let redis = redis_with(&["--dir", dir.path().to_str().unwrap()], &[]);
+    ask(&mut redis.connect().unwrap(), line)
+}
+
+fn rdb_files(server: &Server) -> Vec<String> {
+    let names = fs::read_dir(server.data()).unwrap().map(|it| it.unwrap().file_name());
+    names.map(|name| name.into_string().unwrap()).filter(|name| name.contains("rdb")).collect()
+}
+
+fn has_status(client: &mut Connection, status: &str) -> bool {
+    text(&send(client, "INFO persistence")).contains(&format!("rdb_last_bgsave_status:{status}\r"))
+}
+
+#[test]
+fn redis_loads_the_state_in_which_bgsave_replied() {
+    let redis = redis_with(&[], &[SMALL, LARGE, DATABASE_3, &[LIBRARY]]);
+    let server = neokv(&["--initial-regions", "4"]);
+    succeed(&server, &["import", &saved(&redis), "-w"]);
+    let client = &mut server.connect().unwrap();
+    run_all(client, &["SWAPDB 3 5"]);
+    run_all(&mut redis.connect().unwrap(), &["SWAPDB 3 5"]);
+    let file = bgsave(client, &["SWAPDB 0 1", "FLUSHALL"]);
+    assert_eq!(state_of_file(|copy| drop(fs::copy(&file, copy))), state(&redis));
+    assert!(loaded(&file, "FUNCTION LIST").contains("shop"));
+    assert_eq!((rdb_files(&server), exposed(server.data())), (vec!["dump.rdb".into()], vec![]));
+    succeed(&server, &["import", file.to_str().unwrap(), "-w"]);
+    assert_eq!(ask(client, "GET text"), "\"hello\"");
+}
+
+#[test]
+fn expiring_fields_load_with_redis_8() {
+    let server = neokv(&[]);
+    let client = &mut server.connect().unwrap();
+    run_all(client, &["HSET h a 1 b 2", "HPEXPIREAT h 4102444800001 FIELDS 1 a"]);
+    run_all(client, &["XADD x 1-1 f v", "HSET plain a 1", "SAVE"]);
+    let (dir, other) = (tempfile::tempdir().unwrap(), neokv(&[]));
+    fs::copy(saved(&server), dir.path().join("dump.rdb")).unwrap();
+    succeed(&other, &["import", &saved(&server), "-w"]);
+    for copy in [redis_release("redis8", &["--dir", dir.path().to_str().unwrap()]), other] {
+        let client = &mut copy.connect().unwrap();
+        until("the end of loading", || ask(client, "PING") == "PONG");
+        check(client, &[("HPEXPIRETIME h FIELDS 2 a b", "[4102444800001 -1]"), ("DBSIZE", "3")]);
+        check(client, &[("HMGET h a b", r#"["1" "2"]"#)]);
+    }
+}
+
+#[test]
+fn a_transaction_across_regions_is_saved_whole() {
+    let (server, is_done) = (neokv(&["--initial-regions", "4"]), AtomicBool::new(false));
+    let client = &mut server.connect().unwrap();
+    run_all(client, &["MSET a 0 b 0"]);
+    let files = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let writer = &mut server.connect().unwrap();
+            for n in (1..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                run_all(writer, &[&format!("MSET a {n} b {n}")]);
+            }
+        });
+        let save = |_| (ask(client, "SAVE"), fs::read(saved(&server)));
+        let files = Vec::from_iter((0..10).map(save));
+        is_done.store(true, Ordering::Relaxed);
+        files
+    });
+    let copy = tempfile::NamedTempFile::new().unwrap();
+    for (reply, file) in files {
+        assert_eq!(reply, "OK");
+        fs::write(&copy, file.unwrap()).unwrap();
+        let equal = r#"EVAL "return redis.call('get', 'a') - redis.call('get', 'b')" 0"#;
+        assert_eq!(loaded(copy.path(), equal), "0");
+    }
+}
+
+#[test]
+fn info_and_lastsave_follow_each_save() {
+    let server = neokv(&[]);
+    let client = &mut server.connect().unwrap();
+    let field = |client: &mut Connection, name| info(client, "persistence", name);
+    run_all(client, &["SET a 1", "GET a", r#"EVAL "redis.call('set', 'b', 1)" 0"#]);
+    assert_eq!(field(client, "rdb_changes_since_last_save"), 2);
+    // These come within one second, and a script must still see each of them.
+    bgsave(client, &[]);
+    bgsave(client, &["SET c 1"]);
+    let fields = ["rdb_changes_since_last_save", "rdb_saves", "rdb_bgsave_in_progress"];
+    assert_eq!(fields.map(|name| field(client, name)), [1, 2, 0]);
+    assert_eq!(ask(client, "LASTSAVE"), field(client, "rdb_last_save_time").to_string());
+    check(client, &[("BGSAVE now", "-ERR syntax error"), ("CONFIG RESETSTAT", "OK")]);
+    assert_eq!(fields.map(|name| field(client, name)), [1, 0, 0]);
+    check(client, &[("MULTI", "OK"), ("BGSAVE SCHEDULE", "QUEUED"), ("SET d 1", "QUEUED")]);
+    check(client, &[("EXEC", "[Background saving scheduled OK]")]);
+    until("the save", || field(client, "rdb_bgsave_in_progress") == 0);
+    assert_eq!(loaded(&named_file(client), "DBSIZE"), "4");
+}
+
+#[test]
+fn the_path_is_absolute_and_no_client_changes_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = format!(r#"cd {} && exec "$0" "$@""#, folder.path().display());
+    let command = vec!["sh".into(), "-c".into(), script.into(), neokv_binary().unwrap().into()];
+    let server = Server::member(command, &[], &["--port=0"], Some(Path::new("./data"))).unwrap();
+    let client = &mut server.connect().unwrap();
+    let dir = folder.path().canonicalize().unwrap().join("data");
+    assert_eq!(named_file(client), dir.join("dump.rdb"));
+    for line in ["dir ..", "dbfilename other.rdb", "dbfilename ../dump.rdb"] {
+        assert!(send(client, &format!("CONFIG SET {line}")).is_error(), "{line}");
+    }
+    run_all(client, &[&format!("CONFIG SET dir {}", dir.display()), "CONFIG SET dir ./data"]);
+    let other = folder.path().join("other");
+    fs::write(&other, "kept").unwrap();
+    for name in ["dump.rdb", "dump.rdb.new"] {
+        std::os::unix::fs::symlink(&other, dir.join(name)).unwrap();
+    }
+    check(client, &[("SAVE", "OK")]);
+    assert_eq!(fs::read(&other).unwrap(), b"kept");
+    run_all(client, &["ACL SETUSER app on nopass ~* +@all -@dangerous", "AUTH app any"]);
+    for line in ["SAVE", "BGSAVE", "LASTSAVE"] {
+        assert!(ask(client, line).starts_with("-NOPERM"), "{line}");
+    }
+}
+
+#[test]
+fn a_kill_or_a_stop_leaves_a_whole_file_and_its_time() {
+    let mut server = neokv(&[]);
+    run_all(&mut server.connect().unwrap(), &["SET a 1", "SAVE"]);
+    let file = PathBuf::from(saved(&server));
+    for is_killed in [true, false] {
+        run_all(&mut server.connect().unwrap(), &["SETRANGE long 50000000 x", "BGSAVE"]);
+        if is_killed {
+            server.kill().unwrap();
+            // In case the kill came too early or too late to leave one.
+            fs::write(file.with_extension("rdb.new"), "REDIS").unwrap();
+        } else {
+            assert!(server.terminate().unwrap().success());
+            assert_eq!(rdb_files(&server), ["dump.rdb"]);
+        }
+        let old = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_000_000_000);
+        fs::File::open(&file).unwrap().set_modified(old).unwrap();
+        server.restart().unwrap();
+        check(&mut server.connect().unwrap(), &[("LASTSAVE", "1000000000")]);
+        assert_eq!(rdb_files(&server), ["dump.rdb"]);
+        assert_eq!(loaded(&file, "GET a"), "\"1\"");
+    }
+}
+
+#[test]
+fn shutdown_saves_only_if_it_is_told_to() {
+    let mut server = neokv(&[]);
+    for (line, files) in [("SHUTDOWN", 0), ("SHUTDOWN SAVE", 1)] {
+        let client = &mut server.connect().unwrap();
+        run_all(client, &["INCR a"]);
+        assert!(client.call(&Vec::from_iter(line.split(' '))).is_err(), "the connection closes");
+        assert!(server.wait().unwrap().success());
+        assert_eq!(rdb_files(&server).len(), files, "{line}");
+        server.restart().unwrap();
+    }
+    assert_eq!(loaded(saved(&server).as_ref(), "GET a"), "\"2\"");
+}
+
+#[test]
+fn a_save_that_does_not_fit_leaves_the_reserve_and_the_old_file() {
+    let test = "migration::save::a_save_that_does_not_fit_leaves_the_reserve_and_the_old_file";
+    let Some(disk) = small_disk(test, 200) else { return };
+    let server = Server::neokv_in(&disk.join("data"), &["--disk-reserve", "40mb"]).unwrap();
+    let client = &mut server.connect().unwrap();
+    run_all(client, &["SET a 1", "SAVE"]);
+    let (old, time) = (fs::read(saved(&server)).unwrap(), ask(client, "LASTSAVE"));
+    // The zeros take no space in the store, so only writing the file shows that it does not fit.
+    check(client, &[("SETRANGE long 170000000 x", "170000001"), ("BGSAVE", STARTED)]);
+    until("the failure", || has_status(client, "err"));
+    assert!(ask(client, "SAVE").contains("not enough disk space"));
+    check(client, &[("DEL long", "1"), ("LASTSAVE", &time)]);
+
+    // Stored data that does not fit is refused at once.
+    assert!(!client.call(&[b"SET", &b"noise"[..], &noise(1, 20 << 20)]).unwrap().is_error());
+    succeed(&server, &["compact", "--write"]);
+    let stat = rustix::fs::statvfs(&disk).unwrap();
+    let spare = usize::try_from(stat.f_bavail * stat.f_frsize).unwrap() - (60 << 20);
+    fs::write(disk.join("filler"), vec![1; spare]).unwrap();
+    assert!(ask(client, "BGSAVE").contains("not enough disk space"));
+    assert_eq!(info(client, "persistence", "rdb_saves_consecutive_failures"), 3);
+    assert_eq!(fs::read(saved(&server)).unwrap(), old);
+    assert_eq!(rdb_files(&server), ["dump.rdb"]);
+    assert!(!server.log().contains("rejecting writes"), "{}", server.log());
+
+    fs::remove_file(disk.join("filler")).unwrap();
+    assert_eq!(loaded(&bgsave(client, &[]), "DBSIZE"), "2");
+    assert!(has_status(client, "ok"));
+}
+
+#[test]
+fn tools_do_not_copy_the_file_with_a_stopped_store() {
+    let test = "migration::save::tools_do_not_copy_the_file_with_a_stopped_store";
+    let Some(disk) = small_disk(test, 200) else { return };
+    let mut server = Server::neokv_in(&disk.join("data"), &["--disk-reserve", "1mb"]).unwrap();
+    run_all(&mut server.connect().unwrap(), &["SET a 1"]);
+    server.kill().unwrap();
+    // The disk has no space for a second one.
+    fs::write(saved(&server), vec![1; 110 << 20]).unwrap();
+    let file = disk.join("export.rdb");
+    let mut export = neoctl(&server, &["export", file.to_str().unwrap()]);
+    let output = export.env("TMPDIR", &disk).output().unwrap();
+    assert!(output.status.success(), "{}", stderr(&output));
+    assert_eq!(loaded(&file, "GET a"), "\"1\"");
+}
+
+#[test]
+fn a_directory_with_only_the_file_is_told_how_to_load_it() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("dump.rdb"), "REDIS").unwrap();
+    let mut start = Command::new(neokv_binary().unwrap());
+    let output = start.args(["--port", "0", "--dir"]).arg(dir.path()).output().unwrap();
+    assert!(stderr(&output).contains("load it with neoctl import"), "{}", stderr(&output));
+}
