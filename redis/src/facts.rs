@@ -89,6 +89,17 @@ pub struct Activity {
     pub expiring_hashes: BTreeMap<u8, u64>,
     /// By the index of each database that was counted and has keys.
     pub(crate) expiring: BTreeMap<u8, Expiring>,
+    pub(crate) children_cpu: Cpu,
+    pub(crate) is_under_systemd: bool,
+    /// Connections that watch a key.
+    pub(crate) watching_clients: usize,
+    /// Bytes in the buffers of all connections.
+    pub(crate) client_bytes: u64,
+    /// Shard channels of the client's namespace that have subscribers.
+    pub(crate) shard_channels: usize,
+    /// The functions and the libraries of the client's namespace.
+    pub(crate) functions: usize,
+    pub(crate) libraries: usize,
     pub(crate) saves: crate::admin::SaveStatus,
     /// Write commands that have succeeded since the start.
     pub(crate) writes: u64,

@@ -68,6 +68,16 @@ impl Client {
         self.database.load(Relaxed)
     }
 
+    /// Whether it watches a key.
+    pub(crate) fn is_watching(&self) -> bool {
+        self.progress.watched_keys.load(Relaxed) > 0
+    }
+
+    /// The bytes in its input and output buffers.
+    pub(crate) fn buffered(&self) -> u64 {
+        (self.input.load(Relaxed) + self.output.load(Relaxed)) as u64
+    }
+
     /// Seconds since it connected.
     pub(crate) fn age(&self, now: Instant) -> u64 {
         now.saturating_duration_since(self.since).as_secs()

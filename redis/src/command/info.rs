@@ -11,14 +11,16 @@
 //! ```
 //!
 //! Fields that Redis has and that mean something here keep Redis's names, so that monitoring for
-//! Redis works: a dashboard that plots `used_memory` needs no change. Fields that would only
-//! pretend (fork times, replication backlog) are absent.
+//! Redis works: a dashboard that plots `used_memory` needs no change. A count of what never
+//! happens here is 0 ([`constant`]), and a field for which NeoKV has no true value is absent.
 
 pub mod config;
+mod constant;
 mod sections;
 
 use neokv_resp::Reply;
 
+pub(crate) use self::sections::human;
 pub use self::sections::{InfoSource, SECTIONS, Section, render};
 use super::declare::{SessionCx, session, specs};
 use super::{Args, CommandResult, CommandSpec, args};

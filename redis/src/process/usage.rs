@@ -97,19 +97,32 @@ pub struct Cpu {
     pub system: f64,
 }
 
+/// The numbers of two fields of `/proc/PID/stat`. The system time follows each.
+const USER_TIME: usize = 14;
+const CHILDREN_USER_TIME: usize = 16;
+
 impl Cpu {
     /// Asks the kernel.
     #[must_use]
     pub fn now() -> Cpu {
-        Cpu::parse(&std::fs::read_to_string("/proc/self/stat").unwrap_or_default())
-            .unwrap_or_default()
+        Cpu::read(USER_TIME)
     }
 
-    /// Fields 14 and 15 of `/proc/PID/stat`, which count hundredths of seconds. The second field is
-    /// the program's name in parentheses and may hold anything, so counting starts behind its end.
-    fn parse(stat: &str) -> Option<Cpu> {
+    /// The time of the child processes that have ended.
+    pub(crate) fn of_children() -> Cpu {
+        Cpu::read(CHILDREN_USER_TIME)
+    }
+
+    fn read(first: usize) -> Cpu {
+        let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+        Cpu::parse(&stat, first).unwrap_or_default()
+    }
+
+    /// Two fields of `/proc/PID/stat`, which count hundredths of seconds. The second field is the
+    /// program's name in parentheses and may hold anything, so counting starts after its end.
+    fn parse(stat: &str, first: usize) -> Option<Cpu> {
         let (_, rest) = stat.rsplit_once(") ")?;
-        let mut fields = rest.split(' ').skip(11);
+        let mut fields = rest.split(' ').skip(first - 3);
         let mut seconds = || Some(f64::from(fields.next()?.parse::<u32>().ok()?) / 100.0);
         Some(Cpu { user: seconds()?, system: seconds()? })
     }
@@ -154,9 +167,10 @@ mod tests {
 
     #[test]
     fn processor_time_is_found_behind_any_name() {
-        let stat = "1 (a b) c) S 1 1 1 0 -1 4194560 1 2 3 4 250 75 0 0 20 0 1 0 100 0 0";
-        assert_eq!(Cpu::parse(stat), Some(Cpu { user: 2.5, system: 0.75 }));
-        assert_eq!(Cpu::parse("nonsense"), None);
+        let stat = "1 (a b) c) S 1 1 1 0 -1 4194560 1 2 3 4 250 75 100 50 20 0 1 0 100 0 0";
+        assert_eq!(Cpu::parse(stat, USER_TIME), Some(Cpu { user: 2.5, system: 0.75 }));
+        assert_eq!(Cpu::parse(stat, CHILDREN_USER_TIME), Some(Cpu { user: 1.0, system: 0.5 }));
+        assert_eq!(Cpu::parse("nonsense", USER_TIME), None);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use neokv_encoding::catalog::LIBRARIES;
 use neokv_encoding::family::Family;
 use neokv_encoding::key;
 use neokv_encoding::raft::LogId;
@@ -70,6 +71,7 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
     let counted = counted.and_then(Result::ok).unwrap_or_default();
     let others = counted.iter().filter(|(index, _)| **index != 0);
     let not_ready = services.admin.readiness.reasons(&context.schema);
+    let catalog = context.schema.catalog().current();
     Activity {
         has_json: context.level() >= neokv_encoding::level::JSON,
         blocked_clients: clients.iter().filter(|client| client.is_blocked()).count(),
@@ -96,6 +98,13 @@ pub(crate) fn activity(context: &Context, namespace: u32, with_keys: bool) -> Ac
         databases: others.map(|(index, (keys, it))| (*index, (*keys, it.keys))).collect(),
         expiring_hashes: counted.iter().map(|(index, (_, it))| (*index, it.hashes)).collect(),
         expiring: counted.iter().map(|(index, (_, it))| (*index, *it)).collect(),
+        children_cpu: Cpu::of_children(),
+        is_under_systemd: neokv_meta::observe::systemd::is_listening(),
+        watching_clients: clients.iter().filter(|client| client.is_watching()).count(),
+        client_bytes: clients.iter().map(|client| client.buffered()).sum(),
+        shard_channels: services.pubsub.names(namespace, ChannelKind::Shard).len(),
+        functions: crate::functions::entries(&catalog, namespace).count(),
+        libraries: catalog.entries(namespace, LIBRARIES).count(),
         saves: services.admin.saves.status(),
         writes: writes(context),
         expired_fields: context.stats.since_reset().expired_fields,

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use neokv_raftstore::flow::FlowStats;
 
+use super::constant;
 use crate::command::module::{JSON_NAME, JSON_VERSION};
 use crate::command::{Args, args};
 use crate::config::{OptionValue, Settings};
@@ -79,6 +80,7 @@ pub(super) fn render_with(source: &InfoSource<'_>, activity: &Activity, names: &
             }
             (section.write)(source, &mut lines);
             add_activity(section.title, source.facts, activity, &mut lines);
+            constant::fields(section.title).for_each(|(name, value)| lines.put(name, value));
         }
     }
     lines.0
@@ -87,45 +89,26 @@ pub(super) fn render_with(source: &InfoSource<'_>, activity: &Activity, names: &
 /// The last lines of the section with this title.
 fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines) {
     match title {
-        "Clients" => {
-            out.put("blocked_clients", activity.blocked_clients);
-            out.put("tracking_clients", activity.tracking.clients);
-            out.put("pubsub_clients", activity.pubsub_clients);
-            let [keys, of_groups] = activity.blocking_keys;
-            out.put("total_blocking_keys", keys);
-            out.put("total_blocking_keys_on_nokey", of_groups);
-            let (reason, actions, left) = match activity.pause {
-                None => ("none", "none", 0),
-                Some((left, true)) => ("client_pause", "all", left.as_millis()),
-                Some((left, false)) => ("client_pause", "write", left.as_millis()),
-            };
-            out.put("paused_reason", reason);
-            out.put("paused_actions", actions);
-            out.put("paused_timeout_milliseconds", left);
+        "Server" => {
+            out.put("process_supervised", if activity.is_under_systemd { "systemd" } else { "no" });
         }
-        "Memory" => out.put("number_of_cached_scripts", activity.scripts),
+        "Clients" => clients_activity(activity, out),
+        "Memory" => {
+            out.put("number_of_cached_scripts", activity.scripts);
+            out.put("number_of_functions", activity.functions);
+            out.put("number_of_libraries", activity.libraries);
+            out.put("mem_clients_normal", activity.client_bytes);
+        }
+        "CPU" => {
+            out.put("used_cpu_sys_children", format_args!("{:.6}", activity.children_cpu.system));
+            out.put("used_cpu_user_children", format_args!("{:.6}", activity.children_cpu.user));
+        }
         "Modules" if activity.has_json => {
             let rest = "api=1,filters=0,usedby=[],using=[],options=[]";
             out.put("module", format_args!("name={JSON_NAME},ver={JSON_VERSION},{rest}"));
         }
         "Persistence" => saves(activity, out),
-        "Stats" => {
-            let ([hits, misses], [commands, input, output]) = (activity.lookups, activity.rates);
-            out.put("expired_fields", activity.expired_fields);
-            out.put("keyspace_hits", hits);
-            out.put("keyspace_misses", misses);
-            out.put("instantaneous_ops_per_sec", commands);
-            out.put("instantaneous_input_kbps", format_args!("{:.2}", ratio(input, 1024)));
-            out.put("instantaneous_output_kbps", format_args!("{:.2}", ratio(output, 1024)));
-            out.put("pubsub_channels", activity.channels);
-            out.put("pubsub_patterns", activity.patterns);
-            out.put("tracking_total_keys", activity.tracking.keys);
-            out.put("tracking_total_items", activity.tracking.items);
-            out.put("tracking_total_prefixes", activity.tracking.prefixes);
-            for (what, count) in ["auth", "cmd", "key", "channel"].iter().zip(activity.denials) {
-                out.put(&format!("acl_access_denied_{what}"), count);
-            }
-        }
+        "Stats" => stats_activity(activity, out),
         "NeoKV" => {
             let counted = activity.expiring.values().map(|it| it.is_exact).reduce(|a, b| a && b);
             out.put("expires_exact", u8::from(counted.unwrap_or(facts.expires.exact)));
@@ -148,6 +131,44 @@ fn add_activity(title: &str, facts: &Facts, activity: &Activity, out: &mut Lines
         }
         "Keyspace" => keyspace(facts, activity, out),
         _ => {}
+    }
+}
+
+fn clients_activity(activity: &Activity, out: &mut Lines) {
+    out.put("blocked_clients", activity.blocked_clients);
+    out.put("tracking_clients", activity.tracking.clients);
+    out.put("pubsub_clients", activity.pubsub_clients);
+    out.put("watching_clients", activity.watching_clients);
+    let [keys, of_groups] = activity.blocking_keys;
+    out.put("total_blocking_keys", keys);
+    out.put("total_blocking_keys_on_nokey", of_groups);
+    let (reason, actions, left) = match activity.pause {
+        None => ("none", "none", 0),
+        Some((left, true)) => ("client_pause", "all", left.as_millis()),
+        Some((left, false)) => ("client_pause", "write", left.as_millis()),
+    };
+    out.put("paused_reason", reason);
+    out.put("paused_actions", actions);
+    out.put("paused_timeout_milliseconds", left);
+}
+
+fn stats_activity(activity: &Activity, out: &mut Lines) {
+    let ([hits, misses], [commands, input, output]) = (activity.lookups, activity.rates);
+    out.put("expired_fields", activity.expired_fields);
+    out.put("expired_subkeys", activity.expired_fields);
+    out.put("keyspace_hits", hits);
+    out.put("keyspace_misses", misses);
+    out.put("instantaneous_ops_per_sec", commands);
+    out.put("instantaneous_input_kbps", format_args!("{:.2}", ratio(input, 1024)));
+    out.put("instantaneous_output_kbps", format_args!("{:.2}", ratio(output, 1024)));
+    out.put("pubsub_channels", activity.channels);
+    out.put("pubsub_patterns", activity.patterns);
+    out.put("pubsubshard_channels", activity.shard_channels);
+    out.put("tracking_total_keys", activity.tracking.keys);
+    out.put("tracking_total_items", activity.tracking.items);
+    out.put("tracking_total_prefixes", activity.tracking.prefixes);
+    for (what, count) in ["auth", "cmd", "key", "channel"].iter().zip(activity.denials) {
+        out.put(&format!("acl_access_denied_{what}"), count);
     }
 }
 
@@ -196,7 +217,7 @@ impl Lines {
 
 /// `1.06M` as Redis prints sizes.
 #[expect(clippy::cast_precision_loss, reason = "two decimals are shown")]
-fn human(bytes: u64) -> String {
+pub(crate) fn human(bytes: u64) -> String {
     let units = [("T", 1_u64 << 40), ("G", 1 << 30), ("M", 1 << 20), ("K", 1 << 10)];
     match units.iter().find(|(_, size)| bytes >= *size) {
         Some((unit, size)) => format!("{:.2}{unit}", bytes as f64 / *size as f64),
@@ -251,16 +272,20 @@ fn memory(source: &InfoSource<'_>, out: &mut Lines) {
     out.bytes("row_table", source.facts.engine.rows.bytes);
     out.bytes("row_table_limit", source.facts.engine.rows.bytes_limit);
     out.bytes("row_table_max", source.facts.engine.rows.bytes_max);
-    out.put("mem_fragmentation_ratio", format_args!("{:.2}", ratio(memory.rss, memory.allocated)));
+    for (name, larger, smaller) in [
+        ("allocator_frag", memory.active, memory.allocated),
+        ("allocator_rss", memory.resident, memory.active),
+        ("rss_overhead", memory.rss, memory.resident),
+        ("mem_fragmentation", memory.rss, memory.allocated),
+    ] {
+        out.put(&format!("{name}_ratio"), format_args!("{:.2}", ratio(larger, smaller)));
+        out.put(&format!("{name}_bytes"), i128::from(larger) - i128::from(smaller));
+    }
     out.put("mem_allocator", "jemalloc");
 }
 
 fn persistence(source: &InfoSource<'_>, out: &mut Lines) {
     let sync = source.settings.list.iter().find(|setting| setting.option.name == "sync");
-    out.put("async_loading", 0);
-    out.put("aof_rewrite_in_progress", 0);
-    out.put("aof_rewrite_scheduled", 0);
-    out.put("aof_last_bgrewrite_status", "ok");
     out.put("aof_enabled", 1);
     if let Some(OptionValue::Word(word)) = sync.map(|setting| &setting.value) {
         out.put("fsync_mode", word);
@@ -290,7 +315,6 @@ fn stats(source: &InfoSource<'_>, out: &mut Lines) {
     out.put("total_net_output_bytes", server.output_bytes);
     out.put("rejected_connections", server.rejected_connections);
     out.put("expired_keys", server.expired_keys);
-    out.put("evicted_keys", 0);
     out.put("row_table_hits", source.facts.engine.rows.hits);
     out.put("row_table_misses", source.facts.engine.rows.misses);
     out.put("row_table_evicted", source.facts.engine.rows.evicted);
@@ -471,7 +495,8 @@ mod tests {
         let text = text(&Facts::default(), "cpu cluster");
         assert_eq!(
             text,
-            "# CPU\r\nused_cpu_sys:0.000000\r\nused_cpu_user:0.000000\r\n\r\n\
+            "# CPU\r\nused_cpu_sys:0.000000\r\nused_cpu_user:0.000000\r\n\
+             used_cpu_sys_children:0.000000\r\nused_cpu_user_children:0.000000\r\n\r\n\
              # Cluster\r\ncluster_enabled:0\r\n"
         );
     }

@@ -61,9 +61,11 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "info",
-        "Adds the sections `neokv`, `raft` and `rocksdb`. Fields that do not apply, such as fork \
-         times, the replication backlog, lazy freeing, the Git commit, thread activity and TLS \
-         certificates, are omitted. `rdb_changes_since_last_save` counts write commands since \
+        "Adds the sections `neokv`, `raft` and `rocksdb`. A count of what never happens here, \
+         such as forks, is 0. A field without a true value is omitted, such as those about the \
+         build, the event loop, the memory of Lua, key sizes and latency percentiles. `expires` \
+         may be [an estimate](monitoring.md#info-cluster-info-and-ping). \
+         `rdb_changes_since_last_save` counts write commands since \
          the last save or start; they are in the log already. \
          Tenants see the error codes of scripts as \
          `errorstat_OTHER`. `keyspace_hits` and \
