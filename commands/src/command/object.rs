@@ -15,7 +15,7 @@ use neokv_engine::{Direction, KeyRange};
 use neokv_resp::{Reply, parse_integer};
 
 use super::declare::specs;
-use super::{Args, CommandResult, CommandSpec, args};
+use super::{Args, CommandResult, CommandSpec, Handler, args};
 use crate::error::CommandError;
 use crate::keyspace::View;
 use crate::number;
@@ -36,6 +36,8 @@ const VARIES: &[&str] = &["nondeterministic_output"];
 const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not \
                             tracked. Please note that when switching between policies at runtime \
                             LRU and LFU data will take some time to adjust.";
+
+const NO_SERVER: &str = "ERR MEMORY DOCTOR needs a server";
 
 const OBJECT: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
     "object|encoding", 3, Read(encoding, Budgeted), [ReadOnly], "2.2.3", "O(1)",
@@ -78,6 +80,12 @@ const MEMORY: &[CommandSpec] = specs! { Server, level: APPLICATIONS;
             "    Estimate the stored bytes of a key from <count> rows: 5 by default, all if 0.",
         ],
         +reads: |it| it.any();
+    "memory|doctor", 2, Handler::Session(|_, _| Err(CommandError::custom(NO_SERVER))), [], "4.0.0",
+        "O(1)",
+        "Describe this node's use of memory in words, with advice on any problem.",
+        tips: &["nondeterministic_output", "request_policy:all_shards", "response_policy:special"],
+        help: &["DOCTOR", "    Describe this node's use of memory, and any problem with it."],
+        +roles: &[DiagnosesMemory];
     "memory|help", 2, Read(memory_help, Latest), [Loading Stale], "4.0.0", "O(1)",
         "List the subcommands of MEMORY.",
         scope: Some(Slot(|_| None));
@@ -91,7 +99,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
         "Describe a value in the terms of Redis's objects.",
         subcommands: OBJECT;
     "memory", -2, Container, [], "4.0.0", "Depends on which subcommand is run",
-        "Estimate how much room keys take.",
+        "Estimate the size of keys, and diagnose the use of memory.",
         group: CommandGroup::Server,
         subcommands: MEMORY;
 };

@@ -15,7 +15,7 @@ const FOREIGN: &str = "bgrewriteaof clusterscan commandlog debug failover latenc
     cluster|delslotsrange cluster|failover cluster|flushslot cluster|flushslots cluster|forget \
     cluster|getslotmigrations cluster|meet cluster|migrateslots cluster|myshardid \
     cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot \
-    cluster|slot-stats cluster|syncslots memory|doctor memory|malloc-stats memory|purge \
+    cluster|slot-stats cluster|syncslots memory|malloc-stats memory|purge \
     memory|stats script|debug script|show \
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget \
     armset arnext arop arring arscan arseek arset cluster|migration hotkeys increx \

@@ -1,4 +1,4 @@
-//! INFO as monitoring tools read it.
+//! INFO and MEMORY DOCTOR, as monitoring tools read them.
 
 use std::collections::BTreeMap;
 use std::time::UNIX_EPOCH;
@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 use neokv_tests::client::Connection;
 use neokv_tests::process::Server;
 
-use crate::support::{check, info, neokv, send, text, until};
+use crate::support::{ask, check, info, neokv, send, text, until};
 
 /// The fields of Redis 8 for which NeoKV has no true value, by the reason. `*` ends a prefix.
 const ABSENT: &[(&str, &str)] = &[
@@ -202,4 +202,16 @@ fn every_field_is_compared_with_redis_8() {
     let unused = absent.iter().filter(|it| !theirs.keys().any(|(_, name)| is_match(it, name)));
     wrong.extend(unused.map(|pattern| format!("Redis has no {pattern}")));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn memory_doctor_describes_the_process() {
+    let server = neokv(&["--memory", "300mb"]);
+    let client = &mut server.connect().unwrap();
+    let report = send(client, "MEMORY DOCTOR");
+    assert!(text(&report).starts_with("No memory problem was found."), "{report:?}");
+    assert!(text(&report).contains("--memory is 300.00M"), "{report:?}");
+    assert!(ask(client, "MEMORY HELP").contains("DOCTOR"));
+    check(client, &[("MULTI", "OK"), ("MEMORY DOCTOR", "QUEUED"), ("SET a 1", "QUEUED")]);
+    assert!(ask(client, "EXEC").contains("No memory problem"));
 }

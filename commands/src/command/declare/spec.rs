@@ -77,6 +77,8 @@ pub enum Role {
     InBackground,
     /// Its reply may count keys, which a proxy collects from all Regions.
     CountsKeys,
+    /// The connection reports on the memory of the process, which this crate cannot see.
+    DiagnosesMemory,
     /// Describes the node. In a script that is the node which runs it.
     DescribesNode,
     /// Walks the slots by a cursor, whose form depends on the format level.

@@ -41,8 +41,8 @@ pub(super) const DIFFERENCES: &[(&str, &str)] = &[
     ),
     (
         "memory",
-        "`USAGE` estimates the bytes of the key's rows before compression. The only other \
-         subcommand is `HELP`.",
+        "`USAGE` estimates the bytes of the key's rows before compression. `DOCTOR` checks the \
+         process against its limits, and scripts cannot call it.",
     ),
     (
         "keys scan randomkey dbsize flushdb flushall",

@@ -60,8 +60,7 @@ pub(super) const MISSING: &[(&str, &str)] = &[
     ("Redis replication (see [Migration](migrate.md))", "replicaof psync failover"),
     (
         "Administration",
-        "debug latency|graph memory|doctor memory|malloc-stats memory|purge memory|stats \
-         module|load",
+        "debug latency|graph memory|malloc-stats memory|purge memory|stats module|load",
     ),
     (
         "Manual cluster changes (use `neoctl`)",

@@ -2,6 +2,7 @@
 
 use neokv_resp::Reply;
 
+use super::doctor;
 use super::info;
 use super::messages;
 use super::replicated;
@@ -87,6 +88,10 @@ pub(crate) async fn session_outcome(
         }
         _ if call.command.is(Role::SavesRdb) => {
             Box::pin(save::run(link, (call.command, args), may_block)).await?
+        }
+        _ if call.command.is(Role::DiagnosesMemory) => {
+            let _meter = link.context.services.tenants().meter(session.namespace());
+            Ok(doctor::reply(&link.context))
         }
         _ if call.command.is(Role::CountsKeys) && !session.client.is_for_sentinel => {
             Ok(Box::pin(info::reply(link, session, args)).await?)

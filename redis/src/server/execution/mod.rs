@@ -15,13 +15,14 @@
 //! | [`messages`] | a client's messages, sent and received |
 //! | [`scan`], [`scan_cursors`], [`flush`], [`info`] | commands over all Regions |
 //! | [`replicated`], [`sync`] | WAIT; SYNC, for `redis-cli --rdb` |
-//! | [`save`] | SAVE and BGSAVE |
+//! | [`save`], [`doctor`] | SAVE and BGSAVE; MEMORY DOCTOR |
 //! | [`restore`] | clearing a Region, and writing rows of a backup to it |
 //! | [`indexer`] | building the rank indexes that queries need |
 
 pub(crate) mod blocking;
 #[doc(hidden)]
 pub mod cutover;
+mod doctor;
 pub(crate) mod flush;
 pub(crate) mod gathered;
 mod grouping;
