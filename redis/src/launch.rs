@@ -64,7 +64,8 @@ where
     process::init_logging(&settings.config);
     tracing::info!("starting {} {}", settings.program.name(), env!("CARGO_PKG_VERSION"));
     process::usage::return_memory_soon();
-    fit_clients(&mut settings, OpenFiles::raise());
+    let files = OpenFiles::raise();
+    fit_clients(&mut settings, files);
     neokv_meta::observe::process::keep_configuration(&config::print(&settings));
     let (file, secret) = (&settings.config.cluster_secret_file, &settings.config.cluster_secret);
     neokv_meta::secret::watch(file.as_deref(), secret);
@@ -72,12 +73,15 @@ where
         tracing::warn!("{note}");
     }
     let program = settings.program;
-    // Before the directory is opened, so that probes are answered while the log is replayed.
-    let opened = settings.config.metrics_bind.map(metrics::open).transpose();
-    match opened
-        .map_err(NodeError::from)
-        .and_then(|_| on_runtime(program, Box::pin(serve(settings))))
-    {
+    let run = || {
+        files
+            .check()
+            .map_err(|source| NodeError::Runtime { what: "the storage engine", source })?;
+        // Before the directory is opened, so that probes are answered while the log is replayed.
+        settings.config.metrics_bind.map(metrics::open).transpose()?;
+        on_runtime(program, Box::pin(serve(settings)))
+    };
+    match run() {
         Ok(()) => ExitCode::from(EXIT_OK),
         Err(error) => {
             eprintln!("{}", error.report(program));

@@ -120,16 +120,18 @@ impl Directory {
 }
 
 /// With this many open files allowed RocksDB keeps all of them open, which spares a cache look-up.
-const MANY_FILES: u32 = 1 << 16;
+const MANY_FILES: usize = 1 << 16;
 
 fn engine_options(config: &Config) -> Options {
-    let resources = Resources::of(config);
+    let (resources, files) = (Resources::of(config), OpenFiles::now());
     Options {
         block_cache_bytes: resources.block_cache,
         memtable_bytes: resources.write_buffer,
         dirty_bytes: resources.write_behind,
         row_bytes: resources.row_table,
-        max_open_files: u32::try_from(OpenFiles::now().storage).ok().filter(|it| *it < MANY_FILES),
+        max_open_files: u32::try_from(files.cached_tables())
+            .ok()
+            .filter(|_| files.storage < MANY_FILES),
         max_wal_bytes: config.wal_limit,
         background_bytes_per_second: NonZeroU64::new(config.background_io_limit),
         background_jobs: resources.background_jobs,

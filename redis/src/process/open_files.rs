@@ -2,7 +2,9 @@
 //!
 //! A store that cannot open its next log file has to abort. So the soft limit is raised as far as
 //! the hard one allows, and what is left after storage and internal connections bounds
-//! `maxclients`.
+//! `maxclients`. A server does not start if nothing is left.
+
+use std::io;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -14,6 +16,16 @@ const RESERVED: usize = 64;
 
 /// Each thread that serves clients or runs Raft has a poller.
 const PER_CORE: usize = 8;
+
+/// Table files that are open outside RocksDB's cache: a compaction or a scan keeps all of a column
+/// family's level 0 open.
+const PINNED_TABLES: usize = 256;
+
+/// The least that RocksDB's cache of open table files gets.
+const MIN_CACHED_TABLES: usize = 64;
+
+/// The fewest clients with which a server starts.
+const MIN_CLIENTS: usize = 16;
 
 /// Who may have how many files open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,15 +57,37 @@ impl OpenFiles {
     #[must_use]
     pub fn now() -> OpenFiles {
         let limit = getrlimit(Resource::Nofile).current.unwrap_or(MAX_FILES);
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+        OpenFiles::of(usize::try_from(limit).unwrap_or(usize::MAX))
+    }
+
+    fn of(limit: usize) -> OpenFiles {
         let cores = std::thread::available_parallelism().map_or(2, usize::from);
-        let (storage, internal_connections) = (limit / 4, (limit / 16).min(1024));
+        let storage = (limit / 4).max(PINNED_TABLES + MIN_CACHED_TABLES);
+        let internal_connections = (limit / 16).min(1024);
         let others = storage + 2 * internal_connections + RESERVED + PER_CORE * cores;
         OpenFiles {
             limit,
             storage,
             internal_connections,
             clients: limit.saturating_sub(others).max(1),
+        }
+    }
+
+    /// The part of [`OpenFiles::storage`] that RocksDB may keep open while nothing reads it.
+    pub(crate) fn cached_tables(&self) -> usize {
+        self.storage.saturating_sub(PINNED_TABLES)
+    }
+
+    /// Fails if the limit leaves too few files for clients.
+    pub(crate) fn check(&self) -> io::Result<()> {
+        let is_enough = |limit: &usize| OpenFiles::of(*limit).clients >= MIN_CLIENTS;
+        match (self.limit..).find(is_enough).filter(|needed| *needed > self.limit) {
+            None => Ok(()),
+            Some(needed) => Err(io::Error::other(format!(
+                "the open file limit is {}, and at least {needed} are needed (ulimit -Hn, \
+                 LimitNOFILE)",
+                self.limit
+            ))),
         }
     }
 }

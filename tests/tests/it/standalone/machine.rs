@@ -1,12 +1,13 @@
 //! `neokv` on a real machine: few open files, signals, a wrong clock, limited memory and disk.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use neokv_raftstore::state_file::StateFile;
 use neokv_resp::client::Value;
 use neokv_tests::client::Connection;
-use neokv_tests::process::Server;
+use neokv_tests::process::{Server, neokv_binary};
 use rustix::process::Signal;
 use tempfile::tempdir;
 
@@ -29,14 +30,24 @@ fn load(client: &mut Connection, count: usize, bytes: usize) {
 
 #[test]
 fn idle_clients_cannot_take_the_files_that_storage_needs() {
-    let server = limited("--nofile=512:512", &["--write-buffer", "1mb"]);
+    let dir = tempdir().unwrap();
+    let mut refused = Command::new("timeout");
+    refused.args(["60", "prlimit", "--nofile=128:128"]).arg(neokv_binary().unwrap());
+    let refused = refused.args(["--port=0", "--dir"]).arg(dir.path()).output().unwrap();
+    let said = String::from_utf8(refused.stderr).unwrap();
+    assert_eq!(refused.status.code(), Some(3), "{said}");
+    let (_, rest) = said.split_once("the open file limit is 128, and at least ").expect(&said);
+    let (needed, _) = rest.split_once(' ').unwrap();
+
+    let small = ["--write-buffer", "1mb", "--write-behind", "1mb"];
+    let server = limited(&format!("--nofile={needed}:{needed}"), &small);
     wait_for_log(&server, "maxclients", 1);
     let mut writer = server.connect().unwrap();
     let _idle: Vec<_> = (0..550).map(|_| socket(server.port())).collect();
     assert!(text(&server.connect().unwrap().receive().unwrap()).contains("max number of clients"));
     // Each megabyte takes a new log file and a new table file.
-    load(&mut writer, 2000, 8 << 10);
-    assert_eq!(writer.words("DBSIZE").unwrap(), Value::Integer(2000));
+    load(&mut writer, 12_000, 8 << 10);
+    assert_eq!(writer.words("DBSIZE").unwrap(), Value::Integer(12_000));
 }
 
 #[test]
