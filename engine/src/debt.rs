@@ -14,9 +14,6 @@ use crate::rows::Deadlines;
 /// The depth of level 0 beyond that at which it is compacted, at 0% and at 100% of debt.
 const EXCESS_DEPTH: (u64, u64) = (8, 32);
 
-/// A family's pending compaction bytes, likewise. RocksDB would delay the Raft log at 64 GiB.
-const PENDING_BYTES: (u64, u64) = (16 << 30, 48 << 30);
-
 /// A store is large if its last level has this many times the limit of dirty rows.
 const LARGE_STORE: u64 = 8;
 
@@ -37,7 +34,7 @@ impl Engine {
     /// The current debt. A failed or full store has none, because waiting would not help.
     #[doc(hidden)]
     pub fn debt(&self) -> Debt {
-        if self.0.health.has_failed() {
+        if self.0.health.has_failed() || self.0.health.has_stuck_rows() {
             return Debt::default();
         }
         Debt {
@@ -68,9 +65,11 @@ impl Engine {
                 _ => self.level0_files(family).saturating_sub(families::COLLECTIONS_TRIGGER.into()),
             };
             let bytes = self.property(family, properties::ESTIMATE_PENDING_COMPACTION_BYTES);
-            percent(excess, EXCESS_DEPTH).max(percent(bytes, PENDING_BYTES))
+            percent(excess, EXCESS_DEPTH).max(percent(bytes, self.0.shared.pending_bytes))
         };
-        let debt = Family::DATA.into_iter().map(of_family).fold(0, u64::max);
+        // Writers must not wait for a compaction that has no space: their deletes may free it.
+        let working = Family::DATA.into_iter().filter(|it| !self.0.compactions.is_waiting(*it));
+        let debt = working.map(of_family).fold(0, u64::max);
         self.0.health.compaction_debt.store(debt, Ordering::Relaxed);
         debt
     }
@@ -183,6 +182,18 @@ mod tests {
             assert_eq!(files_after(&engine, 31, slots, bytes), 31);
             assert_eq!(files_after(&engine, 1, slots, bytes), 0);
         }
+    }
+
+    #[test]
+    fn the_bounds_of_pending_bytes_grow_with_the_files_of_write_behind() {
+        let debt = |dirty_mib: usize| {
+            let options = Options { dirty_bytes: dirty_mib << 20, ..Options::default() };
+            // What RocksDB reports when level 0 of a large store is just due: that level, the
+            // next one, and the merge of their overflow with ten times as much.
+            let level0 = 32 * options.dirty_bytes as u64;
+            percent(2 * level0 + 11 * level0, families::Shared::new(&options).pending_bytes)
+        };
+        assert_eq!([64, 512, 4096].map(debt), [31, 31, 31]);
     }
 
     #[test]

@@ -21,8 +21,10 @@
 //! What [`Engine::write_behind`] is given is in memory until it is drained. Whoever calls it can
 //! make the write again: the Raft log has it.
 
+mod compactor;
 mod current_log;
 mod locks;
+mod open;
 mod reads;
 mod secondary;
 mod write_behind;
@@ -31,7 +33,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use neokv_encoding::family::Family;
-use neokv_encoding::key::IDENTITY;
 use parking_lot::Mutex;
 use rocksdb::{DB, ReadOptions, WriteBatch, WriteOptions};
 
@@ -40,8 +41,8 @@ use crate::budget::ReadBudget;
 use crate::budgeted_read::BudgetedRead;
 use crate::db::Db;
 use crate::error::{EngineError, Result};
-use crate::families::{self, Shared};
-use crate::health::{Health, HealthState, Listener};
+use crate::families::Shared;
+use crate::health::{Health, HealthState};
 use crate::marker::{self, DirLock};
 use crate::migrate;
 use crate::misses::Credit;
@@ -53,13 +54,15 @@ use crate::read::Slice;
 use crate::read_probe::may_read_file;
 use crate::readers::Readers;
 use crate::recovery;
+use crate::reserve::SmallDisk;
 use crate::rows::pending::Pending;
-use crate::rows::room::RoomBounds;
-use crate::rows::{Behind, Bounds, Direct, RowTable};
+use crate::rows::{Behind, Direct, RowTable};
 use crate::snapshot::Snapshot;
 use crate::synced::{LogFinder, SyncedNotes};
 
-use self::write_behind::{WriteBehind, files};
+use self::compactor::{Compactions, Compactor};
+use self::open::Parts;
+use self::write_behind::WriteBehind;
 
 /// What a write has survived when the call returns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,10 +88,11 @@ pub(crate) enum Mode {
 #[derive(Clone)]
 pub struct Engine(pub(crate) Arc<Handle>);
 
-/// What the clones share. The last one ends the thread that writes behind, which has the store too.
+/// What the clones share. The last one ends the threads, which have the store too.
 pub(crate) struct Handle {
     // Dropped in this order.
-    _thread: Option<WriteBehind>,
+    _write_behind: Option<WriteBehind>,
+    _compactor: Option<Compactor>,
     inner: Arc<Inner>,
 }
 
@@ -121,6 +125,8 @@ pub(crate) struct Inner {
     on_write_back: Mutex<Option<Box<dyn Fn() + Send>>>,
     pub(crate) orphans: Arc<OrphanControl>,
     pub(crate) health: Arc<HealthState>,
+    pub(crate) compactions: Compactions,
+    pub(crate) small_disk: Option<SmallDisk>,
     pub(crate) shared: Shared,
     /// Kept for the statistics object inside.
     pub(crate) rocksdb_options: rocksdb::Options,
@@ -146,7 +152,7 @@ impl Engine {
         migrate::run(dir, options)?;
         let lock = marker::claim(dir)?;
         recovery::recover(dir, &lock.tag, options.damaged_log)?;
-        Parts::new(options).open(dir, Mode::Owner, Some(lock), |parts| {
+        Parts::for_owner(dir, options).open(dir, Mode::Owner, Some(lock), |parts| {
             let descriptors = orphans::descriptors(&parts.shared, &parts.orphans);
             DB::open_cf_descriptors(&parts.rocksdb_options, dir, descriptors)
         })
@@ -247,7 +253,20 @@ impl Engine {
     pub fn wait_for_room(&self) -> Result<()> {
         let rows = &self.0.rows;
         rows.wait_for_room(|| self.health() != Health::Good);
-        if rows.has_room() { Ok(()) } else { self.resume() }
+        if rows.has_room() {
+            return Ok(());
+        }
+        self.resume()?;
+        let Some(stuck) = self.0.health.stuck_rows() else { return Ok(()) };
+        if !stuck.is_full {
+            return Err(EngineError::Io { detail: stuck.detail });
+        }
+        // The deletes that would make room must get past the limit, but memory stays bounded.
+        let limit = stuck.dirty_bytes.saturating_add(self.0.options.dirty_bytes);
+        if rows.dirty_bytes() <= limit {
+            return Ok(());
+        }
+        Err(EngineError::NoSpace { detail: "the dirty rows do not fit".into() })
     }
 
     /// Makes the changes of several batches: all of them or nothing. Every read that opens from now
@@ -294,15 +313,20 @@ impl Engine {
         mut batches: Vec<Pending>,
         durability: Durability,
     ) -> Result<()> {
-        let write = || self.writing(Some(records), durability);
         if changed.is_empty() && batches.is_empty() {
-            return write();
+            return self.writing(Some(records), durability);
         }
         let Inner { rows, readers, .. } = &**self.0;
         let _waits = self.hurry();
         let drain = |behind: &Behind<'_>| self.write_rows(behind);
-        // After this write, a discarded range may be in use again.
-        let write = || self.delete_discarded(u64::MAX).and_then(|()| write());
+        let write = |unwritten: Option<&Behind<'_>>| {
+            let records = match unwritten {
+                Some(behind) => self.after_rows(behind, &changed.ranges, &records)?,
+                // After this write, a discarded range may be in use again.
+                None => self.delete_discarded(u64::MAX).map(|()| records)?,
+            };
+            self.writing(Some(records), durability)
+        };
         rows.write_through(readers, changed, &mut batches, drain, write).inspect_err(|_| {
             batches.iter_mut().for_each(|pending| rows.abandon(pending));
         })
@@ -386,106 +410,4 @@ impl std::fmt::Debug for Engine {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Engine({}, {:?})", self.0.dir.display(), self.0.mode)
     }
-}
-
-/// What is made before RocksDB opens and kept after.
-struct Parts {
-    options: Options,
-    shared: Shared,
-    readers: Arc<Readers>,
-    orphans: Arc<OrphanControl>,
-    health: Arc<HealthState>,
-    rocksdb_options: rocksdb::Options,
-}
-
-impl Parts {
-    fn new(options: &Options) -> Parts {
-        let shared = Shared::new(options);
-        let readers = Arc::new(Readers::new());
-        let health = Arc::new(HealthState::default());
-        let mut rocksdb_options = families::database(options, &shared);
-        rocksdb_options.add_event_listener(Listener(Arc::clone(&health)));
-        let orphans = OrphanControl::new(Arc::clone(&readers));
-        Parts { options: options.clone(), shared, readers, orphans, health, rocksdb_options }
-    }
-
-    /// For a tool: small caches, nothing created, and no log file in a directory that is not the
-    /// tool's.
-    fn for_tool() -> Parts {
-        let options =
-            Options { block_cache_bytes: 32 << 20, statistics: false, ..Options::default() };
-        let mut parts = Parts::new(&options);
-        parts.rocksdb_options.create_if_missing(false);
-        parts.rocksdb_options.create_missing_column_families(false);
-        parts.rocksdb_options.set_callback_logger(rocksdb::LogLevel::Warn, |level, message| {
-            tracing::debug!(?level, message, "RocksDB");
-        });
-        parts
-    }
-
-    fn open(
-        self,
-        dir: &Path,
-        mode: Mode,
-        lock: Option<DirLock>,
-        open: impl FnOnce(&Parts) -> std::result::Result<DB, rocksdb::Error>,
-    ) -> Result<Engine> {
-        let db = open(&self).map_err(|error| explain_open(dir, error))?;
-        let db = Db::resolve(db)?;
-        let is_owner = matches!(mode, Mode::Owner);
-        if is_owner {
-            self.orphans.arm(&db);
-        }
-        // Only the owner knows of every write, so only it may keep what it has read.
-        let most = if is_owner { self.options.row_bytes } else { 0 };
-        let rows = RoomBounds { first: self.options.first_row_bytes, most };
-        let bounds = Bounds { dirty: self.options.dirty_bytes, rows };
-        let inner = Arc::new(Inner {
-            db,
-            reads: ReadOptions::default(),
-            cached_reads: families::cached_reads(),
-            credit: Credit::default(),
-            writes: WriteOptions::default(),
-            notes: lock.as_ref().map(|lock| SyncedNotes::new(lock.tag)),
-            log_finder: LogFinder::new(dir.to_path_buf()),
-            padding: Padding::default(),
-            mode,
-            readers: self.readers,
-            rows: RowTable::new(bounds),
-            waiting: Arc::default(),
-            discarded: Mutex::default(),
-            on_write_back: Mutex::default(),
-            orphans: self.orphans,
-            health: self.health,
-            shared: self.shared,
-            rocksdb_options: self.rocksdb_options,
-            options: self.options,
-            dir: dir.to_path_buf(),
-            lock,
-        });
-        // The thread has a handle of its own, without a thread.
-        let own = Engine(Arc::new(Handle { _thread: None, inner: Arc::clone(&inner) }));
-        let thread = is_owner.then(|| WriteBehind::start(own)).transpose()?;
-        let engine = Engine(Arc::new(Handle { _thread: thread, inner }));
-        if let Some(notes) = &engine.0.notes {
-            // RocksDB has flushed what it recovered from the write-ahead log.
-            notes.sequence.advance(engine.0.db.raw().latest_sequence_number());
-            files::finish(&engine)?;
-            engine.index_locks()?;
-        }
-        if let Some(record) = engine.get(Family::Default, IDENTITY)? {
-            marker::decode_identity(dir, &record)?;
-        }
-        Ok(engine)
-    }
-}
-
-/// RocksDB's own lock is the second line: it also refuses a process that does not know our marker
-/// file.
-fn explain_open(dir: &Path, error: rocksdb::Error) -> EngineError {
-    let message: &str = error.as_ref();
-    if message.contains("lock hold by current process") || message.contains("While lock file") {
-        return EngineError::Locked { dir: dir.to_path_buf() };
-    }
-    EngineError::from_rocksdb(error)
 }

@@ -80,8 +80,12 @@ const BLOOM_BITS: f64 = 10.0;
 /// The same for the files of write-behind: one in a thousand. A look-up consults dozens of them.
 const NEW_BLOOM_BITS: f64 = 16.0;
 
-/// The size of the files that a compaction writes.
+/// The size of the files that a compaction writes, unless the disk is small.
 const FILE_BYTES: u64 = 32 << 20;
+
+/// The families whose compactions may not fit a disk.
+pub(crate) const LARGE: [Family; 5] =
+    [Family::Metadata, Family::Subkey, Family::ZsetScore, Family::Expire, Family::RaftLog];
 
 /// The size of the level below level 0 in `metadata`, while the store is small.
 pub(crate) const BASE_LEVEL_BYTES: u64 = 512 << 20;
@@ -100,6 +104,12 @@ pub(crate) struct Shared {
     pub(crate) memtables: WriteBufferManager,
     /// Bytes that all memtables may take together.
     memtable_bytes: usize,
+    /// The size of the files that a compaction writes.
+    pub(crate) file_bytes: u64,
+    /// A family's pending compaction bytes at 0% and at 100% of debt.
+    pub(crate) pending_bytes: (u64, u64),
+    /// Whether the [`LARGE`] families open without RocksDB's own compactions.
+    pub(crate) starts_held_back: bool,
 }
 
 impl Shared {
@@ -110,7 +120,23 @@ impl Shared {
         // instead.
         let memtable_bytes = options.memtable_bytes.max(MIB);
         let memtables = WriteBufferManager::new_write_buffer_manager(memtable_bytes, false);
-        Shared { cache, cache_bytes, memtables, memtable_bytes }
+        // Level 0 and all that it pushes down grow with the files of write-behind.
+        let dirty_bytes = u64_of(options.dirty_bytes.max(64 * MIB));
+        let pending_bytes = (dirty_bytes.saturating_mul(256), dirty_bytes.saturating_mul(768));
+        Shared {
+            cache,
+            cache_bytes,
+            memtables,
+            memtable_bytes,
+            file_bytes: FILE_BYTES,
+            pending_bytes,
+            starts_held_back: false,
+        }
+    }
+
+    /// The most that RocksDB reads in a compaction below level 0, which is its default.
+    pub(crate) fn max_compaction_bytes(&self) -> u64 {
+        25 * self.file_bytes
     }
 }
 
@@ -125,6 +151,13 @@ pub(crate) fn database(options: &Options, shared: &Shared) -> rocksdb::Options {
     background_work(&mut db, options);
     let open_files = options.max_open_files.and_then(|files| i32::try_from(files).ok());
     db.set_max_open_files(open_files.unwrap_or(-1));
+    if let Some(files) = options.max_open_files {
+        // Each shard keeps at least one file open, whatever the limit.
+        let bits = (files / 32).checked_ilog2().unwrap_or(0).min(6);
+        db.set_table_cache_num_shard_bits(i32::try_from(bits).unwrap_or(0));
+    }
+    // RocksDB would take 70 MiB for each new log, or on a fuller disk all that is left.
+    db.set_allow_fallocate(false);
     db.set_avoid_unnecessary_blocking_io(true);
     db.set_skip_stats_update_on_db_open(true);
     db.set_keep_log_file_num(4);
@@ -197,9 +230,10 @@ fn with_table(
     bloom_bits: f64,
 ) -> rocksdb::Options {
     let mut cf = rocksdb::Options::default();
-    levels(&mut cf);
+    levels(&mut cf, shared);
     // A simulation compacts by its own clock, because the files decide what a read costs.
-    cf.set_disable_auto_compactions(simulation::is_active());
+    let is_held_back = shared.starts_held_back && LARGE.contains(&family);
+    cf.set_disable_auto_compactions(simulation::is_active() || is_held_back);
     match family {
         Family::Metadata => metadata(&mut cf, &mut table),
         Family::Subkey => collections(
@@ -269,13 +303,16 @@ fn table(shared: &Shared) -> BlockBasedOptions {
     table
 }
 
-fn levels(cf: &mut rocksdb::Options) {
+fn levels(cf: &mut rocksdb::Options, shared: &Shared) {
     cf.set_max_write_buffer_number(4);
     cf.set_level_compaction_dynamic_level_bytes(true);
     cf.set_max_bytes_for_level_base(u64_of(256 * MIB));
-    cf.set_target_file_size_base(FILE_BYTES);
+    cf.set_target_file_size_base(shared.file_bytes);
     cf.set_level_zero_file_num_compaction_trigger(4);
     stalls(cf, 1);
+    let stall_bytes = usize::try_from(shared.pending_bytes.0).unwrap_or(usize::MAX);
+    cf.set_soft_pending_compaction_bytes_limit(stall_bytes.saturating_mul(4));
+    cf.set_hard_pending_compaction_bytes_limit(stall_bytes.saturating_mul(16));
     cf.set_compaction_pri(DBCompactionPri::MinOverlappingRatio);
     cf.set_compression_per_level(&[
         DBCompressionType::None,

@@ -5,7 +5,7 @@
 //! operator.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use rocksdb::event_listener::{
@@ -34,12 +34,32 @@ pub enum Health {
     },
 }
 
+/// Failures of write-behind in a row from which the store counts as failed: ten seconds' worth.
+pub(crate) const MAX_WRITE_BEHIND_FAILURES: u32 = 50;
+
+/// Why write-behind fails. RocksDB has not failed, so the Raft log goes on.
+#[derive(Clone, Debug)]
+pub(crate) struct WriteBehindFailure {
+    pub(crate) is_full: bool,
+    pub(crate) detail: String,
+    /// Attempts that have failed in a row.
+    attempts: u32,
+    /// Bytes of dirty rows at the first of them.
+    pub(crate) dirty_bytes: usize,
+}
+
 /// Written by RocksDB's threads, read by everyone.
 #[derive(Default)]
 pub(crate) struct HealthState {
     error: Mutex<Option<(bool, String)>>,
     /// Mirrors `error.is_some()`: what each write asks.
     failed: AtomicBool,
+    write_behind: Mutex<Option<WriteBehindFailure>>,
+    /// Whether that failure is a full disk, or has lasted.
+    has_stuck_rows: AtomicBool,
+    compactions_without_space: AtomicU64,
+    /// The last [`crate::reserve::Shortage`] that was measured.
+    pub(crate) shortage: AtomicU8,
     stalls: AtomicU64,
     stopped: AtomicBool,
     /// How often RocksDB may have begun a new write-ahead log.
@@ -50,12 +70,21 @@ pub(crate) struct HealthState {
     pub(crate) level0: Mutex<Level0>,
     /// See [`crate::Engine::has_large_rows`].
     pub(crate) has_large_rows: AtomicBool,
-    /// Held by whoever tries to take writes again.
-    pub(crate) resuming: Mutex<()>,
+    /// Held during an attempt to resume. The free bytes with which the last one failed, or 0.
+    pub(crate) resuming: Mutex<u64>,
 }
 
 impl HealthState {
+    /// The state of RocksDB, and if that is good, of write-behind.
     pub(crate) fn current(&self) -> Health {
+        match (self.of_rocksdb(), self.stuck_rows()) {
+            (Health::Good, Some(it)) if it.is_full => Health::Full { detail: it.detail },
+            (Health::Good, Some(it)) => Health::Failed { detail: it.detail },
+            (health, _) => health,
+        }
+    }
+
+    pub(crate) fn of_rocksdb(&self) -> Health {
         match &*self.error.lock() {
             None => Health::Good,
             Some((true, detail)) => Health::Full { detail: detail.clone() },
@@ -77,6 +106,36 @@ impl HealthState {
     pub(crate) fn clear(&self) {
         *self.error.lock() = None;
         self.failed.store(false, Ordering::Release);
+    }
+
+    /// Notes how an attempt of write-behind has ended, with this many bytes of dirty rows.
+    pub(crate) fn wrote_behind(&self, error: Option<&EngineError>, dirty_bytes: usize) {
+        let mut failure = self.write_behind.lock();
+        let before = failure.take();
+        *failure = error.map(|error| WriteBehindFailure {
+            is_full: matches!(error, EngineError::NoSpace { .. }),
+            detail: error.to_string(),
+            attempts: before.as_ref().filter(|it| !it.is_full).map_or(1, |it| it.attempts + 1),
+            dirty_bytes: before.map_or(dirty_bytes, |it| it.dirty_bytes),
+        });
+        let is_stuck =
+            |it: &WriteBehindFailure| it.is_full || it.attempts >= MAX_WRITE_BEHIND_FAILURES;
+        self.has_stuck_rows.store(failure.as_ref().is_some_and(is_stuck), Ordering::Release);
+    }
+
+    /// Whether waiting for write-behind would not help.
+    pub(crate) fn has_stuck_rows(&self) -> bool {
+        self.has_stuck_rows.load(Ordering::Acquire)
+    }
+
+    /// Why that is so.
+    pub(crate) fn stuck_rows(&self) -> Option<WriteBehindFailure> {
+        self.has_stuck_rows().then(|| self.write_behind.lock().clone()).flatten()
+    }
+
+    /// How many compactions have met a full disk.
+    pub(crate) fn compactions_without_space(&self) -> u64 {
+        self.compactions_without_space.load(Ordering::Acquire)
     }
 
     pub(crate) fn has_failed(&self) -> bool {
@@ -114,11 +173,19 @@ impl EventListener for Listener {
     }
 
     fn on_background_error(&self, reason: DBBackgroundErrorReason, status: MutableStatus) {
-        if let Err(error) = status.result() {
-            let error = EngineError::from_rocksdb(error.clone());
-            tracing::error!(%error, ?reason, "RocksDB background flush or compaction failed");
-            self.0.fail(&error);
+        let Err(error) = status.result() else { return };
+        let error = EngineError::from_rocksdb(error.clone());
+        let is_compaction = matches!(reason, DBBackgroundErrorReason::KCompaction);
+        if is_compaction && matches!(error, EngineError::NoSpace { .. }) {
+            // Its inputs are unchanged, and writes go on. RocksDB would keep the error until the
+            // store is opened again.
+            tracing::warn!(%error, "a compaction ran out of disk space");
+            self.0.compactions_without_space.fetch_add(1, Ordering::Release);
+            status.reset();
+            return;
         }
+        tracing::error!(%error, ?reason, "RocksDB background flush or compaction failed");
+        self.0.fail(&error);
     }
 
     /// RocksDB may retry a flush or a compaction by itself. It must not touch a failed write of the

@@ -36,6 +36,7 @@
 //! | --- | --- |
 //! | `error`, `options`, `range`, `per_family` | what every other module speaks of |
 //! | `simulation` | what a simulation controls |
+//! | `reserve`, `steps` | how the free space is shared out, and compactions that fit it |
 //! | [`histogram`] | latency distributions |
 //! | `level0`, [`families`], `db` | RocksDB, opened and tuned |
 //! | `permissions` | who may read a store's files |
@@ -57,7 +58,7 @@
 //! | `cached_read`, `read_pool`, `dry_read` | leaving the wait for the disk to other threads |
 //! | [`identity`], `maintenance`, `size`, [`space`], [`sst`], `stats`, [`transfer`], [`digest`] | what else an engine can do |
 //! | `debt` | postponed work, for flow control |
-//! | [`reclaim`] | giving back the space of deleted data |
+//! | `live_share`, [`reclaim`] | giving back the space of deleted data |
 //! | `compat` | what earlier releases promised; other modules only re-export it |
 //!
 //! # Example
@@ -80,8 +81,8 @@
 //! # What it is not
 //!
 //! It knows no Raft, no Redis command and no clock. It reads just enough of the stored formats to
-//! filter orphans: versions and Region clocks. It has one thread of its own, which brings rows into
-//! RocksDB; RocksDB's do the other background work.
+//! filter orphans: versions and Region clocks. It has two threads of its own. One brings rows into
+//! RocksDB, and the other compacts while space is short. RocksDB's do the other background work.
 
 mod batch;
 mod budget;
@@ -111,6 +112,7 @@ pub mod identity;
 #[path = "../../tests/tests/it/length.rs"]
 mod length;
 mod level0;
+mod live_share;
 #[doc(hidden)]
 pub mod lock_index;
 #[cfg(test)]
@@ -135,6 +137,8 @@ mod read_probe;
 pub mod readers;
 pub mod reclaim;
 pub mod recovery;
+#[doc(hidden)]
+pub mod reserve;
 mod row_writes;
 pub mod rows;
 mod scan;
@@ -147,6 +151,7 @@ pub mod space;
 pub mod sst;
 pub mod staging;
 mod stats;
+mod steps;
 mod stored;
 mod synced;
 pub mod transfer;

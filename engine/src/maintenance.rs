@@ -1,9 +1,9 @@
 //! Work that is not a read or a write of a client: flushing, compacting, clearing ranges, checking.
 
+use std::sync::atomic::Ordering;
+
 use neokv_encoding::family::Family;
-use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, FlushOptions, WaitForCompactOptions, properties,
-};
+use rocksdb::{FlushOptions, WaitForCompactOptions, properties};
 
 use crate::engine::{Durability, Engine};
 use crate::error::Result;
@@ -50,26 +50,19 @@ impl Engine {
     /// waits for it. Orphans go, if nobody looks at them.
     ///
     /// # Errors
-    /// A background job failed.
+    /// There is no room to rewrite some file, or a background job failed.
     pub fn compact(&self, family: Family, range: &KeyRange) -> Result<()> {
-        self.drain()?;
-        self.compact_files(family, range);
+        // Rows that do not fit yet may fit afterwards.
+        let drained = self.drain();
+        self.compact_files(family, range)?;
+        drained.or_else(|_| self.drain())?;
         self.wait_for_jobs()
     }
 
-    /// Rewrites every file of `range` in `family`. A failure shows in [`Engine::health`].
-    #[doc(hidden)]
-    pub fn compact_files(&self, family: Family, range: &KeyRange) {
-        let mut options = CompactOptions::default();
-        options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        options.set_exclusive_manual_compaction(false);
-        let start = (!range.start.is_empty()).then_some(&range.start);
-        let end = (!range.end.is_empty()).then_some(&range.end);
-        self.0.db.raw().compact_range_cf_opt(self.0.db.handle(family), start, end, &options);
-    }
-
-    /// Ends what [`Engine::compact`] has begun, now and from now on: for a store about to close.
+    /// Ends what [`Engine::compact`] has begun, now and from now on, and lifts the rate limit of
+    /// write-behind: for a store about to close.
     pub fn cancel_compactions(&self) {
+        self.0.compactions.are_cancelled.store(true, Ordering::Relaxed);
         self.0.db.raw().disable_manual_compaction();
     }
 
@@ -77,8 +70,7 @@ impl Engine {
     /// deleted. If no snapshot is open, no read starts a compaction until RocksDB is written to.
     ///
     /// # Errors
-    /// A background job failed. RocksDB keeps the error of a compaction that met a full disk until
-    /// the store is opened again, although it writes and compacts on; this call then does not wait.
+    /// A background job failed.
     pub fn wait_for_background_work(&self) -> Result<()> {
         self.wait_for_jobs()?;
         // RocksDB finds that a bottommost file is due only when a snapshot is released.

@@ -9,21 +9,35 @@
 //!    for half of the file.
 //! 2. It compacts the range of such a file if at least a third of all bytes in that range count as
 //!    dead. So it rewrites at most twice as much as it expects to free.
+//! 3. Dead rows may also be scattered among live ones. So once a column family's files are at rest,
+//!    it estimates their live share, and compacts them all if a third is dead.
+//!
+//! While the disk is nearly full, writes are refused and far less is worth a compaction.
 
 use neokv_encoding::family::Family;
+use rocksdb::properties;
 
 use crate::engine::Engine;
-use crate::error::Result;
-use crate::health::Health;
+use crate::error::{EngineError, Result};
+use crate::families;
+use crate::per_family::PerFamily;
 use crate::range::KeyRange;
+use crate::space::Space;
 use crate::sst::SstFile;
-use crate::{families, orphans};
 
 /// Dead bytes in a column family below which nothing is compacted.
 const MIN_DEAD_BYTES: u64 = 1 << 20;
 
 /// Size of the write-ahead log above which an idle store flushes it away.
 const MAX_IDLE_WAL_BYTES: u64 = 16 << 20;
+
+/// The live share of a column family is estimated in one of this many passes of a busy store.
+const PASSES_PER_ESTIMATE: u64 = 6;
+
+/// The dead share from which a whole family is compacted; and on a nearly full disk, where it is
+/// about the error of the estimate.
+const DEAD_SHARE: f64 = 1.0 / 3.0;
+const DEAD_SHARE_WHILE_LOW: f64 = 1.0 / 32.0;
 
 /// What [`Engine::reclaim`] remembers from one pass to the next.
 #[derive(Debug, Default)]
@@ -32,6 +46,24 @@ pub struct ReclaimState {
     sequence: Option<u64>,
     /// If that pass compacted something, so that the next may find more: a mark among the readers.
     compacted_at: Option<u64>,
+    /// Whether that pass has found the disk nearly full.
+    was_low: bool,
+    /// If that pass lacked the space for a compaction: the bytes that were free.
+    failed_with: Option<u64>,
+    /// Whether that pass has left out an estimate.
+    owes_estimate: bool,
+    passes: u64,
+    families: PerFamily<FamilyState>,
+}
+
+#[derive(Debug, Default)]
+struct FamilyState {
+    /// RocksDB's number for the set of files in the previous pass.
+    version: Option<u64>,
+    /// What the last compaction of all files has left, and must not cause another one: the error of
+    /// the estimated dead share, and the share of tombstones that did not fit.
+    error: f64,
+    tombstones: f64,
 }
 
 /// A file, and how many of its bytes count as dead.
@@ -74,16 +106,20 @@ impl Engine {
     /// are done, or until [`Engine::cancel_compactions`]. Costs nothing while the store is idle.
     ///
     /// # Errors
-    /// A file cannot be read, or a flush failed.
+    /// A file cannot be read, a flush failed, or there is no room for a compaction.
     pub fn reclaim(&self, state: &mut ReclaimState) -> Result<usize> {
-        if self.health() != Health::Good {
+        // An idle store has no write that would resume it.
+        if self.resume().is_err() {
             return Ok(0);
         }
+        let space = self.space()?;
         let sequence = Some(self.0.db.raw().latest_sequence_number());
         let is_idle = std::mem::replace(&mut state.sequence, sequence) == sequence;
-        if is_idle && self.wal_file_bytes() > MAX_IDLE_WAL_BYTES {
-            self.flush()?;
-        } else if is_idle && state.compacted_at.is_none() {
+        let became_low = !std::mem::replace(&mut state.was_low, space.low) && space.low;
+        let has_more_space = state.failed_with.is_some_and(|it| space.free > it + MIN_DEAD_BYTES);
+        let has_flushed = self.flush_wal_away(space, is_idle)?;
+        let has_work = state.compacted_at.is_some() || state.owes_estimate || has_more_space;
+        if is_idle && !(has_work || has_flushed || became_low) {
             return Ok(0);
         }
         // A long reader, such as a backup, has kept its rows through that pass, and would again.
@@ -91,17 +127,87 @@ impl Engine {
             return Ok(0);
         }
         let mark = self.0.readers.mark();
-        let (files, mut compacted) = (self.sst_files()?, 0);
-        for family in Family::DATA.into_iter().chain([Family::RaftLog]) {
-            let of_family = files.iter().filter(|file| file.family == family);
-            let samples = of_family.map(|file| self.sample(file)).collect::<Result<Vec<_>>>()?;
-            for range in dead_ranges(&samples) {
-                self.compact_files(family, &range);
-                compacted += 1;
+        let (mut compacted, mut failure) = (0, None);
+        state.owes_estimate = false;
+        // `metadata` comes last, because its tombstones tell of the orphans in other families.
+        for family in Family::DATA.into_iter().chain([Family::RaftLog]).rev() {
+            for (range, is_estimated) in self.ranges_to_compact(family, state, is_idle)? {
+                match self.compact_files(family, &range) {
+                    Ok(()) => compacted += 1,
+                    // Another range may fit, and make room for this one.
+                    Err(error @ EngineError::NoSpace { .. }) => failure = Some(error),
+                    Err(error) => return Err(error),
+                }
+                if is_estimated && failure.is_none() {
+                    let own = state.families.get_mut(family);
+                    (own.error, own.tombstones) =
+                        (self.dead_share(family)?, self.tombstones(family));
+                }
             }
         }
+        state.passes += 1;
         state.compacted_at = (compacted > 0).then_some(mark);
-        Ok(compacted)
+        state.failed_with = failure.as_ref().map(|_| space.free);
+        failure.map_or(Ok(compacted), Err)
+    }
+
+    /// Flushes the memtables if the write-ahead log takes space that is wanted, and says so.
+    fn flush_wal_away(&self, space: Space, is_idle: bool) -> Result<bool> {
+        let limit = match space.low {
+            true => MAX_IDLE_WAL_BYTES.min(self.options().max_wal_bytes / 4),
+            false if is_idle => MAX_IDLE_WAL_BYTES,
+            false => return Ok(false),
+        };
+        // A flush that does not fit would stop the deletes too.
+        let is_due = (limit + 1..space.free).contains(&self.wal_file_bytes());
+        if is_due {
+            Family::ALL.into_iter().try_for_each(|family| self.flush_family(family))?;
+        }
+        Ok(is_due)
+    }
+
+    /// The ranges of a family that are worth a compaction, and whether by its estimated dead share.
+    fn ranges_to_compact(
+        &self,
+        family: Family,
+        state: &mut ReclaimState,
+        is_idle: bool,
+    ) -> Result<Vec<(KeyRange, bool)>> {
+        let mut files = self.sst_files()?;
+        files.retain(|file| file.family == family);
+        let samples = files.iter().map(|file| self.sample(file)).collect::<Result<Vec<_>>>()?;
+        let ranges = dead_ranges(&samples);
+        let bytes: u64 = files.iter().map(|file| file.bytes).sum();
+        // The Raft log is only deleted in ranges.
+        if !ranges.is_empty() || family == Family::RaftLog || bytes < MIN_DEAD_BYTES {
+            return Ok(ranges.into_iter().map(|range| (range, false)).collect());
+        }
+        let version = self.property(family, properties::CURRENT_SUPER_VERSION_NUMBER);
+        let own = state.families.get_mut(family);
+        // While new files arrive, RocksDB's own compactions drop the dead rows.
+        let is_at_rest = own.version.replace(version).is_none_or(|before| before == version);
+        let is_turn = is_idle || state.passes.is_multiple_of(PASSES_PER_ESTIMATE);
+        // RocksDB holds its mutex while it reads the properties of the files that are not open.
+        let is_cheap = self.options().max_open_files.is_none_or(|max| files.len() < max as usize);
+        let dead_share = if state.was_low {
+            let estimate = self.dead_share(family)? - own.error;
+            let tombstones = self.tombstones(family);
+            own.tombstones = own.tombstones.min(tombstones);
+            if estimate >= DEAD_SHARE_WHILE_LOW { estimate } else { tombstones - own.tombstones }
+        } else if is_at_rest && is_turn && is_cheap {
+            Some(self.dead_share(family)? - own.error).filter(|it| *it >= DEAD_SHARE).unwrap_or(0.0)
+        } else {
+            state.owes_estimate |= is_cheap;
+            0.0
+        };
+        let least = MIN_DEAD_BYTES.max(self.options().low_space_bytes / 64);
+        let is_worth_it = dead_share * bytes as f64 >= least as f64;
+        Ok(Vec::from_iter(is_worth_it.then(|| (KeyRange::all(), true))))
+    }
+
+    /// The share of a family that its own tombstones, or those of whole keys, may have deleted.
+    fn tombstones(&self, family: Family) -> f64 {
+        self.tombstone_share(family).max(self.tombstone_share(Family::Metadata))
     }
 
     fn sample<'f>(&self, file: &'f SstFile) -> Result<Sample<'f>> {
@@ -118,16 +224,7 @@ impl Engine {
         if self.get_behind(family, key)?.is_none() {
             return Ok(true);
         }
-        let Some(row) = families::row(family, key) else { return Ok(false) };
-        let record = self.get_behind(Family::Metadata, &row.metadata_key)?;
-        Ok(!orphans::carries(record.as_deref(), row.version))
-    }
-
-    /// Bytes in the files of the write-ahead log.
-    pub fn wal_file_bytes(&self) -> u64 {
-        let files = std::fs::read_dir(self.dir()).into_iter().flatten().flatten();
-        let logs = files.filter(|file| file.path().extension().is_some_and(|end| end == "log"));
-        logs.filter_map(|log| Some(log.metadata().ok()?.len())).sum()
+        families::row(family, key).map_or(Ok(false), |row| self.is_orphan(&row))
     }
 }
 

@@ -1,12 +1,19 @@
-//! Space on the disk: how much is left, and what happens when it runs out.
+//! Space on the disk: how much is left, who may use it, and what happens when it runs out.
 //!
-//! A write that finds the disk full is refused with [`EngineError::NoSpace`], and RocksDB then
-//! refuses all writes until it is told to resume. Reads go on. The engine resumes by itself: while
-//! the store is full, each write first looks at the free space, and as soon as it is above the
-//! watermark tries to resume. Nothing has to be restarted.
+//! Freeing space takes space: a delete needs its log entry, and a compaction its outputs. The
+//! **reserve** ([`crate::Options::low_space_bytes`]) is kept for those. Callers ask [`Engine::space`] now
+//! and then, and refuse new work while [`Space::low`] holds. The engine does its part:
 //!
-//! To avoid this, callers ask [`Engine::space`] now and then and refuse new work while
-//! [`Space::low`] holds.
+//! * Dirty rows count as used space.
+//! * Write-behind writes no file that does not fit. The rows stay in memory, and the log goes on.
+//! * A compaction takes at most a budget, which leaves the reserve alone while writes are served.
+//! * On a small disk, buffers and files shrink with the reserve, so that it can hold them.
+//!
+//! Another program can still fill the disk. A write is then refused with [`EngineError::NoSpace`],
+//! and RocksDB refuses all writes until it has flushed its memtables. Reads go on. Each write tries
+//! to resume as soon as some space is free, so nothing has to be restarted.
+
+use std::sync::atomic::Ordering;
 
 use neokv_encoding::family::Family;
 use rustix::fs::statvfs;
@@ -16,7 +23,11 @@ use crate::error::{EngineError, Result};
 use crate::health::Health;
 use crate::range::KeyRange;
 use crate::read_probe::may_read_file;
+use crate::reserve::{Shortage, compaction_budget, file_bytes};
 use crate::simulation;
+
+/// Free bytes that make another attempt to resume worthwhile.
+const RESUME_STEP: u64 = 1 << 20;
 
 /// Room on the file system that holds the store. Sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,7 +36,8 @@ pub struct Space {
     pub free: u64,
     /// Size of the file system.
     pub total: u64,
-    /// Less is free than [`crate::Options::low_space_bytes`]: stop taking new work.
+    /// Less than [`crate::Options::low_space_bytes`] is free once the dirty rows are written: stop taking
+    /// new work.
     pub low: bool,
     /// A write found no space, and the store has not resumed since.
     pub full: bool,
@@ -41,12 +53,56 @@ impl Engine {
         let free =
             simulation::simulator().map_or(stat.f_bavail * stat.f_frsize, |it| it.free_space());
         let total = stat.f_blocks * stat.f_frsize;
-        Ok(Space {
-            free,
-            total,
-            low: free < self.0.options.low_space_bytes,
-            full: self.0.health.is_full(),
-        })
+        let room = free.saturating_sub(self.unwritten_bytes());
+        let shortage = Shortage::of(room, self.0.options.low_space_bytes);
+        self.0.health.shortage.store(shortage as u8, Ordering::Relaxed);
+        let full = matches!(self.health(), Health::Full { .. });
+        Ok(Space { free, total, low: shortage > Shortage::None, full })
+    }
+
+    /// Bytes of the dirty rows, which will take space soon.
+    #[doc(hidden)]
+    pub fn unwritten_bytes(&self) -> u64 {
+        self.0.rows.dirty_bytes() as u64
+    }
+
+    /// What the last call of [`Engine::space`] found. No system call.
+    #[doc(hidden)]
+    pub fn shortage(&self) -> Shortage {
+        self.0.health.shortage.load(Ordering::Relaxed).into()
+    }
+
+    /// The most bytes of a temporary file, or of all Raft logs, for which a small reserve has room.
+    #[doc(hidden)]
+    pub fn max_file_bytes(&self) -> u64 {
+        self.0.small_disk.map_or(u64::MAX, |it| it.file_bytes)
+    }
+
+    /// Bytes that are free once the dirty rows are written.
+    pub(crate) fn room(&self) -> Result<u64> {
+        Ok(self.free_space()?.saturating_sub(self.unwritten_bytes()))
+    }
+
+    /// The bytes that one compaction may write now.
+    pub(crate) fn compaction_budget(&self) -> Result<u64> {
+        // Dirty rows that do not fit must not keep a compaction from making room for them.
+        let room = if self.0.health.has_stuck_rows() { self.free_space() } else { self.room() };
+        Ok(compaction_budget(room?, self.0.options.low_space_bytes))
+    }
+
+    /// Fails unless a write of this size leaves as much for the Raft log.
+    pub(crate) fn check_space_for(&self, bytes: usize) -> Result<()> {
+        let (free, needed) = (self.free_space()?, 2 * bytes as u64);
+        if free < needed && !simulation::is_active() {
+            let detail = format!("{free} bytes free, {needed} needed");
+            return Err(EngineError::NoSpace { detail });
+        }
+        Ok(())
+    }
+
+    /// Bytes in the files of the write-ahead log.
+    pub fn wal_file_bytes(&self) -> u64 {
+        file_bytes(self.dir(), "log")
     }
 
     /// Bytes that can still be written to the file system of the store.
@@ -90,29 +146,30 @@ impl Engine {
     /// There still is too little space, or the store failed for another reason and must be
     /// restarted.
     pub fn resume(&self) -> Result<()> {
-        let _one_at_a_time = self.0.health.resuming.lock();
-        let detail = match self.health() {
+        let mut failed_with = self.0.health.resuming.lock();
+        let detail = match self.0.health.of_rocksdb() {
             Health::Good => return Ok(()),
             Health::Full { detail } => detail,
             Health::Failed { detail } => return Err(EngineError::Io { detail }),
         };
-        let space = self.space()?;
-        if space.low {
-            let detail =
-                format!("{} bytes free, {} needed", space.free, self.0.options.low_space_bytes);
+        // RocksDB flushes its memtables, and only an attempt shows how much space that takes. A
+        // failed one fills the disk for a moment, so the next waits for more space.
+        let free = self.free_space()?;
+        let memtables = self.0.shared.memtables.get_usage() as u64;
+        let needed = (*failed_with).min(memtables) + RESUME_STEP;
+        if free < needed {
+            let detail = format!("{free} bytes free, {needed} needed");
             return Err(EngineError::NoSpace { detail });
         }
-        tracing::info!(
-            free = space.free,
-            cause = detail,
-            "disk space is available again; resuming writes"
-        );
         // Cleared first, so that an error that comes up meanwhile is not forgotten.
         self.0.health.clear();
-        let resumed = self.0.db.raw().resume().map_err(EngineError::from_rocksdb);
-        if resumed.is_err() {
+        if let Err(error) = self.0.db.raw().resume() {
             self.0.health.fail(&EngineError::NoSpace { detail });
+            *failed_with = free;
+            return Err(error.into());
         }
-        resumed
+        *failed_with = 0;
+        tracing::info!(free, cause = detail, "disk space is available again; resuming writes");
+        Ok(())
     }
 }

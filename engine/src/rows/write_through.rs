@@ -1,7 +1,8 @@
 //! Writes that go straight to RocksDB: those that delete a range, or create or change a Region.
 //!
 //! RocksDB must always hold the state as of one write. So all dirty rows go first, and no read
-//! opens until the row cache agrees with RocksDB again.
+//! opens until the row cache agrees with RocksDB again. If the disk has no room for those rows, a
+//! write that deletes a range takes them along, and leaves out the ones that it deletes.
 
 use std::collections::HashSet;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,8 @@ use super::pending::Pending;
 use super::row::{Made, Version};
 use super::shard::Shard;
 use super::sorted::Behind;
-use super::{Place, RowTable};
+use super::{Order, Place, RowTable};
+use crate::error::{EngineError, Result};
 use crate::range::{FamilyRanges, KeyRange};
 use crate::readers::Readers;
 use crate::simulation;
@@ -41,32 +43,38 @@ impl Direct {
 
 impl RowTable {
     /// Writes `changed` and `batches` through `direct`, after the dirty rows through `drain`.
+    /// `direct` gets the rows that it must write in the same batch, if there are any.
     ///
     /// # Errors
     /// Those of the two. If `direct` fails, the outcome is unknown.
-    pub(crate) fn write_through<E>(
+    pub(crate) fn write_through(
         &self,
         readers: &Readers,
         changed: &Direct,
         batches: &mut [Pending],
-        drain: impl Fn(&Behind<'_>) -> Result<(), E>,
-        direct: impl FnOnce() -> Result<(), E>,
-    ) -> Result<(), E> {
+        drain: impl Fn(&Behind<'_>) -> Result<()>,
+        direct: impl FnOnce(Option<&Behind<'_>>) -> Result<()>,
+    ) -> Result<()> {
         let _one_at_a_time = simulation::lock(&self.drain);
+        let unless_full = |drained: Result<()>| match drained {
+            Err(EngineError::NoSpace { .. }) if !changed.ranges.is_empty() => Ok(()),
+            drained => drained,
+        };
         // Most rows are written while apply goes on. It is blocked only for the rest.
-        self.drain_locked(readers, &drain)?;
+        unless_full(self.drain_locked(readers, &drain))?;
         let mut order = self.order.lock();
-        let mut rest = self.begin_checkpoint(&mut order, readers);
-        let written = self.write_checkpoint(&mut rest, readers, &drain);
-        self.end_checkpoint(&mut order, rest, written.is_ok());
-        written?;
-        assert!(order.dirty.is_empty(), "a write-through would overtake dirty rows");
+        unless_full(self.drain_in_order(&mut order, readers, &drain))?;
         let no_read_opens = self.gate.write();
         let at = order.last + 1;
         self.through.store(at, Ordering::SeqCst);
         // A watch that begins from here on cannot read before the gate opens.
         self.watches.lock().touch_all();
-        direct()?;
+        if order.dirty.is_empty() {
+            direct(None)?;
+        } else {
+            self.drain_in_order(&mut order, readers, |rows| direct(Some(rows)))?;
+        }
+        assert!(order.dirty.is_empty(), "a write-through has overtaken dirty rows");
         self.update_cached(at, changed);
         for pending in &*batches {
             self.publish_clean(at, pending);
@@ -77,6 +85,19 @@ impl RowTable {
         self.forget_replaced(batches);
         self.release_locked(readers);
         Ok(())
+    }
+
+    /// Passes a checkpoint to `write` while no other write can commit.
+    fn drain_in_order(
+        &self,
+        order: &mut Order,
+        readers: &Readers,
+        write: impl FnOnce(&Behind<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let mut rest = self.begin_checkpoint(order, readers);
+        let written = self.write_checkpoint(&mut rest, readers, write);
+        self.end_checkpoint(order, rest, written.is_ok());
+        written
     }
 
     /// Adds a version to each cached row that a write-through has changed. Open reads keep theirs.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use neokv_encoding::family::Family;
-use neokv_engine::{Action, Durability, Engine, EngineError, Health, Options};
+use neokv_engine::{Action, Durability, Engine, EngineError, Health, KeyRange, Options};
 
 use crate::small_disk::small_disk;
 use crate::support::options;
@@ -77,4 +77,25 @@ fn check(engine: &Engine, records: u32) {
             "{n}"
         );
     }
+}
+
+#[test]
+fn a_compaction_that_finds_no_room_fails_alone_and_works_later() {
+    let test = "full_disk::a_compaction_that_finds_no_room_fails_alone_and_works_later";
+    let Some(disk) = small_disk(test, 96) else { return };
+    let engine = Engine::open(&disk.join("store"), &options()).unwrap();
+    for _ in 0..2 {
+        (0..700).for_each(|n| write(&engine, n).unwrap());
+        engine.flush().unwrap();
+    }
+    engine.wait_for_background_work().unwrap();
+    let filler = disk.join("filler");
+    let length = usize::try_from(engine.free_space().unwrap() - (2 << 20)).unwrap();
+    std::fs::write(&filler, vec![0; length]).unwrap();
+    let error = engine.compact(Family::Metadata, &KeyRange::all()).unwrap_err();
+    assert!(matches!(error, EngineError::NoSpace { .. }), "{error}");
+    assert_eq!(engine.health(), Health::Good);
+    std::fs::remove_file(&filler).unwrap();
+    engine.compact(Family::Metadata, &KeyRange::all()).unwrap();
+    check(&engine, 700);
 }

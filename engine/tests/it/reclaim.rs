@@ -52,6 +52,52 @@ fn keys_deleted_one_by_one_are_reclaimed() {
     assert!(reclaim(&engine) < 100_000);
 }
 
+/// Writes a file of 100,000 rows. Every 50th is large, and all of them compress.
+fn load_mixed(engine: &Engine) {
+    let (mut batch, mut random) = (engine.batch(), Random(7));
+    for row in 0..100_000 {
+        let length = if row % 50 == 25 { 4000 } else { 4 };
+        let value: Vec<u8> = (0..length).map(|_| u8::try_from(random.below(4)).unwrap()).collect();
+        batch.put(Family::Metadata, key(row), value);
+    }
+    engine.write_behind(vec![batch]).unwrap();
+    engine.drain().unwrap();
+}
+
+#[test]
+fn large_rows_that_were_deleted_among_small_ones_are_reclaimed() {
+    // Whether or not the files are compressed.
+    for is_compacted in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = open(dir.path());
+        load_mixed(&engine);
+        if is_compacted {
+            engine.compact(Family::Metadata, &KeyRange::all()).unwrap();
+        }
+        assert_eq!(engine.reclaim(&mut ReclaimState::default()).unwrap(), 0, "all are live");
+        let mut batch = engine.log_batch();
+        (25..100_000).step_by(50).for_each(|row| batch.delete(Family::Metadata, key(row)));
+        engine.write_log(batch, Durability::Buffered).unwrap();
+        let left = reclaim(&engine);
+        assert!(left < 2_000_000, "{left}");
+    }
+}
+
+#[test]
+fn live_rows_that_are_larger_than_a_window_are_not_rewritten() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    let mut random = Random(7);
+    for row in 0..40 {
+        let length = if row % 2 == 0 { 700_000 } else { 10 };
+        let value: Vec<u8> =
+            (0..length).map(|_| u8::try_from(random.below(256)).unwrap()).collect();
+        put(&engine, Family::Metadata, &key(row), &value);
+    }
+    engine.compact(Family::Metadata, &KeyRange::all()).unwrap();
+    assert_eq!(engine.reclaim(&mut ReclaimState::default()).unwrap(), 0);
+}
+
 #[test]
 fn a_collection_is_reclaimed_once_it_is_deleted() {
     let dir = tempfile::tempdir().unwrap();

@@ -122,7 +122,7 @@ impl<M: StateMachine> Region<M> {
         let (engine, region) = (self.engine.clone(), self.id);
         let applied = blocking(move || {
             if dirty == DirtyRows::Drain {
-                engine.drain()?;
+                engine.drain_at_pace()?;
             }
             records::applied_behind(&engine, region)
         });

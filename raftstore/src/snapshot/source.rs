@@ -89,7 +89,8 @@ impl<M: StateMachine> Source for RegionSource<M> {
         self.engine.drain()?;
         self.engine.sync()?;
         let ranges = self.machine.ranges(&descriptor);
-        let limits = ExportLimits { pace: Arc::clone(pace), ..ExportLimits::default() };
+        let file_bytes = ExportLimits::default().file_bytes.min(self.engine.max_file_bytes());
+        let limits = ExportLimits { file_bytes, pace: Arc::clone(pace) };
         let mut export = Export::new(&snapshot, ranges, dir, limits);
         let mut files = Vec::new();
         while let Some(file) = export.next_file()? {

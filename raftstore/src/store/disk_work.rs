@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use neokv_encoding::family::Family;
 use neokv_engine::reclaim::ReclaimState;
+use neokv_engine::reserve::Shortage;
 use neokv_engine::simulation::{self, Place};
 use neokv_engine::{Engine, EngineError, KeyRange};
 
@@ -17,6 +18,9 @@ use crate::machine::StateMachine;
 
 /// How often the marks of other stores are saved, and the free space is measured.
 const INTERVAL: Duration = Duration::from_secs(3);
+
+/// How often deleted data is looked for while writes are refused for lack of space.
+const LOW_SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The pause after a reclaim pass is at least this many times the pass.
 const PAUSE_PER_WORK: u32 = 4;
@@ -48,17 +52,20 @@ pub(super) fn save_marks(fence: &Fence) {
 /// Gives back the space of deleted data until the store ends.
 pub(crate) async fn reclaim<M: StateMachine>(store: Weak<Inner<M>>, interval: Duration) {
     let state = Arc::new(parking_lot::Mutex::new(ReclaimState::default()));
-    let mut pause = interval;
+    let (mut pause, mut ended) = (Duration::ZERO, tokio::time::Instant::now());
     loop {
-        tokio::time::sleep(pause).await;
+        tokio::time::sleep(std::mem::take(&mut pause).max(interval.min(LOW_SPACE_INTERVAL))).await;
         let Some(engine) = store.upgrade().map(|inner| inner.engine.clone()) else { return };
+        if ended.elapsed() < interval && engine.shortage() == Shortage::None {
+            continue;
+        }
         let (state, began) = (Arc::clone(&state), Instant::now());
         match blocking(move || engine.reclaim(&mut state.lock())).await {
             Ok(Ok(0)) | Err(_) => {}
             Ok(Ok(ranges)) => tracing::debug!(ranges, "compacted deleted data"),
             Ok(Err(error)) => tracing::warn!(%error, "failed to reclaim disk space"),
         }
-        pause = interval.max(began.elapsed() * PAUSE_PER_WORK);
+        (pause, ended) = (began.elapsed() * PAUSE_PER_WORK, tokio::time::Instant::now());
     }
 }
 
@@ -79,7 +86,7 @@ fn write_back(engine: &Engine) -> Result<(), EngineError> {
     simulation::with_stalls(|| engine.drain())?;
     if simulation::chooses(Place::Compaction) {
         for family in Family::DATA {
-            engine.compact_files(family, &KeyRange::all());
+            engine.compact_files(family, &KeyRange::all())?;
         }
     }
     Ok(())

@@ -133,7 +133,7 @@ impl<M: StateMachine> Inner<M> {
         let total: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
         metrics::log_bytes(total);
         let are_replicated = regions.iter().any(|region| region.descriptor().peers.len() > 1);
-        let limits = LogLimits::new(&self.config, are_replicated);
+        let limits = LogLimits::new(&self.config, &self.engine, are_replicated);
         if dirty == DirtyRows::Drain && waits_for_write_behind(&sizes, &limits, self.engine.debt())
         {
             return;
@@ -211,8 +211,8 @@ struct LogLimits {
 
 impl LogLimits {
     /// The limits of a store whose Regions have replicas elsewhere, or have not.
-    fn new(config: &Config, are_replicated: bool) -> LogLimits {
-        let (bytes, entries) = (config.log_bytes, config.log_entries);
+    fn new(config: &Config, engine: &Engine, are_replicated: bool) -> LogLimits {
+        let (bytes, entries) = (config.log_bytes.min(engine.max_file_bytes()), config.log_entries);
         // Nobody but another replica reads entries again that are in RocksDB.
         let keep = if are_replicated { bytes / 2 } else { bytes / 16 };
         LogLimits { bytes, keep, entries }

@@ -12,10 +12,11 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use neokv_encoding::family::Family;
-use rocksdb::properties;
+use rocksdb::{WriteBatch, properties};
 
 use super::{Durability, Engine, Inner};
 use crate::error::{EngineError, Result};
+use crate::range::{FamilyRanges, KeyRange};
 use crate::rows::Behind;
 use crate::simulation::{self, Place};
 
@@ -52,8 +53,12 @@ impl Engine {
         *self.0.on_write_back.lock() = Some(Box::new(call));
     }
 
-    /// Drains at a limited rate, unless a caller waits.
-    fn drain_at_pace(&self) -> Result<()> {
+    /// Writes all dirty rows to RocksDB at a limited rate, unless another caller waits for them.
+    ///
+    /// # Errors
+    /// The write failed, and the rows stay dirty.
+    #[doc(hidden)]
+    pub fn drain_at_pace(&self) -> Result<()> {
         let write = |rows: &Behind<'_>| {
             simulation::stall(Place::WriteBehind);
             self.write_rows(rows).inspect(|()| simulation::stall(Place::WriteBehind))
@@ -69,44 +74,95 @@ impl Engine {
         Duration::from_secs(seconds).clamp(INTERVAL, MAX_INTERVAL)
     }
 
-    /// Writes a checkpoint to RocksDB, atomically.
+    /// Writes a checkpoint to RocksDB, atomically, and notes the outcome for [`Engine::health`].
     pub(crate) fn write_rows(&self, rows: &Behind<'_>) -> Result<()> {
+        let written = self.try_write_rows(rows);
+        self.0.health.wrote_behind(written.as_ref().err(), self.0.rows.dirty_bytes());
+        written
+    }
+
+    fn try_write_rows(&self, rows: &Behind<'_>) -> Result<()> {
+        self.finish_earlier_files()?;
+        let is_large = rows.bytes() > MAX_BATCH_BYTES || rows.len() > MAX_BATCH_ROWS;
+        if is_large || simulation::chooses(Place::Files) {
+            self.check_space_for(rows.bytes())?;
+            // Files that will never be ingested must not keep the disk full.
+            files::write(self, rows).inspect_err(|_| _ = files::finish(self))?;
+        } else {
+            let mut batch = self.log_batch();
+            self.add_rows(&mut batch.raw, rows, &FamilyRanges::new(&[]))?;
+            self.write_log(batch, Durability::Buffered)?;
+        }
+        self.delete_discarded(rows.at)
+    }
+
+    /// Files that a failure has left behind are older than any dirty row, so they go first.
+    fn finish_earlier_files(&self) -> Result<()> {
         if self.0.health.is_full() {
             self.resume()?;
         }
-        let note = |error: &EngineError| self.note_failure(error);
-        // Files that a failure has left behind are older, so they go first.
-        files::finish(self).inspect_err(note)?;
-        let is_large = rows.bytes() > MAX_BATCH_BYTES || rows.len() > MAX_BATCH_ROWS;
-        if is_large || simulation::chooses(Place::Files) {
-            files::write(self, rows).inspect_err(note)?;
-            return self.delete_discarded(rows.at);
-        }
-        let mut batch = self.log_batch();
-        for family in rows.families() {
+        files::finish(self)
+    }
+
+    /// One batch with the rows of a checkpoint, and then `records`, which delete `ranges`.
+    pub(super) fn after_rows(
+        &self,
+        rows: &Behind<'_>,
+        ranges: &[(Family, KeyRange)],
+        records: &WriteBatch,
+    ) -> Result<WriteBatch> {
+        self.finish_earlier_files()?;
+        let mut first = WriteBatch::default();
+        self.add_rows(&mut first, rows, &FamilyRanges::new(ranges))?;
+        self.check_space_for(first.size_in_bytes())?;
+        self.add_discarded(&mut first, u64::MAX);
+        Ok(joined(&first, records))
+    }
+
+    /// Adds the rows of a checkpoint to a batch, except those in `deleted`.
+    fn add_rows(
+        &self,
+        to: &mut WriteBatch,
+        rows: &Behind<'_>,
+        deleted: &FamilyRanges,
+    ) -> Result<()> {
+        rows.families().try_for_each(|family| {
             let handle = self.0.db.handle(family);
             rows.each_of(family, |key, value| {
                 match value {
-                    Some(value) => batch.raw.put_cf(handle, key, value),
-                    None => batch.raw.delete_cf(handle, key),
+                    _ if deleted.contain(family, key) => {}
+                    Some(value) => to.put_cf(handle, key, value),
+                    None => to.delete_cf(handle, key),
                 }
-                Ok::<_, EngineError>(())
-            })?;
-        }
-        self.write_log(batch, Durability::Buffered)?;
-        self.delete_discarded(rows.at)
+                Ok(())
+            })
+        })
     }
 
     /// Deletes the ranges that the writes up to this one have discarded. RocksDB must have those.
     pub(super) fn delete_discarded(&self, written: u64) -> Result<()> {
         let mut batch = self.log_batch();
-        for (_, (family, range)) in self.0.discarded.lock().extract_if(.., |it| it.0 <= written) {
-            // Past the row table, whose copies of these rows do no harm.
-            let handle = self.0.db.handle(family);
-            batch.raw.delete_range_cf(handle, &range.start[..], range.closed_end());
-        }
+        self.add_discarded(&mut batch.raw, written);
         if batch.is_empty() { Ok(()) } else { self.write_log(batch, Durability::Buffered) }
     }
+
+    fn add_discarded(&self, to: &mut WriteBatch, written: u64) {
+        for (_, (family, range)) in self.0.discarded.lock().extract_if(.., |it| it.0 <= written) {
+            // Past the row table, whose copies of these rows do no harm.
+            to.delete_range_cf(self.0.db.handle(family), &range.start[..], range.closed_end());
+        }
+    }
+}
+
+/// The records of two batches in one. A batch starts with a sequence number, which the write sets,
+/// and the count of its records.
+fn joined(first: &WriteBatch, second: &WriteBatch) -> WriteBatch {
+    const HEADER: usize = 8 + 4;
+    let Ok(count) = u32::try_from(first.len() + second.len()) else {
+        unreachable!("a batch has 2^32 records")
+    };
+    let (first, second) = (first.data().split_at(HEADER).1, second.data().split_at(HEADER).1);
+    WriteBatch::from_data(&[&[0; 8][..], &count.to_le_bytes(), first, second].concat())
 }
 
 /// The thread. When this is dropped, it writes the remaining dirty rows and exits.
@@ -153,7 +209,7 @@ fn guarded(engine: &Engine, work: impl FnOnce()) {
 /// Writes behind whenever the trigger is reached or the interval has passed.
 fn run(engine: &Engine, stopping: &AtomicBool) {
     let is_over = || stopping.load(Ordering::Acquire);
-    let mut due = Instant::now();
+    let (mut due, mut has_failed) = (Instant::now(), false);
     while !is_over() {
         let Inner { rows, readers, .. } = &**engine.0;
         // A simulation drains and compacts by its own clock.
@@ -165,10 +221,15 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
         }
         let wait = match debt {
             _ if simulation::is_active() => INTERVAL * 100_000,
-            0 => INTERVAL,
+            0 if !has_failed && !engine.0.health.has_stuck_rows() => INTERVAL,
             _ => DEBT_INTERVAL,
         };
         let is_dirty = rows.wait_for_work(wait, is_over);
+        if !is_dirty {
+            // A flush or a snapshot has taken the rows that could not be written.
+            engine.0.health.wrote_behind(None, 0);
+            has_failed = false;
+        }
         if !is_dirty || (Instant::now() < due && !rows.is_triggered()) {
             // A long read may have ended meanwhile.
             rows.release_clean(readers);
@@ -176,14 +237,13 @@ fn run(engine: &Engine, stopping: &AtomicBool) {
         }
         if let Err(error) = engine.drain_at_pace() {
             // Writers learn of it by the state of the store, and wait or are refused.
-            tracing::warn!(
-                %error,
-                "failed to write back dirty rows; keeping them in the row cache"
-            );
+            if !std::mem::replace(&mut has_failed, true) {
+                tracing::warn!(%error, "failed to write back dirty rows; keeping them in memory");
+            }
             thread::sleep(RETRY_INTERVAL);
             continue;
         }
-        due = Instant::now() + engine.write_behind_interval();
+        (due, has_failed) = (Instant::now() + engine.write_behind_interval(), false);
         if let Some(call) = &*engine.0.on_write_back.lock() {
             call();
         }
@@ -208,6 +268,7 @@ mod tests {
     mod power_loss;
 
     use super::*;
+    use crate::health::{Health, MAX_WRITE_BEHIND_FAILURES};
     use crate::options::Options;
 
     #[test]
@@ -225,6 +286,29 @@ mod tests {
         write(&|batch| batch.delete_range(Family::Expire, b"a", b"z"));
         write(&|batch| batch.put(Family::Expire, b"key", b"new"));
         assert!(engine.get_behind(Family::Expire, b"key").unwrap().is_some());
+    }
+
+    #[test]
+    fn flow_control_outlives_a_failed_write_behind() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        let write = || {
+            let mut batch = engine.batch();
+            batch.put(Family::Metadata, b"key", vec![0; 2 * MAX_BATCH_BYTES]);
+            engine.write_behind(vec![batch]).unwrap();
+        };
+        // A file is in the way of the directory.
+        let obstacle = dir.path().join(crate::families::BEHIND_DIR);
+        std::fs::write(&obstacle, "").unwrap();
+        write();
+        (0..MAX_WRITE_BEHIND_FAILURES).for_each(|_| _ = engine.drain().unwrap_err());
+        assert!(matches!(engine.health(), Health::Failed { .. }), "{:?}", engine.health());
+        std::fs::remove_file(&obstacle).unwrap();
+        engine.drain().unwrap();
+        assert_eq!(engine.health(), Health::Good);
+        let _nobody_drains = engine.0.rows.hold_drain();
+        write();
+        assert!(engine.debt().dirty_bytes > MAX_BATCH_BYTES, "{:?}", engine.debt());
     }
 
     #[test]

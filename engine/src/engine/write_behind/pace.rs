@@ -1,10 +1,11 @@
 //! The rate limit of write-behind's files.
 //!
 //! They share the disk with the Raft log, whose syncs every client waits for. So they are written
-//! in small steps, at the rate of RocksDB's background work. The limit is lifted while a caller
-//! waits for the rows, or the dirty rows are close to their limit.
+//! in small steps, at the rate of RocksDB's background work. The limit is lifted only while a
+//! caller waits for the rows, as a flush, a split or a shutdown does.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -19,9 +20,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// The pace of the files of one drain.
 pub(super) struct Pace<'a> {
     engine: &'a Engine,
-    begun: Instant,
-    /// Bytes written and read since then.
+    /// Bytes written and read.
     moved: u64,
+    /// Bytes that the rate has allowed until `checked`.
+    allowed: f64,
+    checked: Instant,
 }
 
 impl Engine {
@@ -34,7 +37,7 @@ impl Engine {
 
 impl Pace<'_> {
     pub(super) fn new(engine: &Engine) -> Pace<'_> {
-        Pace { engine, begun: Instant::now(), moved: 0 }
+        Pace { engine, moved: 0, allowed: 0.0, checked: Instant::now() }
     }
 
     /// Counts bytes that were written or read, and pauses if they exceed the rate.
@@ -46,15 +49,19 @@ impl Pace<'_> {
         }
     }
 
-    fn is_early(&self) -> bool {
-        let Some(rate) = self.engine.options().background_bytes_per_second else { return false };
+    fn is_early(&mut self) -> bool {
+        let Some(limit) = self.engine.options().background_bytes_per_second else { return false };
         // Like RocksDB, it uses 5% of a high limit until there is need for more.
-        let rate = if rate.get() >= MIN_TUNED_RATE { rate.get() / 20 } else { rate.get() };
-        self.moved as f64 > rate as f64 * self.begun.elapsed().as_secs_f64()
+        let is_relaxed = limit.get() >= MIN_TUNED_RATE && !self.engine.0.rows.is_filling();
+        let rate = if is_relaxed { limit.get() / 20 } else { limit.get() };
+        let since = std::mem::replace(&mut self.checked, Instant::now());
+        self.allowed += rate as f64 * (self.checked - since).as_secs_f64();
+        self.moved as f64 > self.allowed
     }
 
     fn is_urgent(&self) -> bool {
-        Arc::strong_count(&self.engine.0.waiting) > 1 || self.engine.0.rows.is_filling()
+        let is_closing = self.engine.0.compactions.are_cancelled.load(Ordering::Relaxed);
+        is_closing || Arc::strong_count(&self.engine.0.waiting) > 1
     }
 }
 
@@ -70,7 +77,8 @@ mod tests {
     #[test]
     fn bytes_are_due_at_the_rate() {
         let ((_dir, engine), begun) = (slow(1 << 20), Instant::now() - Duration::from_secs(10));
-        let is_early = |moved| Pace { engine: &engine, begun, moved }.is_early();
+        let is_early =
+            |moved| Pace { engine: &engine, moved, allowed: 0.0, checked: begun }.is_early();
         assert_eq!([0, 10, 1000, u64::MAX].map(is_early), [false, false, true, true]);
     }
 
@@ -95,7 +103,7 @@ mod tests {
     #[test]
     fn a_pace_holds_nobody_up_who_waits() {
         // Whoever asks for it, or closes the store.
-        let (_dir, engine) = slow(64 << 20);
+        let (dir, engine) = slow(64 << 20);
         for round in 0..2 {
             fill(&engine, round * 40, 40);
             engine.drain().unwrap();
@@ -103,14 +111,20 @@ mod tests {
         fill(&engine, 80, 40);
         engine.0.rows.wake();
         drop(engine);
-        // And whoever writes more than may wait.
-        let (dir, engine) = slow(4 << 20);
-        fill(&engine, 0, 1000);
-        drop(engine);
         let engine = Engine::open(dir.path(), &Options::default()).unwrap();
-        for row in 0..1000_u32 {
+        for row in 0..120_u32 {
             let found = engine.get_behind(Family::Metadata, &row.to_be_bytes()).unwrap();
             assert!(found.is_some(), "{row}");
         }
+    }
+
+    #[test]
+    fn the_limit_holds_while_the_dirty_rows_fill_up() {
+        let (_dir, engine) = slow(4 << 20);
+        let _nobody_drains = engine.0.rows.hold_drain();
+        fill(&engine, 0, 60);
+        assert!(engine.0.rows.is_filling());
+        let mut pace = Pace { moved: STEP, ..Pace::new(&engine) };
+        assert!(pace.is_early() && !pace.is_urgent());
     }
 }

@@ -23,7 +23,8 @@ const ALLOCATORS: [&str; 8] = [
 
 /// Threads that work by the clock. Valgrind slows everything else down, so their share would say
 /// nothing about a real server.
-const BY_THE_CLOCK: [&str; 5] = ["write-behind", "rocksdb:", "jemalloc", "disk-guard", "node"];
+const BY_THE_CLOCK: [&str; 6] =
+    ["write-behind", "compactor", "rocksdb:", "jemalloc", "disk-guard", "node"];
 
 /// Functions that make no system call without valgrind, which hides the vDSO.
 const VDSO: [&str; 3] = ["clock_gettime", "gettimeofday", "getcpu"];
