@@ -174,6 +174,11 @@ fn clock(source: &Source) -> Option<Finding> {
 fn disk(source: &Source) -> Option<Finding> {
     let space = source.backend.space().ok()?;
     let what = format!("the disk has {} of {} bytes free", space.free, space.total);
+    if source.session.is_some() && (space.low || space.full) {
+        let next = "delete keys or free up disk space; writes resume once --disk-reserve is free";
+        return Some(Severity::Error.finding(format!("{what}, so writes are rejected"), next));
+    }
+    // The reserve of a stopped server is unknown, so this assumes the default.
     let next =
         "free up disk space; the server rejects writes when free space falls below --disk-reserve";
     space.low.then(|| Severity::Warning.finding(what, next))

@@ -15,6 +15,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use neokv_encoding::level;
+use neokv_encoding::raft::PeerRole;
+use neokv_encoding::region::Descriptor;
+use neokv_engine::reserve::Shortage;
 use parking_lot::Mutex;
 
 use crate::clock::Clock;
@@ -62,6 +65,8 @@ pub struct PeerStatus {
     pub reaches_asker: bool,
     /// Where its application serves clients; empty if it does not say.
     pub address: String,
+    /// How much of its disk's reserve is used.
+    pub(crate) shortage: Shortage,
 }
 
 impl Default for PeerStatus {
@@ -74,6 +79,7 @@ impl Default for PeerStatus {
             is_eligible: true,
             reaches_asker: true,
             address: String::new(),
+            shortage: Shortage::None,
         }
     }
 }
@@ -233,6 +239,24 @@ impl Monitor {
         last.is_some_and(|(at, status)| {
             at.elapsed() < within && status.is_eligible && status.reaches_asker
         })
+    }
+
+    /// Whether any store has said that its disk is nearly full.
+    pub(crate) fn knows_of_shortage(&self) -> bool {
+        let state = self.state.lock();
+        let mut statuses = state.peers.values().filter_map(|peer| peer.status.as_ref());
+        statuses.any(|(_, status)| status.shortage > Shortage::None)
+    }
+
+    /// The worst shortage in the best quorum that a leader on this store can reach.
+    pub(crate) fn quorum_shortage(&self, region: &Descriptor, leader: u64) -> Shortage {
+        let voters = region.peers.iter().filter(|peer| peer.role == PeerRole::Voter);
+        let needed = voters.clone().count() / 2;
+        let followers = voters.filter(|peer| peer.store != leader);
+        let mut shortages: Vec<Shortage> =
+            followers.filter_map(|peer| Some(self.status(peer.store)?.shortage)).collect();
+        shortages.sort_unstable();
+        shortages.into_iter().take(needed).max().unwrap_or_default()
     }
 
     /// Whether the last probe of a store has failed.

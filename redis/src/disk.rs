@@ -1,58 +1,76 @@
 //! The disk guard: writes stop before the disk is full, and go on by themselves when there is space
 //! again.
 //!
-//! A disk that is really full hurts more than a refused write: compaction, which would give space
-//! back, needs space itself. So a thread measures the free space, the more often the less there is,
-//! and below the reserve (`--disk-reserve`) every command that can make the store grow is refused.
-//! What frees space goes on: DEL, and expiry through the cleaner. So do reads.
+//! A disk that is really full hurts more than a refused write: deletes and compactions, which would
+//! give space back, need space themselves. So a thread measures the free space, the more often the
+//! less there is, and the reserve (`--disk-reserve`) is kept for those.
 //!
-//! ```text
-//! free < reserve                 refuse   ◄──┐
-//! free >= reserve + reserve/16   serve    ───┘   the gap keeps the guard from flapping
-//! ```
+//! | free, once the dirty rows are written | refused |
+//! | --- | --- |
+//! | less than the reserve, and until 1/16 more is free | commands with the flag `DenyOom` |
+//! | less than half of it | also those with the role `MayGrow`, and scripts that call either |
 //!
-//! Which commands these are is the flag `DenyOom` in the command table, the one by which Redis
-//! refuses writes when its memory is full. So the error code is OOM, which clients know.
+//! `DenyOom` is the flag by which Redis refuses writes when its memory is full. So the error code
+//! is OOM, which clients know. A leader also refuses for the followers that its quorum needs.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, TryRecvError, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use neokv_engine::reserve::Shortage;
+use neokv_raftstore::task;
+
 use crate::config::format_bytes;
 use crate::error::CommandError;
 use crate::facts::DiskFacts;
-use neokv_raftstore::task;
 
 /// How often the free space is measured while there is much of it.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// How often it is measured near the reserve: a compaction can take tens of megabytes within the
-/// longer interval.
+/// How often it is measured near the reserve: writes can take tens of megabytes within the longer
+/// interval.
 const NEAR_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How far above the reserve that begins.
+const NEAR_BYTES: u64 = 512 << 20;
 
 /// The state that sessions ask before a command that needs space.
 #[derive(Debug, Default)]
 pub struct DiskGuard {
     reserve: u64,
     free: AtomicU64,
-    refusing: AtomicBool,
+    /// Bytes of that which dirty rows will take.
+    unwritten: AtomicU64,
+    /// The [`Shortage`] of this store's disk, and that of the followers that it needs.
+    own: AtomicU8,
+    of_quorum: AtomicU8,
 }
 
 impl DiskGuard {
-    /// A guard that keeps `reserve` bytes free; 0 never refuses.
+    /// A guard that keeps `reserve` bytes free; 0 never refuses for this store's disk.
     #[must_use]
     pub fn new(reserve: u64) -> DiskGuard {
-        DiskGuard { reserve, free: AtomicU64::new(u64::MAX), refusing: AtomicBool::new(false) }
+        DiskGuard { reserve, free: AtomicU64::new(u64::MAX), ..DiskGuard::default() }
     }
 
-    /// Whether commands that need space are refused now. One relaxed load: it is asked for every
-    /// write.
+    /// Whether this store's disk has less free space than the reserve.
     #[inline]
     #[must_use]
     pub fn refusing(&self) -> bool {
-        self.refusing.load(Ordering::Relaxed)
+        self.own() > Shortage::None
+    }
+
+    #[inline]
+    fn own(&self) -> Shortage {
+        self.own.load(Ordering::Relaxed).into()
+    }
+
+    /// The shortage that decides about writes. Two relaxed loads: it is asked for every write.
+    #[inline]
+    pub(crate) fn shortage(&self) -> Shortage {
+        self.own().max(self.of_quorum.load(Ordering::Relaxed).into())
     }
 
     /// The error for a command that needs space, or `Ok` if there is some.
@@ -61,23 +79,47 @@ impl DiskGuard {
     /// The disk's free space is below the reserve.
     #[inline]
     pub fn check(&self) -> Result<(), CommandError> {
-        if self.refusing() { Err(self.refusal()) } else { Ok(()) }
+        self.check_below(Shortage::Low)
+    }
+
+    /// The same for a command that is refused from this shortage on.
+    #[inline]
+    pub(crate) fn check_below(&self, refused_from: Shortage) -> Result<(), CommandError> {
+        if self.shortage() < refused_from { Ok(()) } else { Err(self.refusal(refused_from)) }
     }
 
     #[cold]
-    fn refusal(&self) -> CommandError {
+    fn refusal(&self, refused_from: Shortage) -> CommandError {
+        let part = if refused_from == Shortage::Critical { "half of " } else { "" };
+        let cause = if self.own() >= refused_from {
+            let (room, reserve) = (self.room(), format_bytes(self.reserve));
+            format!("the disk has {room} bytes free, less than {part}the reserve of {reserve}")
+        } else {
+            format!(
+                "the disk of a replica that the quorum needs has less than {part}its reserve free"
+            )
+        };
         CommandError::custom(format!(
-            "OOM command not allowed: the disk has {} bytes free, less than the reserve of {}; \
-             free up disk space and writes will resume automatically",
-            self.free.load(Ordering::Relaxed),
-            format_bytes(self.reserve)
+            "OOM command not allowed: {cause}; delete keys or free up disk space, and writes will \
+             resume automatically"
         ))
+    }
+
+    /// Bytes that are free once the dirty rows are written.
+    fn room(&self) -> u64 {
+        self.free.load(Ordering::Relaxed).saturating_sub(self.unwritten.load(Ordering::Relaxed))
     }
 
     /// How long the last measurement holds.
     fn interval(&self) -> Duration {
-        let near = self.free.load(Ordering::Relaxed) < self.reserve * 3;
-        if near && !self.refusing() { NEAR_INTERVAL } else { INTERVAL }
+        let is_near = self.reserve > 0 && self.room() < self.reserve.saturating_add(NEAR_BYTES);
+        if is_near && self.own() < Shortage::Critical { NEAR_INTERVAL } else { INTERVAL }
+    }
+
+    /// Notes what the next measurement of the free space does not show.
+    pub(crate) fn note(&self, unwritten_bytes: u64, of_quorum: Shortage) {
+        self.unwritten.store(unwritten_bytes, Ordering::Relaxed);
+        self.of_quorum.store(of_quorum as u8, Ordering::Relaxed);
     }
 
     /// What INFO and the metrics tell; `used` is the size of the data directory.
@@ -94,11 +136,14 @@ impl DiskGuard {
     /// Takes a new measurement into account. Returns whether the answer to writes has changed.
     pub fn measured(&self, free: u64) -> bool {
         self.free.store(free, Ordering::Relaxed);
-        let refusing = self.refusing();
-        let enough = if refusing { self.reserve + self.reserve / 16 } else { self.reserve };
-        let refuse = free < enough;
-        self.refusing.store(refuse, Ordering::Relaxed);
-        refuse != refusing
+        let (was_refusing, room) = (self.refusing(), self.room());
+        let mut shortage = Shortage::of(room, self.reserve);
+        // The gap keeps the guard from flapping.
+        if was_refusing && room < self.reserve + self.reserve / 16 {
+            shortage = shortage.max(Shortage::Low);
+        }
+        self.own.store(shortage as u8, Ordering::Relaxed);
+        self.refusing() != was_refusing
     }
 }
 
@@ -190,6 +235,21 @@ mod tests {
     }
 
     #[test]
+    fn dirty_rows_count_as_used_and_half_of_the_reserve_is_for_deletes() {
+        let guard = DiskGuard::new(1000);
+        for (unwritten, shortage) in [
+            (0, Shortage::None),
+            (1, Shortage::Low),
+            (500, Shortage::Low),
+            (501, Shortage::Critical),
+        ] {
+            guard.note(unwritten, Shortage::None);
+            guard.measured(1000);
+            assert_eq!(guard.shortage(), shortage, "{unwritten}");
+        }
+    }
+
+    #[test]
     fn says_what_is_wrong_in_a_way_that_clients_know() {
         let guard = DiskGuard::new(256 << 20);
         assert!(guard.measured(1000), "changed");
@@ -202,8 +262,9 @@ mod tests {
     #[test]
     fn near_the_reserve_it_is_measured_more_often() {
         let guard = DiskGuard::new(1000);
+        let far = 1000 + NEAR_BYTES;
         for (free, interval) in
-            [(3000, INTERVAL), (2999, NEAR_INTERVAL), (1000, NEAR_INTERVAL), (999, INTERVAL)]
+            [(far, INTERVAL), (far - 1, NEAR_INTERVAL), (500, NEAR_INTERVAL), (499, INTERVAL)]
         {
             guard.measured(free);
             assert_eq!(guard.interval(), interval, "{free} bytes free");

@@ -179,10 +179,13 @@ impl Node {
         let context = &self.context;
         let config = &context.settings.config;
         let tls = config.redis_tls_port.map(|_| tls::acceptor(config)).transpose()?;
-        let engine = context.engine.clone();
-        let watcher =
-            Watcher::start(Arc::clone(&context.disk), move || engine.free_space().ok())
-                .map_err(|source| NodeError::Runtime { what: "the disk space monitor", source })?;
+        let (store, guard) = (Arc::clone(&context.store), Arc::clone(&context.disk));
+        let measure = move || {
+            guard.note(store.engine().unwritten_bytes(), store.quorum_shortage());
+            store.engine().free_space().ok()
+        };
+        let watcher = Watcher::start(Arc::clone(&context.disk), measure)
+            .map_err(|source| NodeError::Runtime { what: "the disk space monitor", source })?;
         self.disk_watcher = Some(watcher);
         if let Some(address) = config.metrics_bind {
             // The programs have opened the endpoint already.

@@ -32,6 +32,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("seconds"), CONDITION],
         history: CONDITION_ADDED,
+        +roles: &[MayGrow],
         +events: expire_events,
         +effects: Rule::Deadline;
     "pexpire", -3, Write(pexpire), [Write Fast], "2.6.0", "O(1)",
@@ -39,6 +40,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("milliseconds"), CONDITION],
         history: CONDITION_ADDED,
+        +roles: &[MayGrow],
         +events: expire_events,
         +effects: Rule::Deadline;
     "expireat", -3, Write(expireat), [Write Fast], "1.2.0", "O(1)",
@@ -46,6 +48,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-seconds"), CONDITION],
         history: CONDITION_ADDED,
+        +roles: &[MayGrow],
         +events: expire_events,
         +effects: Rule::Deadline;
     "pexpireat", -3, Write(pexpireat), [Write Fast], "2.6.0", "O(1)",
@@ -53,6 +56,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-milliseconds"), CONDITION],
         history: CONDITION_ADDED,
+        +roles: &[MayGrow],
         +events: expire_events,
         +effects: Rule::Deadline;
     "ttl", 2, Read(ttl, Latest), [ReadOnly Fast], "1.0.0", "O(1)",
@@ -83,6 +87,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         "Clear a key's TTL so that it never expires.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY],
+        +roles: &[MayGrow],
         +events: |it| it.if_counted('g', "persist"),
         +effects: Rule::Deadline;
 };

@@ -39,30 +39,35 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Hash, level: FIELD_EXPIRY;
         COST, "Make hash fields expire after a number of seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("seconds"), CONDITION, FIELDS],
+        +roles: &[MayGrow],
         +events: |it| changed_events(it, "hexpire"),
         +reads: |it| it.fields(1);
     "hpexpire", -6, Write(|tx, args| expire(tx, args, Milliseconds, "hpexpire")), [Write Fast],
         "7.4.0", COST, "Make hash fields expire after a number of milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, integer("milliseconds"), CONDITION, FIELDS],
+        +roles: &[MayGrow],
         +events: |it| changed_events(it, "hexpire"),
         +reads: |it| it.fields(1);
     "hexpireat", -6, Write(|tx, args| expire(tx, args, AtSeconds, "hexpireat")), [Write Fast],
         "7.4.0", COST, "Make hash fields expire at a Unix time in seconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-seconds"), CONDITION, FIELDS],
+        +roles: &[MayGrow],
         +events: |it| changed_events(it, "hexpire"),
         +reads: |it| it.fields(1);
     "hpexpireat", -6, Write(|tx, args| expire(tx, args, AtMilliseconds, "hpexpireat")),
         [Write Fast], "7.4.0", COST, "Make hash fields expire at a Unix time in milliseconds.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, unix_time("unix-time-milliseconds"), CONDITION, FIELDS],
+        +roles: &[MayGrow],
         +events: |it| changed_events(it, "hexpire"),
         +reads: |it| it.fields(1);
     "hpersist", -5, Write(hpersist), [Write Fast], "7.4.0", COST,
         "Remove the expiry of hash fields.",
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, FIELDS],
+        +roles: &[MayGrow],
         +events: |it| it.each_changed('h', "hpersist"),
         +reads: |it| it.fields(1);
     "httl", -5, Read(|view, args| time(view, args, Seconds), Budgeted), [ReadOnly Fast], "7.4.0",
@@ -94,6 +99,7 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Hash, level: FIELD_EXPIRY;
         arguments: &[
             KEY, one_of("expiration", &[EX, PX, EXAT, PXAT, token("PERSIST")]).optional(), FIELDS
         ],
+        +roles: &[MayGrow],
         +events: hgetex_events,
         +reads: |it| it.fields(1);
     "hsetex", -6, Write(hsetex), [Write DenyOom Fast], "8.0.0", COST,

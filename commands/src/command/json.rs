@@ -84,6 +84,7 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
+        +roles: &[MayGrow],
         +is_leader_only: |_| true,
         +events: |it| it.each_changed('d', "json.del"),
         +reads: |it| it.all();
@@ -92,6 +93,7 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
+        +roles: &[MayGrow],
         +is_leader_only: |_| true,
         +events: |it| it.each_changed('d', "json.del"),
         +reads: |it| it.all();
@@ -100,6 +102,7 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         keys: &[one(&[Rw, Update])],
         arguments: &[KEY, PATH.optional()],
         categories: CATEGORY,
+        +roles: &[MayGrow],
         +is_leader_only: |_| true,
         +events: |it| it.each_changed('d', "json.clear"),
         +reads: |it| it.all();
@@ -159,6 +162,7 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         arguments: &[KEY, block("place", &[PATH, integer("index").optional()]).optional()],
         answers: Stored,
         categories: CATEGORY,
+        +roles: &[MayGrow],
         +is_leader_only: |_| true,
         +events: |it| it.each_changed('d', "json.arrpop");
     "json.arrtrim", 5, Write(arrays::arrtrim), [Write], "8.0.0", COST,
@@ -166,6 +170,7 @@ pub(super) const SPECS: &[CommandSpec] = specs! { Generic, level: JSON;
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, PATH, integer("start"), integer("stop")],
         categories: CATEGORY,
+        +roles: &[MayGrow],
         +is_leader_only: |_| true,
         +events: |it| it.each_changed('d', "json.arrtrim"),
         +reads: |it| it.all();

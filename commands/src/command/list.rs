@@ -187,6 +187,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { List;
         "Remove occurrences of a value from a list; count sets the limit and direction.",
         keys: &[one(&[Rw, Delete])],
         arguments: &[KEY, integer("count"), string("element")],
+        +roles: &[MayGrow],
         +events: |it| it.if_counted('l', "lrem"),
         +effects: Rule::Command,
         +reads: |it| it.up_to(3, crate::number::integer(it.word(2)?)?);

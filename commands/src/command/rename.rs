@@ -25,12 +25,14 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
         "Give a key another name, replacing whatever has that name.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Ow, Update])],
         arguments: &[KEY, key("newkey", 1)],
+        +roles: &[MayGrow],
         +events: |it| transfer_events(it, Some("rename_from"), "rename_to");
     "renamenx", 3, Write(renamenx), [Write Fast], "1.0.0", COST,
         "Give a key another name, unless that name is taken.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Ow, Insert])],
         arguments: &[KEY, key("newkey", 1)],
         history: &[("3.2.0", "Answers 0 if both names are equal.")],
+        +roles: &[MayGrow],
         +events: |it| transfer_events(it, Some("rename_from"), "rename_to");
     "copy", -3, Write(copy), [Write DenyOom], "6.2.0", COST,
         "Duplicate a value and its expiry under another name or in another database.",
@@ -49,7 +51,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic, level: APPLICATIONS;
         database: Some(|_| Some(2)),
         arguments: &[KEY, integer("db")],
         +events: |it| transfer_events(it, Some("move_from"), "move_to"),
-        +roles: &[NotInCluster];
+        +roles: &[MayGrow, NotInCluster];
 };
 
 fn rename(tx: &mut Tx<'_>, args: &Args) -> CommandResult {

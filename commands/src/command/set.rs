@@ -64,6 +64,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Set;
         "Atomically move a member between two sets.",
         keys: &[one(&[Rw, Access, Delete]), at(2, &[Rw, Insert])],
         arguments: &[key("source", 0), key("destination", 1), string("member")],
+        +roles: &[MayGrow],
         +events: smove_events,
         +reads: |it| it.named(3, 1);
     "sismember", 3, Read(sismember, Snapshot), [ReadOnly Fast], "1.0.0", "O(1)",

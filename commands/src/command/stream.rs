@@ -166,6 +166,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             COUNT, BLOCK, integer("min-idle-time").after("CLAIM").optional().since("8.4.0"),
             token("NOACK").optional(), STREAMS
         ],
+        +roles: &[MayGrow],
         +events: |it| it.each_created('t', "xgroup-createconsumer"),
         +has_part: read::has_reader,
         +reads: reads::delivered;
@@ -199,6 +200,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
             token("JUSTID").optional(), string("id").after("LASTID").optional()
         ],
         tips: &["nondeterministic_output"],
+        +roles: &[MayGrow],
         +events: |it| it.each_created('t', "xgroup-createconsumer"),
         +has_part: pending::has_claimant,
         +reads: |it| reads::named(it).and(reads::named_pending(it));
@@ -213,6 +215,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Stream, level: APPLICATIONS;
         ],
         history: &[("7.0.0", "Also returns the pending ids whose entries no longer exist.")],
         tips: &["nondeterministic_output"],
+        +roles: &[MayGrow],
         +events: |it| it.each_created('t', "xgroup-createconsumer"),
         +has_part: pending::has_claimant,
         +reads: |it| reads::group(it, Some(5));

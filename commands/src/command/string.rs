@@ -133,6 +133,7 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { String;
                 unix_time("unix-time-milliseconds").after("PXAT"), token("PERSIST")
             ]).optional()
         ],
+        +roles: &[MayGrow],
         +events: getex_events,
         +effects: Rule::Deadline;
     "mget", -2, Read(mget, Budgeted), [ReadOnly Fast], "1.0.0", "O(N) for N keys",

@@ -1,5 +1,7 @@
 //! A follower's part in [flow control](crate::flow).
 
+use neokv_engine::reserve::Shortage;
+
 use super::Region;
 use crate::flow::followers::UNAPPLIED_BYTES;
 use crate::machine::StateMachine;
@@ -9,6 +11,10 @@ impl<M: StateMachine> Region<M> {
     pub(crate) fn debt_percent(&self) -> u8 {
         if self.config.level.get() < neokv_encoding::level::FOLLOWER_DEBT {
             return 0;
+        }
+        // The leader learns of that with its next probe, and must not fill the disk until then.
+        if self.engine.shortage() > Shortage::None {
+            return 100;
         }
         // One large entry is no backlog, so the next one to be applied does not count.
         let next = self.published.applied_index().saturating_add(1);

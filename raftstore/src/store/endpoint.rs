@@ -34,6 +34,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use neokv_encoding::region::{Descriptor, ReplicaState};
+use neokv_engine::reserve::Shortage;
 use neokv_engine::simulation::Place;
 use neokv_engine::{Engine, identity};
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
@@ -72,8 +73,13 @@ impl<M: StateMachine> Endpoint for Inner<M> {
         if message.kind == MessageKind::Probe {
             let (now_ms, level) =
                 (self.config.clock.now_ms(), identity::format_level(&self.engine));
-            let answer =
-                probe::answer_out(message.body, now_ms, level, self.config.monitor.as_deref());
+            let answer = probe::answer_out(
+                message.body,
+                now_ms,
+                level,
+                self.engine.shortage(),
+                self.config.monitor.as_deref(),
+            );
             return Box::pin(std::future::ready(Ok(answer)));
         }
         if message.kind == MessageKind::Confirm {
@@ -247,7 +253,7 @@ impl<M: StateMachine> Handler<M> {
                 });
                 offered.await.map_err(|error| self.refused(&error))?
             }
-            MessageKind::SnapshotChunk => self.receiver.chunk(region.id, message.body).await,
+            MessageKind::SnapshotChunk => self.receive_chunk(region, message.body).await,
             MessageKind::SnapshotEnd => self.install(region, raft, message.body).await,
             // From the leader that compares the replicas.
             MessageKind::Digest => {
@@ -343,6 +349,23 @@ impl<M: StateMachine> Handler<M> {
         vote.vote_granted &= !is_removed;
         let unlisted = region.unlisted(message.from);
         Ok(wire::vote_answer_out(&VoteAnswer { vote, unlisted }))
+    }
+
+    /// Takes a piece of a snapshot, unless that would use the space that is kept for deletes.
+    async fn receive_chunk(
+        &self,
+        region: &Region<M>,
+        body: Bytes,
+    ) -> Result<Bytes, TransportError> {
+        // A small snapshot may replace a large Region that was flushed meanwhile.
+        const SMALL_BYTES: usize = 64 << 10;
+        if region.engine.shortage() < Shortage::Critical || body.len() <= SMALL_BYTES {
+            return self.receiver.chunk(region.id, body).await;
+        }
+        let (receiver, id) = (Arc::clone(&self.receiver), region.id);
+        // Removes what has arrived.
+        let _ = blocking(move || receiver.end_transfer(id)).await;
+        Err(self.refused(&"the store's disk has no room for the snapshot"))
     }
 
     /// All of a snapshot has been sent: it goes to Raft, which has it installed.

@@ -22,6 +22,7 @@ use futures_util::future::join_all;
 use neokv_encoding::region::{Descriptor, ReplicaState};
 use neokv_engine::Engine;
 use neokv_engine::read_pool::ReadPool;
+use neokv_engine::reserve::Shortage;
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::{Handle, Runtime};
 use tokio::time::Instant;
@@ -159,6 +160,19 @@ impl<M: StateMachine> Store<M> {
         };
         let failed = self.regions().into_iter().filter(|it| it.has_failed() || keeps_panicking(it));
         failed.map(|region| region.peer()).collect()
+    }
+
+    /// The worst lack of disk space among the followers that the Regions led here need for their
+    /// quorums. Followers refuse no entry, so their leader must refuse the writes.
+    #[doc(hidden)]
+    pub fn quorum_shortage(&self) -> Shortage {
+        let monitor = self.0.config.monitor.as_ref().filter(|it| it.knows_of_shortage());
+        let Some(monitor) = monitor else { return Shortage::None };
+        let led = self.regions().into_iter().filter(|region| region.is_serving());
+        let shortage = |region: Arc<Region<M>>| {
+            monitor.quorum_shortage(&region.descriptor(), self.0.config.store_id)
+        };
+        led.map(shortage).max().unwrap_or_default()
     }
 
     /// The engine.

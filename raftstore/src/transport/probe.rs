@@ -3,16 +3,17 @@
 //! ```text
 //!   probe    the store that asks u64
 //!   answer   time u64 · highest level u32 · directory's level u32 · eligible u8 · bytes (address)
-//!            · reaches the store that asks u8
+//!            · reaches the store that asks u8 · shortage of disk space u8
 //! ```
 //!
-//! Further bytes are ignored, so that a later release can add fields. The last field of each
-//! message may be missing.
+//! Further bytes are ignored, so that a later release can add fields. The field of a probe
+//! and the last two of an answer may be missing.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::level;
+use neokv_engine::reserve::Shortage;
 
 use super::wire::{Reader, Writer};
 use super::{Message, MessageKind, Transport, TransportError};
@@ -42,6 +43,7 @@ pub(crate) fn answer_out(
     probe: Bytes,
     now_ms: u64,
     directory_level: u32,
+    shortage: Shortage,
     monitor: Option<&Monitor>,
 ) -> Bytes {
     let is_eligible = monitor.is_none_or(|monitor| monitor.ineligible().is_none());
@@ -50,7 +52,8 @@ pub(crate) fn answer_out(
     let reaches = monitor.zip(asker).is_none_or(|(monitor, asker)| !monitor.is_unreachable(asker));
     let mut out = Writer::new();
     out.u64(now_ms).u32(level::MAX).u32(directory_level);
-    out.u8(is_eligible.into()).bytes(address.as_bytes()).u8(reaches.into()).finish()
+    out.u8(is_eligible.into()).bytes(address.as_bytes()).u8(reaches.into());
+    out.u8(shortage as u8).finish()
 }
 
 fn answer_in(body: Bytes) -> Result<(u64, PeerStatus), TransportError> {
@@ -59,7 +62,8 @@ fn answer_in(body: Bytes) -> Result<(u64, PeerStatus), TransportError> {
     let is_eligible = from.flag()?;
     let address = String::from_utf8_lossy(&from.bytes()?).into_owned();
     let reaches_asker = from.flag().unwrap_or(true);
-    Ok((now_ms, PeerStatus { max_level, level, is_eligible, reaches_asker, address }))
+    let shortage = from.u8().map(Shortage::from).unwrap_or_default();
+    Ok((now_ms, PeerStatus { max_level, level, is_eligible, reaches_asker, address, shortage }))
 }
 
 #[cfg(test)]
@@ -68,17 +72,21 @@ mod tests {
 
     #[test]
     fn an_answer_has_these_bytes_and_may_grow() {
-        let bytes = b"\x01\0\0\0\0\0\0\0\x09\0\0\0\x07\0\0\0\x02\x01\0\0\0\0\x01";
-        assert_eq!(answer_out(Bytes::new(), 9, 2, None), bytes[..]);
+        let bytes = b"\x01\0\0\0\0\0\0\0\x09\0\0\0\x07\0\0\0\x02\x01\0\0\0\0\x01\x02";
+        let shortage = Shortage::Critical;
+        assert_eq!(answer_out(Bytes::new(), 9, 2, shortage, None), bytes[..]);
         let (now_ms, status) = answer_in([&bytes[..], b"more"].concat().into()).unwrap();
-        assert_eq!((now_ms, status), (9, PeerStatus { max_level: 7, ..PeerStatus::default() }));
+        let earlier = PeerStatus { max_level: 7, ..PeerStatus::default() };
+        assert_eq!((now_ms, status), (9, PeerStatus { shortage, ..earlier.clone() }));
+        assert_eq!(answer_in(bytes[..bytes.len() - 1].into()).unwrap().1, earlier);
     }
 
     #[test]
     fn a_store_that_answers_and_cannot_call_out_is_not_fit_to_lead() {
         let [leader, follower] = [(); 2].map(|()| Monitor::new(Default::default(), Duration::ZERO));
         let is_fit = || {
-            let answer = answer_out(Writer::new().u64(2).finish(), 9, 4, Some(&leader));
+            let answer =
+                answer_out(Writer::new().u64(2).finish(), 9, 4, Shortage::None, Some(&leader));
             follower.answered(1, answer_in(answer).unwrap().1, None);
             follower.is_fit_to_lead(1, Duration::MAX)
         };

@@ -5,8 +5,9 @@
 use std::sync::LazyLock;
 
 use neokv_commands::command::table::{self as data, Index, Rows};
+use neokv_engine::reserve::Shortage;
 
-use super::declare::{CommandTable, NotFound, Role};
+use super::declare::{CommandTable, Flag, NotFound, Role};
 use super::{Args, Command, CommandSpec};
 
 /// The tables of the commands that apply never runs.
@@ -47,6 +48,14 @@ pub trait Declared {
     #[inline]
     fn is(&self, role: Role) -> bool {
         self.spec().is(role)
+    }
+
+    /// The least shortage of disk space that refuses the command, if any does.
+    fn refused_from(&self) -> Option<Shortage> {
+        if self.spec().has(Flag::DenyOom) {
+            return Some(Shortage::Low);
+        }
+        self.is(Role::MayGrow).then_some(Shortage::Critical)
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use neokv_commands::command::server::check_flush;
 use neokv_encoding::slot::{SlotRange, slot_of};
+use neokv_engine::reserve::Shortage;
 use neokv_engine::simulation::{self, Place};
 use neokv_engine::{EngineError, Unapplied};
 use neokv_raftstore::Attachments;
@@ -20,7 +21,7 @@ use super::interests::{Tenure, tenure};
 use super::waiter::{End, Waiter};
 use super::watches::Watch;
 use crate::command::declare::keys::keys;
-use crate::command::declare::{Flag, Role, Scope};
+use crate::command::declare::{Role, Scope};
 use crate::command::table::Declared;
 use crate::command::{CommandResult, Handler, args, pubsub, scan};
 use crate::error::CommandError;
@@ -62,8 +63,8 @@ pub(super) struct Run<'e> {
     pub(super) may_span: bool,
     /// Set once the current request is known to have no result here and now.
     pub(super) deferral: Option<Deferral>,
-    /// Whether a spanning request has run a command that a nearly full disk refuses.
-    pub(super) needs_space: bool,
+    /// Of a spanning request: the least shortage of space that refuses one of its commands.
+    pub(super) refused_from: Option<Shortage>,
 }
 
 /// Why a request is undone as a whole, and runs again.
@@ -114,7 +115,7 @@ impl<'e> Run<'e> {
             read_keys: None,
             may_span: evaluator.services.may_span(),
             deferral: None,
-            needs_space: false,
+            refused_from: None,
             fenced: Fenced::now(&evaluator.services),
         }
     }
@@ -283,7 +284,11 @@ impl<'e> Run<'e> {
         let result = self.run_and_notify(statement);
         simulation::stall(Place::Command);
         match &result {
-            Ok(_) => self.needs_space |= self.is_spanning && statement.command.has(Flag::DenyOom),
+            Ok(_) if self.is_spanning => {
+                let own = statement.command.refused_from();
+                self.refused_from = self.refused_from.into_iter().chain(own).min();
+            }
+            Ok(_) => {}
             Err(error) => self.note_obstacle(error),
         }
         if let expired_ms @ 1.. = self.draft.expired_ms() {

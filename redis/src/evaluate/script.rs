@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use neokv_encoding::slot::slot_of;
+use neokv_engine::reserve::Shortage;
 use neokv_resp::Reply;
 use neokv_script::{Abort, Flags, Host, Invocation};
 
@@ -245,24 +246,37 @@ impl Calls<'_, '_> {
             return observe(evaluator, call, || self.session_command(command, &args));
         }
         self.check_keys(command, &args)?;
-        let needs_space = self.needs_space && command.has(Flag::DenyOom);
-        if needs_space {
-            evaluator.disk.check()?;
-        }
-        self.needs_space &= !command.is_write();
+        let refused_from = self.check_space(command)?;
         let mut statement = Statement { namespace: self.namespace, command, args };
         evaluator.services.translate_database(&mut statement)?;
-        let (before, had_need) = (self.run.draft.mark(), self.run.needs_space);
+        let (before, earlier) = (self.run.draft.mark(), self.run.refused_from);
         let call = (self.namespace, position, command, statement.args.as_slice());
         let reply = observe(evaluator, call, || self.run.command(&statement))?;
         // The disks of other Regions refuse only what this one would.
-        self.run.needs_space = had_need || needs_space;
+        self.run.refused_from = earlier.into_iter().chain(refused_from).min();
         self.run.draft.release(self.start, before);
         // Its arguments enter the log, and may be far larger than the rows that it wrote.
         if self.run.draft.is_over_limit() {
             return Err(CommandError::LimitExceeded);
         }
         Ok(reply)
+    }
+
+    /// Refuses a call for which the disk lacks space. Returns the least shortage that would.
+    fn check_space(&mut self, command: &Command) -> Result<Option<Shortage>, CommandError> {
+        // As in Redis, a script that has begun to write goes on. But it must leave room for
+        // deletes, so in the end it is undone as a whole.
+        let refused_from = command
+            .refused_from()
+            .map(|least| if self.needs_space { least } else { Shortage::Critical });
+        if let Some(Err(error)) = refused_from.map(|it| self.run.evaluator.disk.check_below(it)) {
+            if !self.needs_space {
+                self.aborted = Some(discarded(error.reply()));
+            }
+            return Err(error);
+        }
+        self.needs_space &= !command.is_write();
+        Ok(refused_from)
     }
 
     /// Keys need not be declared, but each must be where a declared one could be.

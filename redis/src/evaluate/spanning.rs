@@ -8,6 +8,7 @@ use neokv_commands::command::spanning::Step;
 use neokv_encoding::region::{Descriptor, RegionState};
 use neokv_encoding::slot::{SLOTS, SlotRange};
 use neokv_encoding::spanning::Writes;
+use neokv_engine::reserve::Shortage;
 use neokv_engine::{Engine, ForeignRows, Unapplied};
 use neokv_raftstore::{Attachments, Outcome};
 use neokv_resp::Reply;
@@ -30,8 +31,8 @@ pub(crate) struct Evaluated {
     pub(crate) writes: Writes,
     /// The same for the change journal.
     pub(crate) effects: Bytes,
-    /// Whether it has run a command that a nearly full disk refuses.
-    pub(crate) needs_space: bool,
+    /// The least shortage of space that refuses one of its commands.
+    pub(crate) refused_from: Option<Shortage>,
     /// Set by a kill or the time limit: its error if it would have to run again.
     pub(crate) stopped: Option<Reply>,
     messages: Effects,
@@ -65,7 +66,7 @@ impl RedisEvaluator {
         let Outcome::Reply(reply) = run.requests(std::slice::from_ref(request)).pop()? else {
             return None;
         };
-        let Run { draft, effects: messages, needs_space, stopped, .. } = run;
+        let Run { draft, effects: messages, refused_from, stopped, .. } = run;
         let (expired_ms, live_until_ms) = (draft.expired_ms(), draft.seen_live_until_ms());
         let (writes, effects) = draft.into_writes();
         Some(Evaluated {
@@ -74,7 +75,7 @@ impl RedisEvaluator {
             live_until_ms,
             writes,
             effects,
-            needs_space,
+            refused_from,
             stopped: stopped.map(Reply::Error),
             messages,
         })

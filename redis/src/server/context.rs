@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use neokv_encoding::catalog::Catalog;
 use neokv_engine::Engine;
+use neokv_engine::reserve::Shortage;
 use neokv_raftstore::Store;
 use neokv_raftstore::transport::Transport;
 use tokio::sync::Semaphore;
@@ -19,9 +20,8 @@ use crate::budget::{self, Shares};
 use crate::catalog::Keeper;
 use crate::clients::Clients;
 use crate::command::acl::check::apply_users;
-use crate::command::declare::Flag;
 use crate::command::info::config::apply_settings;
-use crate::command::table;
+use crate::command::table::{self, Declared};
 use crate::config::{Config, EventClasses, ParameterStore, Settings, Source};
 use crate::disk::DiskGuard;
 use crate::error::CommandError;
@@ -203,8 +203,10 @@ impl Context {
         if self.schema.is_loading() {
             return Err(CommandError::custom(crate::schema::LOADING));
         }
-        if self.disk.refusing() && write.calls().any(|(command, _)| command.has(Flag::DenyOom)) {
-            self.disk.check()?;
+        if self.disk.shortage() > Shortage::None
+            && let Some(least) = write.calls().filter_map(|(it, _)| it.refused_from()).min()
+        {
+            self.disk.check_below(least)?;
         }
         self.services.scripts.check_not_busy(region)
     }

@@ -115,6 +115,8 @@ fn a_full_disk_is_not_healthy() {
         let (exit, printed) = neoctl(&format!("--dir {} status", full.data().display()));
         exit == 1 && printed.contains("out of disk space")
     });
+    let (exit, printed) = neoctl(&format!("--dir {} doctor", full.data().display()));
+    assert!(exit == 1 && printed.contains("so writes are rejected"), "{exit}: {printed}");
 }
 
 #[test]

@@ -45,6 +45,7 @@ mod feed_replay;
 #[cfg(test)]
 mod first_build;
 #[cfg(test)]
+mod full_disks;
 mod functions;
 #[cfg(test)]
 mod health;

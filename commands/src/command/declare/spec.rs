@@ -97,6 +97,8 @@ pub enum Role {
     ReadsFeed,
     /// Takes a step of a transaction that spans Regions.
     Coordinates,
+    /// May store more than it frees, although it lacks the flag `DenyOom`.
+    MayGrow,
 }
 
 /// Everything that is declared about a command. Unlike [`Command`], it can get more fields.

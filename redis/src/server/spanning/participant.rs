@@ -12,6 +12,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::level;
 use neokv_encoding::spanning::{TransactionId, lock_key};
 use neokv_engine::read_pool::Purpose;
+use neokv_engine::reserve::Shortage;
 use neokv_engine::simulation::{self, Place};
 use neokv_engine::watches::owner_of;
 use neokv_engine::{Direction, KeyRange, Read, ReadBudget, RowKeys};
@@ -180,11 +181,13 @@ impl Participant<'_> {
         let ((found, journal), now_ms) = self.read(&point, &keys, work).await?;
         // The watched keys are locked, so a watch that holds now holds until the Commit.
         let tenure = (region.id(), (term.unwrap_or(0), head.epoch.version));
+        let refusal = |from| context.disk.check_below(from).err().map(|error| error.to_string());
         Ok(StepResult {
             journal: journal.encode().into(),
             now_ms,
             max_bytes: context.command_bytes(),
-            no_space: context.disk.check().err().map(|error| error.to_string()),
+            no_space: refusal(Shortage::Low),
+            no_reserve: refusal(Shortage::Critical),
             watched_until_ms: context.evaluator.interests().hold_until(tenure, watches),
             values: found.values,
             legacy_values: found.legacy_values,

@@ -32,6 +32,7 @@ use futures_util::future::join_all;
 use neokv_commands::command::spanning::{Journaled, Step};
 use neokv_encoding::hlc;
 use neokv_encoding::spanning::{Change, TransactionId, Writes};
+use neokv_engine::reserve::Shortage;
 use neokv_engine::simulation::{Place, chooses};
 use neokv_resp::Reply;
 use tokio::sync::oneshot;
@@ -145,12 +146,20 @@ struct Summary {
     lacks_journal: bool,
     /// The smallest write limit.
     max_bytes: Option<u64>,
-    /// The refusal of a store whose disk is nearly full.
+    /// The refusal of a store whose disk is nearly full, and of one with room only for deletes.
     no_space: Option<String>,
+    no_reserve: Option<String>,
     /// The watches that hold, each with the first deadline of its keys.
     watches: BTreeMap<u64, u64>,
     /// For each answer: the least and the most that its Region's time was when the request began.
     times_ms: Vec<(u64, u64)>,
+}
+
+impl Summary {
+    /// The refusal of a store whose disk has at least this shortage.
+    fn refusal(&self, from: Option<Shortage>) -> Option<String> {
+        if from? == Shortage::Critical { self.no_reserve.clone() } else { self.no_space.clone() }
+    }
 }
 
 impl Attempt {
@@ -284,6 +293,7 @@ impl Attempt {
         all.lacks_journal |= !journal.is_on || journal.generation != all.journaled.generation;
         all.max_bytes = Some(all.max_bytes.unwrap_or(MAX_BYTES).min(result.max_bytes));
         all.no_space = all.no_space.take().or(result.no_space);
+        all.no_reserve = all.no_reserve.take().or(result.no_reserve);
         all.watches
             .extend(tokens.into_iter().filter_map(|it| Some((it, result.watched_until_ms?))));
         let before = |at: Instant| {
@@ -326,12 +336,12 @@ impl Attempt {
         let changes = Vec::from_iter(self.keys.iter().map(change));
         assert!(written.is_empty(), "transaction {} has written a key without its lock", self.id);
 
-        let Summary { journaled, lacks_journal, max_bytes, no_space, .. } = &self.regions;
+        let Summary { journaled, lacks_journal, max_bytes, .. } = &self.regions;
         let effects = std::mem::take(&mut evaluated.effects);
         let bytes = (changes.iter().map(bytes_of).sum::<usize>() + effects.len()) as u64;
         if bytes > max_bytes.unwrap_or(MAX_BYTES) {
             return Err(error(TOO_LARGE));
-        } else if let Some(refusal) = no_space.clone().filter(|_| evaluated.needs_space) {
+        } else if let Some(refusal) = self.regions.refusal(evaluated.refused_from) {
             return Err(Failure::Error(Reply::error(refusal)));
         } else if self.could_undo_rewind() {
             return Err(error(AHEAD));
