@@ -5,6 +5,7 @@ mod acl;
 mod admin;
 mod blocking;
 mod cluster;
+mod contention;
 mod feed;
 mod fields;
 mod locks;

@@ -132,6 +132,7 @@ async fn flush_rest(
             Ok(Done::Reply(reply)) => {
                 flush.left.remove(slots);
                 writer.state.written.insert(slots);
+                writer.routes.wait.renew();
                 flush.replies.push(reply);
             }
             Ok(Done::Misrouted { .. }) => again = Some(changing()),

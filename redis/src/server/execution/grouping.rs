@@ -63,10 +63,12 @@ pub(super) fn groups(
                 writer.routes.router.forget();
                 break;
             }
-            // It is not served here, or its Region was waited for long enough.
-            Err(NoRoute::Refused(reply) | NoRoute::NotYet(reply)) => {
+            // Its Region was waited for long enough.
+            Err(NoRoute::NotYet(reply)) => {
+                writer.routes.wait.give_up();
                 writes.answer(place, WriteAnswer::Rejected(reply));
             }
+            Err(NoRoute::Refused(reply)) => writes.answer(place, WriteAnswer::Rejected(reply)),
         }
     }
     for group in groups.iter_mut().filter(|group| group.reader.is_none()) {

@@ -101,7 +101,11 @@ impl Reader<'_> {
                 Err(no_route) => Box::pin(self.read_spanning(no_route)).await,
             };
             let no_route = match attempt {
-                Ok(outcome) => return Ok(outcome),
+                Ok(outcome @ Outcome::Rejected(_)) => return Ok(outcome),
+                Ok(outcome) => {
+                    self.routes.wait.renew();
+                    return Ok(outcome);
+                }
                 Err(Failed::Close(reason)) => return Err(reason),
                 Err(Failed::NoRoute(no_route)) => no_route,
             };

@@ -162,6 +162,7 @@ async fn round(
     delay_at(Place::Routed).await;
     let is_progress = propose(writer, writes, (groups, began)).await?;
     if is_last && !is_progress {
+        writer.routes.wait.give_up();
         writes.reject_open(&refusals::stalled());
     }
     if is_progress {
@@ -194,7 +195,10 @@ async fn pause(
     let Some(time) = stalled else { return Ok(Duration::ZERO) };
     let before = wait.waited();
     wait.came_back(time);
-    wait.pause().await;
+    // Otherwise a last round follows at once, and may still succeed.
+    if !wait.is_over() {
+        wait.pause().await;
+    }
     Ok(spent + wait.waited().saturating_sub(before))
 }
 
@@ -264,7 +268,7 @@ async fn propose(
                         Done::Reply(reply) => {
                             writes.answer(place, WriteAnswer::Called(reply));
                             called.push(place);
-                            has_answers = true;
+                            writer.routes.wait.renew();
                         }
                         // The Region was split: it is routed again.
                         Done::Misrouted { command, .. } => {
@@ -301,7 +305,7 @@ async fn propose(
         writer.routes.router.forget();
     }
     count_writes(writer.responder(), writes, &called);
-    Ok(has_answers)
+    Ok(has_answers || !called.is_empty())
 }
 
 /// Keeps the rest of the batch from waiting as long again. A full queue refuses at once, and says

@@ -55,8 +55,8 @@ use crate::command::{Args, Command, Handler, scan};
 use crate::server::Context;
 use crate::topology::{RegionInfo, Topology};
 
-/// How long all commands of a batch together wait for Regions that change, are about to serve, or
-/// have no majority. Long enough for the next routes, which come every second.
+/// How long a batch waits without progress for Regions that change, are about to serve, or have no
+/// majority. Long enough for the next routes, which come every second.
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
 
 /// Shortest pause before a Region that is waited for is looked up again.
@@ -93,6 +93,11 @@ pub struct Place<'r> {
 #[derive(Default)]
 pub struct RouteWait {
     waited: Duration,
+    /// The part of `waited` since the last progress.
+    stalled: Duration,
+    /// Set once a command was refused at the limit. Progress in other Regions renews nothing then,
+    /// or a pipeline would wait as long for each command of the failed one.
+    has_given_up: bool,
     /// The refusals of the Regions that are not asked again, by Region.
     unready: BTreeMap<u64, ReadError>,
     /// Likewise, the refusal of a spanning request, which the next ones get at once.
@@ -107,12 +112,13 @@ impl RouteWait {
     /// Waits for a moment. Returns false at once if the batch has waited long enough.
     pub async fn pause(&mut self) -> bool {
         if self.is_over() {
+            self.give_up();
             return false;
         }
         let began = Instant::now();
         // What has taken long already may take longer: other nodes are not asked in vain too often.
-        tokio::time::sleep(PAUSE.max(self.waited / 8)).await;
-        self.waited += began.elapsed();
+        tokio::time::sleep(PAUSE.max(self.stalled / 8)).await;
+        self.came_back(began.elapsed());
         true
     }
 
@@ -122,18 +128,33 @@ impl RouteWait {
     /// Region that is not ready is not asked again: each command behind would wait as long.
     pub fn refused(&mut self, time: Duration, error: &ReadError) {
         if !matches!(error, ReadError::NotLeader { leader: Some(_), .. }) {
-            self.waited += time;
+            self.came_back(time);
         }
         if let ReadError::NotReady { region, .. } = error
             && self.is_over()
         {
             self.unready.insert(*region, error.clone());
+            self.give_up();
         }
     }
 
     /// Notes that writes came back after `time`: their Region may refuse only at its deadline.
     pub fn came_back(&mut self, time: Duration) {
         self.waited += time;
+        self.stalled += time;
+    }
+
+    /// Notes that a command has run, so the next one gets the whole limit.
+    #[inline]
+    pub(crate) fn renew(&mut self) {
+        if !self.has_given_up {
+            self.stalled = Duration::ZERO;
+        }
+    }
+
+    /// Notes that a command is refused because the batch has waited long enough.
+    pub(crate) fn give_up(&mut self) {
+        self.has_given_up = true;
     }
 
     /// The refusal of a Region that is not asked again.
@@ -141,14 +162,14 @@ impl RouteWait {
         self.unready.get(&region)
     }
 
-    /// How long the batch has waited.
+    /// How long the batch has waited in all.
     pub(crate) fn waited(&self) -> Duration {
         self.waited
     }
 
     /// Whether the batch has waited long enough.
     pub fn is_over(&self) -> bool {
-        self.waited >= LONGEST_WAIT
+        self.stalled >= LONGEST_WAIT
     }
 }
 
@@ -559,6 +580,18 @@ mod tests {
         // One that is led elsewhere by now is looked up, which takes no time.
         wait.refused(Duration::ZERO, &ReadError::NotLeader { region: 3, leader: None });
         assert_eq!(wait.unready(3), None);
+    }
+
+    #[tokio::test]
+    async fn progress_renews_the_limit_until_a_command_has_failed() {
+        let mut wait = RouteWait::default();
+        wait.came_back(LONGEST_WAIT);
+        wait.renew();
+        assert_eq!((wait.is_over(), wait.waited()), (false, LONGEST_WAIT));
+        wait.came_back(LONGEST_WAIT);
+        assert!(!wait.pause().await);
+        wait.renew();
+        assert!(wait.is_over());
     }
 
     #[test]

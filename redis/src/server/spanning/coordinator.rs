@@ -61,13 +61,18 @@ pub(crate) async fn run(
     // What a blocking command has popped for a client that has left must be put back.
     let ended = if blocks { running.await } else { link.while_open(running).await? };
     Ok(match ended.map_err(|_| CloseReason::Panicked)? {
-        Ok(reply) | Err(Failure::Error(reply)) => Ok(reply),
+        Ok(reply) => {
+            wait.renew();
+            Ok(reply)
+        }
+        Err(Failure::Error(reply)) => Ok(reply),
         Err(Failure::Conflict) => Err(NoRoute::NotYet(changing())),
         Err(Failure::NoRoute(NoRoute::NotYet(refusal))) => {
             wait.came_back(began.elapsed());
-            let is_over =
-                wait.is_over() || began.elapsed() >= context.settings.config.write_timeout;
-            wait.spanning = is_over.then(|| Box::new(refusal.clone()));
+            if wait.is_over() || began.elapsed() >= context.settings.config.write_timeout {
+                wait.give_up();
+                wait.spanning = Some(Box::new(refusal.clone()));
+            }
             Err(NoRoute::NotYet(refusal))
         }
         Err(Failure::NoRoute(refused)) => Err(refused),

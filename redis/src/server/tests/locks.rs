@@ -16,14 +16,14 @@ use crate::server::spanning::participant::answer;
 use crate::testing::client::Client;
 use crate::testing::cluster::Cluster;
 
-async fn cluster(options: &[&str]) -> Cluster {
+pub(super) async fn cluster(options: &[&str]) -> Cluster {
     let cluster = divided(true, options).await;
     cluster.activate(level::SPANNING);
     cluster
 }
 
 /// Stops a cluster once it has no lock or record.
-async fn stop(cluster: Cluster) {
+pub(super) async fn stop(cluster: Cluster) {
     for node in 1..=3 {
         let is_free = |info: &str| info.contains("cross_region_locks:0");
         until(&mut cluster.client(node).await, "INFO neokv", is_free).await;
@@ -44,10 +44,10 @@ fn journal_of(cluster: &Cluster, node: u64) -> Head {
 }
 
 /// A transaction on `key:0` and `key:1` whose steps the test takes. It counts as running on node 3.
-struct Stalled<'a>(&'a Cluster, TransactionId);
+pub(super) struct Stalled<'a>(&'a Cluster, TransactionId);
 
 impl Stalled<'_> {
-    async fn lock(cluster: &Cluster, age_us: u64) -> Stalled<'_> {
+    pub(super) async fn lock(cluster: &Cluster, age_us: u64) -> Stalled<'_> {
         let id = TransactionId { age_us, coordinator: 3, number: age_us, home: slot_of(b"key:0") };
         cluster.context(3).evaluator.contention.running.lock().insert(id);
         let it = Stalled(cluster, id);
@@ -78,7 +78,7 @@ impl Stalled<'_> {
         self.take(1, Step::Commit(writes, journaled)).await
     }
 
-    fn lose_coordinator(&self) {
+    pub(super) fn lose_coordinator(&self) {
         self.0.context(3).evaluator.contention.running.lock().remove(&self.1);
     }
 }
