@@ -3,6 +3,7 @@
 use crate::bugs::Bug;
 
 const TRANSACTION: &str = "redis/src/server/spanning/transaction.rs";
+const SETTLE: &str = "redis/src/server/spanning/settle.rs";
 const PARTICIPANT: &str = "redis/src/server/spanning/participant.rs";
 const STEPS: &str = "commands/src/command/spanning.rs";
 const RUN: &str = "redis/src/evaluate/run.rs";
@@ -56,7 +57,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
         name: "spanning: a lock expires",
         seeds: LISTS,
         edits: &[[
-            TRANSACTION,
+            SETTLE,
             "abort(all, id).await?",
             "release(all, id, keys.clone()).await?; abort(all, id).await?",
         ]],
@@ -154,7 +155,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
         name: "spanning: a stale replica answers Abort",
         seeds: LISTS,
         edits: &[[
-            TRANSACTION,
+            SETTLE,
             "all.at_home(id, &Step::Abort).await",
             "let row = id.record_key(); \
              let stored = all.context.engine.read_listed(&row).unwrap().is_some(); \
@@ -166,9 +167,9 @@ pub const SPANNING_BUGS: &[Bug] = &[
         name: "spanning: a stale replica answers Resolve",
         seeds: LISTS,
         edits: &[[
-            TRANSACTION,
+            SETTLE,
             "Step::Resolve(Writes { clock, changes }, journal_clock)",
-            "let mut changes: Vec<Change> = changes; \
+            "let mut changes: Vec<neokv_encoding::spanning::Change> = changes; \
              changes.retain(|it| super::waits::holder(&all.context, &it.key).is_some()); \
              Step::Resolve(Writes { changes, clock }, journal_clock)",
         ]],

@@ -13,6 +13,7 @@
 //! | [`limits`] | how large a request may be |
 //! | [`evaluation`] | running a request |
 //! | [`read`] | the protocol of a read, which logs nothing |
+//! | [`settle`] | ending a transaction, whoever coordinates it |
 //! | [`transaction`] | the protocol of a transaction, with locks and a record |
 //! | [`coordinator`] | which requests span, and which protocol they get |
 //! | [`sweeper`] | finishes the transactions whose coordinators have gone |
@@ -26,6 +27,7 @@ mod lookahead;
 pub(crate) mod participant;
 mod read;
 mod rows;
+mod settle;
 pub(crate) mod sweeper;
 pub mod tools;
 mod transaction;

@@ -18,7 +18,8 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::calls::Participants;
-use super::{transaction, waits};
+use super::settle::settle;
+use super::waits;
 use crate::rpc::{Body, Call};
 use crate::server::Context;
 use crate::server::remote::Origin;
@@ -98,7 +99,7 @@ async fn sweep(context: Arc<Context>, id: TransactionId, keys: Vec<Bytes>) {
     }
     let origin =
         Origin { namespace: 0, protocol: Protocol::Resp2, is_proxied: true, is_readonly: false };
-    if transaction::settle(&Participants::new(context, origin), id, keys).await.is_ok() {
+    if settle(&Participants::new(context, origin), id, keys).await.is_ok() {
         tracing::debug!(transaction = %id, "settled a transaction for its coordinator");
     }
 }

@@ -43,6 +43,7 @@ use super::evaluation::{CONTENDED, Request, RowSource};
 use super::limits::{MAX_BYTES, TOO_LARGE, bytes_of, check_keys};
 use super::lookahead::{Lookahead, RECORD_BYTES};
 use super::rows::Record;
+use super::settle::{Decision, Unresolved, abort, release, resolve, settle};
 use super::waits::{declared_keys, slot_of_row};
 use crate::evaluate::{Evaluated, has_script};
 use crate::rpc::{Body, ReadRange, ReadRecords, Response, RowPage, TakeStep};
@@ -54,9 +55,6 @@ const PATIENCE: Duration = Duration::from_millis(100);
 
 /// The longest pause before another attempt.
 const MAX_BACKOFF: Duration = Duration::from_millis(250);
-
-/// A busy coordinator sends Forget at multiples of this time, so that several share an entry.
-const FORGET_TICK_US: u64 = 20_000;
 
 const SKEWED: &str = "TRYAGAIN the clocks of two Regions differ by more than --max-clock-offset; \
     nothing was changed. Run neoctl doctor";
@@ -130,10 +128,6 @@ enum State {
     InDoubt,
     Committed(Unresolved),
 }
-
-/// The changes of a committed transaction that its home has not written, and the home's journal
-/// clock.
-struct Unresolved(Writes, u64);
 
 /// What the participants have reported with their locks.
 #[derive(Default)]
@@ -453,58 +447,4 @@ impl RowSource for Attempt {
         let holder = Some(self.id.encode().into());
         leader.page(ReadRange { holder, ..call }).await
     }
-}
-
-/// What the home says of a transaction.
-enum Decision {
-    Committed(Unresolved),
-    Aborted,
-    /// It was aborted earlier, or has committed and is forgotten.
-    NoRecord,
-}
-
-/// Ends any transaction, and frees those of these keys that it holds.
-pub(super) async fn settle(all: &Participants, id: TransactionId, keys: Vec<Bytes>) -> Outcome<()> {
-    match abort(all, id).await? {
-        Decision::Committed(unresolved) => resolve(all, id, unresolved, false).await,
-        Decision::Aborted | Decision::NoRecord => release(all, id, keys).await,
-    }
-}
-
-/// Aborts a transaction unless it has committed.
-async fn abort(all: &Participants, id: TransactionId) -> Outcome<Decision> {
-    let Taken { result, journal, .. } = loop {
-        match all.at_home(id, &Step::Abort).await {
-            Err(Failure::Unknown) => all.pause().await?,
-            outcome => break outcome?,
-        }
-    };
-    if result.record.is_empty() {
-        return Ok(if result.clock.is_some() { Decision::Aborted } else { Decision::NoRecord });
-    }
-    let writes = Writes::decode(&result.record).ok().flatten().ok_or_else(garbled)?;
-    Ok(Decision::Committed(Unresolved(writes, journal.clock)))
-}
-
-/// Steps 5 and 6: has every key take its change, and then deletes the record.
-async fn resolve(
-    all: &Participants,
-    id: TransactionId,
-    unresolved: Unresolved,
-    may_wait: bool,
-) -> Outcome<()> {
-    let Unresolved(Writes { clock, changes }, journal_clock) = unresolved;
-    let step = |changes| Step::Resolve(Writes { clock, changes }, journal_clock);
-    all.for_each_key(id, (changes, |change| &change.key), step).await?;
-    if may_wait && all.context.evaluator.contention.running.lock().len() > 1 {
-        sleep(Duration::from_micros(FORGET_TICK_US - crate::clock::now_us() % FORGET_TICK_US))
-            .await;
-    }
-    // The keys are free by now, whatever becomes of this.
-    let _left_to_the_sweeper = all.at_home(id, &Step::Forget).await;
-    Ok(())
-}
-
-async fn release(all: &Participants, id: TransactionId, keys: Vec<Bytes>) -> Outcome<()> {
-    all.for_each_key(id, (keys, |key| key), Step::Release).await
 }
