@@ -268,8 +268,8 @@ impl<'a> SetOptions<'a> {
     }
 
     /// The instant of the expiry, if one is given.
-    fn instant(&self, now_ms: u64, command: &'static str) -> Result<Option<u64>, CommandError> {
-        self.expiry.map(|(expiry, value)| expiry.instant(value, now_ms, command)).transpose()
+    fn instant(&self, tx: &Tx<'_>, command: &'static str) -> Result<Option<u64>, CommandError> {
+        self.expiry.map(|(expiry, value)| expiry.instant(value, tx.now_ms(), command)).transpose()
     }
 }
 
@@ -285,7 +285,7 @@ fn set(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
         // A replica may still run a release that does not know the option.
         return Err(CommandError::Syntax);
     }
-    let expire_ms = options.instant(tx.now_ms(), "set")?;
+    let expire_ms = options.instant(tx, "set")?;
     let has_condition = options.only_absent || options.only_present || options.comparison.is_some();
     if !(options.get || options.keep || has_condition) {
         store(tx, key, value, expire_ms.unwrap_or(0))?;
@@ -413,7 +413,7 @@ fn getex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let options = SetOptions::parse(args::rest(args, 2), false)?;
     let entry = tx.edit_string(key(args)?)?;
     let Some(value) = tx.current_bytes(&entry)? else { return Ok(Reply::Nil) };
-    match options.instant(tx.now_ms(), "getex")? {
+    match options.instant(tx, "getex")? {
         Some(expire_ms) if tx.view().is_expired(expire_ms) => tx.delete_blob(&entry)?,
         Some(expire_ms) => tx.put_blob_expiry(&entry, expire_ms)?,
         None if options.persist && entry.expire_ms() != 0 => tx.put_blob_expiry(&entry, 0)?,

@@ -85,6 +85,7 @@ pub(crate) use self::string_value::MAX_STRING;
 pub use self::string_value::{Blob, BlobEntry, Chunks};
 pub(crate) use self::tx::purge::{PURGE_BYTES, Removed};
 pub use self::tx::{Tx, TxSource};
+pub(crate) use self::view::TimeUse;
 pub use self::view::{View, ViewSource};
 pub(crate) use self::write_batch::WriteBatch;
 pub use crate::compat::keyspace::*;

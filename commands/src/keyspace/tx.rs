@@ -24,8 +24,6 @@ mod indexes;
 pub(super) mod purge;
 mod spanning;
 
-use std::sync::atomic::AtomicU64;
-
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::field_expiry::Cause;
@@ -82,8 +80,8 @@ pub struct Tx<'a> {
     scratch: Vec<u8>,
     /// Changes to a rank index, until its sorted set is saved.
     pub(super) ranks: Option<Box<Editor>>,
-    /// Gets the earliest deadline of a key that it has found alive.
-    pub(crate) live: Option<&'a AtomicU64>,
+    /// Learns how it depends on its time.
+    pub(crate) time_use: Option<&'a super::TimeUse>,
     /// Gets what it changes.
     pub(crate) changes: Option<&'a mut Vec<DataChange>>,
     /// Of a write that only the leader runs: the command that is logged in its place.
@@ -108,7 +106,7 @@ impl<'a> Tx<'a> {
             full_at,
             scratch: Vec::new(),
             ranks: None,
-            live: None,
+            time_use: None,
             changes: None,
             replacement: None,
         }
@@ -138,13 +136,14 @@ impl<'a> Tx<'a> {
             max_reply_bytes: self.source.max_bytes / 2,
         })
         .at_level(self.level)
-        .noting_live(self.live)
+        .noting_time(self.time_use)
         .ignoring_expiry(self.ignores_expiry)
     }
 
     /// The instant by which keys have expired or not: milliseconds since the Unix epoch, the same
     /// on every replica.
     pub fn now_ms(&self) -> u64 {
+        self.time_use.inspect(|it| it.note_read());
         self.source.now_ms
     }
 

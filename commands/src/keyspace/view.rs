@@ -29,6 +29,7 @@ use neokv_encoding::{DecodeError, side, v1};
 use neokv_engine::{Direction, KeyRange, Read, Slice};
 use neokv_raftstore::SplitMix64;
 
+pub(crate) use self::expiry::TimeUse;
 use super::ranks::{LONG_SCAN, RankDemand};
 use super::{CursorTable, Lookups, OpenKey, ReplyLimit, ScoreSpan, Scores, Subkeys};
 use crate::error::CommandError;
@@ -70,8 +71,7 @@ pub struct View<'a> {
     source: ViewSource<'a>,
     /// Gets the latest deadline that has hidden a key.
     expired: Option<&'a AtomicU64>,
-    /// Gets the earliest deadline that has not.
-    live: Option<&'a AtomicU64>,
+    time_use: Option<&'a TimeUse>,
     rank_demand: Option<&'a dyn RankDemand>,
     lookups: Option<&'a Lookups>,
     level: u32,
@@ -145,8 +145,8 @@ impl<'a> View<'a> {
     #[inline]
     pub fn new(source: ViewSource<'a>) -> View<'a> {
         let (level, ignores_expiry) = (neokv_encoding::level::BASE, false);
-        let (expired, live, rank_demand, lookups) = (None, None, None, None);
-        View { source, expired, live, rank_demand, lookups, level, ignores_expiry }
+        let (expired, time_use, rank_demand, lookups) = (None, None, None, None);
+        View { source, expired, time_use, rank_demand, lookups, level, ignores_expiry }
     }
 
     /// The same view at this format level, which decides how elements are sampled and which
@@ -168,9 +168,9 @@ impl<'a> View<'a> {
         View { expired: Some(expired), ..self }
     }
 
-    /// The same view, which notes the earliest deadline of a key that it has shown.
-    pub(crate) fn noting_live(self, live: Option<&'a AtomicU64>) -> View<'a> {
-        View { live, ..self }
+    /// The same view, which notes how its readers depend on its time.
+    pub(crate) fn noting_time(self, time_use: Option<&'a TimeUse>) -> View<'a> {
+        View { time_use, ..self }
     }
 
     /// The same view, which reports the sorted sets that need a rank index.
@@ -209,6 +209,7 @@ impl<'a> View<'a> {
 
     /// The instant by which keys have expired or not: milliseconds since the Unix epoch.
     pub fn now_ms(&self) -> u64 {
+        self.time_use.inspect(|it| it.note_read());
         self.source.now_ms
     }
 

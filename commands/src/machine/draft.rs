@@ -26,7 +26,7 @@ use crate::command::{CommandResult, Handler, table};
 use crate::error::CommandError;
 use crate::keyspace::journal::{Recorder, recorded};
 use crate::keyspace::reply_limit::reply_bytes;
-use crate::keyspace::{CursorTable, Lookups, RankDemand, View, ViewSource, WriteBatch};
+use crate::keyspace::{CursorTable, Lookups, RankDemand, TimeUse, View, ViewSource, WriteBatch};
 
 /// Maximum bytes of rows, as metered, that are copied for the leader's apply.
 const MAX_HANDED_OVER: u64 = 16 << 20;
@@ -54,8 +54,7 @@ pub struct Draft<'e> {
     seeds: SplitMix64,
     /// The latest deadline that has hidden a key from a read.
     expired: AtomicU64,
-    /// The earliest deadline of a key that a command has found alive.
-    live: AtomicU64,
+    time_use: TimeUse,
     lookups: Lookups,
     /// From the first write on, if the journal is on. It only meters: apply writes the record.
     recorder: Option<Box<Recorder>>,
@@ -128,7 +127,7 @@ impl<'e> Draft<'e> {
             exempt: Usage::default(),
             seeds: SplitMix64::new(!cx.stamp.seed),
             expired: AtomicU64::new(0),
-            live: AtomicU64::new(u64::MAX),
+            time_use: TimeUse::default(),
             lookups: Lookups::default(),
             recorder: None,
             request_start: 0,
@@ -169,7 +168,7 @@ impl<'e> Draft<'e> {
     /// The earliest deadline of a key that a command has found alive.
     #[doc(hidden)]
     pub fn seen_live_until_ms(&self) -> u64 {
-        self.live.load(Ordering::Relaxed)
+        self.time_use.live_until_ms.load(Ordering::Relaxed)
     }
 
     /// The keys that its reads have found and missed.
@@ -200,7 +199,7 @@ impl<'e> Draft<'e> {
         })
         .at_level(self.head.level)
         .noting(&self.expired)
-        .noting_live(Some(&self.live))
+        .noting_time(Some(&self.time_use))
     }
 
     /// Begins a client's request: a command, a transaction or a script. Everything that it runs
@@ -305,7 +304,7 @@ impl<'e> Draft<'e> {
         self.scratch.overlay.set_new_versions(entry.base..self.next_version().saturating_add(1));
         let (result, replacement) = recorded(&mut self.recorder, &mut self.scratch, |batch| {
             let mut tx = entry.tx(batch, self.slots, position, *namespace);
-            tx.live = Some(&self.live);
+            tx.time_use = Some(&self.time_use);
             tx.replacement = command.is_leader_only(args).then(Vec::new);
             let result = handler(&mut tx, args);
             (command.record(&mut tx, args, result), tx.replacement.take())

@@ -287,6 +287,11 @@ pub const SPANNING_BUGS: &[Bug] = &[
         ]],
     },
     Bug {
+        name: "spanning: a script keeps the time from before its locks",
+        seeds: LEASES,
+        edits: &[["redis/src/server/spanning/evaluation.rs", "evaluated.has_read_time", "false"]],
+    },
+    Bug {
         name: "spanning: a snapshot's locks are not listed",
         seeds: (400, "purge above 100 entries"),
         edits: &[["engine/src/transfer/ingest.rs", "self.index_locks()?", "()"]],

@@ -303,7 +303,7 @@ impl Calls<'_, '_> {
         let services = &*self.run.evaluator.services;
         let spec = command.spec();
         match spec.in_script {
-            Some(handler) => handler(self.run.draft.now_ms(), args),
+            Some(handler) => handler(self.run.draft.view(self.namespace).now_ms(), args),
             None if spec.is(Role::DescribesNode) => {
                 let host = self.run.evaluator.host.get().and_then(|host| host.upgrade());
                 let host =

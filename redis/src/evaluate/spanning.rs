@@ -27,6 +27,8 @@ pub(crate) struct Evaluated {
     /// The latest deadline that it has taken for passed, and the earliest that it has not.
     pub(crate) expired_ms: u64,
     pub(crate) live_until_ms: u64,
+    /// Whether its writes or its reply may contain its time.
+    pub(crate) has_read_time: bool,
     /// Of the keys that it has written.
     pub(crate) writes: Writes,
     /// The same for the change journal.
@@ -68,11 +70,13 @@ impl RedisEvaluator {
         };
         let Run { draft, effects: messages, refused_from, stopped, .. } = run;
         let (expired_ms, live_until_ms) = (draft.expired_ms(), draft.seen_live_until_ms());
+        let has_read_time = draft.has_read_time();
         let (writes, effects) = draft.into_writes();
         Some(Evaluated {
             reply,
             expired_ms,
             live_until_ms,
+            has_read_time,
             writes,
             effects,
             refused_from,

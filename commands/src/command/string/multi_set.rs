@@ -51,7 +51,7 @@ fn parse(args: &Args) -> Result<(&Args, SetOptions<'_>), CommandError> {
 
 fn msetex(tx: &mut Tx<'_>, args: &Args) -> CommandResult {
     let (pairs, options) = parse(args)?;
-    let expire_ms = options.instant(tx.now_ms(), "msetex")?;
+    let expire_ms = options.instant(tx, "msetex")?;
     if options.only_absent || options.only_present {
         for (key, _) in args::pairs(pairs, 0) {
             if tx.view().exists(key)? != options.only_present {

@@ -17,7 +17,7 @@ impl Tx<'_> {
         name: &str,
         args: &[Bytes],
     ) -> Result<(), CommandError> {
-        let now_ms = if self.ignores_expiry { 0 } else { self.now_ms() };
+        let now_ms = if self.ignores_expiry { 0 } else { self.source.now_ms };
         let full_at = if rule == Rule::Purge { u64::MAX } else { self.full_at };
         self.source.batch.record(&Written { rule, name, args, now_ms, full_at })
     }

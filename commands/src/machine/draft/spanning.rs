@@ -1,6 +1,7 @@
 //! A draft over the rows of several Regions. It becomes no entry, but the writes of a transaction.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
@@ -31,6 +32,12 @@ impl<'e> Draft<'e> {
         if !predates_rewind(clock, self.head.stamp.hlc) {
             self.head.stamp.hlc = hlc::merge(self.head.stamp.hlc, clock);
         }
+    }
+
+    /// Whether a command has asked a view for the time, as TTL and `SET EX` do.
+    #[doc(hidden)]
+    pub fn has_read_time(&self) -> bool {
+        self.time_use.is_read.load(Ordering::Relaxed)
     }
 
     /// Runs a command with a version that none of its keys has ever had.

@@ -49,7 +49,27 @@ pub async fn run(scenario: &Scenario) -> Checked {
     // The long leases outlast an election.
     let holders = [(0, 400), (1, 1000), (2, 4500)];
     let holders = holders.map(|(holder, ttl_ms)| hold_many(scenario, holder, ttl_ms));
-    tokio::try_join!(biased; try_join_all(holders), count_fields(scenario)).map(drop)
+    let stampers = try_join_all([(); 2].map(|()| stamp_time(scenario)));
+    tokio::try_join!(biased; try_join_all(holders), count_fields(scenario), stampers).map(drop)
+}
+
+/// Stores the time in an undeclared key, as a rate limiter does. It must never go back.
+async fn stamp_time(scenario: &Scenario) -> Checked {
+    if !scenario.data_path.spans {
+        return Ok(());
+    }
+    let mut session = Session::new(scenario);
+    let script = "return(function(t)return(t-(redis.call('getset','stamp',t)or(0)))end)\
+        (redis.call('time')[1]*1000+redis.call('time')[2]/1000)";
+    while pace::next_turn(400).await {
+        let declared = format!("other{}", session.rng.u8(..));
+        let request = Request::plain(format!("EVAL {script} 1 {declared}"));
+        let call = session.call(&declared, request).await;
+        if numbers(&call)?.iter().any(|passed_ms| *passed_ms < 0) {
+            return violation("a script's time has gone back", [&call]);
+        }
+    }
+    Ok(())
 }
 
 /// Keeps a hash locked while its fields expire. Its length must stay that of its fields.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use neokv_encoding::hlc;
 use neokv_encoding::metadata::KeyRecord;
 use neokv_engine::simulation;
 use neokv_raftstore::{Attachments, Caller};
@@ -27,6 +28,10 @@ use crate::tenants::ReadTurn;
 
 /// The words of a small command, and the bytes of those and of its records.
 const SMALL: (usize, usize) = (64, 8 << 10);
+
+/// Maximum runs of a request for the sake of its time. One that derives the names of its keys from
+/// the time, or draws them, needs new ones in every run.
+const MAX_RUNS: usize = 3;
 
 pub(super) const CRASHED: &str = "ERR internal error in a request across Regions; see the log";
 pub(super) const CONTENDED: &str = "TRYAGAIN timed out waiting for keys that other transactions \
@@ -56,6 +61,9 @@ pub(crate) struct Request {
 pub(super) trait RowSource {
     /// The latest clock of the Regions so far.
     fn clock(&self) -> u64;
+
+    /// The number of keys that are locked or watched so far.
+    fn key_count(&self) -> usize;
 
     /// Whether the effects of writes are needed.
     fn has_journal(&self) -> bool;
@@ -131,7 +139,27 @@ impl Request {
     }
 
     /// Runs it, beginning with these records. The caller has its turn.
+    ///
+    /// A run's time is fixed when it starts. An undeclared key joins later, and may have been
+    /// written meanwhile with a later time. So a run that has used its time is repeated, now with
+    /// all its keys from the start.
     pub(super) async fn evaluate(
+        self: &Arc<Self>,
+        source: &mut impl RowSource,
+        mut records: Vec<Record>,
+    ) -> Outcome<Evaluated> {
+        for _ in 1..MAX_RUNS {
+            let (began_ms, keys) = (hlc::ms(source.clock()), source.key_count());
+            let evaluated = self.evaluate_once(source, std::mem::take(&mut records)).await?;
+            let is_behind = source.key_count() > keys && hlc::ms(source.clock()) > began_ms;
+            if !(is_behind && evaluated.has_read_time) {
+                return Ok(evaluated);
+            }
+        }
+        self.evaluate_once(source, records).await
+    }
+
+    async fn evaluate_once(
         self: &Arc<Self>,
         source: &mut impl RowSource,
         records: Vec<Record>,

@@ -151,6 +151,10 @@ impl RowSource for SpanningRead {
         hlc::from_ms(self.now_ms)
     }
 
+    fn key_count(&self) -> usize {
+        self.watched.len()
+    }
+
     fn has_journal(&self) -> bool {
         false
     }

@@ -422,6 +422,10 @@ impl RowSource for Attempt {
         self.regions.clock
     }
 
+    fn key_count(&self) -> usize {
+        self.keys.len()
+    }
+
     fn has_journal(&self) -> bool {
         self.regions.journaled.generation != 0
     }
