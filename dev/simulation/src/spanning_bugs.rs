@@ -189,10 +189,10 @@ pub const SPANNING_BUGS: &[Bug] = &[
         seeds: TRANSFERS,
         edits: &[[
             TRANSACTION,
-            "self.commit(commit).await?",
+            "self.commit(commit, messages).await?",
             "if commit.writes().unwrap().changes.iter().any(|it| !it.rows.is_empty()) { \
-                 Self::commit(self, commit).await? \
-             }",
+                 Self::commit(self, commit, messages).await? \
+             } else { false }",
         ]],
     },
     Bug {

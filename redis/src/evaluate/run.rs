@@ -79,7 +79,7 @@ pub(super) enum Deferral {
 pub(super) struct Effects {
     services: Arc<Services>,
     /// Each with whether it stays on this node.
-    messages: Vec<(Message, bool)>,
+    pub(super) messages: Vec<(Message, bool)>,
     pub(super) claimed: Vec<(Arc<Waiter>, End)>,
 }
 
@@ -166,6 +166,9 @@ impl<'e> Run<'e> {
             self.user = requester.and_then(|it| it.user.as_deref());
             let result = match requester {
                 Some(Requester { report_keys: true, .. }) => self.reported(command),
+                Some(Requester { messages, .. }) if !messages.is_empty() => {
+                    self.commit_and_publish(command, messages)
+                }
                 _ => self.request(command),
             };
             if let Err(CommandError::Locked(key)) = &result {

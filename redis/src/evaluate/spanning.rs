@@ -14,11 +14,12 @@ use neokv_raftstore::{Attachments, Outcome};
 use neokv_resp::Reply;
 
 use super::RedisEvaluator;
-use super::run::{Checkpoint, Deferral, Effects, Run};
+use super::run::{Checkpoint, Deferral, Run};
 use crate::command::CommandResult;
 use crate::error::CommandError;
 use crate::fence::REFUSAL;
 use crate::machine::{LogCommand, Statement};
+use crate::pubsub::Message;
 use crate::rpc::Reroute;
 
 /// The result of a spanning request, before it is validated or committed.
@@ -37,15 +38,8 @@ pub(crate) struct Evaluated {
     pub(crate) refused_from: Option<Shortage>,
     /// Set by a kill or the time limit: its error if it would have to run again.
     pub(crate) stopped: Option<Reply>,
-    messages: Effects,
-}
-
-impl Evaluated {
-    /// Sends its messages and keyspace events, and returns its reply.
-    pub(crate) fn publish(self) -> Reply {
-        self.messages.settle(true);
-        self.reply
-    }
+    /// Its messages and keyspace events, in order.
+    pub(crate) messages: Vec<Message>,
 }
 
 impl RedisEvaluator {
@@ -68,7 +62,9 @@ impl RedisEvaluator {
         let Outcome::Reply(reply) = run.requests(std::slice::from_ref(request)).pop()? else {
             return None;
         };
-        let Run { draft, effects: messages, refused_from, stopped, .. } = run;
+        // None stays on this node, because no request spans Regions in cluster mode.
+        let messages = run.effects.messages.drain(..).map(|(message, _)| message).collect();
+        let Run { draft, refused_from, stopped, .. } = run;
         let (expired_ms, live_until_ms) = (draft.expired_ms(), draft.seen_live_until_ms());
         let has_read_time = draft.has_read_time();
         let (writes, effects) = draft.into_writes();
@@ -110,6 +106,22 @@ impl Run<'_> {
             return Err(CommandError::custom(REFUSAL));
         }
         self.draft.run(statement)
+    }
+
+    /// Takes a Commit, and sends the messages of its transaction if it takes effect. It frees the
+    /// keys of its Region, so only here do they precede those of waiters and of later writes.
+    #[cold]
+    pub(super) fn commit_and_publish(
+        &mut self,
+        commit: &LogCommand,
+        messages: &[Message],
+    ) -> CommandResult {
+        let reply = self.request(commit)?;
+        if matches!(reply, Reply::Integer(_)) {
+            // They have counted against the limit of their request already.
+            self.effects.messages.extend(messages.iter().map(|it| (it.clone(), false)));
+        }
+        Ok(reply)
     }
 
     /// Notes the error of a command, if its whole request must run later or elsewhere.

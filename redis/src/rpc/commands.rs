@@ -7,6 +7,7 @@ use neokv_resp::{Protocol, Reply};
 use super::outcome::NotExecuted;
 use super::wait_end::End;
 use super::{Empty, FormatError, Outcome, Request, Requests, Reroute, RespReader, Results, User};
+use crate::pubsub::Message;
 
 /// The replies to the first requests; `None` for one whose slots have left the Region.
 pub(crate) type Outcomes = Vec<Option<Reply>>;
@@ -28,12 +29,15 @@ pub(crate) struct Requester {
     pub(crate) user: Option<Box<User>>,
     /// Whether the client caches, and needs to know which keys were read.
     pub(crate) report_keys: bool,
+    /// Of the Commit of a spanning transaction: what that has published.
+    pub(crate) messages: Vec<Message>,
 }
 
 impl Requester {
     /// `None` for an ordinary client.
     pub(crate) fn new(user: Option<Box<User>>, report_keys: bool) -> Option<Requester> {
-        (user.is_some() || report_keys).then_some(Requester { user, report_keys })
+        let is_special = user.is_some() || report_keys;
+        is_special.then_some(Requester { user, report_keys, messages: Vec::new() })
     }
 }
 

@@ -18,7 +18,7 @@ const QUEUED: [&str; 3] = ["client", "caching", "queued"];
 /// Spells the requesters of these requests in their words. `namespace` is that of the target.
 pub(super) fn wrap(requests: Requests, namespace: u32) -> Option<Vec<Forwarded>> {
     let wrapped = requests.parse().ok()?.into_iter().map(|(mut request, requester)| {
-        let Requester { user, report_keys } = requester.unwrap_or_default();
+        let Requester { user, report_keys, .. } = requester.unwrap_or_default();
         if let Some(user) = user {
             put_user(&mut request, &user)?;
         }

@@ -149,7 +149,11 @@ impl Participants {
 
     /// Has the home take a step, at most once. Returns the slots of its Region too.
     pub(super) async fn at_home(&self, id: TransactionId, step: &Step) -> Outcome<Taken> {
-        let call = TakeStep { words: step.words(id), ..TakeStep::default() };
+        self.call_home(id, TakeStep { words: step.words(id), ..TakeStep::default() }).await
+    }
+
+    /// The same, for a step that carries more than its words.
+    pub(super) async fn call_home(&self, id: TransactionId, call: TakeStep) -> Outcome<Taken> {
         loop {
             match async { self.leader(id.home)?.take(call.clone(), 0).await }.await {
                 Err(Failure::NoRoute(NoRoute::NotYet(_))) => self.pause().await?,

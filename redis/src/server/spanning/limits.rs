@@ -4,6 +4,7 @@ use bytes::Bytes;
 use neokv_encoding::spanning::Change;
 
 use super::calls::{Outcome, error};
+use crate::pubsub::Message;
 
 /// Maximum keys of one request. Each takes 100 to 300 bytes on its leader.
 pub(super) const MAX_KEYS: usize = 100_000;
@@ -35,4 +36,9 @@ pub(super) fn check_keys(count: usize, bytes: usize) -> Outcome<()> {
 pub(super) fn bytes_of(change: &Change) -> usize {
     let rows = change.rows.iter().map(|(_, key, it)| key.len() + it.as_ref().map_or(0, Bytes::len));
     rows.chain([change.key.len()]).map(|bytes| bytes + OVERHEAD).sum()
+}
+
+/// What a message counts as, when a Commit carries it.
+pub(super) fn message_bytes(message: &Message) -> u64 {
+    (message.channel.len() + message.payload.len() + 2 * OVERHEAD) as u64
 }

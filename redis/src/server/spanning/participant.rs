@@ -17,7 +17,7 @@ use neokv_engine::simulation::{self, Place};
 use neokv_engine::watches::owner_of;
 use neokv_engine::{Direction, KeyRange, Read, ReadBudget, RowKeys};
 use neokv_raftstore::loader::Plan;
-use neokv_raftstore::{Caller, Done, ReadError, ReadPoint, Region, delay_at};
+use neokv_raftstore::{Attachments, Caller, Done, ReadError, ReadPoint, Region, delay_at};
 use neokv_resp::Reply;
 use tokio::time::{Instant, sleep};
 
@@ -26,9 +26,10 @@ use crate::error::CommandError;
 use crate::evaluate::ReadWatch;
 use crate::keyspace::journal;
 use crate::machine::{LogCommand, RedisMachine};
+use crate::notice::Notice;
 use crate::rpc::{
-    Body, EndWatch, Head, ReadRange, ReadRecords, Records, Refusal, Response, RowPage, StepResult,
-    TakeStep,
+    Body, EndWatch, Head, Item, ReadRange, ReadRecords, Records, Refusal, Requester, Response,
+    RowPage, StepResult, TakeStep,
 };
 use crate::server::Context;
 use crate::server::execution::loads::{self, Loaded};
@@ -109,7 +110,8 @@ struct Participant<'a> {
 
 impl Participant<'_> {
     /// Logs a step of a transaction, and reports on the Region afterwards.
-    async fn step(&self, TakeStep { words, watches, wounds }: TakeStep) -> Outcome<StepResult> {
+    async fn step(&self, call: TakeStep) -> Outcome<StepResult> {
+        let TakeStep { words, watches, wounds, messages } = call;
         let Participant { context, region, head } = self;
         let (id, step) = Step::parse(&words).ok_or(Failure::Command(CommandError::Syntax))?;
         let mut result =
@@ -127,7 +129,7 @@ impl Participant<'_> {
             result.holder = holder.map(TransactionId::encode).unwrap_or_default().into();
             return Ok(result);
         }
-        match self.propose(&step, words).await? {
+        match self.propose(&step, words, &messages).await? {
             Reply::Integer(clock) => result.clock = Some(clock.unsigned_abs()),
             Reply::Bulk(record) => result.record = record,
             Reply::Error(text) => return Err(Failure::Command(CommandError::Custom(text))),
@@ -136,13 +138,19 @@ impl Participant<'_> {
         if matches!(step, Step::Resolve(..) | Step::Release(_) | Step::Forget) {
             return Ok(result);
         }
+        result.has_published = !messages.is_empty();
+        if result.has_published || context.services.notifies() {
+            // The next step may publish on another store, and must not overtake this one's events.
+            let owner = context.services.databases.owner(head.namespace);
+            context.services.peers.acknowledged(owner).await;
+        }
         // The step is taken, so no failure may look like a refusal from here on.
         let lost = |_| Failure::Refused(Refusal::Unknown("the Region has changed".into()));
         self.report(result, (id, keys), &watches).await.map_err(lost)
     }
 
     /// Has a step evaluated and applied. Those that end a transaction pass all admission checks.
-    async fn propose(&self, step: &Step, args: Vec<Bytes>) -> Outcome<Reply> {
+    async fn propose(&self, step: &Step, args: Vec<Bytes>, messages: &[Item]) -> Outcome<Reply> {
         let Participant { context, region, head } = self;
         let found = table::find(&args).ok().filter(|_| context.level() >= level::SPANNING);
         let (_, command) = found.ok_or(Failure::Refused(Refusal::NotReady))?;
@@ -150,8 +158,8 @@ impl Participant<'_> {
         let mut caller = None;
         if matches!(step, Step::Begin(_) | Step::Lock(_) | Step::Commit(..)) {
             context.admit(region.id(), &request).map_err(Failure::Command)?;
-            caller =
-                Some(Caller::default().of_tenant(context.services.databases.owner(head.namespace)));
+            let owner = context.services.databases.owner(head.namespace);
+            caller.insert(Caller::default().of_tenant(owner)).attach(attached(messages));
         }
         let _no_cut = match step {
             Step::Commit(..) => Some(context.evaluator.contention.commits.read().await),
@@ -305,6 +313,17 @@ impl Participant<'_> {
 }
 
 type Outcome<T> = Result<T, Failure>;
+
+/// The messages of a Commit, as its evaluation finds them.
+fn attached(messages: &[Item]) -> Attachments {
+    let messages = Vec::from_iter(messages.iter().filter_map(|item| match item.notice()? {
+        Notice::Publish(message) => Some(message),
+        _ => None,
+    }));
+    Attachments::new([
+        (!messages.is_empty()).then_some(Requester { messages, ..Requester::default() })
+    ])
+}
 
 /// What was read under a watch, if that still holds. Rows of two states would look corrupt.
 fn unchanged<T>(watch: &ReadWatch, read: Outcome<T>) -> Outcome<T> {

@@ -18,6 +18,7 @@
 //! * A lock is taken only after the record exists, and released only when no Commit can follow. So
 //!   a Commit that finds the record pending proves that all locks have held.
 //! * Nothing that an attempt has read reaches the client before its Commit, even without writes.
+//! * The home publishes its messages with the Commit, before anybody else can use its keys.
 //! * A key is locked at most once for an ID: after a lost Lock, the attempt ends.
 //! * The record is deleted only while it is pending, or after every key is resolved.
 
@@ -40,13 +41,15 @@ use tokio::time::{Instant, sleep};
 
 use super::calls::{self, Failure, Leader, Outcome, Participants, Taken, error, garbled, not_yet};
 use super::evaluation::{CONTENDED, Request, RowSource};
-use super::limits::{MAX_BYTES, TOO_LARGE, bytes_of, check_keys};
+use super::limits::{MAX_BYTES, TOO_LARGE, bytes_of, check_keys, message_bytes};
 use super::lookahead::{Lookahead, RECORD_BYTES};
 use super::rows::Record;
 use super::settle::{Decision, Unresolved, abort, release, resolve, settle};
 use super::waits::{declared_keys, slot_of_row};
 use crate::evaluate::{Evaluated, has_script};
-use crate::rpc::{Body, ReadRange, ReadRecords, Response, RowPage, TakeStep};
+use crate::notice::Notice;
+use crate::pubsub::Message;
+use crate::rpc::{Body, Item, ReadRange, ReadRecords, Response, RowPage, TakeStep};
 use crate::server::routing::NoRoute;
 use crate::server::routing::refusals::{abandoned, stalled};
 
@@ -188,12 +191,15 @@ impl Attempt {
         // Turns bound the memory of large writes too, until they are resolved.
         let is_large = bytes > RECORD_BYTES;
         let _turn = turn.filter(|_| is_large);
-        self.commit(commit).await?;
-        let reply = evaluated.publish();
+        let messages = self.for_home(&evaluated.messages, bytes);
+        let has_published = self.commit(commit, messages).await?;
+        for message in evaluated.messages.into_iter().filter(|_| !has_published) {
+            request.context.services.publish(message);
+        }
         if is_large {
             self.finish().await;
         }
-        Ok(reply)
+        Ok(evaluated.reply)
     }
 
     /// Step 1: writes the record, and locks the keys of the home's Region. Leaves the others.
@@ -250,8 +256,8 @@ impl Attempt {
             State::New => (Step::Begin(keys.to_vec()), self.began.elapsed() >= PATIENCE),
             _ => (Step::Lock(keys.to_vec()), true),
         };
-        let call =
-            TakeStep { words: step.words(self.id), watches: self.request.watches_of(keys), wounds };
+        let (words, watches) = (step.words(self.id), self.request.watches_of(keys));
+        let call = TakeStep { words, watches, wounds, messages: Vec::new() };
         let (all, sent) = (&self.participants, Instant::now());
         let taken = match to.take(call, bytes).await {
             Err(Failure::Unknown) if all.has_hung(sent) => Err(Failure::Error(stalled())),
@@ -364,11 +370,23 @@ impl Attempt {
         !limit.is_zero() && Duration::from_millis(latest.saturating_sub(earliest)) > limit
     }
 
-    /// Step 4: has the home decide.
-    async fn commit(&mut self, commit: Step) -> Outcome<()> {
-        let decision = match self.participants.at_home(self.id, &commit).await {
+    /// The messages that go with a Commit of this size: none, if its call would get too large.
+    fn for_home(&self, messages: &[Message], bytes: u64) -> Vec<Item> {
+        let bytes = bytes + messages.iter().map(message_bytes).sum::<u64>();
+        let fits = bytes <= self.regions.max_bytes.unwrap_or(MAX_BYTES);
+        let item = |message: &Message| Item::from(&Notice::Publish(message.clone()));
+        messages.iter().filter(|_| fits).map(item).collect()
+    }
+
+    /// Step 4: has the home decide. Returns whether that has published the messages.
+    async fn commit(&mut self, commit: Step, messages: Vec<Item>) -> Outcome<bool> {
+        // Without an answer they count as published: a failover may lose some, but repeats none.
+        let mut has_published = !messages.is_empty();
+        let call = TakeStep { words: commit.words(self.id), messages, ..TakeStep::default() };
+        let decision = match self.participants.call_home(self.id, call).await {
             Ok(Taken { result, .. }) if result.clock.is_none() => Decision::Aborted,
-            Ok(Taken { slots, journal, .. }) => {
+            Ok(Taken { slots, journal, result }) => {
+                has_published = result.has_published;
                 let Step::Commit(mut writes, _) = commit else { unreachable!("it is no Commit") };
                 writes.changes.retain(|change| !slots.contains(slot_of_row(&change.key)));
                 Decision::Committed(Unresolved(writes, journal.clock))
@@ -387,7 +405,7 @@ impl Attempt {
             // Somebody else has settled it, one way or the other.
             Decision::NoRecord => return Err(Failure::Unknown),
         }
-        Ok(())
+        Ok(has_published)
     }
 
     /// Leaves no lock or record behind. The sweeper repeats what fails.

@@ -141,6 +141,51 @@ async fn a_blocked_client_is_served_from_any_region() {
     stop(cluster).await;
 }
 
+/// The orders are those of `redis-server` 7.0.15.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_events_of_a_transaction_precede_those_of_the_waiters_that_it_serves() {
+    let cluster = cluster(&["--notify-keyspace-events=KA"]).await;
+    let script = "EVAL \"redis.call('rpush', KEYS[2], 1) \
+        redis.call('publish', '__keyspace@0__:' .. KEYS[2], 'sent')\" 2 FROM TO";
+    let cases = [
+        ("RPUSH FROM x", "BLPOP", "LMOVE FROM TO LEFT RIGHT", "rpush lpop del"),
+        ("RPUSH FROM x", "BLPOP", "BRPOPLPUSH FROM TO 0", "lpush lpop del"),
+        ("RPUSH FROM x", "BLPOP", "RENAME FROM TO", "rename_to lpop del"),
+        ("RPUSH FROM x", "BLPOP", "COPY FROM TO", "copy_to lpop del"),
+        ("RPUSH FROM 1", "BLPOP", "SORT FROM STORE TO", "sortstore lpop del"),
+        ("ZADD FROM 1 x", "BZPOPMIN", "ZUNIONSTORE TO 1 FROM", "zunionstore zpopmin del"),
+        ("PING", "BLPOP", script, "rpush sent lpop del"),
+    ];
+    // The destination is at the home or not, and each store subscribes in turn.
+    for (node, [from, to]) in
+        (1..=3).flat_map(|it| [(it, ["key:1", "key:0"]), (it, ["key:0", "key:1"])])
+    {
+        // A waiter on the leader of its key is served by the entry that frees the key.
+        let leader = if to == "key:0" { 1 } else { 2 };
+        let (mut client, mut waiter) = (cluster.client(3).await, cluster.client(leader).await);
+        let mut beside = cluster.client(leader).await;
+        let (mut subscriber, channel) =
+            (cluster.client(node).await, format!("__keyspace@0__:{to}"));
+        subscriber.call(&format!("SUBSCRIBE {channel}")).await;
+        for (fill, pop, write, expected) in cases {
+            let named = |line: &str| line.replace("FROM", from).replace(" TO", &format!(" {to}"));
+            client.call(&named(fill)).await;
+            waiter.send(&format!("{pop} {to} 0")).await;
+            until(&mut beside, "INFO clients", |info| info.contains("blocked_clients:1")).await;
+            client.ask(&named(write)).await;
+            waiter.receive().await;
+            client.call(&format!("DEL {from}")).await;
+            let mut events = Vec::new();
+            for _ in expected.split(' ') {
+                let message = subscriber.receive().await;
+                events.extend(message.trim_end_matches(']').rsplit(' ').next().map(String::from));
+            }
+            assert_eq!(events.join(" "), expected, "{} on node {node}", named(write));
+        }
+    }
+    stop(cluster).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn competing_pipelines_keep_their_order_and_lose_nothing() {
     let cluster = cluster(&["--write-timeout=60s"]).await;
