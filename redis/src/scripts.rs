@@ -189,6 +189,11 @@ impl Scripts {
         self.slots.take_for(namespace, SLOT_TIMEOUT).ok_or_else(|| CommandError::custom(NO_SLOT))
     }
 
+    /// Whether there is memory for another run at this moment.
+    pub(crate) fn has_room(&self) -> bool {
+        self.slots.has_free()
+    }
+
     /// The script with this digest, in either case.
     pub fn get(&self, namespace: u32, digest: &[u8]) -> Option<Bytes> {
         let mut digest = <[u8; 40]>::try_from(digest).ok()?;

@@ -70,7 +70,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
                 TRANSACTION,
                 "taken.result.clock.is_some()",
                 "let it = &self.request.command; \
-                 let is_written = |key: &Bytes| has_script(it) \
+                 let is_written = |key: &Bytes| crate::evaluate::has_script(it) \
                      || it.calls().any(|(it, args)| it.is_write() && key.ends_with(&args[1])); \
                  let read = keys.iter().filter(|key| !is_written(key)).cloned().collect(); \
                  release(&self.participants, self.id, read).await?; \

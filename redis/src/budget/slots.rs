@@ -46,6 +46,11 @@ impl Slots {
         Slots(Mutex::new(State { free: count, holders, waiting, is_stalled: false }))
     }
 
+    /// Whether any slot is free at this moment.
+    pub(crate) fn has_free(&self) -> bool {
+        self.0.lock().free > 0
+    }
+
     /// Takes a slot. `None` if none has become free in time. After that, nobody waits until one is
     /// returned: the timeouts of a Region's scripts would add up, and delay its other writes.
     pub(crate) fn take(&self, timeout: Duration) -> Option<Slot<'_>> {

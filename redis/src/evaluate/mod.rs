@@ -96,6 +96,8 @@ pub struct RedisEvaluator {
     pub(crate) read_only_scripts: Semaphore,
     /// For spanning requests without a script. Their threads mostly wait for other stores.
     pub(crate) spanning_reads: Semaphore,
+    /// For those of them that take a round trip per element: SORT with patterns.
+    pub(crate) spanning_sorts: Semaphore,
     read_watches: ReadWatches,
     pub(crate) contention: Contention,
     pub(crate) touched: Touched,
@@ -129,6 +131,7 @@ impl RedisEvaluator {
         // A token of another store, or of an earlier run, must not be valid here. It fits a reply.
         let last_id = AtomicU64::new(identity::random() >> 2);
         let cursors = CursorTable::new();
+        let threads = shares.blocking_reads.clamp(1, Semaphore::MAX_PERMITS);
         RedisEvaluator {
             host: OnceLock::new(),
             services,
@@ -141,7 +144,8 @@ impl RedisEvaluator {
             transactions,
             index_queue: IndexQueue::default(),
             read_only_scripts: Semaphore::new((slot_count(shares) - 1).max(1)),
-            spanning_reads: Semaphore::new(shares.blocking_reads.clamp(1, Semaphore::MAX_PERMITS)),
+            spanning_reads: Semaphore::new(threads),
+            spanning_sorts: Semaphore::new(threads),
             read_watches: ReadWatches::default(),
             contention: Contention::default(),
             touched: Touched::default(),

@@ -39,6 +39,8 @@ pub(crate) enum Failure {
     Conflict,
     /// A Region does not serve it now.
     NoRoute(NoRoute),
+    /// It needs a thread, and must wait for one without locks. Nothing has happened.
+    NoThread,
     /// Another attempt would fail too.
     Error(Reply),
     /// A step may or may not have been taken.

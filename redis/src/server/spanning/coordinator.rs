@@ -66,7 +66,7 @@ pub(crate) async fn run(
             Ok(reply)
         }
         Err(Failure::Error(reply)) => Ok(reply),
-        Err(Failure::Conflict) => Err(NoRoute::NotYet(changing())),
+        Err(Failure::Conflict | Failure::NoThread) => Err(NoRoute::NotYet(changing())),
         Err(Failure::NoRoute(NoRoute::NotYet(refusal))) => {
             wait.came_back(began.elapsed());
             if wait.is_over() || began.elapsed() >= context.settings.config.write_timeout {

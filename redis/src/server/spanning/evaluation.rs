@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::hlc;
@@ -21,9 +22,11 @@ use crate::evaluate::contention::Latches;
 use crate::evaluate::{Evaluated, has_script};
 use crate::machine::LogCommand;
 use crate::rpc::{ReadRange, RowPage};
+use crate::schema::OPEN_NAMESPACE;
 use crate::scripts::TIME_LIMIT;
 use crate::server::Context;
 use crate::server::remote::Origin;
+use crate::server::routing::unnamed_slots;
 use crate::tenants::ReadTurn;
 
 /// The words of a small command, and the bytes of those and of its records.
@@ -32,6 +35,10 @@ const SMALL: (usize, usize) = (64, 8 << 10);
 /// Maximum runs of a request for the sake of its time. One that derives the names of its keys from
 /// the time, or draws them, needs new ones in every run.
 const MAX_RUNS: usize = 3;
+
+/// How long a transaction keeps its locks while it waits for a thread. Giving them up costs two
+/// more commits, which a queue of short requests must not cause.
+const LOCKED_TURN_WAIT: Duration = Duration::from_millis(500);
 
 pub(super) const CRASHED: &str = "ERR internal error in a request across Regions; see the log";
 pub(super) const CONTENDED: &str = "TRYAGAIN timed out waiting for keys that other transactions \
@@ -59,6 +66,9 @@ pub(crate) struct Request {
 
 /// Where an evaluation's rows come from. They do not change, or else the attempt fails.
 pub(super) trait RowSource {
+    /// Whether other requests wait for its keys.
+    const LOCKS: bool;
+
     /// The latest clock of the Regions so far.
     fn clock(&self) -> u64;
 
@@ -119,8 +129,25 @@ impl Request {
         }
         let latches = latched.map_err(|_| not_yet(Reply::error(CONTENDED)))?;
         // A script must not hold locks while it waits for one that needs them.
-        let turn = if has_script(&self.command) { Some(self.turn().await?) } else { None };
+        let turn = if self.finds_keys() { Some(self.turn().await?) } else { None };
+        if has_script(&self.command) && !self.context.services.scripts.has_room() {
+            self.wait_for_script_memory().await?;
+        }
         Ok((latches, turn))
+    }
+
+    /// Whether it may name further keys while it runs. It then has its turn for all attempts.
+    pub(super) fn finds_keys(&self) -> bool {
+        has_script(&self.command)
+            || self.command.calls().any(|(it, args)| unnamed_slots(it, args).next().is_some())
+    }
+
+    /// Waits for the scripts of single Regions, which take no turn and may have all the memory.
+    async fn wait_for_script_memory(&self) -> Outcome<()> {
+        let services = Arc::clone(&self.context.services);
+        let admit = move || services.scripts.admit(OPEN_NAMESPACE, &[]).map(drop);
+        let admitted = neokv_raftstore::spawn_blocking(admit).await.map_err(|_| error(CRASHED))?;
+        admitted.map_err(|refusal| Failure::Error(refusal.reply()))
     }
 
     /// Waits for a thread, and for a script's memory.
@@ -129,45 +156,58 @@ impl Request {
         let (tenants, evaluator) = (self.context.services.tenants(), &self.context.evaluator);
         let namespace = self.origin.namespace;
         let turn = async {
-            match has_script(&self.command) {
-                true => tenants.script_turn(namespace, &evaluator.read_only_scripts).await,
-                false => tenants.spanning_turn(namespace, &evaluator.spanning_reads).await,
+            if has_script(&self.command) {
+                tenants.script_turn(namespace, &evaluator.read_only_scripts).await
+            } else if self.finds_keys() {
+                tenants.spanning_turn(namespace, &evaluator.spanning_sorts).await
+            } else {
+                tenants.spanning_turn(namespace, &evaluator.spanning_reads).await
             }
         };
         let turn = timeout(CALL_TIMEOUT, turn).await.map_err(|_| error(NO_THREAD))?;
         turn.map_err(|refusal| Failure::Error(refusal.reply()))
     }
 
-    /// Runs it, beginning with these records. The caller has its turn.
+    /// Runs it, beginning with these records. It takes a `turn` if it needs one and has none.
     ///
     /// A run's time is fixed when it starts. An undeclared key joins later, and may have been
     /// written meanwhile with a later time. So a run that has used its time is repeated, now with
     /// all its keys from the start.
-    pub(super) async fn evaluate(
-        self: &Arc<Self>,
-        source: &mut impl RowSource,
+    pub(super) async fn evaluate<'r, S: RowSource>(
+        self: &'r Arc<Self>,
+        source: &mut S,
         mut records: Vec<Record>,
-    ) -> Outcome<Evaluated> {
-        for _ in 1..MAX_RUNS {
-            let (began_ms, keys) = (hlc::ms(source.clock()), source.key_count());
-            let evaluated = self.evaluate_once(source, std::mem::take(&mut records)).await?;
-            let is_behind = source.key_count() > keys && hlc::ms(source.clock()) > began_ms;
-            if !(is_behind && evaluated.has_read_time) {
-                return Ok(evaluated);
-            }
-        }
-        self.evaluate_once(source, records).await
-    }
-
-    async fn evaluate_once(
-        self: &Arc<Self>,
-        source: &mut impl RowSource,
-        records: Vec<Record>,
+        turn: &mut Option<ReadTurn<'r>>,
     ) -> Outcome<Evaluated> {
         self.check_may_run()?;
         if let Some(evaluated) = self.evaluate_here(source, &records) {
             return Ok(evaluated);
         }
+        if turn.is_none() {
+            *turn = Some(match S::LOCKS {
+                true => {
+                    timeout(LOCKED_TURN_WAIT, self.turn()).await.or(Err(Failure::NoThread))??
+                }
+                false => self.turn().await?,
+            });
+        }
+        for _ in 1..MAX_RUNS {
+            let (began_ms, keys) = (hlc::ms(source.clock()), source.key_count());
+            let evaluated = self.evaluate_on_thread(source, std::mem::take(&mut records)).await?;
+            let is_behind = source.key_count() > keys && hlc::ms(source.clock()) > began_ms;
+            if !(is_behind && evaluated.has_read_time) {
+                return Ok(evaluated);
+            }
+        }
+        self.evaluate_on_thread(source, records).await
+    }
+
+    async fn evaluate_on_thread(
+        self: &Arc<Self>,
+        source: &mut impl RowSource,
+        records: Vec<Record>,
+    ) -> Outcome<Evaluated> {
+        self.check_may_run()?;
         let (own, (sender, fetches)) = (Arc::clone(self), mpsc::unbounded_channel());
         let rows = FetchedRows::new((records, source.clock()), source.has_journal(), sender);
         let thread =

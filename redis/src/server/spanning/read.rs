@@ -73,9 +73,7 @@ impl SpanningRead {
 
     async fn steps(&mut self, request: &Arc<Request>) -> Outcome<Reply> {
         let records = self.watch(request).await?;
-        let turn = request.turn().await?;
-        let evaluated = request.evaluate(self, records).await?;
-        drop(turn);
+        let evaluated = request.evaluate(self, records, &mut None).await?;
         assert!(evaluated.writes.changes.is_empty(), "a spanning read has written");
         self.validate(&evaluated).await?;
         Ok(evaluated.reply)
@@ -147,6 +145,8 @@ impl SpanningRead {
 }
 
 impl RowSource for SpanningRead {
+    const LOCKS: bool = false;
+
     fn clock(&self) -> u64 {
         hlc::from_ms(self.now_ms)
     }

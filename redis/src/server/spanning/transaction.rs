@@ -46,12 +46,13 @@ use super::lookahead::{Lookahead, RECORD_BYTES};
 use super::rows::Record;
 use super::settle::{Decision, Unresolved, abort, release, resolve, settle};
 use super::waits::{declared_keys, slot_of_row};
-use crate::evaluate::{Evaluated, has_script};
+use crate::evaluate::Evaluated;
 use crate::notice::Notice;
 use crate::pubsub::Message;
 use crate::rpc::{Body, Item, ReadRange, ReadRecords, Response, RowPage, TakeStep};
 use crate::server::routing::NoRoute;
 use crate::server::routing::refusals::{abandoned, stalled};
+use crate::tenants::ReadTurn;
 
 /// For this long, a transaction that holds no lock yet waits even for younger ones.
 const PATIENCE: Duration = Duration::from_millis(100);
@@ -79,7 +80,7 @@ pub(super) async fn run(
     let mut keys = BTreeSet::from_iter(declared_keys(&request.command));
     keys.extend(request.watches.iter().flat_map(|(_, keys)| keys).cloned());
     check_keys(keys.len(), keys.iter().map(Bytes::len).sum())?;
-    let _turn = tokio::select! {
+    let (_latches, mut turn) = tokio::select! {
         biased;
         turn = request.queue(&keys, &participants) => turn?,
         // Its arguments no longer count against any budget.
@@ -90,12 +91,15 @@ pub(super) async fn run(
     loop {
         let id = TransactionId { age_us, coordinator, number: evaluator.next_id(), home };
         let mut attempt = Attempt::new(Arc::clone(request), participants.clone(), id, began);
-        let outcome = attempt.run(keys.iter().cloned().collect()).await;
+        let outcome = attempt.run(request, keys.iter().cloned().collect(), &mut turn).await;
+        turn = turn.filter(|_| request.finds_keys());
         tokio::spawn(async move { attempt.finish().await });
         match request.conclude(outcome) {
             Err(Failure::Conflict) if participants.is_late() => {
                 return Err(not_yet(Reply::error(CONTENDED)));
             }
+            // Its locks are being released. The next attempt starts with its thread.
+            Err(Failure::NoThread) => turn = Some(request.turn().await?),
             // The older transaction that has aborted it needs time to take the locks. Otherwise
             // this one would take them again, and neither would ever commit.
             Err(Failure::Conflict) => sleep((began.elapsed() / 2).min(MAX_BACKOFF)).await,
@@ -177,20 +181,25 @@ impl Attempt {
         }
     }
 
-    async fn run(&mut self, mut keys: Vec<Bytes>) -> Outcome<Reply> {
-        let request = Arc::clone(&self.request);
+    async fn run<'r>(
+        &mut self,
+        request: &'r Arc<Request>,
+        mut keys: Vec<Bytes>,
+        turn: &mut Option<ReadTurn<'r>>,
+    ) -> Outcome<Reply> {
         let mut records = self.begin(&mut keys).await?;
         records.extend(self.lock(keys).await?);
         if chooses(Place::EarlySweep) {
             let (all, id, keys) = (self.participants.clone(), self.id, self.keys.clone());
             tokio::spawn(async move { settle(&all, id, keys.into_iter().collect()).await });
         }
-        let turn = if has_script(&request.command) { None } else { Some(request.turn().await?) };
-        let Some(mut evaluated) = self.evaluate(records).await? else { return Ok(Reply::NilArray) };
+        let Some(mut evaluated) = self.evaluate(request, records, turn).await? else {
+            return Ok(Reply::NilArray);
+        };
         let (commit, bytes) = self.prepare(&mut evaluated)?;
         // Turns bound the memory of large writes too, until they are resolved.
         let is_large = bytes > RECORD_BYTES;
-        let _turn = turn.filter(|_| is_large);
+        drop(turn.take_if(|_| !is_large && !request.finds_keys()));
         let messages = self.for_home(&evaluated.messages, bytes);
         let has_published = self.commit(commit, messages).await?;
         for message in evaluated.messages.into_iter().filter(|_| !has_published) {
@@ -305,8 +314,12 @@ impl Attempt {
     }
 
     /// Step 3: runs the request at the latest time of its Regions. `None` if a watch is broken.
-    async fn evaluate(&mut self, mut records: Vec<Record>) -> Outcome<Option<Evaluated>> {
-        let request = Arc::clone(&self.request);
+    async fn evaluate<'r>(
+        &mut self,
+        request: &'r Arc<Request>,
+        mut records: Vec<Record>,
+        turn: &mut Option<ReadTurn<'r>>,
+    ) -> Outcome<Option<Evaluated>> {
         loop {
             let watches = request.watches.iter().map(|it| self.regions.watches.get(&it.0));
             let watched_until_ms =
@@ -315,7 +328,7 @@ impl Attempt {
                 return Ok(None);
             }
             let began = Instant::now();
-            let evaluated = request.evaluate(self, std::mem::take(&mut records)).await?;
+            let evaluated = request.evaluate(self, std::mem::take(&mut records), turn).await?;
             // An undeclared key is locked later, and its Region may have seen a deadline pass.
             if hlc::ms(self.clock()) < evaluated.live_until_ms.min(watched_until_ms) {
                 // The time that a script takes does not count against the write timeout.
@@ -436,6 +449,8 @@ impl Drop for Attempt {
 }
 
 impl RowSource for Attempt {
+    const LOCKS: bool = true;
+
     fn clock(&self) -> u64 {
         self.regions.clock
     }

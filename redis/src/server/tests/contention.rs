@@ -19,12 +19,17 @@ async fn once(holds: impl Fn() -> bool) {
     tokio::time::timeout(DEADLINE, polling).await.unwrap();
 }
 
-/// Has a transaction give up its locks once a node has waited for a lock this many more times.
-async fn release_after_waits(cluster: &Cluster, holder: Stalled<'_>, node: u64, count: u64) {
-    let waits = || cluster.context(node).evaluator.contention.waits.load(Ordering::Relaxed);
-    let before = waits();
-    once(|| waits() >= before + count).await;
-    holder.lose_coordinator();
+/// Locks `key:0` and `key:1`, once all earlier transactions have ended.
+async fn hold(cluster: &Cluster, age_us: u64) -> Stalled<'_> {
+    once(|| (1..=3).all(|node| cluster.context(node).engine.locks().is_empty())).await;
+    Stalled::lock(cluster, age_us).await
+}
+
+/// Ends when a node has begun this many more waits for a lock. Those of a transaction take 200 ms.
+fn waits(cluster: &Cluster, node: u64, count: u64) -> impl Future<Output = ()> {
+    let waits = &cluster.context(node).evaluator.contention.waits;
+    let before = waits.load(Ordering::Relaxed);
+    once(move || waits.load(Ordering::Relaxed) >= before + count)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,8 +45,9 @@ async fn any_command_that_runs_renews_the_time_limit_of_its_batch() {
         connection.exchange.routes.wait.came_back(DEADLINE);
         let locking = async {
             once(|| context.services.admin.pause.is_set()).await;
-            let holder = Stalled::lock(&cluster, age_us).await;
-            tokio::join!(release_after_waits(&cluster, holder, 1, 1), other.call("CLIENT UNPAUSE"));
+            let holder = hold(&cluster, age_us).await;
+            tokio::join!(waits(&cluster, 1, 1), other.call("CLIENT UNPAUSE"));
+            holder.lose_coordinator();
             std::future::pending().await
         };
         let lines = [first, "CLIENT PAUSE 600000 WRITE", script];
@@ -87,10 +93,11 @@ async fn a_script_runs_at_a_time_after_the_lock_of_an_undeclared_key() {
         "redis.call('del', 'key:1') return redis.call('xadd', 'key:1', '*', 'f', 1):sub(1, -3)",
     ];
     for (age_us, script) in (1..).zip(scripts) {
-        let holder = Stalled::lock(&cluster, age_us).await;
+        let holder = hold(&cluster, age_us).await;
         client.send(&format!("EVAL \"{script}\" 2 {{key:0}}n key:3")).await;
-        release_after_waits(&cluster, holder, 2, 2).await;
+        waits(&cluster, 2, 2).await;
         let locked_ms = cluster.region(2, 2).now_ms();
+        holder.lose_coordinator();
         let ran_ms = client.receive().await.parse::<u64>().unwrap();
         assert!(ran_ms >= locked_ms, "{script}: {} ms early", locked_ms - ran_ms);
     }
@@ -138,5 +145,60 @@ async fn only_a_script_that_uses_its_time_runs_again_and_at_most_twice() {
         let stats = client.text("INFO commandstats").await;
         assert!(stats.contains(&format!("cmdstat_incr:calls={runs},")), "{stats}");
     }
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_waits_for_a_thread_holds_up_nobody() {
+    let (node, port, _dir) = standalone(3, &["--write-timeout=60s"]).await;
+    let (mut client, mut other) = (Client::connect(port).await, Client::connect(port).await);
+    let evaluator = &node.context().evaluator;
+    client.check(&[("RPUSH key:0 x", "1")]).await;
+    let count = u32::try_from(evaluator.spanning_reads.available_permits()).unwrap();
+    let threads = evaluator.spanning_reads.acquire_many(count).await.unwrap();
+    client.check(&[("MSET a 1 b 2", "OK"), ("MGET a b", "[1 2]"), ("DEL a b", "2")]).await;
+
+    client.send("LMOVE key:0 key:1 LEFT LEFT").await;
+    once(|| evaluator.contention.aborted.load(Ordering::Relaxed) > 0).await;
+    other.check(&[("RPUSH key:1 y", "1")]).await;
+    drop(threads);
+    assert_eq!(client.receive().await, "x");
+    other.check(&[("LRANGE key:1 0 -1", "[x y]")]).await;
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sorts_that_fetch_their_keys_leave_threads_to_other_requests() {
+    let cluster = cluster(&["--write-timeout=60s"]).await;
+    let (mut client, holder) = (cluster.client(1).await, hold(&cluster, 1).await);
+    let evaluator = &cluster.context(1).evaluator;
+    let mut sorters = Vec::new();
+    for number in 0..evaluator.spanning_reads.available_permits() {
+        let mut sorter = cluster.client(1).await;
+        sorter.check(&[(&format!("RPUSH ids{number} 1"), "1")]).await;
+        sorter.send(&format!("SORT ids{number} BY nosort GET key:*")).await;
+        sorters.push(sorter);
+    }
+    waits(&cluster, 2, 2 * sorters.len() as u64).await;
+    client.check(&[("MSET a 1 b 2", "OK"), ("SADD {a}s x", "1"), ("SMOVE {a}s {b}s x", "1")]).await;
+    holder.lose_coordinator();
+    for mut sorter in sorters {
+        assert_eq!(sorter.receive().await, "[nil]");
+    }
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_waits_for_its_memory_before_it_locks() {
+    let (node, port, _dir) = standalone(3, &[]).await;
+    let context = node.context();
+    let slots = Vec::from_iter(std::iter::from_fn(|| context.services.scripts.admit(0, b"").ok()));
+    let mut client = Client::connect(port).await;
+    client.check(&[("EVAL return 2 key:0 key:1", "OOM the script was not executed…")]).await;
+    let contention = &context.evaluator.contention;
+    once(|| contention.running.lock().is_empty()).await;
+    let locked = [&contention.committed, &contention.aborted].map(|it| it.load(Ordering::Relaxed));
+    assert_eq!(locked, [0, 0]);
+    drop(slots);
     node.stop().await;
 }
