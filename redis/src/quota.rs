@@ -203,6 +203,11 @@ impl Meter {
     pub(crate) fn new(quota: Arc<Quota>) -> Meter {
         Meter { quota, began: Instant::now() }
     }
+
+    /// Leaves out a time that the work has spent waiting for others.
+    pub(crate) fn exclude(&mut self, waited: Duration) {
+        self.began += waited;
+    }
 }
 
 impl Drop for Meter {

@@ -38,6 +38,12 @@ pub trait Host {
     fn is_permitted(&self, _args: &[Bytes]) -> std::result::Result<bool, String> {
         Ok(true)
     }
+
+    /// How long the last call has waited for others. That does not count against the time limit.
+    #[doc(hidden)]
+    fn take_waited(&mut self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The name of a script for `EVALSHA`: its SHA-1 in lower-case hexadecimal.
@@ -65,6 +71,10 @@ fn call(lua: &Lua, host: &mut dyn Host, args: MultiValue, raises: bool) -> Resul
         Ok(command) => host.call(command).map_err(|reason| abort(lua, reason))?,
         Err(text) => Reply::error(text),
     };
+    let waited = host.take_waited();
+    if !waited.is_zero() {
+        with_run(lua, |run| run.deadline = run.deadline.and_then(|it| it.checked_add(waited)));
+    }
     // The command may have taken long, and may be the script's last.
     check(lua)?;
     match reply {

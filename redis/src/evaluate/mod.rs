@@ -57,7 +57,7 @@ use self::relays::Relays;
 pub(crate) use self::report::Report;
 use self::run::Run;
 pub(crate) use self::snapshot::{has_script, is_read_only};
-pub(crate) use self::spanning::Evaluated;
+pub(crate) use self::spanning::{Evaluated, RunNotes};
 use self::touched::Touched;
 pub use self::waiter::{End, Waiter};
 use crate::budget::{Shares, Slots};

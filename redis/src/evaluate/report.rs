@@ -65,7 +65,7 @@ impl Run<'_> {
             end_slot: slots.end.into(),
             start_version,
             // Across Regions, the writes of others may have the same versions.
-            end_version: if self.is_spanning { start_version } else { self.draft.next_version() },
+            end_version: if self.is_spanning() { start_version } else { self.draft.next_version() },
         };
         Ok(Reply::Array(vec![reply, Reply::Bulk(report.encode_to_vec().into())]))
     }

@@ -15,11 +15,11 @@ use neokv_raftstore::Attachments;
 use neokv_raftstore::{Evaluation, EvaluationContext, Outcome, Projection};
 use neokv_resp::Reply;
 
-use super::RedisEvaluator;
 use super::fenced::Fenced;
 use super::interests::{Tenure, tenure};
 use super::waiter::{End, Waiter};
 use super::watches::Watch;
+use super::{RedisEvaluator, RunNotes};
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Role, Scope};
 use crate::command::table::Declared;
@@ -30,6 +30,7 @@ use crate::fence::REFUSAL;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
 use crate::namespace::{DATABASES, in_database};
 use crate::pubsub::Message;
+use crate::quota::Meter;
 use crate::rpc::{Requester, User};
 use crate::schema::OPEN_NAMESPACE;
 use crate::scripts::TIME_LIMIT;
@@ -50,8 +51,10 @@ pub(super) struct Run<'e> {
     pub(super) effects: Effects,
     /// Whether the Region's writes wait for it. They do not if it runs on a snapshot.
     pub(super) holds_writes: bool,
-    /// Whether its keys are in several Regions, of which it sees nothing else.
-    pub(super) is_spanning: bool,
+    /// Set if its keys are in several Regions.
+    pub(super) spanning: Option<&'e RunNotes>,
+    /// How long its scripts have waited for their memory, if any namespace has a quota.
+    pub(super) slot_waits: Duration,
     /// The error with which a kill or a limit has ended the current request, or a script in it.
     pub(super) aborted: Option<Reply>,
     /// Set by a kill or the time limit: the request's error if it would have to run again.
@@ -109,7 +112,8 @@ impl<'e> Run<'e> {
             draft,
             effects,
             holds_writes: true,
-            is_spanning: false,
+            spanning: None,
+            slot_waits: Duration::ZERO,
             aborted: None,
             stopped: None,
             read_keys: None,
@@ -153,7 +157,7 @@ impl<'e> Run<'e> {
                 outcomes.push(Outcome::Misrouted);
                 continue;
             }
-            let _meter = match super::quota::begin(self.evaluator.services.tenants(), command) {
+            let mut meter = match super::quota::begin(self.evaluator.services.tenants(), command) {
                 Ok(meter) => meter,
                 Err(refusal) => {
                     outcomes.push(Outcome::Reply(refusal.reply()));
@@ -164,13 +168,13 @@ impl<'e> Run<'e> {
             let before = self.checkpoint();
             let requester = self.requesters.get::<Requester>(index);
             self.user = requester.and_then(|it| it.user.as_deref());
-            let result = match requester {
-                Some(Requester { report_keys: true, .. }) => self.reported(command),
+            let result = self.metered(&mut meter, |run| match requester {
+                Some(Requester { report_keys: true, .. }) => run.reported(command),
                 Some(Requester { messages, .. }) if !messages.is_empty() => {
-                    self.commit_and_publish(command, messages)
+                    run.commit_and_publish(command, messages)
                 }
-                _ => self.request(command),
-            };
+                _ => run.request(command),
+            });
             if let Err(CommandError::Locked(key)) = &result {
                 self.deferral = Some(Deferral::Locked(key.clone()));
             }
@@ -195,6 +199,17 @@ impl<'e> Run<'e> {
         }
         self.evaluator.services.admin.keyspace.add(self.draft.lookups());
         outcomes
+    }
+
+    /// Runs `work`, and keeps its waits off a meter.
+    #[inline]
+    fn metered<T>(&mut self, meter: &mut Option<Meter>, work: impl FnOnce(&mut Self) -> T) -> T {
+        let meter = meter.as_mut().map(|meter| (meter, self.waited()));
+        let result = work(self);
+        if let Some((meter, before)) = meter {
+            meter.exclude(self.waited().saturating_sub(before));
+        }
+        result
     }
 
     /// Turns the draft into an entry.
@@ -252,7 +267,7 @@ impl<'e> Run<'e> {
         }
         let slots = self.cx.descriptor.slots;
         let is_here = match statement.command.scope() {
-            Scope::EveryRegion(_) | Scope::Slot(_) if self.is_spanning => false,
+            Scope::EveryRegion(_) | Scope::Slot(_) if self.is_spanning() => false,
             Scope::EveryRegion(_) => slots == SlotRange::ALL,
             Scope::Slot(_) => scan::routed_slot(statement.command, &statement.args, self.cx.level)
                 .is_none_or(|slot| slots.contains(slot)),
@@ -271,7 +286,7 @@ impl<'e> Run<'e> {
         }
         // Apply runs a write again, so its time counts twice.
         let (tenants, is_write) = (self.evaluator.services.tenants(), statement.command.is_write());
-        let _again = is_write.then(|| tenants.meter(statement.namespace));
+        let mut again = is_write.then(|| tenants.meter(statement.namespace)).flatten();
         if statement.command.is_alone() {
             return self.flush(statement).inspect_err(|error| self.note_obstacle(error));
         }
@@ -284,10 +299,10 @@ impl<'e> Run<'e> {
             unlocked.inspect_err(|error| self.note_obstacle(error))?;
         }
         self.note_read(statement);
-        let result = self.run_and_notify(statement);
+        let result = self.metered(&mut again, |run| run.run_and_notify(statement));
         simulation::stall(Place::Command);
         match &result {
-            Ok(_) if self.is_spanning => {
+            Ok(_) if self.is_spanning() => {
                 let own = statement.command.refused_from();
                 self.refused_from = self.refused_from.into_iter().chain(own).min();
             }
@@ -350,9 +365,10 @@ impl<'e> Run<'e> {
         let quota = statements.first().and_then(|it| services.tenants().time_limit(it.namespace));
         let (began, limit) = (Instant::now(), quota.unwrap_or(TIME_LIMIT));
         let (start, mut replies) = (self.draft.mark(), Vec::with_capacity(statements.len()));
+        let waited = self.waited();
         self.stopped = None;
         for statement in statements {
-            if began.elapsed() >= limit {
+            if began.elapsed() >= limit + self.waited().saturating_sub(waited) {
                 let text = format!(
                     "EXECABORT Transaction discarded because it exceeded the time limit of \
                      {limit:?}; split it into smaller transactions"

@@ -3,6 +3,8 @@
 //! An error in the script keeps its earlier writes, as in Redis. A script that NeoKV stops for a
 //! reason of its own leaves nothing behind: a kill, a limit, or a call that Redis would have run.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use neokv_encoding::slot::slot_of;
 use neokv_engine::reserve::Shortage;
@@ -76,6 +78,8 @@ struct Calls<'r, 'e> {
     run: &'r mut Run<'e>,
     /// The state before the script.
     start: Mark,
+    /// The waits of the run that the interpreter knows of, or that came before the script.
+    waited: Duration,
     /// The namespace, and the stored one of the selected database.
     owner: u32,
     namespace: u32,
@@ -142,14 +146,18 @@ impl Run<'_> {
         let aborted = |abort: Abort| Reply::error(abort.to_string());
         // A spanning script has its tenant's turn already. If it counted again, it could keep out a
         // script that holds up the Region whose lock it needs.
-        let sharer = if self.is_spanning { OPEN_NAMESPACE } else { owner };
-        let _slot = services.scripts.admit(sharer, body).map_err(|error| error.reply())?;
+        let sharer = if self.is_spanning() { OPEN_NAMESPACE } else { owner };
+        let asked = services.tenants().has_quotas().then(Instant::now);
+        let slot = services.scripts.admit(sharer, body);
+        self.slot_waits += asked.map_or(Duration::ZERO, |asked| asked.elapsed());
+        let _slot = slot.map_err(|error| error.reply())?;
         let mut interpreter = services.scripts.take_interpreter(owner).map_err(aborted)?;
         let shown = function.as_ref().map(|call| RunningFunction::words(command.name, call));
         let region = self.holds_writes.then(|| self.region());
         let running = services.scripts.begin_in(region, owner, shown);
         let mut calls = Calls {
             start: self.draft.mark(),
+            waited: self.waited(),
             run: self,
             owner,
             namespace: *namespace,
@@ -210,6 +218,11 @@ impl Host for Calls<'_, '_> {
             Err(error) => error.reply(),
         };
         if self.aborted.is_some() { Err(Abort::Host) } else { Ok(reply) }
+    }
+
+    fn take_waited(&mut self) -> Duration {
+        let waited = self.run.waited();
+        waited.saturating_sub(std::mem::replace(&mut self.waited, waited))
     }
 
     fn is_permitted(&self, args: &[Bytes]) -> Result<bool, String> {

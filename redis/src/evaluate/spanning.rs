@@ -2,6 +2,7 @@
 //! requests that it holds up.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_commands::command::spanning::Step;
@@ -12,6 +13,7 @@ use neokv_engine::reserve::Shortage;
 use neokv_engine::{Engine, ForeignRows, Unapplied};
 use neokv_raftstore::{Attachments, Outcome};
 use neokv_resp::Reply;
+use parking_lot::Mutex;
 
 use super::RedisEvaluator;
 use super::run::{Checkpoint, Deferral, Run};
@@ -42,6 +44,13 @@ pub(crate) struct Evaluated {
     pub(crate) messages: Vec<Message>,
 }
 
+/// What the runs of a spanning request share with its coordinator.
+#[derive(Default)]
+pub(crate) struct RunNotes {
+    /// How long they have waited for other transactions or slow Regions.
+    pub(crate) waited: Mutex<Duration>,
+}
+
 impl RedisEvaluator {
     /// Runs a request on the rows of several Regions, at their clock. It may block.
     pub(crate) fn run_spanning(
@@ -50,6 +59,7 @@ impl RedisEvaluator {
         rows: &dyn ForeignRows,
         request: &LogCommand,
         requesters: &Attachments,
+        notes: &RunNotes,
     ) -> Option<Evaluated> {
         // To its commands the keyspace is one Region, with an ID that no real one has.
         let (id, epoch, peers) = Default::default();
@@ -57,7 +67,7 @@ impl RedisEvaluator {
             Descriptor { id, epoch, peers, slots: SlotRange::ALL, state: RegionState::Normal };
         let cx = self.read_context(engine, Arc::new(all), 0);
         let mut run = Run::new(self, &cx, Unapplied::default(), requesters);
-        (run.holds_writes, run.is_spanning) = (false, true);
+        (run.holds_writes, run.spanning) = (false, Some(notes));
         run.draft.redirect(rows);
         let Outcome::Reply(reply) = run.requests(std::slice::from_ref(request)).pop()? else {
             return None;
@@ -89,6 +99,17 @@ pub(super) fn is_step(request: &LogCommand) -> bool {
 }
 
 impl Run<'_> {
+    /// Whether its keys are in several Regions, of which it sees nothing else.
+    pub(super) fn is_spanning(&self) -> bool {
+        self.spanning.is_some()
+    }
+
+    /// How long it has waited for others so far. No quota or time limit counts that.
+    #[inline]
+    pub(super) fn waited(&self) -> Duration {
+        self.spanning.map_or(self.slot_waits, |notes| self.slot_waits + *notes.waited.lock())
+    }
+
     /// Stamps the entry above the versions and the time of all transactions that it resolves.
     pub(super) fn adopt_clocks(&mut self, requests: &[LogCommand]) {
         let steps = requests.iter().filter(|it| is_step(it)).flat_map(LogCommand::calls);

@@ -19,7 +19,7 @@ use super::rows::{Fetch, FetchedRows, Record};
 use crate::command::Handler;
 use crate::command::declare::ReadMode;
 use crate::evaluate::contention::Latches;
-use crate::evaluate::{Evaluated, has_script};
+use crate::evaluate::{Evaluated, RunNotes, has_script};
 use crate::machine::LogCommand;
 use crate::rpc::{ReadRange, RowPage};
 use crate::schema::OPEN_NAMESPACE;
@@ -39,6 +39,9 @@ const MAX_RUNS: usize = 3;
 /// How long a transaction keeps its locks while it waits for a thread. Giving them up costs two
 /// more commits, which a queue of short requests must not cause.
 const LOCKED_TURN_WAIT: Duration = Duration::from_millis(500);
+
+/// The most of a fetch that counts as run time. The rest is a wait for locks, a disk or a quorum.
+const ROUND_TRIP: Duration = Duration::from_millis(2);
 
 pub(super) const CRASHED: &str = "ERR internal error in a request across Regions; see the log";
 pub(super) const CONTENDED: &str = "TRYAGAIN timed out waiting for keys that other transactions \
@@ -62,6 +65,7 @@ pub(crate) struct Request {
     pub(crate) caller: Caller,
     /// Set once a kill or the time limit has ended a run: the error in place of another.
     pub(crate) stopped: OnceLock<Reply>,
+    pub(crate) notes: RunNotes,
 }
 
 /// Where an evaluation's rows come from. They do not change, or else the attempt fails.
@@ -88,9 +92,9 @@ pub(super) trait RowSource {
 impl Request {
     /// A request without watches, of an ordinary client.
     pub(crate) fn new(context: &Arc<Context>, origin: Origin, command: LogCommand) -> Request {
-        let (requesters, watches, slot, caller, stopped) = Default::default();
+        let (requesters, watches, slot, caller, stopped, notes) = Default::default();
         let context = Arc::clone(context);
-        Request { context, origin, command, requesters, watches, slot, caller, stopped }
+        Request { context, origin, command, requesters, watches, slot, caller, stopped, notes }
     }
 
     /// The tokens of the watches that are wholly among these sorted keys.
@@ -237,9 +241,9 @@ impl Request {
     }
 
     fn run(&self, rows: &FetchedRows) -> Option<Evaluated> {
-        let Request { context, command, requesters, .. } = self;
+        let Request { context, command, requesters, notes, .. } = self;
         let evaluated =
-            context.evaluator.run_spanning(&context.engine, rows, command, requesters)?;
+            context.evaluator.run_spanning(&context.engine, rows, command, requesters, notes)?;
         if let Some(stopped) = &evaluated.stopped {
             self.stopped.get_or_init(|| stopped.clone());
         }
@@ -253,16 +257,27 @@ impl Request {
         mut fetches: mpsc::UnboundedReceiver<Fetch>,
     ) -> Outcome<()> {
         let quota = self.context.services.tenants().time_limit(self.origin.namespace);
-        let deadline = Instant::now() + quota.unwrap_or(TIME_LIMIT);
+        let (began, before) = (Instant::now(), *self.notes.waited.lock());
         while let Some(fetch) = fetches.recv().await {
+            let waited = self.notes.waited.lock().saturating_sub(before);
+            // Waits extend only a quota's short limit, so that no run keeps its keys for ever.
+            let limit = quota.map_or(TIME_LIMIT, |limit| TIME_LIMIT.min(limit + waited));
             match fetch {
-                _ if Instant::now() >= deadline => return Err(error(TOO_SLOW)),
+                _ if began.elapsed() >= limit => return Err(error(TOO_SLOW)),
                 Fetch::Record(key, reply) => {
-                    drop(reply.send((source.records_from(key).await?, source.clock())));
+                    let records = self.timed(source.records_from(key)).await?;
+                    drop(reply.send((records, source.clock())));
                 }
-                Fetch::Range(call, reply) => drop(reply.send(source.page(call).await?)),
+                Fetch::Range(call, reply) => drop(reply.send(self.timed(source.page(call)).await?)),
             }
         }
         Ok(())
+    }
+
+    /// Notes how long a fetch has waited.
+    async fn timed<T>(&self, fetch: impl Future<Output = T>) -> T {
+        let (began, fetched) = (Instant::now(), fetch.await);
+        *self.notes.waited.lock() += began.elapsed().saturating_sub(ROUND_TRIP);
+        fetched
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::locks::{Stalled, cluster, stop};
 use super::setups::{DEADLINE, standalone};
-use super::{connect, run};
+use super::{connect, limited, run};
 use crate::testing::client::Client;
 use crate::testing::cluster::Cluster;
 
@@ -33,14 +33,13 @@ fn waits(cluster: &Cluster, node: u64, count: u64) -> impl Future<Output = ()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_command_that_runs_renews_the_time_limit_of_its_batch() {
+async fn a_command_that_runs_after_a_wait_renews_the_time_limit_of_its_batch() {
     let cluster = cluster(&["--write-timeout=60s"]).await;
     let (context, mut other) = (cluster.context(1), cluster.client(1).await);
     let (mut connection, _theirs) = connect(context).await;
     // Its first run meets the lock, so it needs a second round.
     let script = "EVAL return(redis.call('exists','key:0')) 1 {key:0}n";
-    let firsts =
-        ["SET key:3 1", "GET key:3", "MSET {key:0}n 1 key:3 1", "MGET a b", "KEYS *", "FLUSHALL"];
+    let firsts = ["SET key:3 1", "MSET {key:0}n 1 key:3 1", "MGET a b", "KEYS *", "FLUSHALL"];
     for (age_us, first) in (1..).zip(firsts) {
         connection.exchange.routes.wait.came_back(DEADLINE);
         let locking = async {
@@ -55,7 +54,7 @@ async fn any_command_that_runs_renews_the_time_limit_of_its_batch() {
             replies = run(&mut connection, &lines) => replies,
             never = locking => never,
         };
-        assert_eq!(replies[2], "0", "after {first}");
+        assert_eq!(replies.last().unwrap(), "0", "after {first}");
     }
     drop(connection);
     stop(cluster).await;
@@ -199,6 +198,48 @@ async fn a_script_waits_for_its_memory_before_it_locks() {
     once(|| contention.running.lock().is_empty()).await;
     let locked = [&contention.committed, &contention.aborted].map(|it| it.load(Ordering::Relaxed));
     assert_eq!(locked, [0, 0]);
+    drop(slots);
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_for_a_lock_uses_neither_quota_nor_time_limit() {
+    let cluster = cluster(&["--write-timeout=60s"]).await;
+    // 200 ms of run time per second.
+    (1..=3).for_each(|node| cluster.context(node).schema.learn([limited(2000, 0)]));
+    let (mut client, script) =
+        (cluster.client(1).await, "EVAL return(redis.call([[del]],[[key:1]])) 2 a b");
+    client.check(&[("AUTH blue", "OK"), ("RPUSH ids 1", "1")]).await;
+    let requests: [(&[&str], &str); 3] = [
+        (&[script], "0"),
+        (&["MULTI", script, "EXISTS a", "EXEC"], "[0 0]"),
+        (&["SORT ids BY key:* GET other:*"], "[nil]"),
+    ];
+    for (age_us, (lines, reply)) in (1..).zip(requests) {
+        once(|| (1..=3).all(|node| cluster.context(node).engine.locks().is_empty())).await;
+        let holder = Stalled::lock_in(&cluster, 1, age_us).await;
+        let (last, queued) = lines.split_last().unwrap();
+        client.pipeline(queued).await;
+        client.send(last).await;
+        waits(&cluster, 2, 5).await;
+        holder.lose_coordinator();
+        let replies = [client.receive().await, client.ask("EXISTS a").await];
+        assert_eq!(replies, [reply, "0"], "{last}");
+    }
+    stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_for_script_memory_uses_no_quota() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    let (context, mut client) = (node.context(), Client::connect(port).await);
+    context.schema.learn([limited(2000, 0)]);
+    let take = || context.services.scripts.admit(0, b"").ok();
+    let mut slots = Vec::from_iter(std::iter::from_fn(take));
+    // The last try has timed out. Scripts wait again once a slot has been returned.
+    slots.pop();
+    slots.extend(take());
+    client.check(&[("AUTH blue", "OK"), ("EVAL return 1 a", "OOM …"), ("EXISTS a", "0")]).await;
     drop(slots);
     node.stop().await;
 }

@@ -48,6 +48,11 @@ pub(super) struct Stalled<'a>(&'a Cluster, TransactionId);
 
 impl Stalled<'_> {
     pub(super) async fn lock(cluster: &Cluster, age_us: u64) -> Stalled<'_> {
+        Stalled::lock_in(cluster, 0, age_us).await
+    }
+
+    pub(super) async fn lock_in(cluster: &Cluster, namespace: u32, age_us: u64) -> Stalled<'_> {
+        let row = |key: &'static str| UserKey::new(namespace, key.into()).metadata().into();
         let id = TransactionId { age_us, coordinator: 3, number: age_us, home: slot_of(b"key:0") };
         cluster.context(3).evaluator.contention.running.lock().insert(id);
         let it = Stalled(cluster, id);
