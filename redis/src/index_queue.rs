@@ -43,6 +43,11 @@ impl IndexQueue {
         let first = keys.pop_front();
         keys.extend(first.filter(|_| continues));
     }
+
+    /// Moves all keys to another queue, as far as that has room.
+    pub(crate) fn move_to(&self, other: &IndexQueue) {
+        std::mem::take(&mut *self.keys.lock()).iter().for_each(|key| other.report(key, 0));
+    }
 }
 
 impl RankDemand for IndexQueue {

@@ -20,6 +20,7 @@ use super::run::{Checkpoint, Deferral, Run};
 use crate::command::CommandResult;
 use crate::error::CommandError;
 use crate::fence::REFUSAL;
+use crate::index_queue::IndexQueue;
 use crate::machine::{LogCommand, Statement};
 use crate::pubsub::Message;
 use crate::rpc::Reroute;
@@ -49,6 +50,9 @@ pub(crate) struct Evaluated {
 pub(crate) struct RunNotes {
     /// How long they have waited for other transactions or slow Regions.
     pub(crate) waited: Mutex<Duration>,
+    /// The sorted sets that need a rank index. A build before the request's end would wait for
+    /// its locks, or break its watches.
+    pub(crate) unindexed: IndexQueue,
 }
 
 impl RedisEvaluator {
@@ -68,6 +72,7 @@ impl RedisEvaluator {
         let cx = self.read_context(engine, Arc::new(all), 0);
         let mut run = Run::new(self, &cx, Unapplied::default(), requesters);
         (run.holds_writes, run.spanning) = (false, Some(notes));
+        run.draft = run.draft.reporting(&notes.unindexed);
         run.draft.redirect(rows);
         let Outcome::Reply(reply) = run.requests(std::slice::from_ref(request)).pop()? else {
             return None;

@@ -196,9 +196,26 @@ fn count_span(view: View<'_>, zset: &OpenKey, span: &ScoreSpan) -> Result<u64, C
     {
         return Ok(count);
     }
-    let count = count(|visit| visit_scores(view, zset, span, Direction::Forward, 0, visit))?;
-    view.note_counted(zset, count);
-    Ok(count)
+    let mut counted = Counted { view, zset, rows: 0 };
+    visit_scores(view, zset, span, Direction::Forward, 0, &mut |_, _| {
+        counted.rows += 1;
+        true
+    })?;
+    Ok(counted.rows)
+}
+
+/// The rows that a query scans only to count them. They are reported even if the scan fails, or a
+/// query that always runs out of time would never get its index.
+struct Counted<'a> {
+    view: View<'a>,
+    zset: &'a OpenKey,
+    rows: u64,
+}
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        self.view.note_counted(self.zset, self.rows);
+    }
 }
 
 /// How many members come before this one, which has this score. Without an index it scans away
@@ -221,17 +238,17 @@ pub fn rank(
         view.by_score(zset, &ScoreSpan { start: Vec::new(), end: Some(here) }, Direction::Reverse)?;
     let mut higher =
         view.by_score(zset, &ScoreSpan { start: after, end: None }, Direction::Forward)?;
-    let mut steps = 0u64;
+    let mut counted = Counted { view, zset, rows: 0 };
     let rank = loop {
+        let steps = counted.rows / 2;
         if lower.next_ref()?.is_none() {
             break steps;
         }
         if higher.next_ref()?.is_none() {
             break zset.behind(steps)?;
         }
-        steps += 1;
+        counted.rows += 2;
     };
-    view.note_counted(zset, 2 * steps);
     Ok(rank)
 }
 
@@ -317,15 +334,15 @@ pub fn visit_scores(
         None => None,
     };
     let (span, skip) = shortcut.as_ref().map_or((span, skip), |(span, skip)| (span, *skip));
-    let (mut rows, mut skipped) = (view.by_score(zset, span, direction)?, 0);
+    let (mut rows, mut skipped) =
+        (view.by_score(zset, span, direction)?, Counted { view, zset, rows: 0 });
     while let Some((score, member)) = rows.next_ref()? {
-        if skipped < skip {
-            skipped += 1;
+        if skipped.rows < skip {
+            skipped.rows += 1;
         } else if !visit(score, member) {
             break;
         }
     }
-    view.note_counted(zset, skipped);
     Ok(())
 }
 

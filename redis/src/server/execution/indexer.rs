@@ -1,8 +1,8 @@
 //! Builds the rank indexes that queries on this node have asked for.
 //!
 //! One step is in progress at a time, and the sets take turns, so clients' writes get their place
-//! between any two steps. A follower sends its steps to the leader, like any forwarded write. A
-//! step that fails ends the build until the next slow query.
+//! between any two steps. Any other store sends its steps to the leader, like any forwarded write.
+//! A step that fails ends the build until the next slow query.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,9 @@ use crate::command::table;
 use crate::machine::LogCommand;
 use crate::server::Context;
 use crate::server::remote::Origin;
-use crate::server::routing::destination::Destination;
+use crate::server::routing::destination::Replica;
+use crate::server::routing::{RouteWait, leader_of_slot};
+use crate::server::spanning::waits;
 
 /// Longest wait for one step, so that a Region without a quorum does not delay the others.
 const STEP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,13 +47,29 @@ async fn step(context: &Context, key: UserKey) -> Option<Reply> {
     let args = build_step(key);
     let command = table::find_logged(&args).filter(|it| it.check_level(context.level()).is_ok())?;
     let write = LogCommand::Client { namespace, command, args };
-    let region = context.store.region_of_slot(slot)?;
-    let descriptor = region.descriptor();
-    let destination = if region.is_serving() {
-        context.admit(descriptor.id, &write).ok()?;
-        Destination::here(region, descriptor)
-    } else {
-        Destination::elsewhere(context, descriptor, region.status().leader_store)?
+    let mut wait = RouteWait::default();
+    loop {
+        match propose(context, (slot, namespace), write.clone()).await? {
+            Done::Reply(reply) => return Some(reply),
+            // It has met a lock, or its Region has changed.
+            Done::Misrouted { .. } => wait.pause().await.then_some(())?,
+        }
+    }
+}
+
+async fn propose(
+    context: &Context,
+    (slot, namespace): (u16, u32),
+    write: LogCommand,
+) -> Option<Done<LogCommand, Reply>> {
+    let destination = leader_of_slot(context, slot).ok()?;
+    let _claims = match &destination.replica {
+        Replica::Here(region) => {
+            context.admit(region.id(), &write).ok()?;
+            Some(waits::before_request(context, region, Some(&write)).await.ok()?)
+        }
+        // That store does both itself.
+        Replica::There(_) => None,
     };
     let origin =
         Origin { namespace, protocol: Protocol::Resp2, is_proxied: false, is_readonly: false };
@@ -59,8 +77,5 @@ async fn step(context: &Context, key: UserKey) -> Option<Reply> {
     let mut progress = outcome
         .inspect_err(|error| tracing::debug!(slot, %error, "failed to extend a rank index"))
         .ok()?;
-    match progress.done.pop()? {
-        Done::Reply(reply) => Some(reply),
-        Done::Misrouted { .. } => None,
-    }
+    progress.done.pop()
 }

@@ -57,7 +57,7 @@ pub(crate) async fn run(
     let (_until_return, closed) = oneshot::channel();
     // In a task of its own, which cleans up even if the client leaves.
     let request = Request { caller: link.caller.clone(), ..request };
-    let running = tokio::spawn(attempts(request, closed));
+    let running = tokio::spawn(coordinate(request, closed));
     // What a blocking command has popped for a client that has left must be put back.
     let ended = if blocks { running.await } else { link.while_open(running).await? };
     Ok(match ended.map_err(|_| CloseReason::Panicked)? {
@@ -86,10 +86,17 @@ pub(crate) async fn run(
     })
 }
 
-async fn attempts(mut request: Request, closed: Closed) -> Outcome<Reply> {
+async fn coordinate(mut request: Request, closed: Closed) -> Outcome<Reply> {
     request.watches.sort_by(|one, other| one.1.first().cmp(&other.1.first()));
-    let participants = Participants::new(Arc::clone(&request.context), request.origin);
     let request = Arc::new(request);
+    let outcome = attempts(&request, closed).await;
+    // Also after a failure, whose cause may be the long scan.
+    request.notes.unindexed.move_to(request.context.evaluator.index_queue());
+    outcome
+}
+
+async fn attempts(request: &Arc<Request>, closed: Closed) -> Outcome<Reply> {
+    let participants = Participants::new(Arc::clone(&request.context), request.origin);
     let is_read = |(command, _): (&Command, _)| matches!(command.handler, Handler::Read(..));
     let only_reads = is_read_only(&request.command)
         || matches!(request.command, LogCommand::Client { .. })
@@ -98,7 +105,7 @@ async fn attempts(mut request: Request, closed: Closed) -> Outcome<Reply> {
         let counts = &request.context.services.admin;
         let mut read = SpanningRead::new(participants.clone());
         for _ in 0..READ_ATTEMPTS {
-            match read.attempt(&request).await {
+            match read.attempt(request).await {
                 Err(Failure::Conflict) => counts.spanning_conflicts.fetch_add(1, Ordering::Relaxed),
                 outcome => {
                     counts.spanning_reads.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
@@ -107,5 +114,5 @@ async fn attempts(mut request: Request, closed: Closed) -> Outcome<Reply> {
             };
         }
     }
-    transaction::run(&request, participants, closed).await
+    transaction::run(request, participants, closed).await
 }

@@ -5,12 +5,13 @@ use std::time::{Duration, Instant};
 
 use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
+use neokv_engine::{Read, ReadBudget};
 use neokv_raftstore::Store;
 use neokv_resp::Reply;
 
 use super::cluster::lead;
-use super::setups::proxies;
-use crate::command::{Handler, table};
+use super::setups::{proxies, standalone};
+use crate::command::{CommandResult, Handler, table};
 use crate::keyspace::{View, ViewSource};
 use crate::machine::RedisMachine;
 use crate::testing::client::Client;
@@ -23,11 +24,11 @@ async fn fill(client: &mut Client, key: &str, size: u32) {
     assert_eq!(client.ask(&format!("ZADD {key}{members}")).await, size.to_string());
 }
 
-/// Whether a store's replica finds a rank near the end of a set without a long scan.
-fn is_indexed(store: &Store<RedisMachine>, key: &str, size: u32) -> bool {
-    let (snapshot, scanned) = (store.engine().snapshot(), AtomicU64::new(0));
+/// Runs a query. Returns the rows too that it has reported as scanned.
+fn query(read: &dyn Read, line: &str) -> (CommandResult, u64) {
+    let scanned = AtomicU64::new(0);
     let view = View::new(ViewSource {
-        read: &snapshot,
+        read,
         now_ms: 0,
         namespace: 0,
         slots: SlotRange::ALL,
@@ -35,16 +36,27 @@ fn is_indexed(store: &Store<RedisMachine>, key: &str, size: u32) -> bool {
         cursors: None,
         max_reply_bytes: u64::MAX,
     });
-    let args = words(&format!("ZCOUNT {key} 0 {size}"));
+    let args = words(line);
     let command = table::find(&args).unwrap().1;
-    let Handler::Read(zcount, _) = command.handler else { panic!("no read") };
-    let reply = zcount(&view.reporting(&scanned), &args).unwrap();
-    reply == Reply::count(u64::from(size)) && scanned.into_inner() == 0
+    let Handler::Read(handler, _) = command.handler else { panic!("no read") };
+    (handler(&view.reporting(&scanned), &args), scanned.into_inner())
+}
+
+/// Whether a store's replica finds a rank near the end of a set without a long scan.
+fn is_indexed(store: &Store<RedisMachine>, key: &str, size: u32) -> bool {
+    let (reply, scanned) = query(&store.engine().snapshot(), &format!("ZCOUNT {key} 0 {size}"));
+    reply.is_ok_and(|it| it == Reply::count(u64::from(size))) && scanned == 0
 }
 
 async fn until_indexed(cluster: &Cluster, key: &str, size: u32) {
+    for store in 1..=3 {
+        until_indexed_on(cluster.store(store), key, size).await;
+    }
+}
+
+async fn until_indexed_on(store: &Store<RedisMachine>, key: &str, size: u32) {
     let deadline = Instant::now() + Duration::from_secs(60);
-    while !(1..=3).all(|store| is_indexed(cluster.store(store), key, size)) {
+    while !is_indexed(store, key, size) {
         assert!(Instant::now() < deadline, "{key} got no index");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -100,4 +112,61 @@ async fn a_follower_has_the_leader_build_and_the_next_leader_maintains_the_index
     cluster.client(3).await.check(&[("ZREMRANGEBYRANK z 100 199", "100")]).await;
     reader.check(&[("ZRANK z m4000", "3900"), ("ZCOUNT z 0 9000", "8900")]).await;
     cluster.stop().await;
+}
+
+/// Node 1 leads the sets, and has their only replica.
+async fn ask_across_regions(node: u64, requests: &[(&str, &[&str], &str)]) {
+    let cluster = super::locks::cluster(&[]).await;
+    let mut client = cluster.client(node).await;
+    for (name, lines, reply) in requests {
+        let key = format!("{{key:0}}{name}");
+        fill(&mut client, &key, 600).await;
+        // The second time it uses the index.
+        for _ in 0..2 {
+            let mut last = String::new();
+            for line in *lines {
+                last = client.ask(&line.replace("ZSET", &key)).await;
+            }
+            assert_eq!(last, *reply, "{name}");
+            until_indexed_on(cluster.store(1), &key, 600).await;
+        }
+    }
+    super::locks::stop(cluster).await;
+}
+
+const LOCKING: [(&str, &[&str], &str); 4] = [
+    ("script", &["EVAL return(redis.call([[zrank]],KEYS[1],[[m300]])) 2 ZSET key:1"], "300"),
+    ("undeclared", &["EVAL return(redis.call([[zcount]],[[ZSET]],1,500)) 1 key:1"], "500"),
+    ("multi", &["MULTI", "SET key:1 v", "ZRANGE ZSET 300 300", "EXEC"], "[OK [m300]]"),
+    ("store", &["ZRANGESTORE key:3 ZSET 300 301"], "2"),
+];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_that_has_locked_its_set_gets_an_index() {
+    ask_across_regions(1, &LOCKING).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_coordinator_without_a_replica_of_the_set_asks_its_leader() {
+    let script = "EVAL_RO return(redis.call([[zrevrank]],KEYS[1],[[m300]])) 2 ZSET key:1";
+    let reads: [(&str, &[&str], &str); 2] = [
+        ("read-only", &[script], "299"),
+        ("reads", &["MULTI", "GET key:1", "ZRANK ZSET m300", "EXEC"], "[nil 300]"),
+    ];
+    ask_across_regions(2, &[&reads[..], &LOCKING].concat()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_scan_that_is_cut_short_asks_for_an_index_too() {
+    let (node, port, _dir) = standalone(1, &[]).await;
+    fill(&mut Client::connect(port).await, "z", 2000).await;
+    let region = node.context().store.region(1).unwrap();
+    let point = region.read_applied(region.descriptor().epoch).unwrap();
+    for line in ["ZRANK z m1000", "ZCOUNT z 1 1900", "ZRANGEBYSCORE z 0 +inf LIMIT 1000 1"] {
+        let budget = ReadBudget { rows: 500, bytes: 1 << 20 };
+        let ran = region.read_budgeted(&point, budget, |read, _| query(read, line));
+        let (reply, scanned) = ran.unwrap();
+        assert!(reply.is_err() && scanned > 256, "{line}: {reply:?} after {scanned} rows");
+    }
+    node.stop().await;
 }
