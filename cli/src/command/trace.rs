@@ -10,6 +10,7 @@
 //! rows that differ, and the answer says so.
 
 mod page;
+mod transaction;
 
 use std::time::{Duration, Instant};
 
@@ -29,6 +30,7 @@ use neokv_redis::command::declare::Flag;
 use neokv_redis::command::table;
 use serde::Serialize;
 
+use self::transaction::{Logged, Logs};
 use super::changed_rows::{COMPARED, ChangedRow};
 use super::raft::entry;
 use super::{encode, expect_user_keys, time};
@@ -71,8 +73,10 @@ struct Traced {
     redirects: Vec<String>,
     /// Null in a dry run.
     reply: Option<Reply>,
-    /// Null unless it has reached the log.
+    /// Null unless it has reached the log as one entry.
     write: Option<Write>,
+    /// Null unless it has run across Regions.
+    transaction: Option<Transaction>,
 }
 
 #[derive(Serialize)]
@@ -100,6 +104,17 @@ struct Write {
     /// Whether a key has more rows than were compared.
     more: bool,
     /// Of the first row that was put in each family.
+    places: Vec<Place>,
+}
+
+#[derive(Serialize)]
+struct Transaction {
+    id: String,
+    /// Those in the Regions of its keys that have a replica on the store.
+    entries: Vec<Logged>,
+    /// These three are as in [`Write`].
+    rows: Vec<ChangedRow>,
+    more: bool,
     places: Vec<Place>,
 }
 
@@ -234,6 +249,7 @@ impl Request {
             redirects: Vec::new(),
             reply: None,
             write: None,
+            transaction: None,
         };
         if args.guard.dry_run {
             return Ok(traced);
@@ -257,6 +273,10 @@ impl Request {
             let sent = format!("the command was sent; the reply was {}", reply.text);
             let found = tracer.finish(traced.store, self.flush, environment.now_ms);
             traced.write = found.inspect_err(|_| environment.note(&sent))?;
+            if traced.write.is_none() {
+                let found = tracer.transaction(self.flush, environment.now_ms);
+                traced.transaction = found.inspect_err(|_| environment.note(&sent))?;
+            }
         }
         Ok(Traced { reply: Some(reply), ..traced })
     }
@@ -296,6 +316,7 @@ struct Tracer<'a> {
     region: &'a Descriptor,
     command: &'a WriteCommand,
     applied: u64,
+    logs: Logs,
     before: Vec<(KeyRows, Option<KeyRow>)>,
 }
 
@@ -312,11 +333,12 @@ impl<'a> Tracer<'a> {
             .collect::<Result<_, _>>()?;
         let applied = source.progress.get(&region.id).and_then(|it| it.applied).unwrap_or(0);
         session.trace(region.id)?;
-        Ok(Tracer { session, region, command, applied, before })
+        let logs = Logs::of(source, entry::keys(command));
+        Ok(Tracer { session, region, command, applied, logs, before })
     }
 
     /// Looks what the write has left; `None` if it is not in the log.
-    fn finish(self, store: Number, flush: bool, now_ms: u64) -> Result<Option<Write>, CliError> {
+    fn finish(&self, store: Number, flush: bool, now_ms: u64) -> Result<Option<Write>, CliError> {
         let (mut source, region) = (Source::online(self.session, now_ms)?, self.region.id);
         let applied = source.progress.get(&region).and_then(|it| it.applied);
         let query = LogQuery {
@@ -345,9 +367,37 @@ impl<'a> Tracer<'a> {
             .iter()
             .flat_map(entry::commands)
             .filter(|it| entry::keys(it).iter().any(|key| keys.contains(key)));
+        let (rows, more) = self.changed_rows(&source)?;
+        Ok(Some(Write {
+            index: Number(own.index),
+            entry: UserBytes(
+                source.get(Family::RaftLog, &key::raft_log(region, own.index))?.unwrap_or_default(),
+            ),
+            commands: entry::commands(own).len(),
+            concurrent: named.count().saturating_sub(1),
+            steps,
+            places: self.places(&source, &rows, flush)?,
+            rows,
+            more,
+        }))
+    }
+
+    /// The same for a command that has run across Regions.
+    fn transaction(&self, flush: bool, now_ms: u64) -> Result<Option<Transaction>, CliError> {
+        let Some((id, entries)) = self.logs.transaction(self.session, now_ms)? else {
+            return Ok(None);
+        };
+        let source = Source::online(self.session, now_ms)?;
+        let (rows, more) = self.changed_rows(&source)?;
+        let places = self.places(&source, &rows, flush)?;
+        Ok(Some(Transaction { id: id.to_string(), entries, rows, more, places }))
+    }
+
+    /// The rows that differ by now, and whether a key has more than were compared.
+    fn changed_rows(&self, source: &Source) -> Result<(Vec<ChangedRow>, bool), CliError> {
         let (mut changes, mut more) = (Vec::new(), false);
         for (before, count) in &self.before {
-            let (after, new_count) = rows_of(&source, before.user.clone())?;
+            let (after, new_count) = rows_of(source, before.user.clone())?;
             more |= before.groups.iter().chain(&after.groups).any(|group| group.more);
             changes.extend(key_diff::changes(before, &after));
             if before.kind.is_some() != after.kind.is_some() {
@@ -361,19 +411,7 @@ impl<'a> Tracer<'a> {
         // Keys of one slot share its count.
         changes.sort_by_key(|(_, row)| (row.family, row.key.clone()));
         changes.dedup();
-        let rows: Vec<_> = changes.into_iter().map(ChangedRow::from).collect();
-        Ok(Some(Write {
-            index: Number(own.index),
-            entry: UserBytes(
-                source.get(Family::RaftLog, &key::raft_log(region, own.index))?.unwrap_or_default(),
-            ),
-            commands: entry::commands(own).len(),
-            concurrent: named.count().saturating_sub(1),
-            steps,
-            places: self.places(&source, &rows, flush)?,
-            rows,
-            more,
-        }))
+        Ok((changes.into_iter().map(ChangedRow::from).collect(), more))
     }
 
     /// For each kind of step, and each follower, the first event that has reached the entry.

@@ -201,6 +201,22 @@ fn a_trace_sends_a_write_once_and_only_if_it_may() {
 }
 
 #[test]
+fn a_trace_shows_the_steps_of_a_write_across_regions() {
+    let real = Real::alone(&["--initial-regions=2"]);
+    let transaction = real.json("trace -w MSET a 1 b 2")["transaction"].take();
+    let steps = ["TXNBEGIN", "TXNLOCK", "TXNCOMMIT", "TXNRESOLVE", "TXNFORGET"];
+    assert_eq!(column(&transaction["entries"], "/name"), steps);
+    assert_eq!(column(&transaction["entries"], "/region"), ["1", "2", "1", "2", "1"]);
+    let families = ["metadata", "metadata", "slot_stats", "slot_stats"];
+    assert_eq!(column(&transaction["rows"], "/family"), families);
+    real.says("trace -w --flush RENAME a b", 0, "TXNCOMMIT decides");
+    real.says("trace -w LMOVE b a LEFT LEFT", 1, "runs as a transaction");
+    // Only its pattern leads to the other Region.
+    real.redis("RPUSH {a}ids b");
+    real.says("trace -w SORT {a}ids BY nosort GET * STORE {a}out", 0, "runs as a transaction");
+}
+
+#[test]
 fn a_followed_log_prints_each_entry_once() {
     let real = Real::alone(&[]);
     let mut follower = real

@@ -4,7 +4,7 @@ use neokv_encoding::explain::{self, Explained};
 use neokv_encoding::slot::hash_tag;
 use neokv_inspect::resp;
 
-use super::{Traced, Write};
+use super::{Place, Traced, Transaction, Write};
 use crate::command::changed_rows;
 use crate::command::region::peer_at;
 use crate::output::Answer;
@@ -25,6 +25,7 @@ impl Answer for Traced {
         };
         match (&self.write, self.region) {
             (Some(write), Some(region)) => write.page(region.0, page),
+            _ if let Some(transaction) = &self.transaction => transaction.page(page),
             _ if reply.is_error => part("3. No log entry was written", page),
             _ if self.is_write => {
                 part("3. This store has not applied a log entry for this command", page);
@@ -39,7 +40,9 @@ impl Answer for Traced {
                 page.text("The leader confirms that it is still the leader, then reads locally.");
             }
         }
-        let number = if self.write.is_some() { 6 } else { 4 };
+        let write = self.write.as_ref().map(|it| &it.places);
+        let places = write.or(self.transaction.as_ref().map(|it| &it.places));
+        let number = if places.is_some() { 6 } else { 4 };
         part(
             &format!(
                 "{number}. The client receives the reply after {}",
@@ -48,8 +51,8 @@ impl Answer for Traced {
             page,
         );
         page.hanging("  ", &reply.text);
-        if let Some(write) = self.write.as_ref().filter(|write| !write.places.is_empty()) {
-            write.later(page);
+        if let Some(places) = places.filter(|places| !places.is_empty()) {
+            later(places, page);
         }
     }
 
@@ -100,27 +103,42 @@ impl Write {
             ));
         }
     }
+}
 
-    fn later(&self, page: &mut Page) {
-        part("7. The rows are later written back to SST files", page);
-        let places = self.places.iter().map(|place| {
-            let now = if place.is_written_behind { "row cache → RocksDB" } else { "row cache" };
-            (
-                place.family,
-                place.file.as_ref().map_or_else(
-                    || format!("so far: {now}"),
-                    |file| format!("row cache → RocksDB → {file}"),
-                ),
-                "",
-            )
-        });
-        page.facts(&places.collect::<Vec<_>>());
-        if self.places.iter().all(|place| place.file.is_none()) {
-            page.dim(
-                "Until then, the Raft log keeps them durable. Use --flush to trace them into SST \
-                 files.",
-            );
+impl Transaction {
+    fn page(&self, page: &mut Page) {
+        part("3. The command needs several Regions, so it runs as a transaction", page);
+        page.text(&format!("Its ID is {}. The client gets its reply after TXNCOMMIT.", self.id));
+        part("4. Raft commits its steps in the logs of their Regions", page);
+        for it in &self.entries {
+            let place = format!("  Region {}, entry {}: ", it.region, it.index);
+            page.hanging(&place, &format!("{} {}", it.name, it.role().1));
         }
+        page.dim("only the Regions of the named keys that have a replica on this store are shown");
+        part("5. Applying the entries writes rows", page);
+        changed_rows::table(&self.rows, self.more, page);
+    }
+}
+
+fn later(places: &[Place], page: &mut Page) {
+    part("7. The rows are later written back to SST files", page);
+    let facts = places.iter().map(|place| {
+        let now = if place.is_written_behind { "row cache → RocksDB" } else { "row cache" };
+        (
+            place.family,
+            place.file.as_ref().map_or_else(
+                || format!("so far: {now}"),
+                |file| format!("row cache → RocksDB → {file}"),
+            ),
+            "",
+        )
+    });
+    page.facts(&facts.collect::<Vec<_>>());
+    if places.iter().all(|place| place.file.is_none()) {
+        page.dim(
+            "Until then, the Raft log keeps them durable. Use --flush to trace them into SST \
+                 files.",
+        );
     }
 }
 
