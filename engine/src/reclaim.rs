@@ -39,6 +39,9 @@ const PASSES_PER_ESTIMATE: u64 = 6;
 const DEAD_SHARE: f64 = 1.0 / 3.0;
 const DEAD_SHARE_WHILE_LOW: f64 = 1.0 / 32.0;
 
+/// The share of tombstones that does the same on a nearly full disk.
+const TOMBSTONE_SHARE_WHILE_LOW: f64 = 1.0 / 1000.0;
+
 /// What [`Engine::reclaim`] remembers from one pass to the next.
 #[derive(Debug, Default)]
 pub struct ReclaimState {
@@ -60,9 +63,16 @@ pub struct ReclaimState {
 struct FamilyState {
     /// RocksDB's number for the set of files in the previous pass.
     version: Option<u64>,
-    /// What the last compaction of all files has left, and must not cause another one: the error of
-    /// the estimated dead share, and the share of tombstones that did not fit.
-    error: f64,
+    /// What has caused a compaction that freed nothing. Only more than that causes another.
+    in_vain: Estimate,
+}
+
+/// What suggests that a family has dead rows, as shares of it.
+#[derive(Clone, Copy, Debug, Default)]
+struct Estimate {
+    /// By a sample of its rows.
+    dead: f64,
+    /// By its own tombstones, or those of whole keys. This shows what is too rare for the sample.
     tombstones: f64,
 }
 
@@ -131,17 +141,23 @@ impl Engine {
         state.owes_estimate = false;
         // `metadata` comes last, because its tombstones tell of the orphans in other families.
         for family in Family::DATA.into_iter().chain([Family::RaftLog]).rev() {
-            for (range, is_estimated) in self.ranges_to_compact(family, state, is_idle)? {
-                match self.compact_files(family, &range) {
+            let mut files = self.sst_files()?;
+            files.retain(|file| file.family == family);
+            let samples = files.iter().map(|it| self.sample(it)).collect::<Result<Vec<_>>>()?;
+            let ranges = dead_ranges(&samples);
+            let mut outcomes =
+                Vec::from_iter(ranges.iter().map(|it| self.compact_files(family, it)));
+            // The Raft log is only deleted in ranges.
+            if ranges.is_empty() && family != Family::RaftLog {
+                let found = self.estimate(family, &files, state, is_idle)?;
+                outcomes.extend(found.map(|it| self.compact_scattered(family, it, mark, state)));
+            }
+            for outcome in outcomes {
+                match outcome {
                     Ok(()) => compacted += 1,
-                    // Another range may fit, and make room for this one.
+                    // Another family may fit, and make room for this one.
                     Err(error @ EngineError::NoSpace { .. }) => failure = Some(error),
                     Err(error) => return Err(error),
-                }
-                if is_estimated && failure.is_none() {
-                    let own = state.families.get_mut(family);
-                    (own.error, own.tombstones) =
-                        (self.dead_share(family)?, self.tombstones(family));
                 }
             }
         }
@@ -166,48 +182,63 @@ impl Engine {
         Ok(is_due)
     }
 
-    /// The ranges of a family that are worth a compaction, and whether by its estimated dead share.
-    fn ranges_to_compact(
+    /// Estimates a family's dead rows if that is due, and returns them if they are worth a
+    /// compaction of all its files.
+    fn estimate(
         &self,
         family: Family,
+        files: &[SstFile],
         state: &mut ReclaimState,
         is_idle: bool,
-    ) -> Result<Vec<(KeyRange, bool)>> {
-        let mut files = self.sst_files()?;
-        files.retain(|file| file.family == family);
-        let samples = files.iter().map(|file| self.sample(file)).collect::<Result<Vec<_>>>()?;
-        let ranges = dead_ranges(&samples);
+    ) -> Result<Option<Estimate>> {
         let bytes: u64 = files.iter().map(|file| file.bytes).sum();
-        // The Raft log is only deleted in ranges.
-        if !ranges.is_empty() || family == Family::RaftLog || bytes < MIN_DEAD_BYTES {
-            return Ok(ranges.into_iter().map(|range| (range, false)).collect());
-        }
         let version = self.property(family, properties::CURRENT_SUPER_VERSION_NUMBER);
-        let own = state.families.get_mut(family);
+        let (own, is_low) = (state.families.get_mut(family), state.was_low);
         // While new files arrive, RocksDB's own compactions drop the dead rows.
         let is_at_rest = own.version.replace(version).is_none_or(|before| before == version);
         let is_turn = is_idle || state.passes.is_multiple_of(PASSES_PER_ESTIMATE);
         // RocksDB holds its mutex while it reads the properties of the files that are not open.
         let is_cheap = self.options().max_open_files.is_none_or(|max| files.len() < max as usize);
-        let dead_share = if state.was_low {
-            let estimate = self.dead_share(family)? - own.error;
-            let tombstones = self.tombstones(family);
-            own.tombstones = own.tombstones.min(tombstones);
-            if estimate >= DEAD_SHARE_WHILE_LOW { estimate } else { tombstones - own.tombstones }
-        } else if is_at_rest && is_turn && is_cheap {
-            Some(self.dead_share(family)? - own.error).filter(|it| *it >= DEAD_SHARE).unwrap_or(0.0)
-        } else {
-            state.owes_estimate |= is_cheap;
-            0.0
+        if bytes < MIN_DEAD_BYTES || !(is_cheap || is_low) {
+            return Ok(None);
+        }
+        let is_now = if is_low { is_cheap || is_turn } else { is_at_rest && is_turn };
+        if !is_now {
+            state.owes_estimate = true;
+            return Ok(None);
+        }
+        let mut found = Estimate { dead: self.dead_share(family)?, tombstones: 0.0 };
+        if is_low {
+            let of_keys = self.tombstone_share(Family::Metadata);
+            found.tombstones = self.tombstone_share(family).max(of_keys);
+        }
+        own.in_vain.dead = own.in_vain.dead.min(found.dead);
+        own.in_vain.tombstones = own.in_vain.tombstones.min(found.tombstones);
+        let is_worth_it = |share: f64, least: f64| {
+            share >= least && share * bytes as f64 >= MIN_DEAD_BYTES as f64
         };
-        let least = MIN_DEAD_BYTES.max(self.options().low_space_bytes / 64);
-        let is_worth_it = dead_share * bytes as f64 >= least as f64;
-        Ok(Vec::from_iter(is_worth_it.then(|| (KeyRange::all(), true))))
+        let least_dead = if is_low { DEAD_SHARE_WHILE_LOW } else { DEAD_SHARE };
+        let is_due = is_worth_it(found.dead - own.in_vain.dead, least_dead)
+            || is_worth_it(found.tombstones - own.in_vain.tombstones, TOMBSTONE_SHARE_WHILE_LOW);
+        Ok(is_due.then_some(found))
     }
 
-    /// The share of a family that its own tombstones, or those of whole keys, may have deleted.
-    fn tombstones(&self, family: Family) -> f64 {
-        self.tombstone_share(family).max(self.tombstone_share(Family::Metadata))
+    /// Compacts all files of a family, and notes an estimate that turns out wrong.
+    fn compact_scattered(
+        &self,
+        family: Family,
+        found: Estimate,
+        mark: u64,
+        state: &mut ReclaimState,
+    ) -> Result<()> {
+        let bytes = || self.property(family, properties::LIVE_SST_FILES_SIZE);
+        // An older reader keeps the rows that were deleted since it opened.
+        let (before, could_drop_all) = (bytes(), self.0.readers.left_before(mark));
+        self.compact_files(family, &KeyRange::all())?;
+        if could_drop_all && before.saturating_sub(bytes()) < MIN_DEAD_BYTES / 2 {
+            state.families.get_mut(family).in_vain = found;
+        }
+        Ok(())
     }
 
     fn sample<'f>(&self, file: &'f SstFile) -> Result<Sample<'f>> {

@@ -1,6 +1,7 @@
 //! A disk that is really full.
 
 use std::path::Path;
+use std::time::Duration;
 
 use neokv_encoding::family::Family;
 use neokv_engine::{Action, Durability, Engine, EngineError, Health, KeyRange, Options};
@@ -98,4 +99,26 @@ fn a_compaction_that_finds_no_room_fails_alone_and_works_later() {
     std::fs::remove_file(&filler).unwrap();
     engine.compact(Family::Metadata, &KeyRange::all()).unwrap();
     check(&engine, 700);
+}
+
+#[test]
+fn compactions_go_on_after_the_disk_was_full_for_a_moment() {
+    let test = "full_disk::compactions_go_on_after_the_disk_was_full_for_a_moment";
+    let Some(disk) = small_disk(test, 96) else { return };
+    let engine = Engine::open(&disk.join("store"), &options()).unwrap();
+    let add_file = || {
+        (0..10).for_each(|n| write(&engine, n).unwrap());
+        engine.flush().unwrap();
+    };
+    add_file();
+    // Long enough for the engine to hold compactions back, which RocksDB then fails to save.
+    let _full = std::fs::write(disk.join("filler"), vec![0; 96 << 20]);
+    std::thread::sleep(Duration::from_secs(1));
+    std::fs::remove_file(disk.join("filler")).unwrap();
+    (0..40).for_each(|_| add_file());
+    let is_compacted = (0..600).any(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        engine.family_stats(Family::Metadata).level0_files < 16
+    });
+    assert!(is_compacted);
 }

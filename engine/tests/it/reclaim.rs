@@ -84,6 +84,24 @@ fn large_rows_that_were_deleted_among_small_ones_are_reclaimed() {
 }
 
 #[test]
+fn scattered_rows_that_a_snapshot_has_kept_are_reclaimed_when_it_ends() {
+    let dir = tempfile::tempdir().unwrap();
+    let engine = open(dir.path());
+    load_mixed(&engine);
+    let (snapshot, state) = (FrozenEngine::new(&engine), &mut ReclaimState::default());
+    let mut batch = engine.log_batch();
+    (25..100_000).step_by(50).for_each(|row| batch.delete(Family::Metadata, key(row)));
+    engine.write_log(batch, Durability::Buffered).unwrap();
+    assert_eq!([(); 3].map(|()| engine.reclaim(state).unwrap()), [1, 0, 0]);
+    drop(snapshot);
+    for _ in 0..3 {
+        engine.reclaim(state).unwrap();
+    }
+    let left: u64 = engine.sst_files().unwrap().iter().map(|file| file.bytes).sum();
+    assert!(left < 2_000_000, "{left}");
+}
+
+#[test]
 fn live_rows_that_are_larger_than_a_window_are_not_rewritten() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());

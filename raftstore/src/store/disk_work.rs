@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(3);
 /// How often deleted data is looked for while writes are refused for lack of space.
 const LOW_SPACE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The pause after a reclaim pass is at least this many times the pass.
+/// The pause after a reclaim pass is at least this many times the pass, while writes are served.
 const PAUSE_PER_WORK: u32 = 4;
 
 /// Saves marks and measures the disk until the store ends.
@@ -54,9 +54,10 @@ pub(crate) async fn reclaim<M: StateMachine>(store: Weak<Inner<M>>, interval: Du
     let state = Arc::new(parking_lot::Mutex::new(ReclaimState::default()));
     let (mut pause, mut ended) = (Duration::ZERO, tokio::time::Instant::now());
     loop {
-        tokio::time::sleep(std::mem::take(&mut pause).max(interval.min(LOW_SPACE_INTERVAL))).await;
+        tokio::time::sleep(interval.min(LOW_SPACE_INTERVAL)).await;
         let Some(engine) = store.upgrade().map(|inner| inner.engine.clone()) else { return };
-        if ended.elapsed() < interval && engine.shortage() == Shortage::None {
+        let is_low = engine.shortage() > Shortage::None;
+        if ended.elapsed() < if is_low { pause.min(interval) } else { pause.max(interval) } {
             continue;
         }
         let (state, began) = (Arc::clone(&state), Instant::now());

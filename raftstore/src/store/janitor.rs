@@ -133,7 +133,7 @@ impl<M: StateMachine> Inner<M> {
         let total: u64 = sizes.iter().map(|(bytes, _)| bytes).sum();
         metrics::log_bytes(total);
         let are_replicated = regions.iter().any(|region| region.descriptor().peers.len() > 1);
-        let limits = LogLimits::new(&self.config, &self.engine, are_replicated);
+        let limits = LogLimits::new(&self.config, self.engine.max_file_bytes(), are_replicated);
         if dirty == DirtyRows::Drain && waits_for_write_behind(&sizes, &limits, self.engine.debt())
         {
             return;
@@ -211,8 +211,8 @@ struct LogLimits {
 
 impl LogLimits {
     /// The limits of a store whose Regions have replicas elsewhere, or have not.
-    fn new(config: &Config, engine: &Engine, are_replicated: bool) -> LogLimits {
-        let (bytes, entries) = (config.log_bytes.min(engine.max_file_bytes()), config.log_entries);
+    fn new(config: &Config, max_bytes: u64, are_replicated: bool) -> LogLimits {
+        let (bytes, entries) = (config.log_bytes.min(max_bytes), config.log_entries);
         // Nobody but another replica reads entries again that are in RocksDB.
         let keep = if are_replicated { bytes / 2 } else { bytes / 16 };
         LogLimits { bytes, keep, entries }
@@ -296,7 +296,7 @@ mod tests {
     #[test]
     fn more_is_kept_for_replicas_elsewhere() {
         let config = Config { log_bytes: 1600, ..Config::new(1, "unused") };
-        let kept = |are_replicated| LogLimits::new(&config, are_replicated).keep;
+        let kept = |are_replicated| LogLimits::new(&config, u64::MAX, are_replicated).keep;
         assert_eq!((kept(true), kept(false)), (800, 100));
     }
 

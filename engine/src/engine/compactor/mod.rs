@@ -47,6 +47,8 @@ pub(crate) struct Compactions {
 struct FamilyState {
     /// Whether RocksDB's option differs from what it was when the store opened.
     is_switched: bool,
+    /// Whether the last change of that option has failed. It may have taken effect all the same.
+    is_unsure: bool,
     /// RocksDB's number for a set of files, and the bytes of its largest compaction.
     measured: Option<(u64, u64)>,
     /// See [`Limits::indivisible`].
@@ -119,9 +121,11 @@ impl Engine {
         let mut state = compactions.families.get(family).lock();
         let budget = self.compaction_budget()?;
         let must_hold = self.largest_compaction(family, &mut state, budget)? > budget;
-        if must_hold != (self.0.shared.starts_held_back ^ state.is_switched) {
-            self.hold_back(family, must_hold)?;
-            state.is_switched ^= true;
+        let must_switch = must_hold != self.0.shared.starts_held_back;
+        if must_switch != state.is_switched || state.is_unsure {
+            // RocksDB sets the option, and then fails to save it on a full disk.
+            state.is_unsure = self.hold_back(family, must_hold).is_err();
+            state.is_switched = must_switch;
         }
         let mut step = None;
         if must_hold && !self.0.health.has_failed() {
