@@ -11,9 +11,12 @@ use super::{Args, Command, CommandResult, CommandSpec, Handler, args, pubsub};
 use crate::acl::Visibility;
 use crate::admin::CommandLog;
 use crate::command::table::Declared;
+use crate::config::Program;
 use crate::error::CommandError;
+use crate::facts::DiskFacts;
 use crate::host::Host;
 use crate::namespace::parse_database;
+use crate::schema::OPEN_NAMESPACE;
 use crate::session::ReplyMode;
 
 neokv_commands::released_table!();
@@ -132,6 +135,14 @@ fn shutdown(cx: &mut SessionCx<'_>, args: &Args) -> CommandResult {
     }
     if abort {
         return Err(CommandError::custom("ERR No shutdown in progress."));
+    }
+    if save && !force && cx.host.settings().program == Program::Neokv {
+        // A script would take the previous file for the new one.
+        let DiskFacts { free, used, reserve, .. } = cx.host.facts(OPEN_NAMESPACE).disk;
+        if free < reserve.saturating_add(used) {
+            let text = "ERR not enough disk space to save; free some, or use SHUTDOWN NOSAVE";
+            return Err(CommandError::custom(text));
+        }
     }
     tracing::info!(peer = %cx.session.client.peer, "received SHUTDOWN");
     cx.host.services().admin.saves.is_due_at_stop.fetch_or(save, Ordering::Relaxed);

@@ -220,6 +220,9 @@ fn a_save_that_does_not_fit_leaves_the_reserve_and_the_old_file() {
     assert_eq!(fs::read(saved(&server)).unwrap(), old);
     assert_eq!(rdb_files(&server), ["dump.rdb"]);
     assert!(!server.log().contains("rejecting writes"), "{}", server.log());
+    fs::write(disk.join("more"), vec![1; 10 << 20]).unwrap();
+    until("a measurement", || info(client, "everything", "disk_free") < 51 << 20);
+    assert!(ask(client, "SHUTDOWN SAVE").contains("not enough disk space"));
 
     fs::remove_file(disk.join("filler")).unwrap();
     assert_eq!(loaded(&bgsave(client, &[]), "DBSIZE"), "2");
