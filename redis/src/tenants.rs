@@ -51,6 +51,7 @@ pub(crate) struct Tenants {
 struct Private {
     reads: Arc<Semaphore>,
     spanning_reads: Arc<Semaphore>,
+    spanning_sorts: Arc<Semaphore>,
     scripts: Arc<Semaphore>,
     cursors: Arc<CursorTable>,
 }
@@ -141,6 +142,15 @@ impl Tenants {
         self.turn(stored, self.private(stored).map(|own| own.spanning_reads), places).await
     }
 
+    /// Like [`Tenants::read_turn`], for the `places` of spanning SORT calls with patterns.
+    pub(crate) async fn sort_turn<'p>(
+        &self,
+        stored: u32,
+        places: &'p Semaphore,
+    ) -> Result<ReadTurn<'p>, CommandError> {
+        self.turn(stored, self.private(stored).map(|own| own.spanning_sorts), places).await
+    }
+
     async fn turn<'p>(
         &self,
         stored: u32,
@@ -188,6 +198,7 @@ impl Tenants {
         let new = || Private {
             reads: Arc::new(Semaphore::new(self.read_share)),
             spanning_reads: Arc::new(Semaphore::new(self.read_share)),
+            spanning_sorts: Arc::new(Semaphore::new(self.read_share)),
             scripts: Arc::new(Semaphore::new(self.script_share)),
             cursors: Arc::new(CursorTable::divided_by(CURSOR_DIVISOR)),
         };

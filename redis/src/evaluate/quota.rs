@@ -27,17 +27,18 @@ pub(super) fn needs_meter(tenants: &Tenants, request: &LogCommand) -> bool {
 }
 
 /// Starts the meter for a request. The error refuses it: the requests before it have used up its
-/// namespace's run time.
+/// namespace's run time. A rerun is charged but not refused: its first run may have done that.
 #[inline]
 pub(super) fn begin(
     tenants: &Tenants,
     request: &LogCommand,
+    is_rerun: bool,
 ) -> Result<Option<Meter>, CommandError> {
     let Some(namespace) = namespace(request).filter(|_| tenants.has_quotas()) else {
         return Ok(None);
     };
     // A waiter is submitted again after a failover, and was admitted long ago.
-    if may_take_long(request) && !matches!(request, LogCommand::Blocking { .. }) {
+    if may_take_long(request) && !is_rerun && !matches!(request, LogCommand::Blocking { .. }) {
         tenants.check_time(namespace)?;
     }
     if let Some(quota) = tenants.quota(namespace).filter(|_| super::has_script(request)) {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -157,7 +158,9 @@ impl<'e> Run<'e> {
                 outcomes.push(Outcome::Misrouted);
                 continue;
             }
-            let mut meter = match super::quota::begin(self.evaluator.services.tenants(), command) {
+            let is_rerun = self.spanning.is_some_and(|it| it.has_run.swap(true, Ordering::Relaxed));
+            let tenants = self.evaluator.services.tenants();
+            let mut meter = match super::quota::begin(tenants, command, is_rerun) {
                 Ok(meter) => meter,
                 Err(refusal) => {
                     outcomes.push(Outcome::Reply(refusal.reply()));
@@ -368,7 +371,9 @@ impl<'e> Run<'e> {
         let waited = self.waited();
         self.stopped = None;
         for statement in statements {
-            if began.elapsed() >= limit + self.waited().saturating_sub(waited) {
+            // A Region's writes wait for the whole transaction, whatever that waits for.
+            let exempt = self.waited().saturating_sub(waited).min(TIME_LIMIT);
+            if began.elapsed() >= if self.holds_writes { limit } else { limit + exempt } {
                 let text = format!(
                     "EXECABORT Transaction discarded because it exceeded the time limit of \
                      {limit:?}; split it into smaller transactions"

@@ -2,6 +2,7 @@
 //! requests that it holds up.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -53,6 +54,8 @@ pub(crate) struct RunNotes {
     /// The sorted sets that need a rank index. A build before the request's end would wait for
     /// its locks, or break its watches.
     pub(crate) unindexed: IndexQueue,
+    /// Whether one of them has begun.
+    pub(crate) has_run: AtomicBool,
 }
 
 impl RedisEvaluator {

@@ -80,7 +80,9 @@ impl Logs {
             let Some(id) = self.own_id(&steps) else { return Ok(None) };
             steps.retain(|it| it.id == id);
             // The last steps follow the reply. Forget is missing if another store has the home.
-            if steps.iter().any(|it| it.step == Step::Forget) || began.elapsed() > LAST_ANSWER {
+            let has_home = steps.iter().any(|it| matches!(it.step, Step::Commit(..)));
+            let patience = if has_home { 10 * LAST_ANSWER } else { LAST_ANSWER };
+            if steps.iter().any(|it| it.step == Step::Forget) || began.elapsed() > patience {
                 steps.sort_by_key(|it| it.role().0);
                 return Ok(Some((id, steps)));
             }

@@ -121,17 +121,26 @@ impl Request {
 
     /// Waits for this store's earlier transactions on these keys. Here that costs no log entry, and
     /// aborts nobody.
-    pub(super) async fn queue(
+    pub(super) async fn latch(
         &self,
         keys: &BTreeSet<Bytes>,
         all: &Participants,
-    ) -> Outcome<(Latches<'_>, Option<ReadTurn<'_>>)> {
+    ) -> Outcome<Latches<'_>> {
         let (contention, began) = (&self.context.evaluator.contention, Instant::now());
         let latched = timeout_at(all.deadline, contention.latch(keys)).await;
         if began.elapsed() >= LOCK_WAIT {
             all.note_wait();
         }
-        let latches = latched.map_err(|_| not_yet(Reply::error(CONTENDED)))?;
+        latched.map_err(|_| not_yet(Reply::error(CONTENDED)))
+    }
+
+    /// Waits for all that it needs before its first lock.
+    pub(super) async fn queue(
+        &self,
+        keys: &BTreeSet<Bytes>,
+        all: &Participants,
+    ) -> Outcome<(Latches<'_>, Option<ReadTurn<'_>>)> {
+        let latches = self.latch(keys, all).await?;
         // A script must not hold locks while it waits for one that needs them.
         let turn = if self.finds_keys() { Some(self.turn().await?) } else { None };
         if has_script(&self.command) && !self.context.services.scripts.has_room() {
@@ -163,7 +172,7 @@ impl Request {
             if has_script(&self.command) {
                 tenants.script_turn(namespace, &evaluator.read_only_scripts).await
             } else if self.finds_keys() {
-                tenants.spanning_turn(namespace, &evaluator.spanning_sorts).await
+                tenants.sort_turn(namespace, &evaluator.spanning_sorts).await
             } else {
                 tenants.spanning_turn(namespace, &evaluator.spanning_reads).await
             }

@@ -80,7 +80,7 @@ pub(super) async fn run(
     let mut keys = BTreeSet::from_iter(declared_keys(&request.command));
     keys.extend(request.watches.iter().flat_map(|(_, keys)| keys).cloned());
     check_keys(keys.len(), keys.iter().map(Bytes::len).sum())?;
-    let (_latches, mut turn) = tokio::select! {
+    let (mut latches, mut turn) = tokio::select! {
         biased;
         turn = request.queue(&keys, &participants) => turn?,
         // Its arguments no longer count against any budget.
@@ -98,8 +98,12 @@ pub(super) async fn run(
             Err(Failure::Conflict) if participants.is_late() => {
                 return Err(not_yet(Reply::error(CONTENDED)));
             }
-            // Its locks are being released. The next attempt starts with its thread.
-            Err(Failure::NoThread) => turn = Some(request.turn().await?),
+            // Its locks are being released. Others pass it until it has a thread.
+            Err(Failure::NoThread) => {
+                drop(latches);
+                turn = Some(request.turn().await?);
+                latches = request.latch(&keys, &participants).await?;
+            }
             // The older transaction that has aborted it needs time to take the locks. Otherwise
             // this one would take them again, and neither would ever commit.
             Err(Failure::Conflict) => sleep((began.elapsed() / 2).min(MAX_BACKOFF)).await,

@@ -159,7 +159,9 @@ async fn a_request_that_waits_for_a_thread_holds_up_nobody() {
 
     client.send("LMOVE key:0 key:1 LEFT LEFT").await;
     once(|| evaluator.contention.aborted.load(Ordering::Relaxed) > 0).await;
-    other.check(&[("RPUSH key:1 y", "1")]).await;
+    other
+        .check(&[("RPUSH key:1 y", "1"), ("EXISTS key:0 a", "1"), ("MSETNX key:0 1 a 1", "0")])
+        .await;
     drop(threads);
     assert_eq!(client.receive().await, "x");
     other.check(&[("LRANGE key:1 0 -1", "[x y]")]).await;
@@ -227,6 +229,19 @@ async fn a_wait_for_a_lock_uses_neither_quota_nor_time_limit() {
         assert_eq!(replies, [reply, "0"], "{last}");
     }
     stop(cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_script_that_overdraws_its_quota_still_gets_its_rerun() {
+    let (node, port, _dir) = standalone(3, &[]).await;
+    node.context().schema.learn([limited(1000, 0)]);
+    let mut client = Client::connect(port).await;
+    // The bytes count as 130 ms of its 100, without taking that long.
+    let script = "redis.call('set', 'key:3', string.rep('x', 1e6)) for i = 1, 3 do \
+        redis.call('set', 'key:3', redis.call('get', 'key:3'), 'ex', 100) end";
+    let line = format!("EVAL \"{script}\" 2 key:0 key:1");
+    client.check(&[("AUTH blue", "OK"), (&line, "nil")]).await;
+    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
