@@ -1,8 +1,9 @@
 //! Space on the disk: how much is left, who may use it, and what happens when it runs out.
 //!
 //! Freeing space takes space: a delete needs its log entry, and a compaction its outputs. The
-//! **reserve** ([`crate::Options::low_space_bytes`]) is kept for those. Callers ask [`Engine::space`] now
-//! and then, and refuse new work while [`Space::low`] holds. The engine does its part:
+//! **reserve** ([`crate::Options::low_space_bytes`]) is kept for those. Callers ask
+//! [`Engine::space`] now and then, and refuse new work while [`Space::low`] holds. The engine does
+//! its part:
 //!
 //! * Dirty rows count as used space.
 //! * Write-behind writes no file that does not fit. The rows stay in memory, and the log goes on.
@@ -36,8 +37,8 @@ pub struct Space {
     pub free: u64,
     /// Size of the file system.
     pub total: u64,
-    /// Less than [`crate::Options::low_space_bytes`] is free once the dirty rows are written: stop taking
-    /// new work.
+    /// Less than [`crate::Options::low_space_bytes`] is free once the dirty rows are written: stop
+    /// taking new work.
     pub low: bool,
     /// A write found no space, and the store has not resumed since.
     pub full: bool,

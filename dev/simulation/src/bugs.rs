@@ -405,7 +405,7 @@ pub const BUGS: &[Bug] = &[
         name: "write-behind is not finished after a crash",
         seeds: (100, "between the files"),
         edits: &[[
-            "engine/src/engine.rs",
+            "engine/src/engine/open.rs",
             "files::finish(&engine)?",
             "drop(std::fs::remove_dir_all(dir.join(\"behind\")))",
         ]],

@@ -122,3 +122,30 @@ fn compactions_go_on_after_the_disk_was_full_for_a_moment() {
     });
     assert!(is_compacted);
 }
+
+#[test]
+fn a_range_delete_takes_along_the_dirty_rows_that_it_leaves() {
+    let test = "full_disk::a_range_delete_takes_along_the_dirty_rows_that_it_leaves";
+    let Some(disk) = small_disk(test, 96) else { return };
+    let engine = Engine::open(&disk.join("store"), &options()).unwrap();
+    let length = usize::try_from(engine.free_space().unwrap() - (4 << 20)).unwrap();
+    std::fs::write(disk.join("filler"), vec![0; length]).unwrap();
+    let mut batch = engine.batch();
+    (0..1000_u32).for_each(|n| batch.put(Family::Metadata, n.to_be_bytes(), value(n)));
+    batch.put(Family::Region, b"applied", b"old");
+    engine.write_behind(vec![batch]).unwrap();
+    assert!(matches!(engine.drain(), Err(EngineError::NoSpace { .. })));
+
+    let mut batch = engine.batch();
+    batch.delete_range(Family::Metadata, 10_u32.to_be_bytes(), 1000_u32.to_be_bytes());
+    batch.put(Family::Region, b"applied", b"new");
+    engine.write_behind(vec![batch]).unwrap();
+    // The row cache and RocksDB agree, so a crash would change nothing.
+    for get in [Engine::get, Engine::get_behind] {
+        for n in 0..1000_u32 {
+            let found = get(&engine, Family::Metadata, &n.to_be_bytes()).unwrap();
+            assert_eq!(found.as_deref(), (n < 10).then_some(&value(n)[..]), "{n}");
+        }
+        assert_eq!(get(&engine, Family::Region, b"applied").unwrap().as_deref(), Some(&b"new"[..]));
+    }
+}

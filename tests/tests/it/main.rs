@@ -46,6 +46,7 @@ mod feed_replay;
 mod first_build;
 #[cfg(test)]
 mod full_disks;
+#[cfg(test)]
 mod functions;
 #[cfg(test)]
 mod health;

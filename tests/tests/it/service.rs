@@ -457,7 +457,7 @@ fn config_set_refuses_what_would_be_a_promise() {
         ("CONFIG SET maxmemory 100mb", "--block-cache"),
         ("CONFIG SET maxmemory-policy allkeys-lru", "keys are never evicted"),
         ("CONFIG SET appendonly no", "every write is logged"),
-        ("CONFIG SET save \"60 1\"", "snapshots"),
+        ("CONFIG SET save \"60 1\"", "only SAVE and BGSAVE"),
         ("CONFIG SET appendfsync always", "--sync"),
         ("CONFIG SET maxclients 5", "--maxclients"),
         ("CONFIG SET hz 77 maxclients 5", "--maxclients"),

@@ -88,11 +88,11 @@ impl Engine {
             self.check_space_for(rows.bytes())?;
             // Files that will never be ingested must not keep the disk full.
             files::write(self, rows).inspect_err(|_| _ = files::finish(self))?;
-        } else {
-            let mut batch = self.log_batch();
-            self.add_rows(&mut batch.raw, rows, &FamilyRanges::new(&[]))?;
-            self.write_log(batch, Durability::Buffered)?;
+            return self.delete_discarded(rows.at);
         }
+        let mut batch = self.log_batch();
+        self.add_rows(&mut batch.raw, rows, &FamilyRanges::new(&[]))?;
+        self.write_log(batch, Durability::Buffered)?;
         self.delete_discarded(rows.at)
     }
 

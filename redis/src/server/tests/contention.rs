@@ -159,9 +159,7 @@ async fn a_request_that_waits_for_a_thread_holds_up_nobody() {
 
     client.send("LMOVE key:0 key:1 LEFT LEFT").await;
     once(|| evaluator.contention.aborted.load(Ordering::Relaxed) > 0).await;
-    other
-        .check(&[("RPUSH key:1 y", "1"), ("EXISTS key:0 a", "1"), ("MSETNX key:0 1 a 1", "0")])
-        .await;
+    other.check(&[("DEL key:1 a", "0"), ("RPUSH key:1 y", "1")]).await;
     drop(threads);
     assert_eq!(client.receive().await, "x");
     other.check(&[("LRANGE key:1 0 -1", "[x y]")]).await;

@@ -9,6 +9,7 @@ use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::slot_of;
 use neokv_encoding::spanning::{Change, TransactionId, Writes};
 use neokv_encoding::{hlc, level};
+use neokv_engine::reserve::Shortage;
 
 use super::setups::{DEADLINE, divided, standalone, until};
 use crate::rpc::{Body, Kind, Response, TakeStep, Target};
@@ -332,19 +333,27 @@ async fn a_waiter_that_is_refused_gets_the_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_refuses_the_same_scripts_as_in_one_region() {
-    let (node, port, _dir) = standalone(3, &["--disk-reserve=1024gb"]).await;
-    let (mut client, set) = (Client::connect(port).await, "redis.call('set', KEYS[2], 1)");
-    for (start, is_allowed) in [
-        ("", !node.context().disk.refusing()),
-        ("#!lua flags=allow-oom\\n", true),
-        ("redis.call('del', KEYS[1]) ", true),
-    ] {
-        for keys in ["key:0 {key:0}n", "key:0 key:1"] {
-            let reply = client.ask(&format!("EVAL \"{start}{set}\" 2 {keys}")).await;
-            assert_eq!(reply == "nil", is_allowed, "{start}{keys}: {reply}");
+    let disk = rustix::fs::statvfs(std::env::temp_dir()).unwrap();
+    let free = disk.f_bavail * disk.f_frsize;
+    // More than half of the first reserve is free, and less of the second.
+    for reserve in [free / 2 * 3, free * 4] {
+        let option = format!("--disk-reserve={}", reserve.min(1 << 40));
+        let (node, port, _dir) = standalone(3, &[&option]).await;
+        let (mut client, set) = (Client::connect(port).await, "redis.call('set', KEYS[2], 1)");
+        let shortage = node.context().disk.shortage();
+        for (script, refused_from) in [
+            (set.to_owned(), Shortage::Low),
+            (format!("#!lua flags=allow-oom\\n{set}"), Shortage::Critical),
+            (format!("redis.call('del', KEYS[1]) {set}"), Shortage::Critical),
+            ("redis.call('expire', KEYS[2], 100)".to_owned(), Shortage::Critical),
+        ] {
+            for keys in ["key:0 {key:0}n", "key:0 key:1"] {
+                let reply = client.ask(&format!("EVAL \"{script}\" 2 {keys}")).await;
+                assert_eq!(reply == "nil", shortage < refused_from, "{script} {keys}: {reply}");
+            }
         }
+        node.stop().await;
     }
-    node.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
