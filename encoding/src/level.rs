@@ -18,7 +18,7 @@
 //! | | JSON documents, the change journal, and calls between stores in protobuf |
 //! | 7 | commands of Redis 8, random counters in the journal, and stopping a namespace's writes |
 //! | | the backlog of followers, partitioned files of write-behind, and commands across Regions |
-//! | 8 | packed collections |
+//! | 8 | packed collections, and Region locks |
 
 /// The level of a new directory, and of every message that names none.
 pub const BASE: u32 = 2;
@@ -124,6 +124,19 @@ pub const SPANNING: u32 = 7;
 /// From this level on, small collections are packed into their records.
 #[doc(hidden)]
 pub const PACKED: u32 = 8;
+
+/// From this level on, the default split size follows the data per store. A meta server of an
+/// earlier release would cut the large Regions up again whenever it leads.
+#[doc(hidden)]
+pub const AUTOMATIC_SPLIT_SIZE: u32 = 8;
+
+/// From this level on, a follower counts an append as a heartbeat, so busy Regions send none.
+#[doc(hidden)]
+pub const APPEND_AS_HEARTBEAT: u32 = 8;
+
+/// From this level on, a transaction may lock all keys of a namespace in a Region.
+#[doc(hidden)]
+pub const REGION_LOCKS: u32 = 8;
 
 /// What `--version` prints after a program's name.
 #[doc(hidden)]

@@ -131,8 +131,8 @@ impl Form {
             PACKED => Packed::holds(kind),
             _ => false,
         };
-        let [chunked, has_side_rows, is_packed] =
-            [CHUNKED, SIDE_ROWS, PACKED].map(|flag| flags & flag != 0);
+        let has = |flag: u8| flags & flag != 0;
+        let (chunked, has_side_rows, is_packed) = (has(CHUNKED), has(SIDE_ROWS), has(PACKED));
         is_valid.then_some(Form { kind, chunked, has_side_rows, is_packed })
     }
 }
@@ -325,7 +325,7 @@ pub fn decode_deadlines(bytes: &[u8]) -> std::result::Result<(KeyType, Deadlines
     Ok((form.kind, Deadlines::of_key(expire_ms)))
 }
 
-#[inline]
+#[inline(always)]
 pub(crate) fn read_header<T: Trace>(r: &mut Reader<'_, T>) -> Result<(Form, u64)> {
     Ok((r.tag(FLAGS, Form::from_flags)?, r.u64(EXPIRE_MS)?))
 }

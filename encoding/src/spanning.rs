@@ -12,6 +12,14 @@
 //! change        length 4 · key of `metadata` · breaks watches 1 · rows 4 · row …
 //! row           family 1 · length 4 · key · has value 1 [· length 4 · value]
 //! ```
+//!
+//! From level 8 on, a **Region lock** covers all databases of a namespace in one Region, also the
+//! keys that do not exist. It is the lock of a key that no client can name, in the Region's first
+//! slot. A split copies it and a merge moves it, so a Region may have several.
+//!
+//! ```text
+//! its key       slot 2 · ff ff ff ff · namespace 4 · transaction
+//! ```
 
 use std::fmt;
 
@@ -76,6 +84,18 @@ impl TransactionId {
         layout::decode(bytes, "lock", read_lock)
     }
 
+    /// Whether it only holds Region locks for a flush. Those have age 0.
+    #[doc(hidden)]
+    pub fn is_flush(self) -> bool {
+        self.age_us == 0
+    }
+
+    /// Whether it aborts a holder that is in its way. A flush is spared, as it may be half done.
+    #[doc(hidden)]
+    pub fn wounds(self, holder: TransactionId) -> bool {
+        self < holder && !holder.is_flush()
+    }
+
     /// The key of its record.
     pub fn record_key(self) -> Vec<u8> {
         self.appended_to(vec![RECORDS])
@@ -102,6 +122,31 @@ pub fn lock_key(key: &[u8]) -> Vec<u8> {
 /// The reverse of [`lock_key`]; `None` for any other row of family `expire`.
 pub fn locked_key(row: &[u8]) -> Option<&[u8]> {
     row.strip_prefix(&[LOCKS])
+}
+
+/// Stands for the namespace in the key of a Region lock.
+#[doc(hidden)]
+pub const REGION_LOCK: u32 = u32::MAX;
+
+/// What the keys of a namespace's Region locks begin with, given any of its stored namespaces.
+#[doc(hidden)]
+pub fn region_lock_prefix(first_slot: u16, namespace: u32) -> Vec<u8> {
+    let [_database, owner @ ..] = namespace.to_be_bytes();
+    [&key::metadata_slot_prefix(first_slot, REGION_LOCK)[..], &[0], &owner].concat()
+}
+
+/// The key of a transaction's Region lock, in the form of a row in `metadata`.
+#[doc(hidden)]
+pub fn region_lock(first_slot: u16, namespace: u32, id: TransactionId) -> Vec<u8> {
+    id.appended_to(region_lock_prefix(first_slot, namespace))
+}
+
+/// The namespace that a Region lock covers; `None` for any other key.
+#[doc(hidden)]
+pub fn region_lock_namespace(key: &[u8]) -> Option<u32> {
+    let [_, _, 0xff, 0xff, 0xff, 0xff, name @ ..] = key else { return None };
+    let (namespace, id) = name.split_first_chunk()?;
+    (id.len() == 26).then(|| u32::from_be_bytes(*namespace))
 }
 
 /// The first key of the locks of these slots, and the end of their range.
@@ -295,6 +340,11 @@ mod tests {
     fn a_lock_has_these_bytes() {
         let key = UserKey::new(1, "a".into());
         assert_eq!(lock_key(&key.metadata()), b"\xc0\x3c\x87\0\0\0\x01a");
+        let id = TransactionId { age_us: 1, coordinator: 2, number: 3, home: 4 };
+        let whole = region_lock(0x1000, 0x0300_0007, id);
+        assert_eq!(whole, [&b"\x10\0\xff\xff\xff\xff\0\0\0\x07"[..], &id.encode()[1..]].concat());
+        let namespaces = [&whole, &key.metadata()].map(|it| region_lock_namespace(it));
+        assert_eq!(namespaces, [Some(7), None]);
         assert_eq!(RowKey::decode(&lock_key(&key.metadata())), Ok(RowKey::Lock(key)));
         assert_eq!(ID.encode(), [b"\x01", ID_BYTES].concat());
         assert_eq!(TransactionId::decode(&ID.encode()), Ok(ID));

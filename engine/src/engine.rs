@@ -37,6 +37,7 @@ use neokv_encoding::family::Family;
 use parking_lot::Mutex;
 use rocksdb::{DB, ReadOptions, WriteBatch, WriteOptions};
 
+use crate::ballast::Ballast;
 use crate::batch::{Batch, LockWrites, LogBatch};
 use crate::budget::ReadBudget;
 use crate::budgeted_read::BudgetedRead;
@@ -129,6 +130,7 @@ pub(crate) struct Inner {
     pub(crate) health: Arc<HealthState>,
     pub(crate) compactions: Compactions,
     pub(crate) small_disk: Option<SmallDisk>,
+    pub(crate) ballast: Ballast,
     pub(crate) shared: Shared,
     /// Kept for the statistics object inside.
     pub(crate) rocksdb_options: rocksdb::Options,

@@ -36,7 +36,7 @@
 //! | --- | --- |
 //! | `error`, `options`, `range`, `per_family` | what every other module speaks of |
 //! | `simulation` | what a simulation controls |
-//! | `reserve`, `steps` | how the free space is shared out, and compactions that fit it |
+//! | `reserve`, `ballast`, `steps` | how the free space is shared out, and compactions that fit it |
 //! | [`histogram`] | latency distributions |
 //! | `level0`, [`families`], `db` | RocksDB, opened and tuned |
 //! | `permissions` | who may read a store's files |
@@ -84,6 +84,7 @@
 //! filter orphans: versions and Region clocks. It has two threads of its own. One brings rows into
 //! RocksDB, and the other compacts while space is short. RocksDB's do the other background work.
 
+mod ballast;
 mod batch;
 mod budget;
 mod budgeted_read;
@@ -184,6 +185,8 @@ pub use orphans::{OrphanGuard, OrphanStats};
 pub use overlay::Unapplied;
 pub use overlay::{Overlay, Savepoint};
 pub use range::{Direction, KeyRange};
+#[doc(hidden)]
+pub use read::region_locks;
 pub use read::{Read, Slice};
 #[doc(hidden)]
 pub use row_writes::RowWrites;

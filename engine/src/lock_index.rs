@@ -9,8 +9,11 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::task::{Poll, Waker};
 
 use neokv_encoding::slot::SLOTS;
-use neokv_encoding::spanning::locked_key;
+use neokv_encoding::spanning::{locked_key, region_lock_namespace};
 use parking_lot::Mutex;
+
+/// In place of a slot, asks whether the store may have a Region lock. Any slot may be locked then.
+pub const ANY_REGION: u16 = SLOTS;
 
 /// Stands for the number of a write, in a read that sees the newest state.
 pub(crate) const NEWEST: u64 = u64::MAX - 1;
@@ -34,7 +37,7 @@ struct Entry {
 
 impl Default for LockIndex {
     fn default() -> LockIndex {
-        let unlocked_since = (0..SLOTS).map(|_| AtomicU64::new(0)).collect();
+        let unlocked_since = (0..=ANY_REGION).map(|_| AtomicU64::new(0)).collect();
         LockIndex { rows: Mutex::default(), len: AtomicUsize::new(0), unlocked_since }
     }
 }
@@ -55,13 +58,16 @@ impl LockIndex {
     /// Whether a slot may have a lock now.
     #[inline]
     pub fn may_be_locked(&self, slot: u16) -> bool {
-        self.may_be_locked_at(slot, NEWEST)
+        // The slot's word is seldom in the processor's cache.
+        !self.is_empty() && self.may_be_locked_at(slot, NEWEST)
     }
 
     /// The same, as of a write.
     #[inline]
     pub(crate) fn may_be_locked_at(&self, slot: u16, at: u64) -> bool {
-        self.unlocked_since.get(usize::from(slot)).is_some_and(|it| at < it.load(Ordering::SeqCst))
+        let word = |slot| self.unlocked_since.get(usize::from(slot));
+        let is_set = |slot| word(slot).is_some_and(|it| at < it.load(Ordering::SeqCst));
+        is_set(slot) || is_set(ANY_REGION)
     }
 
     /// The keys of the rows between two bounds.
@@ -88,7 +94,8 @@ impl LockIndex {
         let mut rows = self.rows.lock();
         rows.entry(row.to_vec()).or_default().writes += 1;
         self.len.store(rows.len(), Ordering::SeqCst);
-        self.mark(row, u64::MAX);
+        self.mark(slot_of(row), u64::MAX);
+        self.mark(is_region_lock(row).then_some(ANY_REGION), u64::MAX);
     }
 
     /// Ends a write. `absent_at` returns the last write of the store, if the row is absent then.
@@ -105,18 +112,29 @@ impl LockIndex {
             // The tag and the slot.
             let prefix = row.get(..3).unwrap_or(row);
             if !rows.range(prefix.to_vec()..).next().is_some_and(|it| it.0.starts_with(prefix)) {
-                self.mark(row, at);
+                self.mark(slot_of(row), at);
+            }
+            if is_region_lock(row) && !rows.keys().any(|it| is_region_lock(it)) {
+                self.mark(Some(ANY_REGION), at);
             }
         }
         drop(rows);
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    /// Sets the word of a lock's slot.
-    fn mark(&self, row: &[u8], since: u64) {
-        let slot = locked_key(row).and_then(<[u8]>::first_chunk).map(|it| u16::from_be_bytes(*it));
+    /// Sets the word of a slot.
+    fn mark(&self, slot: Option<u16>, since: u64) {
         if let Some(word) = slot.and_then(|slot| self.unlocked_since.get(usize::from(slot))) {
             word.store(since, Ordering::SeqCst);
         }
     }
+}
+
+/// The slot of a lock; `None` for a record.
+fn slot_of(row: &[u8]) -> Option<u16> {
+    locked_key(row).and_then(<[u8]>::first_chunk).map(|it| u16::from_be_bytes(*it))
+}
+
+pub(crate) fn is_region_lock(row: &[u8]) -> bool {
+    locked_key(row).and_then(region_lock_namespace).is_some()
 }

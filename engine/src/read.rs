@@ -14,11 +14,15 @@
 
 use std::ops::Deref;
 
+use bytes::Bytes;
 use neokv_encoding::family::Family;
+use neokv_encoding::key::prefix_end;
+use neokv_encoding::spanning::{lock_key, locked_key};
 use rocksdb::DBPinnableSlice;
 
 use crate::cursor::Cursor;
 use crate::error::Result;
+use crate::lock_index::{ANY_REGION, is_region_lock};
 use crate::range::{Direction, KeyRange};
 use crate::rows::{RowTable, Value};
 
@@ -139,4 +143,21 @@ pub trait Read {
     fn expect_rows(&self, _rows: u64) -> Result<()> {
         Ok(())
     }
+}
+
+/// The keys of the Region locks that begin with a prefix.
+#[doc(hidden)]
+pub fn region_locks(read: &dyn Read, prefix: &[u8]) -> Result<Vec<Bytes>> {
+    let mut keys = Vec::new();
+    if read.may_be_locked(ANY_REGION) {
+        let start = lock_key(prefix);
+        let range = KeyRange::new(&*start, prefix_end(&start));
+        let mut rows = read.cursor(Family::Expire, range, Direction::Forward)?;
+        while let Some((row, _)) = rows.next()? {
+            keys.extend(
+                locked_key(row).filter(|_| is_region_lock(row)).map(Bytes::copy_from_slice),
+            );
+        }
+    }
+    Ok(keys)
 }

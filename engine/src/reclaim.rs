@@ -175,8 +175,10 @@ impl Engine {
             false => return Ok(false),
         };
         // A flush that does not fit would stop the deletes too.
-        let is_due = (limit + 1..space.free).contains(&self.wal_file_bytes());
+        let wal_bytes = self.wal_file_bytes();
+        let is_due = (limit + 1..space.free).contains(&wal_bytes);
         if is_due {
+            self.make_room(wal_bytes)?;
             Family::ALL.into_iter().try_for_each(|family| self.flush_family(family))?;
         }
         Ok(is_due)

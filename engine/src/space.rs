@@ -12,13 +12,14 @@
 //!
 //! Another program can still fill the disk. A write is then refused with [`EngineError::NoSpace`],
 //! and RocksDB refuses all writes until it has flushed its memtables. Reads go on. Each write tries
-//! to resume as soon as some space is free, so nothing has to be restarted.
+//! to resume, with the space of the [ballast](crate::ballast), so nothing has to be restarted.
 
 use std::sync::atomic::Ordering;
 
 use neokv_encoding::family::Family;
-use rustix::fs::statvfs;
+use rustix::fs::{StatVfs, statvfs};
 
+use crate::ballast::{Ballast, Peak};
 use crate::engine::Engine;
 use crate::error::{EngineError, Result};
 use crate::health::Health;
@@ -33,7 +34,7 @@ const RESUME_STEP: u64 = 1 << 20;
 /// Room on the file system that holds the store. Sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// What an ordinary user may still write.
+    /// What the store may still write, as an ordinary user.
     pub free: u64,
     /// Size of the file system.
     pub total: u64,
@@ -50,15 +51,58 @@ impl Engine {
     /// # Errors
     /// The file system cannot be asked.
     pub fn space(&self) -> Result<Space> {
-        let stat = statvfs(&self.0.dir).map_err(|e| EngineError::from_io(&self.0.dir, e.into()))?;
-        let free =
-            simulation::simulator().map_or(stat.f_bavail * stat.f_frsize, |it| it.free_space());
-        let total = stat.f_blocks * stat.f_frsize;
+        let mut total = 0;
+        let free = self.0.ballast.measure(|| {
+            let stat = self.file_system()?;
+            total = stat.f_blocks * stat.f_frsize;
+            Ok::<_, EngineError>(available(&stat))
+        })?;
         let room = free.saturating_sub(self.unwritten_bytes());
         let shortage = Shortage::of(room, self.0.options.low_space_bytes);
         self.0.health.shortage.store(shortage as u8, Ordering::Relaxed);
         let full = matches!(self.health(), Health::Full { .. });
         Ok(Space { free, total, low: shortage > Shortage::None, full })
+    }
+
+    fn file_system(&self) -> Result<StatVfs> {
+        statvfs(&self.0.dir).map_err(|error| EngineError::from_io(&self.0.dir, error.into()))
+    }
+
+    /// Free bytes without the ballast.
+    fn available_space(&self) -> Result<u64> {
+        Ok(available(&self.file_system()?))
+    }
+
+    /// Makes the ballast follow the memtables and the dirty rows. It shrinks at once only while
+    /// space is low, when deletes and compactions need the reserve.
+    pub(crate) fn size_ballast(&self, peak: &mut Peak) {
+        let Ok(space) = self.space() else { return };
+        let memtables = self.0.shared.memtables.get_usage() as u64;
+        let needed = memtables + 2 * self.unwritten_bytes() + RESUME_STEP;
+        let wanted = needed.next_power_of_two().min(Ballast::limit(self.0.options.low_space_bytes));
+        let recent = peak.with(wanted);
+        let bytes = if space.low { wanted } else { recent };
+        // It must not take back what was just released for a flush.
+        if bytes < self.0.ballast.bytes() || space.free >= 2 * bytes {
+            self.resize_ballast(bytes);
+        }
+    }
+
+    /// Releases as much of the ballast as it takes to have this many bytes available.
+    pub(crate) fn make_room(&self, bytes: u64) -> Result<()> {
+        let missing = bytes.saturating_sub(self.available_space()?);
+        if missing > 0 {
+            let released = missing.next_multiple_of(RESUME_STEP);
+            self.resize_ballast(self.0.ballast.bytes().saturating_sub(released));
+        }
+        Ok(())
+    }
+
+    fn resize_ballast(&self, bytes: u64) {
+        if let Err(error) = self.0.ballast.resize(self.dir(), bytes) {
+            // Not every file system can allocate in advance.
+            tracing::debug!(%error, bytes, "failed to resize the ballast");
+        }
     }
 
     /// Bytes of the dirty rows, which will take space soon.
@@ -88,12 +132,15 @@ impl Engine {
     pub(crate) fn compaction_budget(&self) -> Result<u64> {
         // Dirty rows that do not fit must not keep a compaction from making room for them.
         let room = if self.0.health.has_stuck_rows() { self.free_space() } else { self.room() };
-        Ok(compaction_budget(room?, self.0.options.low_space_bytes))
+        let budget = compaction_budget(room?, self.0.options.low_space_bytes);
+        Ok(budget.min(self.available_space()? / 2))
     }
 
     /// Fails unless a write of this size leaves as much for the Raft log.
     pub(crate) fn check_space_for(&self, bytes: usize) -> Result<()> {
-        let (free, needed) = (self.free_space()?, 2 * bytes as u64);
+        let needed = 2 * bytes as u64;
+        self.make_room(needed)?;
+        let free = self.free_space()?;
         if free < needed && !simulation::is_active() {
             let detail = format!("{free} bytes free, {needed} needed");
             return Err(EngineError::NoSpace { detail });
@@ -114,14 +161,16 @@ impl Engine {
         Ok(self.space()?.free)
     }
 
-    /// Bytes in use on the file system of the store, as `df` counts them. Blocks that are reserved
-    /// for root are neither used nor free, so this can be far less than `total - free`.
+    /// Bytes in use on the file system of the store, as `df` counts them, without the ballast.
+    /// Blocks that are reserved for root are neither used nor free, so this can be far less than
+    /// `total - free`.
     ///
     /// # Errors
     /// The file system cannot be asked.
     pub fn used_space(&self) -> Result<u64> {
-        let stat = statvfs(&self.0.dir).map_err(|e| EngineError::from_io(&self.0.dir, e.into()))?;
-        Ok(stat.f_blocks.saturating_sub(stat.f_bfree).saturating_mul(stat.f_frsize))
+        let stat = self.file_system()?;
+        let used = stat.f_blocks.saturating_sub(stat.f_bfree).saturating_mul(stat.f_frsize);
+        Ok(used.saturating_sub(self.0.ballast.bytes()))
     }
 
     /// About how many bytes the files have that hold these ranges, as compressed. What is only in
@@ -153,13 +202,14 @@ impl Engine {
             Health::Full { detail } => detail,
             Health::Failed { detail } => return Err(EngineError::Io { detail }),
         };
+        self.resize_ballast(0);
         // RocksDB flushes its memtables, and only an attempt shows how much space that takes. A
         // failed one fills the disk for a moment, so the next waits for more space.
         let free = self.free_space()?;
         let memtables = self.0.shared.memtables.get_usage() as u64;
         let needed = (*failed_with).min(memtables) + RESUME_STEP;
         if free < needed {
-            let detail = format!("{free} bytes free, {needed} needed");
+            let detail = format!("No space left on device: {free} bytes free, {needed} needed");
             return Err(EngineError::NoSpace { detail });
         }
         // Cleared first, so that an error that comes up meanwhile is not forgotten.
@@ -173,4 +223,9 @@ impl Engine {
         tracing::info!(free, cause = detail, "disk space is available again; resuming writes");
         Ok(())
     }
+}
+
+/// The bytes that an ordinary user may still allocate.
+fn available(stat: &StatVfs) -> u64 {
+    simulation::simulator().map_or(stat.f_bavail * stat.f_frsize, |it| it.free_space())
 }

@@ -4,7 +4,7 @@
 //! progress, a purge, or a step of a rank index. It may report a change that did not concern its
 //! keys, because it keeps only their hashes, and because a deleted range breaks all watches.
 
-use std::hash::BuildHasher;
+use std::hash::{BuildHasher, Hash};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
     hasher: RandomState,
-    /// By the hash of a key: the flags that a write of it sets.
+    /// By the hash of a key or namespace: the flags that a write of it sets.
     by_key: HashMap<u64, Vec<Arc<AtomicBool>>, RandomState>,
 }
 
@@ -42,14 +42,13 @@ impl Watches {
         self.by_key.is_empty()
     }
 
-    fn hash(&self, family: Family, row: &[u8]) -> Option<u64> {
-        owner_of(family, row).map(|owner| self.hasher.hash_one(owner))
-    }
-
-    /// Breaks the watches of the key that a row belongs to.
+    /// Breaks the watches of the key that a row belongs to, and of its namespace.
     pub(crate) fn touch(&mut self, family: Family, row: &[u8]) {
-        let broken = self.hash(family, row).and_then(|hash| self.by_key.remove(&hash));
-        broken.iter().flatten().for_each(|it| it.store(true, Ordering::SeqCst));
+        let Some(owner @ ([_, _, namespace @ ..], _)) = owner_of(family, row) else { return };
+        for hash in [self.hasher.hash_one(owner), self.hasher.hash_one(namespace)] {
+            let broken = self.by_key.remove(&hash);
+            broken.iter().flatten().for_each(|it| it.store(true, Ordering::SeqCst));
+        }
     }
 
     /// Breaks all watches.
@@ -73,8 +72,19 @@ impl KeyWatch {
 
     /// Adds a key, by its row in `metadata`. It covers the reads that begin afterwards.
     pub fn add(&self, record: &[u8]) {
+        if let Some(owner) = owner_of(Family::Metadata, record) {
+            self.add_hashed(owner);
+        }
+    }
+
+    /// Adds all keys of a stored namespace, also those that do not exist yet.
+    pub fn add_namespace(&self, namespace: u32) {
+        self.add_hashed(namespace.to_be_bytes());
+    }
+
+    fn add_hashed(&self, watched: impl Hash) {
         let mut watches = self.watches.lock();
-        let Some(hash) = watches.hash(Family::Metadata, record) else { return };
+        let hash = watches.hasher.hash_one(watched);
         let flags = watches.by_key.entry(hash).or_default();
         if !flags.iter().any(|it| Arc::ptr_eq(it, &self.has_changed)) {
             flags.push(Arc::clone(&self.has_changed));
@@ -133,7 +143,10 @@ mod tests {
                 (Family::Subkey, other.v1_string()),
                 (Family::ZsetScore, other.score(7, 1.0, b"member")),
             ] {
+                let all = engine.watch_keys();
+                all.add_namespace(1);
                 assert_eq!(breaks(&|batch| batch.delete(family, &row)), other == key, "{row:?}");
+                assert_eq!(all.has_changed(), other.namespace == 1, "{row:?}");
             }
         }
         assert!(engine.0.rows.watches.lock().is_empty());

@@ -24,6 +24,7 @@ use neokv_encoding::{
     slot::{self, SlotRange},
     slot_stats::SlotStats,
     snapshot::{File, Manifest},
+    spanning,
     synced::SyncedNote,
     v1,
 };
@@ -202,7 +203,7 @@ fn bytes() -> impl Strategy<Value = Vec<u8>> {
     );
     prop_oneof![
         vec(any::<u8>(), 0..80),
-        vec(prop::sample::select(vec![0, 1, 2, 8, 0x0a, 0x81, 0x83]), 0..40),
+        vec(prop::sample::select(vec![0, 1, 2, 8, 0x0a, 0x81, 0x83, 0xc0, 0xc1]), 0..40),
         damaged
     ]
 }
@@ -394,6 +395,7 @@ proptest! {
         agree(&SubkeyFamilyRef::decode(bytes), &key(Family::Subkey), bytes, foreign);
         agree(&ScoreKey::decode(bytes), &key(Family::ZsetScore), bytes, foreign);
         let of_expire = ExpireKey::decode(bytes).map(drop).or(RowKey::decode(bytes).map(drop));
+        let of_expire = of_expire.or(spanning::RowKey::decode(bytes).map(drop));
         agree(&of_expire, &key(Family::Expire), bytes, foreign);
         agree(&key::decode_raft_log(bytes), &key(Family::RaftLog), bytes, "");
         agree(&key::decode_raft_state(bytes), &key(Family::RaftState), bytes, "");

@@ -11,6 +11,7 @@ use rocksdb::{DB, ReadOptions, WriteOptions};
 use super::compactor::{Compactions, Compactor};
 use super::write_behind::{WriteBehind, files};
 use super::{Engine, Handle, Inner, Mode};
+use crate::ballast::Ballast;
 use crate::db::Db;
 use crate::error::{EngineError, Result};
 use crate::families::{self, Shared};
@@ -118,6 +119,7 @@ impl Parts {
             health: self.health,
             compactions: Compactions::default(),
             small_disk: self.small_disk,
+            ballast: Ballast::default(),
             shared: self.shared,
             rocksdb_options: self.rocksdb_options,
             options: self.options,

@@ -8,6 +8,7 @@
 //! ```
 
 use std::hash::BuildHasher;
+use std::hint::black_box;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -53,8 +54,8 @@ pub(crate) struct Looked {
 #[derive(Debug)]
 pub(crate) struct Shard {
     hasher: SeedableRandomState,
-    index: HashTable<u32>,
-    rows: Slab,
+    pub(super) index: HashTable<u32>,
+    pub(super) rows: Slab,
     groups: Groups,
     /// Rows that walks must find and that are not in their groups yet. A place may stand here that
     /// has no row any more, or another one.
@@ -320,7 +321,7 @@ pub(crate) fn short(hash: u64) -> u32 {
 }
 
 /// A hash for the index, from the part that a row keeps: the index takes some bits from the top.
-fn wide(hash: u32) -> u64 {
+pub(super) fn wide(hash: u32) -> u64 {
     u64::from(hash) << 32 | u64::from(hash)
 }
 
@@ -427,7 +428,7 @@ impl Shards {
             read = read.wrapping_add(shard.rows.get(place.at).map_or(0, Row::touch));
         });
         // Otherwise the compiler may leave the reads out.
-        std::hint::black_box(read);
+        black_box(read);
     }
 
     /// The parts, one after the other, with their numbers.

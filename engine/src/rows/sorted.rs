@@ -22,6 +22,8 @@ const BATCH_ROWS: usize = 64;
 /// A row that is being sorted.
 struct Unsorted {
     family: Family,
+    /// The first two bytes of its key. They decide most comparisons, without a wait for the key.
+    slot: u16,
     place: Place,
     /// Where its key is among all keys.
     start: usize,
@@ -41,7 +43,8 @@ impl<'a> Behind<'a> {
                 let Ok(len) = u32::try_from(key.len()) else {
                     unreachable!("a key in the row cache is 4 GiB or longer")
                 };
-                rows.push(Unsorted { family, place, start: keys.len(), len });
+                let slot = u16::from_be_bytes([0, 1].map(|at| key.get(at).copied().unwrap_or(0)));
+                rows.push(Unsorted { family, slot, place, start: keys.len(), len });
                 keys.extend_from_slice(key);
             });
         }
@@ -50,7 +53,8 @@ impl<'a> Behind<'a> {
             from_here.get(..usize::try_from(row.len).unwrap_or(usize::MAX)).unwrap_or_default()
         };
         rows.sort_unstable_by(|one, other| {
-            one.family.cmp(&other.family).then_with(|| key_of(one).cmp(key_of(other)))
+            let by_slot = (one.family, one.slot).cmp(&(other.family, other.slot));
+            by_slot.then_with(|| key_of(one).cmp(key_of(other)))
         });
         let rows = rows.into_iter().map(|row| (row.family, row.place)).collect();
         Behind { table, at, rows, bytes }

@@ -1,11 +1,29 @@
 //! Brings rows into the processor's caches before they are looked up, and finds the missing ones.
 
+use std::hint::black_box;
+
 use neokv_encoding::family::Family;
 
 use super::group::GroupOf;
 use super::row::Found;
-use super::shard::SHARDS;
+use super::shard::{SHARDS, Shard, short, wide};
 use super::{RowTable, Value};
+
+impl Shard {
+    /// Reads what [`Shard::place_of`] will read for these hashes. `places` is scratch space.
+    ///
+    /// A look-up branches on what it has waited for, which keeps the processor from starting the
+    /// next one. Here each pass needs only what the pass before it has read.
+    fn warm(&self, hashes: impl Iterator<Item = u64> + Clone, places: &mut Vec<u32>) {
+        let probe = |hash| self.index.iter_hash(wide(short(hash)));
+        for hash in hashes.clone() {
+            black_box(probe(hash));
+        }
+        places.extend(hashes.filter_map(|hash| probe(hash).next()));
+        let rows = places.drain(..).filter_map(|place| self.rows.get(place));
+        black_box(rows.fold(0, |read, row| read ^ row.hash));
+    }
+}
 
 impl RowTable {
     /// Reads what look-ups of these rows will read. Each look-up waits for memory several times,
@@ -30,6 +48,11 @@ impl RowTable {
             used &= used - 1;
             let mut shard = self.shards.lock(number);
             let mut position = last.get(number as usize).copied().unwrap_or(NONE);
+            // With fewer keys, a shard has too few waits to overlap.
+            if keys.len() > 2 * usize::from(SHARDS) {
+                let own = std::iter::successors(rows.get(position), |row| rows.get(row.2));
+                shard.warm(own.map(|row| row.0), &mut places);
+            }
             while let Some((hash, key, before)) = rows.get(position) {
                 match shard.place_of(*hash) {
                     Some(place) => places.push(place),
@@ -45,7 +68,7 @@ impl RowTable {
             }
         }
         // Otherwise the compiler may leave the reads out.
-        std::hint::black_box(read);
+        black_box(read);
         missing.sort_unstable();
         (missing, absent)
     }

@@ -42,7 +42,8 @@ fn fill_and_heal(disk: &Path) {
     let engine = Engine::open(&dir, &options).unwrap();
     let mut acknowledged = 0;
     let error = loop {
-        match write(&engine, acknowledged) {
+        // A second attempt gets the space of the ballast.
+        match write(&engine, acknowledged).or_else(|_| write(&engine, acknowledged)) {
             Ok(()) => acknowledged += 1,
             Err(error) => break error,
         }

@@ -88,6 +88,8 @@ fn scattered_rows_that_a_snapshot_has_kept_are_reclaimed_when_it_ends() {
     let dir = tempfile::tempdir().unwrap();
     let engine = open(dir.path());
     load_mixed(&engine);
+    // Or compression alone would make the first pass look worthwhile.
+    engine.compact(Family::Metadata, &KeyRange::all()).unwrap();
     let (snapshot, state) = (FrozenEngine::new(&engine), &mut ReclaimState::default());
     let mut batch = engine.log_batch();
     (25..100_000).step_by(50).for_each(|row| batch.delete(Family::Metadata, key(row)));

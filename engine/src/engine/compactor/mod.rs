@@ -5,7 +5,8 @@
 //! [budget](Engine::compaction_budget), its compactions of that column family are **held back**,
 //! and this thread compacts the family in [steps](crate::steps).
 //!
-//! In between, it builds the row cache's [filters](Engine::build_filters).
+//! In between, it builds the row cache's [filters](Engine::build_filters), and sizes the
+//! [ballast](crate::ballast).
 
 mod manual;
 
@@ -20,6 +21,7 @@ use parking_lot::Mutex;
 use rocksdb::{CompactionOptions, DBCompressionType, properties};
 
 use super::Engine;
+use crate::ballast::Peak;
 use crate::error::{EngineError, Result};
 use crate::families;
 use crate::per_family::PerFamily;
@@ -99,7 +101,9 @@ impl Drop for Compactor {
 }
 
 fn run(engine: &Engine, stopping: &AtomicBool) {
+    let mut peak = Peak::default();
     while !stopping.load(Ordering::Acquire) {
+        engine.size_ballast(&mut peak);
         let mut has_worked = engine.build_filters();
         for family in families::LARGE {
             match engine.keep_within_budget(family) {

@@ -11,7 +11,7 @@ use neokv_tests::client::Connection;
 use neokv_tests::process::{Server, built_binary};
 
 use crate::small_disk::small_disk;
-use crate::support::{ask, check, noise, number, show, until};
+use crate::support::{ask, ballast_bytes, check, noise, number, show, until};
 
 const MIB: u64 = 1 << 20;
 
@@ -96,24 +96,24 @@ fn writes_that_redis_allows_when_full_leave_room_for_deletes() {
             assert!(error.contains("less than half of the reserve of 32mb"), "{error}");
         }
     }
-    // Compaction may have kept up with those.
+    // Compaction may have kept up with those, and may free space at any time.
+    let harmless = ["PERSIST missing", "RENAME key:1 key:1", "GETEX key:1 EX 9000", "SMOVE a b c"];
     until("half of the reserve is gone", || {
-        leave_free(&disk, 8 * MIB);
-        ask(&mut c, "PERSIST missing").starts_with("-OOM ")
+        leave_free(&disk, 4 * MIB);
+        harmless.iter().all(|refused| ask(&mut c, refused).starts_with("-OOM "))
     });
-    for refused in ["RENAME key:1 other", "GETEX key:1 EX 100", "SMOVE a b c", script] {
-        assert!(ask(&mut c, refused).starts_with("-OOM "), "{refused}");
-    }
+    leave_free(&disk, 4 * MIB);
+    assert!(ask(&mut c, script).starts_with("-OOM "));
     check(&mut c, &[("EXISTS key:0 key:1", "2"), ("DEL key:0", "1"), ("FLUSHALL", "OK")]);
     std::fs::remove_file(disk.join("other")).unwrap();
-    until("the space is back", || free_bytes(&disk) > 80 * MIB);
+    until("the space is back", || free_bytes(&disk) + ballast_bytes(&server) > 80 * MIB);
     until("a write", || ask(&mut c, "SET a 1") == "OK");
 }
 
 #[test]
 fn a_flush_needs_no_room_for_the_rows_that_it_deletes() {
     let test = "full_disks::a_flush_needs_no_room_for_the_rows_that_it_deletes";
-    let Some((disk, mut server)) = on_disk(test, 400, &[]) else { return };
+    let Some((disk, mut server)) = on_disk(test, 400, &["--disk-reserve=0"]) else { return };
     let mut c = server.connect().unwrap();
     check(&mut c, &[("SET old 1", "OK")]);
     assert!(neoctl(server.data(), "flush -w --yes").status.success());
@@ -147,6 +147,45 @@ fn deletes_work_again_with_less_free_space_than_the_reserve() {
     leave_free(&disk, 12 * MIB);
     until("a flush", || ask(&mut c, "FLUSHALL") == "OK");
     until("a write", || ask(&mut c, "SET a 1") == "OK");
+}
+
+/// A server with 10 MB of dirty rows in two Regions, and their entries in its memtables. Then
+/// another program takes the last byte.
+fn filled_by_another_program(test: &str) -> Option<Server> {
+    let (disk, server) = on_disk(test, 400, &["--initial-regions=2"])?;
+    let mut c = server.connect().unwrap();
+    // Write-behind fails until the disk is full, so the rows are certainly still in memory.
+    let obstacle = server.data().join("behind");
+    std::fs::write(&obstacle, "").unwrap();
+    assert_eq!(first_error(&each(&mut c, 0..2500, set_4_kb)), None);
+    until("the ballast is allocated", || free_bytes(&disk) < 360 * MIB);
+    leave_free(&disk, 0);
+    std::fs::remove_file(obstacle).unwrap();
+    Some(server)
+}
+
+#[test]
+fn deletes_work_after_another_program_took_the_last_byte() {
+    let test = "full_disks::deletes_work_after_another_program_took_the_last_byte";
+    let Some(server) = filled_by_another_program(test) else { return };
+    let mut c = server.connect().unwrap();
+    // These entries do not fit the padding of the log.
+    for n in 0..40 {
+        until("a delete", || !c.call(&[&b"DEL"[..], &noise(n, 60_000)]).unwrap().is_error());
+    }
+    check(&mut c, &[("DEL key:0", "1"), ("STRLEN key:1", "4000"), ("DBSIZE", "2499")]);
+}
+
+#[test]
+fn a_flush_finds_room_for_the_rows_that_it_leaves() {
+    let test = "full_disks::a_flush_finds_room_for_the_rows_that_it_leaves";
+    let Some(mut server) = filled_by_another_program(test) else { return };
+    let mut c = server.connect().unwrap();
+    until("a flush", || ask(&mut c, "FLUSHALL") == "OK");
+    check(&mut c, &[("DBSIZE", "0")]);
+    server.kill().unwrap();
+    server.restart().unwrap();
+    check(&mut server.connect().unwrap(), &[("DBSIZE", "0")]);
 }
 
 #[test]
