@@ -55,9 +55,14 @@ impl ChangeFeed {
         written
     }
 
+    /// Whether the observer hears of writes.
+    pub(crate) fn is_on(&self) -> bool {
+        self.is_on.load(Ordering::SeqCst)
+    }
+
     /// A list for the changes of the next write, if the feed is on.
     pub(crate) fn list(&self) -> Option<Vec<DataChange>> {
-        self.is_on.load(Ordering::SeqCst).then(Vec::new)
+        self.is_on().then(Vec::new)
     }
 
     /// Reports a write to these slots. It has no list if the feed was switched on after it began,
@@ -67,7 +72,7 @@ impl ChangeFeed {
             self.is_awaited.store(false, Ordering::SeqCst);
             self.written.notify_waiters();
         }
-        if self.is_on.load(Ordering::SeqCst)
+        if self.is_on()
             && let Some(observer) = self.observer.get()
         {
             match list {

@@ -133,8 +133,8 @@ pub struct Config {
     /// How often the engine looks for the space of deleted data; `None`: never.
     pub reclaim_interval: Option<Duration>,
 
-    /// How long a follower may have to wait for what no client waits for: the news that entries are
-    /// committed, and entries for which others make the majority. Zero: everything is sent at once.
+    /// How long a follower may have to wait for entries for which others make the majority. The
+    /// commit index travels with the next append or heartbeat. Zero: both are sent at once.
     pub follower_pause: Duration,
     /// The Regions of a store propose their entries together, in rounds. The longest time for which
     /// a round gathers, however busy the stores are. Zero: each Region proposes when it can.

@@ -4,7 +4,11 @@
 //! Values are recorded through the [`metrics`] facade: without a recorder they cost next to
 //! nothing.
 
+use std::cell::RefCell;
+use std::thread::LocalKey;
 use std::time::Duration;
+
+use metrics::{Counter, Gauge, Histogram};
 
 /// How a metric's values move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,18 +121,39 @@ declare! {
          wall clock is ahead.";
 }
 
+/// A metric's handle, with the address of the recorder that it is from.
+type Cached<H> = RefCell<Option<(usize, H)>>;
+
+/// Records through a cached handle. The cache follows the recorder, which may be installed late.
+fn with_cached<H>(cache: &'static LocalKey<Cached<H>>, register: fn() -> H, record: impl Fn(&H)) {
+    let recorder = metrics::with_recorder(|it| std::ptr::from_ref(it).addr());
+    let _thread_is_exiting = cache.try_with(|cached| {
+        let mut cached = cached.borrow_mut();
+        cached.take_if(|(from, _)| *from != recorder);
+        record(&cached.get_or_insert_with(|| (recorder, register())).1);
+    });
+}
+
+/// Records a metric on the path of every entry, without a look-up in the recorder's registry.
+macro_rules! cached {
+    ($handle:ty, $kind:ident!($name:ident).$method:ident($value:expr)) => {{
+        thread_local!(static CACHE: Cached<$handle> = const { RefCell::new(None) });
+        with_cached(&CACHE, || metrics::$kind!($name), |handle| handle.$method($value));
+    }};
+}
+
 pub(crate) fn log_write(took: Duration, operations: usize) {
-    metrics::counter!(LOG_WRITES).increment(1);
-    metrics::counter!(LOG_OPS).increment(operations as u64);
-    metrics::histogram!(LOG_WRITE_SECONDS).record(took.as_secs_f64());
+    cached!(Counter, counter!(LOG_WRITES).increment(1));
+    cached!(Counter, counter!(LOG_OPS).increment(operations as u64));
+    cached!(Histogram, histogram!(LOG_WRITE_SECONDS).record(took.as_secs_f64()));
 }
 
 pub(crate) fn confirmation_sent() {
-    metrics::counter!(CONFIRMATIONS).increment(1);
+    cached!(Counter, counter!(CONFIRMATIONS).increment(1));
 }
 
 pub(crate) fn reads_confirmed(reads: usize) {
-    metrics::counter!(READS_CONFIRMED).increment(reads as u64);
+    cached!(Counter, counter!(READS_CONFIRMED).increment(reads as u64));
 }
 
 pub(crate) fn reads_fell_back(reads: usize) {
@@ -152,9 +177,9 @@ pub(crate) fn merge_aborted() {
 }
 
 pub(crate) fn proposed(commands: usize, queue_bytes: usize) {
-    metrics::counter!(ENTRIES).increment(1);
-    metrics::counter!(COMMANDS).increment(commands as u64);
-    metrics::gauge!(QUEUE_BYTES).set(queue_bytes as f64);
+    cached!(Counter, counter!(ENTRIES).increment(1));
+    cached!(Counter, counter!(COMMANDS).increment(commands as u64));
+    cached!(Gauge, gauge!(QUEUE_BYTES).set(queue_bytes as f64));
 }
 
 pub(crate) fn refused() {
@@ -190,9 +215,9 @@ pub(crate) fn left_out(commands: usize) {
 }
 
 pub(crate) fn applied(took: Duration, entries: usize) {
-    metrics::counter!(APPLIED).increment(entries as u64);
-    metrics::counter!(APPLY_WRITES).increment(1);
-    metrics::histogram!(APPLY_SECONDS).record(took.as_secs_f64());
+    cached!(Counter, counter!(APPLIED).increment(entries as u64));
+    cached!(Counter, counter!(APPLY_WRITES).increment(1));
+    cached!(Histogram, histogram!(APPLY_SECONDS).record(took.as_secs_f64()));
 }
 
 pub(crate) fn stalled(full: bool) {
@@ -222,14 +247,14 @@ pub(crate) fn snapshot_installed() {
 }
 
 pub(crate) fn transport_sent(calls: usize, bytes: usize) {
-    metrics::counter!(TRANSPORT_CALLS).increment(calls as u64);
-    metrics::counter!(TRANSPORT_FRAMES).increment(1);
-    metrics::counter!(TRANSPORT_BYTES).increment(bytes as u64);
+    cached!(Counter, counter!(TRANSPORT_CALLS).increment(calls as u64));
+    cached!(Counter, counter!(TRANSPORT_FRAMES).increment(1));
+    cached!(Counter, counter!(TRANSPORT_BYTES).increment(bytes as u64));
 }
 
 pub(crate) fn transport_received(calls: usize, bytes: usize) {
-    metrics::counter!(TRANSPORT_RECEIVED).increment(calls as u64);
-    metrics::counter!(TRANSPORT_RECEIVED_BYTES).increment(bytes as u64);
+    cached!(Counter, counter!(TRANSPORT_RECEIVED).increment(calls as u64));
+    cached!(Counter, counter!(TRANSPORT_RECEIVED_BYTES).increment(bytes as u64));
 }
 
 pub(crate) fn transport_connected() {
@@ -261,6 +286,18 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn a_cached_handle_follows_the_recorder() {
+        applied(Duration::ZERO, 1);
+        let counted = crate::testing::Counted::new(APPLIED);
+        metrics::with_local_recorder(&counted, || {
+            applied(Duration::ZERO, 2);
+            applied(Duration::ZERO, 3);
+        });
+        applied(Duration::ZERO, 4);
+        assert_eq!(counted.count.load(std::sync::atomic::Ordering::SeqCst), 5);
+    }
 
     #[test]
     fn names_are_unique_and_well_formed() {

@@ -1,9 +1,14 @@
 //! Whether a replica hibernates. `operation::hibernate` tells when it does, and what wakes it.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+
+/// The ids of a store's Regions that may be awake. A replica adds itself; readers remove sleepers.
+pub(crate) type Awake = Mutex<BTreeSet<u64>>;
 
 /// The hibernation state of one replica.
 #[derive(Debug, Default)]
@@ -11,6 +16,8 @@ pub(crate) struct Sleep {
     /// Whether `State::nap` is set, for those who must not take the lock.
     is_asleep: AtomicBool,
     state: Mutex<State>,
+    /// The Region's id, and where to add it on waking.
+    awake: OnceLock<(u64, Arc<Awake>)>,
 }
 
 #[derive(Debug, Default)]
@@ -31,6 +38,12 @@ pub(crate) struct Nap {
 }
 
 impl Sleep {
+    /// Adds the Region to `awake`, now and whenever it wakes.
+    pub(crate) fn report_to(&self, region: u64, awake: &Arc<Awake>) {
+        self.awake.get_or_init(|| (region, Arc::clone(awake)));
+        awake.lock().insert(region);
+    }
+
     pub(crate) fn is_asleep(&self) -> bool {
         self.is_asleep.load(Ordering::Acquire)
     }
@@ -67,6 +80,10 @@ impl Sleep {
         let mut state = self.state.lock();
         let Some(nap) = state.nap.take() else { return false };
         self.is_asleep.store(false, Ordering::Release);
+        // After the flag: a reader that still sees it set holds the lock, and so removes it first.
+        if let Some((region, awake)) = self.awake.get() {
+            awake.lock().insert(*region);
+        }
         state.woke = Some((Instant::now(), nap));
         state.idle = None;
         true

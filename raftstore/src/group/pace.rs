@@ -20,6 +20,10 @@
 //! * The first entry of a period goes to everybody at once: where writes are few, nothing waits.
 //! * Nothing waits either for a follower that catches up, answers reads or is about to lead.
 //!
+//! That the last entry is committed travels with the next append or heartbeat. It gets a message of
+//! its own only after [`NOTICE_DELAY`], or at the end of the period if the entry is no command:
+//! followers must act on a new leader, new members and the like.
+//!
 //! Two more rules hold at any time. A follower has about [`UNANSWERED_BYTES`] on their way at most.
 //! And an append without entries waits until those with entries are answered: Raft could not tell
 //! its answer from theirs, so they would be committed a round trip late.
@@ -34,6 +38,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, Stream, StreamExt};
 use neokv_encoding::raft::PeerRole;
+use openraft::EntryPayload;
 use openraft::raft::AppendEntriesRequest;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -41,10 +46,14 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::log::GroupLog;
 use crate::shape::Shape;
-use crate::types::{LogId, TypeConfig, entry_weight};
+use crate::types::{Data, Entry, LogId, TypeConfig, entry_weight};
 
 /// For so long nothing waits for a follower that has asked for that.
 const HURRY: Duration = Duration::from_secs(1);
+
+/// How long the commit index waits for another append. Heartbeats carry it too, but the wait needs
+/// a bound: Raft cannot end the stream meanwhile.
+const NOTICE_DELAY: Duration = Duration::from_millis(500);
 
 /// With so many bytes unanswered, in two appends or more, the next one waits.
 const UNANSWERED_BYTES: usize = 1 << 20;
@@ -84,6 +93,8 @@ pub(crate) struct Pace {
     changed: Notify,
     /// A follower has acknowledged entries.
     answered: Notify,
+    /// As a follower: when it last asked its leader to hurry.
+    asked_at: Mutex<Option<Instant>>,
 }
 
 #[derive(Default)]
@@ -98,8 +109,8 @@ struct Follower {
 impl Pace {
     /// For the replica on this store.
     pub(crate) fn new(store: u64, periods: Periods, shape: Arc<Shape>, log: Arc<GroupLog>) -> Pace {
-        let (followers, changed, answered) = Default::default();
-        Pace { store, periods, shape, log, followers, changed, answered }
+        let (followers, changed, answered, asked_at) = Default::default();
+        Pace { store, periods, shape, log, followers, changed, answered, asked_at }
     }
 
     /// The appends that Raft makes for a follower, each when its time has come. Raft makes one when
@@ -121,7 +132,9 @@ impl Pace {
             peer,
             sent_all: None,
             period_end: Instant::now(),
+            notice_at: Instant::now(),
             committed: None,
+            awaited: None,
             unanswered: VecDeque::new(),
         };
         stream::unfold((paced, requests), |(mut paced, mut requests)| async move {
@@ -148,6 +161,21 @@ impl Pace {
             follower.hurried_until = Some(Instant::now() + HURRY);
         }
         self.changed.notify_waiters();
+    }
+
+    /// As [`hurry`](Self::hurry), for every peer.
+    pub(crate) fn hurry_all(&self) {
+        self.shape.descriptor().peers.iter().for_each(|peer| self.hurry(peer.id));
+    }
+
+    /// On a follower that must stay hurried: whether it is time to ask the leader again.
+    pub(crate) fn should_ask(&self) -> bool {
+        let (mut asked_at, now) = (self.asked_at.lock(), Instant::now());
+        let is_due = asked_at.is_none_or(|at| now - at >= HURRY / 2);
+        if is_due {
+            *asked_at = Some(now);
+        }
+        is_due && !self.periods.length.is_zero()
     }
 
     fn is_hurried(&self, peer: u64) -> bool {
@@ -181,8 +209,12 @@ struct Paced {
     sent_all: Option<u64>,
     /// The end of the period of the last append.
     period_end: Instant,
+    /// When an append without entries may leave.
+    notice_at: Instant,
     /// What the follower was told is committed.
     committed: Option<LogId>,
+    /// The follower must hear within a period that the log is committed up to here.
+    awaited: Option<LogId>,
     /// The last index and the bytes of each append with entries that is on its way.
     unanswered: VecDeque<(u64, usize)>,
 }
@@ -190,19 +222,25 @@ struct Paced {
 impl Paced {
     /// Returns when the next append may leave.
     async fn wait(&self) {
-        let Paced { pace, peer, sent_all: Some(sent), period_end, .. } = self else { return };
+        let Paced { pace, peer, sent_all: Some(sent), period_end, notice_at, .. } = self else {
+            return;
+        };
         let mut last = *sent;
-        while Instant::now() < *period_end {
+        loop {
             // Listens before it looks: a change in between wakes it.
             let changed = pace.changed.notified();
-            if pace.is_hurried(*peer) || (last > *sent && !pace.is_spare(*peer)) {
+            let until = if last > *sent { *period_end } else { *notice_at };
+            if Instant::now() >= until
+                || pace.is_hurried(*peer)
+                || (last > *sent && !pace.is_spare(*peer))
+            {
                 return;
             }
             tokio::select! {
                 biased;
                 index = pace.log.more_than(last) => last = index,
                 () = changed => {}
-                () = sleep_until(*period_end) => {}
+                () = sleep_until(until) => {}
             }
         }
     }
@@ -230,6 +268,10 @@ impl Paced {
     fn send(&mut self, append: &mut Append) {
         let now = Instant::now();
         let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
+        // A stream that begins or catches up cannot tell what the earlier entries were.
+        if self.sent_all.is_none() || !append.entries.iter().all(is_command) {
+            self.awaited = last;
+        }
         self.sent_all = last.filter(|_| last >= self.pace.log.ends().1).map(|id| id.index);
         // Raft makes another append when these entries are committed: that one can tell it.
         let more_follows = append.leader_commit < last && !append.entries.is_empty();
@@ -242,7 +284,15 @@ impl Paced {
         }
         self.committed = append.leader_commit;
         self.period_end = self.pace.periods.end(now);
+        self.notice_at = self.period_end;
+        if (self.awaited..last).contains(&self.committed) && !self.pace.periods.length.is_zero() {
+            self.notice_at = self.period_end.max(now + NOTICE_DELAY);
+        }
     }
+}
+
+fn is_command(entry: &Entry) -> bool {
+    matches!(entry.payload, EntryPayload::Normal(Data::Command { .. }))
 }
 
 impl Drop for Paced {

@@ -5,11 +5,16 @@
 //! changes nothing here: if nobody takes over and the quorum answers again, it goes on leading.
 //!
 //! So does a leader whose apply hangs while its log still takes writes.
+//!
+//! The same check turns a leader's periodic heartbeats off while its appends do their job.
+//! openraft's `heartbeat_min_interval` would also drop those that a leader transfer asks for, and
+//! could not follow the format level.
 
 use std::collections::BTreeMap;
 use std::sync::Weak;
 use std::time::Duration;
 
+use neokv_encoding::level;
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 
@@ -33,10 +38,17 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
     // By Region: for how many ticks it has had no quorum.
     let mut ticks: BTreeMap<u64, usize> = BTreeMap::new();
     let mut progress = Progress::new();
+    // By Region that is led here: the last index of its log.
+    let mut ends: BTreeMap<u64, u64> = BTreeMap::new();
     while let Some(inner) = store.upgrade() {
         let before = std::mem::take(&mut ticks);
         let earlier = std::mem::take(&mut progress);
+        let earlier_ends = std::mem::take(&mut ends);
         for region in inner.directory.all_awake() {
+            let end = region.is_serving().then(|| region.last_index());
+            ends.extend(end.map(|end| (region.id, end)));
+            let has_grown = earlier_ends.get(&region.id).is_some_and(|it| Some(*it) < end);
+            region.adjust_heartbeats(has_grown);
             let why = match region.is_stuck(&earlier, &mut progress) {
                 true => "the leader cannot apply its log",
                 false if region.has_lost_quorum() => "the leader lost its quorum",
@@ -65,6 +77,26 @@ impl<M: StateMachine> Region<M> {
         let limit = self.config.election_max;
         acked.is_some_and(|at| at.elapsed() > limit)
             && !self.published.sleep.has_slept_within(limit)
+    }
+
+    /// Turns periodic heartbeats off if the log `has_grown` and every follower has answered a
+    /// message of the last tick, and on otherwise.
+    fn adjust_heartbeats(&self, has_grown: bool) {
+        let Some(raft) = self.raft.get() else { return };
+        // After the last append: two ticks here, then Raft's interval and one of its own ticks.
+        let longest_gap = TICK * 2 + self.config.heartbeat * 5 / 4;
+        let have_answered = || {
+            let metrics = raft.metrics();
+            metrics.borrow_watched().heartbeat.as_ref().is_some_and(|peers| {
+                let mut followers = peers.iter().filter(|(peer, _)| **peer != self.peer);
+                followers.all(|(_, sent)| sent.is_some_and(|at| at.elapsed() < TICK))
+            })
+        };
+        let are_redundant = has_grown
+            && self.config.level.get() >= level::APPEND_AS_HEARTBEAT
+            && longest_gap < self.config.election_min
+            && have_answered();
+        raft.runtime_config().heartbeat(!are_redundant);
     }
 
     /// Whether this replica leads, and has applied none of its committed entries for too long.

@@ -225,8 +225,7 @@ impl<M: StateMachine> Region<M> {
     /// on a store that was just found `lost`. Raft's timer would take over a second longer.
     fn check_awake(self: &Arc<Self>, lost: &[u64]) {
         let is_silent = self.heartbeat_age().is_some_and(|age| age > self.config.election_min);
-        if is_silent && let Some(store) = self.status().leader_store.filter(|it| lost.contains(it))
-        {
+        if is_silent && let Some(store) = self.leader_store().filter(|it| lost.contains(it)) {
             self.campaign_in_turn(store);
         }
     }

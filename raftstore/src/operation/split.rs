@@ -109,7 +109,7 @@ impl<M: StateMachine> Region<M> {
         };
         let command = AdminCommand { kind: Some(Kind::Split(split)) };
         // The child elects no leader before the followers have applied this.
-        descriptor.peers.iter().for_each(|peer| self.pace.hurry(peer.id));
+        self.pace.hurry_all();
         self.propose_admin(epoch, command).await.map(drop)
     }
 }

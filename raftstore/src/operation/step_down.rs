@@ -35,6 +35,9 @@ const TICK: Duration = Duration::from_millis(250);
 /// Ticks between two probes of a store.
 const TICKS_PER_PROBE: u64 = 4;
 
+/// Ticks between two checks of the hibernating replicas of an eligible store.
+const TICKS_PER_SCAN: u64 = 40;
+
 /// Probes the other stores and suspends this one's replicas, until the store ends.
 pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, monitor: Arc<Monitor>) {
     let mut was_ineligible = false;
@@ -49,9 +52,15 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>, monitor: Arc<Mon
         }
         // While the store stays eligible there is nothing to change, so a rare look is enough.
         let is_ineligible = monitor.ineligible().is_some();
-        let is_due = is_ineligible || was_ineligible || tick % TICKS_PER_PROBE == 0;
+        let regions = if is_ineligible || was_ineligible || tick % TICKS_PER_SCAN == 0 {
+            inner.directory.all_living()
+        } else if tick % TICKS_PER_PROBE == 0 {
+            inner.directory.all_awake()
+        } else {
+            Vec::new()
+        };
         was_ineligible = is_ineligible;
-        for region in if is_due { inner.directory.all_living() } else { Vec::new() } {
+        for region in regions {
             let was_suspended = region.published.suspended().is_some();
             region.update_suspension();
             let Some(why) = region.published.suspended() else { continue };

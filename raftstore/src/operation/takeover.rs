@@ -78,10 +78,7 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
 
 /// The stores that have peers of the Regions here.
 pub(super) fn neighbours<M: StateMachine>(inner: &Inner<M>) -> BTreeSet<u64> {
-    let mut stores = BTreeSet::new();
-    for region in inner.directory.all_living() {
-        stores.extend(region.descriptor().peers.iter().map(|peer| peer.store));
-    }
+    let mut stores = inner.directory.stores();
     stores.remove(&inner.config.store_id);
     stores
 }

@@ -76,7 +76,7 @@ pub struct Region<M: StateMachine> {
     pub(crate) ticks: bool,
     /// How long followers keep their promise to a leader, if reads rely on it.
     pub(crate) lease: Option<Duration>,
-    /// When a leader last sent a heartbeat.
+    /// When a leader last sent a heartbeat or an append.
     pub(crate) heartbeat_at: Mutex<Option<Instant>>,
     /// Snapshots that Raft has been given and has not answered.
     pub(crate) installs: AtomicUsize,
@@ -253,7 +253,7 @@ impl<M: StateMachine> Region<M> {
         self.is_serving() || (self.stopped().is_none() && can_write())
     }
 
-    /// Whether a leader counts on this replica: it leads, has just had a heartbeat, or hibernates.
+    /// Whether a leader counts on this replica: it leads, has just heard from one, or hibernates.
     pub fn is_in_contact(&self) -> bool {
         let heard = *self.heartbeat_at.lock();
         self.published.leads()

@@ -20,6 +20,10 @@ impl<M: StateMachine> Region<M> {
         let sleep = &self.published.sleep;
         let index = self.last_index();
         let since = self.config.hibernate_after.and_then(|after| sleep.idle_since(index, after));
+        if since.is_some() {
+            // A follower that has not applied it refuses to sleep.
+            self.pace.hurry_all();
+        }
         let outcome = proposal.await;
         if let Some(since) = since {
             sleep.stay_idle(index + 1, since);
@@ -32,7 +36,7 @@ impl<M: StateMachine> Region<M> {
         self.published.sleep.is_asleep()
     }
 
-    /// How long ago the last heartbeat of a leader came.
+    /// How long ago the last heartbeat or append of a leader came.
     pub(crate) fn heartbeat_age(&self) -> Option<Duration> {
         self.heartbeat_at.lock().map(|at| at.elapsed())
     }

@@ -148,6 +148,20 @@ impl<M: StateMachine> Region<M> {
         }
     }
 
+    /// [`Status::leader_store`], without the cost of the rest.
+    #[doc(hidden)]
+    pub fn leader_store(&self) -> Option<u64> {
+        let metrics = self.raft.get()?.metrics();
+        let metrics = metrics.borrow_watched();
+        metrics.membership_config.get_node(&metrics.current_leader?).map(|node| node.store)
+    }
+
+    /// The index of [`Status::applied`], or 0, without the cost of the rest.
+    #[doc(hidden)]
+    pub fn applied_index(&self) -> u64 {
+        self.published.applied_index()
+    }
+
     /// The followers that a leader transfer would wait for in vain.
     fn lagging(&self, metrics: &RaftMetrics<TypeConfig>) -> BTreeSet<u64> {
         let purged = metrics.purged.map_or(0, |id| id.index);

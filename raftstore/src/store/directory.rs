@@ -4,18 +4,20 @@
 //! it, and nothing starts it a second time. It is listed until its removal is finished, so that a
 //! removal that failed can be tried again; its slots are given up when the removal begins.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use neokv_encoding::region::Descriptor;
 use neokv_encoding::slot::SlotRange;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use super::slots::SlotTable;
 use crate::machine::StateMachine;
 use crate::region::Region;
 use crate::shape::Routes;
+use crate::sleep::Awake;
 
 /// See the module.
 pub(crate) struct Directory<M: StateMachine> {
@@ -23,6 +25,11 @@ pub(crate) struct Directory<M: StateMachine> {
     slots: SlotTable<Region<M>>,
     /// Wakes those who wait for a Region to start.
     started: Notify,
+    /// Locked before `regions`.
+    awake: Arc<Awake>,
+    generation: AtomicU64,
+    /// The result of [`stores`](Self::stores), with its generation. Locked before `regions`.
+    stores: Mutex<(u64, BTreeSet<u64>)>,
 }
 
 struct Regions<M: StateMachine> {
@@ -43,6 +50,9 @@ impl<M: StateMachine> Default for Directory<M> {
             regions: RwLock::new(Regions { listed: BTreeMap::new(), closed: false }),
             slots: SlotTable::default(),
             started: Notify::new(),
+            awake: Arc::default(),
+            generation: AtomicU64::new(0),
+            stores: Mutex::default(),
         }
     }
 }
@@ -64,9 +74,40 @@ impl<M: StateMachine> Directory<M> {
 
     /// The Regions that do not hibernate, also those that are being removed.
     pub(crate) fn all_awake(&self) -> Vec<Arc<Region<M>>> {
-        let regions = self.regions.read();
-        let awake = regions.listed.values().filter(|listed| !listed.region.is_hibernating());
-        awake.map(|listed| Arc::clone(&listed.region)).collect()
+        let mut found = Vec::new();
+        self.awake.lock().retain(|id| {
+            let Some(region) = self.get(*id).filter(|it| !it.is_hibernating()) else {
+                return false;
+            };
+            found.push(region);
+            true
+        });
+        found
+    }
+
+    /// Grows after a Region has come or gone, changed its descriptor, or begun or ceased to serve.
+    /// Periodic work uses it to skip a scan of all Regions.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
+    }
+
+    /// Starts the next [`generation`](Self::generation).
+    pub(crate) fn changed(&self) {
+        self.generation.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// The stores that have peers of the living Regions.
+    pub(crate) fn stores(&self) -> BTreeSet<u64> {
+        let mut cached = self.stores.lock();
+        let generation = self.generation();
+        if cached.0 != generation {
+            let mut stores = BTreeSet::new();
+            for region in self.all_living() {
+                stores.extend(region.descriptor().peers.iter().map(|peer| peer.store));
+            }
+            *cached = (generation, stores);
+        }
+        cached.1.clone()
     }
 
     /// A Region by its id, also while it is removed.
@@ -123,6 +164,8 @@ impl<M: StateMachine> Directory<M> {
             let listed = Listed { region: Arc::clone(region), routed: true };
             regions.listed.insert(region.id(), listed)
         };
+        region.published.sleep.report_to(region.id(), &self.awake);
+        self.changed();
         self.refresh(region);
         if let Some(failed) = failed {
             self.slots.remove(&failed.region);
@@ -144,6 +187,7 @@ impl<M: StateMachine> Directory<M> {
             listed.routed = false;
             Arc::clone(&listed.region)
         };
+        self.changed();
         self.slots.remove(&region);
         Some(region)
     }
@@ -152,6 +196,7 @@ impl<M: StateMachine> Directory<M> {
     pub(crate) fn remove(&self, id: u64) {
         let removed = self.regions.write().listed.remove(&id);
         if let Some(listed) = removed {
+            self.changed();
             self.slots.remove(&listed.region);
         }
     }
@@ -189,6 +234,7 @@ impl<M: StateMachine> Directory<M> {
 
 impl<M: StateMachine> Routes for Directory<M> {
     fn reshaped(&self, old: &Descriptor, new: &Descriptor) {
+        self.changed();
         // A Region that is not listed yet gets its slots when it is.
         if old.slots != new.slots
             && let Some(region) = self.get(new.id)

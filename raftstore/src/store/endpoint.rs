@@ -55,6 +55,7 @@ use crate::records;
 use crate::region::Region;
 use crate::snapshot::{Arrived, Package, Received, Receiver, SnapshotData};
 use crate::space::SpaceAlarm;
+use crate::task;
 use crate::transport::comparison::Consistency;
 use crate::transport::confirmation::{self, Verdict};
 use crate::transport::wire::{VoteAnswer, Writer};
@@ -96,13 +97,18 @@ impl<M: StateMachine> Endpoint for Inner<M> {
             receiver: Arc::clone(&self.receiver),
             space: Arc::clone(&self.space),
             writer: self.writer.clone(),
-            quiet: self.is_quiet(message.region),
+            quiet: message.kind != MessageKind::Append && self.is_quiet(message.region),
         };
         // Without a task: appends reach Raft in the order in which they came, because its queue
         // takes each of them when it is first polled.
         if message.kind == MessageKind::Append
             && let Some(region) = self.directory.running(message.region, message.to)
         {
+            // Caches are invalidated when this replica applies, and a read has the leader hurry.
+            if self.changes.is_on() && region.pace.should_ask() {
+                let reads = region.reads.clone();
+                task::spawn_on(&self.handle, async move { reads.join_followers().await.is_ok() });
+            }
             return Box::pin(unconstrained(async move { handler.handle(&region, message).await }));
         }
         let (directory, engine) = (Arc::clone(&self.directory), self.engine.clone());
@@ -291,8 +297,8 @@ impl<M: StateMachine> Handler<M> {
                 region.applier.hint(loader, &request.entries);
             }
         }
+        *region.heartbeat_at.lock() = Some(Instant::now());
         let answer = if message.kind == MessageKind::Heartbeat && request.entries.is_empty() {
-            *region.heartbeat_at.lock() = Some(Instant::now());
             Box::pin(self.heartbeat(region, raft, request)).await?
         } else {
             raft.append_entries(request).await.map_err(|error| self.refused(&error))?

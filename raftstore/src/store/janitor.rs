@@ -50,6 +50,8 @@ const WHILE_DIRTY: u64 = 4;
 const TICK: Duration = Duration::from_millis(250);
 /// Ticks between two rounds of all other work.
 const TICKS_PER_ROUND: u64 = 4;
+/// Ticks between two rounds that include the hibernating followers.
+const TICKS_PER_SCAN: u64 = 40;
 
 /// Looks after the store until it ends.
 pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
@@ -72,7 +74,15 @@ pub(crate) async fn run<M: StateMachine>(store: Weak<Inner<M>>) {
         if tick % TICKS_PER_ROUND == 0 {
             // While rows are written back that often, a drain would only add a small file.
             let is_busy = std::mem::take(&mut is_written_back);
-            store.look_after(if is_busy { DirtyRows::Leave } else { DirtyRows::Drain });
+            let dirty = if is_busy { DirtyRows::Leave } else { DirtyRows::Drain };
+            if tick % TICKS_PER_SCAN == 0 {
+                store.look_after(dirty);
+            } else {
+                // A sleeping leader may have writes that wait.
+                store.look_after_those(dirty, |it| {
+                    !it.is_hibernating() || it.is_serving() || it.stopped().is_some()
+                });
+            }
         } else {
             // The next round meets the same panic, and reports it.
             let expire = || store.directory.all_awake().iter().for_each(|it| it.proposer.expire());
@@ -85,8 +95,14 @@ impl<M: StateMachine> Inner<M> {
     /// Looks after every Region, then after what they share. A defect in one look must not end all
     /// later ones: it stops the Region that it is about, and no other.
     pub(super) fn look_after(self: &Arc<Self>, dirty: DirtyRows) {
+        self.look_after_those(dirty, |_| true);
+    }
+
+    /// As [`look_after`](Self::look_after), but only the Regions that are due get a look of their
+    /// own.
+    fn look_after_those(self: &Arc<Self>, dirty: DirtyRows, is_due: fn(&Region<M>) -> bool) {
         let regions = self.directory.all();
-        for region in &regions {
+        for region in regions.iter().filter(|region| is_due(region)) {
             if let Err(why) = panics::catch(|| self.look_after_region(region)) {
                 region.failure_handler().panicked("the maintenance task", &why);
             }

@@ -141,6 +141,13 @@ impl<M: StateMachine> Store<M> {
         self.0.directory.all_living()
     }
 
+    /// A number that grows after a Region has come or gone, changed its descriptor, or begun or
+    /// ceased to serve here.
+    #[doc(hidden)]
+    pub fn generation(&self) -> u64 {
+        self.0.directory.generation()
+    }
+
     /// The shapes of all Regions that are recorded here, also those whose groups have not started
     /// yet. Blocks on disk.
     ///

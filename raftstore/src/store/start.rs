@@ -177,8 +177,11 @@ impl<M: StateMachine> Inner<M> {
     }
 
     fn leadership_watch(&self, region: u64) -> impl Fn(Leadership) + Send + Sync + 'static {
-        let machine = Arc::clone(&self.machine);
-        move |change| machine.leadership(region, change)
+        let (machine, directory) = (Arc::clone(&self.machine), Arc::clone(&self.directory));
+        move |change| {
+            directory.changed();
+            machine.leadership(region, change);
+        }
     }
 
     /// The Region as its users see it, without a group yet.

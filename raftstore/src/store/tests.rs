@@ -273,3 +273,24 @@ async fn who_holds_a_region_that_has_left_the_store_is_told_to_route_again() {
     assert!(region.read_index(epoch).await.is_err_and(stale));
     store.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_directory_follows_sleep_and_peers_without_a_scan() {
+    let dir = tempfile::tempdir().unwrap();
+    let store = store(dir.path()).await;
+    let (directory, region) = (&store.0.directory, store.region(1).unwrap());
+    assert_eq!((directory.all_awake().len(), Vec::from_iter(directory.stores())), (1, vec![1, 2]));
+    let nap =
+        crate::sleep::Nap { leader_store: 2, last_index: 0, since: std::time::Instant::now() };
+    region.published.sleep.begin(nap, || {});
+    assert!(directory.all_awake().is_empty());
+    assert!(region.published.sleep.end());
+    assert_eq!(directory.all_awake().len(), 1);
+
+    let mut moved = (*region.descriptor()).clone();
+    moved.peers[1].store = 3;
+    let reshaped = region.shape.change(&mut store.engine().log_batch(), Arc::new(moved));
+    reshaped.publish(&region.shape);
+    assert_eq!(Vec::from_iter(directory.stores()), [1, 3]);
+    store.shutdown().await;
+}

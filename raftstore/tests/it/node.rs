@@ -26,9 +26,9 @@ pub fn region_on(stores: &[u64]) -> Descriptor {
     }
 }
 
-/// The engine options of a test store.
+/// The engine options of a test store. Without a reserve it has no ballast, so a disk stays full.
 pub fn engine_options() -> Options {
-    Options { statistics: false, low_space_bytes: 32 << 20, ..Options::default() }
+    Options { statistics: false, low_space_bytes: 0, ..Options::default() }
 }
 
 /// A store in a directory that outlives it.

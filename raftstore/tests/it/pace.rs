@@ -1,7 +1,7 @@
 //! What a leader holds back from its followers, and that nobody waits for it.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, pending};
@@ -69,6 +69,29 @@ async fn a_spare_follower_is_needed_as_soon_as_the_other_one_is_gone() {
     for number in 1..=20 {
         assert_eq!(cluster.nodes[0].add(1, 1).await, written + number);
     }
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_commit_index_waits_for_another_append() {
+    let cluster = cluster(Duration::from_millis(1)).await;
+    cluster.nodes[0].add(1, 1).await;
+    cluster.compare().await;
+    let began = Instant::now();
+    cluster.nodes[0].add(1, 1).await;
+    until("all apply", || cluster.nodes.iter().all(|node| sum(&node.engine, 1) == 2)).await;
+    assert!(began.elapsed() >= Duration::from_millis(500), "the followers were told at once");
+    cluster.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_whose_changes_are_observed_hears_of_commits() {
+    let cluster = cluster(NEVER).await;
+    write_until_held_back(&cluster).await;
+    let follower = &cluster.nodes[1];
+    follower.store.changes().switch(true);
+    let written = cluster.nodes[0].add(1, 1).await;
+    until("it applies", || sum(&follower.engine, 1) >= written - 1).await;
     cluster.close().await;
 }
 

@@ -1,9 +1,15 @@
 //! Three stores on their own threads and timers: what the stepped cluster leaves to them.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use neokv_encoding::level;
 use neokv_raftstore::transport::local::LocalTransport;
-use neokv_raftstore::{Action, Config, ProposeError, ReadError};
+use neokv_raftstore::transport::{Endpoint, Message, MessageKind, TransportError};
+use neokv_raftstore::{Action, Config, Consistency, ProposeError, ReadError};
 
 use crate::node::{Node, region_on};
 use crate::toy::Command;
@@ -164,5 +170,50 @@ async fn a_voter_that_needs_a_snapshot_is_pending() {
     assert!(region.status().pending.is_empty(), "ten entries are no lag");
     assert!(region.compact_log(0, 0).await.unwrap());
     assert_eq!(Vec::from_iter(region.status().pending), [3]);
+    cluster.close().await;
+}
+
+/// Counts the heartbeats that a store gets.
+struct Heartbeats(AtomicU64, Arc<dyn Endpoint>);
+
+impl Endpoint for Heartbeats {
+    fn receive(&self, message: Message) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+        self.0.fetch_add(u64::from(message.kind == MessageKind::Heartbeat), Ordering::SeqCst);
+        self.1.receive(message)
+    }
+
+    fn compare(&self, region: u64) -> BoxFuture<'static, Result<Consistency, TransportError>> {
+        self.1.compare(region)
+    }
+
+    fn connected(&self, from: u64) -> Box<dyn std::any::Any + Send + Sync> {
+        self.1.connected(from)
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn appends_replace_heartbeats_while_a_region_is_busy() {
+    let hour = Duration::from_secs(3600);
+    let cluster = Cluster::new(|config| {
+        (config.election_min, config.election_max) = (hour, hour * 2);
+        config.level.activate(level::MAX);
+    });
+    let cluster = cluster.await;
+    let counter = Arc::new(Heartbeats(AtomicU64::new(0), cluster.nodes[1].store.endpoint()));
+    cluster.network.join(2, &(Arc::clone(&counter) as Arc<dyn Endpoint>));
+    cluster.nodes[0].region().campaign().await.unwrap();
+    let leader = cluster.leader(0).await;
+    let count = || counter.0.load(Ordering::SeqCst);
+    let (began, mut last) = (Instant::now(), (count(), Instant::now()));
+    // Until five heartbeats in a row were left out.
+    while last.1.elapsed() < Duration::from_millis(600) {
+        assert!(began.elapsed() < Duration::from_secs(60), "the heartbeats go on");
+        leader.add(1, 1).await;
+        if count() != last.0 {
+            last = (count(), Instant::now());
+        }
+    }
+    until("the heartbeats resume", || count() > last.0 + 2).await;
+    drop(counter);
     cluster.close().await;
 }

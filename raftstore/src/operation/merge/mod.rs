@@ -94,7 +94,7 @@ impl<M: StateMachine> Inner<M> {
 
         let merge = old.epoch.version.max(into.epoch.version) + 1;
         // Followers must hear of the commit at once.
-        old.peers.iter().for_each(|peer| source.pace.hurry(peer.id));
+        source.pace.hurry_all();
         let prepare = PrepareMerge { merge, target: into.id, target_epoch: stored(into.epoch) };
         let index = source.propose_admin(epoch, admin(Kind::PrepareMerge(prepare))).await?;
         let frozen = View { frozen_at: merge, ..ready };
@@ -262,7 +262,7 @@ impl<M: StateMachine> Region<M> {
             }
         };
         // The source's slots are served nowhere until the store of its leader has applied this.
-        self.descriptor().peers.iter().for_each(|peer| self.pace.hurry(peer.id));
+        self.pace.hurry_all();
         self.propose_admin_holding(epoch, command, merging).await.map(drop)
     }
 }

@@ -345,7 +345,12 @@ impl Ticket {
     /// Waits for the outcome.
     pub(super) async fn outcome(mut self) -> Outcome {
         let limit = self.queue.0.settings.call_timeout;
-        match tokio::time::timeout(limit, &mut self.outcome).await {
+        let outcome = match self.queue.0.lane {
+            // An append has its link's shorter timeout, and the other end bounds the whole stream.
+            Lane::Log => Ok((&mut self.outcome).await),
+            _ => tokio::time::timeout(limit, &mut self.outcome).await,
+        };
+        match outcome {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(maybe_sent(self.queue.stopped())),
             Err(_) => {

@@ -2,14 +2,19 @@
 //!
 //! It has no task of its own: the stream of answers takes the calls in while it is asked for
 //! answers, so it ends with the connection, and a client that takes no answers sends no calls.
+//!
+//! Appends are too many to have a timer each. They share one, and the stream ends if one of them is
+//! in progress from one of its expiries to the next: within `GrpcSettings::call_timeout`.
 
 use std::any::Any;
-use std::sync::Arc;
+use std::pin::Pin;
+use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, FuturesUnordered, Stream};
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
+use tokio::time::{Sleep, sleep};
 use tonic::{Status, Streaming};
 
 use super::frame::{self, Answers};
@@ -18,7 +23,7 @@ use super::proto::{Answer, Call, Request, Response, Welcome, request, response};
 use super::settings::GrpcSettings;
 use crate::fence::Witnessed;
 use crate::metrics;
-use crate::transport::{Endpoint, TransportError};
+use crate::transport::{Endpoint, MessageKind, TransportError};
 
 /// See the module.
 pub(super) struct Session {
@@ -33,6 +38,11 @@ pub(super) struct Session {
     pieces: Reassembly,
     in_progress: FuturesUnordered<BoxFuture<'static, Done>>,
     bytes_in_progress: usize,
+    deadline: Pin<Box<Sleep>>,
+    /// Held by the appends in progress that came since `deadline` was set.
+    appends: Arc<()>,
+    /// The same for those that came before.
+    earlier_appends: Weak<()>,
     state: State,
 }
 
@@ -60,6 +70,9 @@ impl Session {
         calls: Streaming<Request>,
     ) -> Session {
         Session {
+            deadline: Box::pin(sleep(settings.call_timeout / 2)),
+            appends: Arc::new(()),
+            earlier_appends: Weak::new(),
             settings,
             _connected: endpoint.connected(from),
             endpoint,
@@ -121,6 +134,13 @@ impl Session {
                     // One sync ends the appends of many groups: their answers share a frame.
                     tokio::task::yield_now().await;
                     return Some(Ok(self.ready_behind(done.answer)));
+                }
+                () = &mut self.deadline => {
+                    if self.earlier_appends.strong_count() > 0 {
+                        return Some(Err(Status::deadline_exceeded("an append timed out")));
+                    }
+                    self.earlier_appends = Arc::downgrade(&std::mem::take(&mut self.appends));
+                    self.deadline.set(sleep(self.settings.call_timeout / 2));
                 }
                 request = self.calls.message(), if has_room => {
                     if let Err(status) = self.accept(request.transpose()?) {
@@ -188,11 +208,15 @@ impl Session {
                 format!("message of {bytes} bytes exceeds the limit of {message_bytes} bytes");
             Err(TransportError::Refused { store, why })
         } else {
-            frame::message(call).map(|message| self.endpoint.receive(message))
+            frame::message(call).map(|message| {
+                let is_append = message.kind == MessageKind::Append;
+                (self.endpoint.receive(message), is_append.then(|| Arc::clone(&self.appends)))
+            })
         };
         Box::pin(async move {
             let outcome = match answered {
-                Ok(answer) => {
+                Ok((answer, Some(_in_progress))) => answer.await,
+                Ok((answer, None)) => {
                     tokio::time::timeout(call_timeout, answer).await.unwrap_or_else(|_| {
                         let why = format!("the request timed out after {call_timeout:?}");
                         Err(TransportError::Unreachable { store, why, sent: true })

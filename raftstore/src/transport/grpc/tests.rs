@@ -57,6 +57,7 @@ impl Endpoint for Arc<Answering> {
         Box::pin(async move {
             match message.kind {
                 MessageKind::SnapshotChunk => peer.chunks.acquire().await.unwrap().forget(),
+                MessageKind::Append if message.body == "hang" => std::future::pending().await,
                 MessageKind::SnapshotOffer => {
                     return Err(TransportError::Refused { store: 2, why: "no room".to_owned() });
                 }

@@ -214,3 +214,15 @@ async fn a_call_that_is_leaving_in_pieces_does_not_fill_the_queue() {
     assert_eq!(queue.next_frame(connection).await.unwrap()[0].body.len(), 1);
     assert_eq!(queue.connected().unwrap().waiting_bytes, 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_that_hangs_ends_its_stream() {
+    let mut impatient = settings(2);
+    impatient.call_timeout = std::time::Duration::from_millis(20);
+    let server = serve(impatient, &Answering::new()).await;
+    let transport = client(settings(1), server.address());
+    let error = transport.call(2, message(MessageKind::Append, "hang")).await.unwrap_err();
+    assert!(matches!(error, TransportError::Unreachable { sent: true, .. }), "{error}");
+    transport.stop().await;
+    server.stop().await;
+}
