@@ -22,7 +22,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
-    num::NonZeroU64,
     ops::Deref,
     time::Duration,
 };
@@ -234,7 +233,7 @@ pub struct Reshaping {
     pub splits: bool,
     /// Whether Regions merge without being asked.
     pub merges: bool,
-    /// Bytes of data above which a Region splits.
+    /// Bytes of data above which a Region splits. 0 is automatic: it follows the data per store.
     pub split_size: u64,
     /// Merges leave at least so many Regions.
     pub min_regions: usize,
@@ -261,12 +260,15 @@ impl Settings {
     pub fn of(self, cluster: &proto::Cluster) -> Settings {
         let wide = |number: u32| usize::try_from(number).unwrap_or(usize::MAX);
         let given = |number: u32| (number != 0).then(|| wide(number));
+        let is_automatic = level::of_field(cluster.level) >= level::AUTOMATIC_SPLIT_SIZE;
         let reshaping = Reshaping {
             is_supported: level::of_field(cluster.level) >= level::SPLIT_AND_MERGE,
             splits: !cluster.no_split,
             merges: !cluster.no_merge,
-            split_size: NonZeroU64::new(cluster.split_size)
-                .map_or(self.reshaping.split_size, NonZeroU64::get),
+            split_size: match cluster.split_size {
+                0 if !is_automatic => self.reshaping.split_size,
+                size => size,
+            },
             min_regions: given(cluster.min_regions).unwrap_or(wide(cluster.initial_regions)),
             ..self.reshaping
         };

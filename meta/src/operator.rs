@@ -41,7 +41,7 @@ const RESHAPE: Duration = Duration::from_secs(15);
 const SLOW: Duration = Duration::from_secs(10 * 60);
 
 /// What a new replica gets in a second, at the least: several share what a store sends.
-const BYTES_PER_SECOND: u64 = 16 << 20;
+pub(crate) const BYTES_PER_SECOND: u64 = 16 << 20;
 
 /// One change of a Region.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -186,7 +186,7 @@ Examples:
 /// The settings of splits, merges and moves.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Scheduling {
-    /// Size above which a Region splits (512mb, 1.5GiB); adjacent Regions merge below 25% of it
+    /// Fixed size above which a Region splits (512mb, 1.5GiB); 0 restores the automatic size
     #[arg(long, value_name = "SIZE", value_parser = parse_size)]
     pub split_size: Option<u64>,
     /// Split Regions automatically

@@ -99,7 +99,7 @@ fn changed(
 /// A value is out of range, or the format level is too low.
 pub fn tune(cluster: &mut proto::Cluster, asked: &ChangeSettings) -> Result<(), Refusal> {
     let before = cluster.clone();
-    if asked.split_size.is_some_and(|size| size < MIN_SPLIT_SIZE) {
+    if asked.split_size.is_some_and(|size| (1..MIN_SPLIT_SIZE).contains(&size)) {
         return Err(format!("the split size must be at least {} MiB", MIN_SPLIT_SIZE >> 20));
     } else if asked.min_regions.is_some_and(|count| !(1..=u32::from(SLOTS)).contains(&count)) {
         return Err(format!("the minimum Region count must be 1 to {SLOTS}"));

@@ -80,13 +80,7 @@ pub fn announce(
             "store {id} has left the cluster; empty its data directory to join as a new store"
         ));
     }
-    let is_taken = |other: u64, at: &proto::Store| {
-        let is_there = other != id && !at.left && up.contains(&other);
-        is_there
-            && (at.client_address == store.client_address
-                || at.store_address == store.store_address)
-    };
-    if let Some((other, _)) = records.stores().find(|(other, at)| is_taken(*other, at)) {
+    if let Some(other) = using_address(records, id, &store, up) {
         return Err(format!(
             "address {} or {} is already used by store {other}; each store needs its own",
             store.client_address, store.store_address
@@ -104,6 +98,20 @@ pub fn announce(
     }
     draft.put(Name::Store(id), Kind::Store(new));
     Ok(true)
+}
+
+/// Another store that is `up` and has one of the addresses of store `id`.
+pub(crate) fn using_address(
+    records: &Records,
+    id: u64,
+    store: &proto::Store,
+    up: &[u64],
+) -> Option<u64> {
+    let mut others = records.stores().filter(|(other, at)| *other != id && !at.left);
+    let is_same = |at: &proto::Store| {
+        at.client_address == store.client_address || at.store_address == store.store_address
+    };
+    others.find(|(other, at)| up.contains(other) && is_same(at)).map(|(other, _)| other)
 }
 
 /// People wish something of a store.

@@ -1,19 +1,20 @@
-//! Merge: small, cold neighbours become one Region.
+//! Merge: neighbours become one Region, in which their writes share log entries.
 //!
 //! ```text
 //!   region 4 on 1 2 3, region 9 on 2 3 5     region 9: add 1, promote 1, remove 5, merge into 4
 //! ```
 //!
-//! The right one moves to the stores of the left one, and ends. Three things keep a split and a
-//! merge from undoing each other: the result has at most a quarter of the split size, or three
-//! quarters if one is empty; it has at most half the load that can split it; and neither
-//! was split lately.
+//! The right one moves to the stores of the left one, and ends. Neither may have been split lately,
+//! and the result must be far from a split. By default, [`sizing`](super::sizing) has the limits.
+//! With a fixed split size, only cold Regions merge: the result has at most a quarter of that size,
+//! or three quarters if one is empty, and at most half the load that can split it.
 
 use std::time::Duration;
 
 use neokv_encoding::raft::Peer;
 
-use super::split::{COLD, SATURATED};
+use super::sizing::Shares;
+use super::split::{BUSY, COLD, SATURATED};
 use super::{Found, Proposal, is_sound};
 use crate::cluster::{Cluster, Counted, Region, State, Usage};
 use crate::operator::Step;
@@ -26,23 +27,14 @@ pub fn propose(cluster: &Cluster, now: Duration) -> Found {
     if !wanted.is_supported || !wanted.merges || cluster.regions.len() <= wanted.min_regions {
         return found;
     }
-    let counted = &Counted::new(cluster);
+    let (counted, shares) = (&Counted::new(cluster), Shares::new(cluster, now));
     let mut regions: Vec<&Region> = cluster.regions.values().collect();
     regions.sort_by_key(|region| region.descriptor.slots.start);
     for (left, right) in regions.iter().zip(regions.iter().skip(1)) {
-        let usage = |region: &Region| cluster.usage.get(&region.id());
-        let Some((one, other)) = usage(left).zip(usage(right)) else { continue };
-        if !is_worth_it(cluster, one, other, now) {
-            continue;
-        }
+        let Some(why) = reason(cluster, shares.as_ref(), (*left, *right), now) else { continue };
         // What is in the way is reported by the rule that repairs it.
         let Ok(steps) = steps(counted, left, right, now) else { continue };
-        let together = size(one.size.saturating_add(other.size));
-        let why = format!(
-            "this Region and Region {} have low load and a combined size of {together}; merge \
-             them",
-            left.id()
-        );
+        let why = format!("this Region and Region {} {why}; merge them", left.id());
         found.proposals.push(Proposal::new(right, steps, &why));
         // The plan asks again, for the cluster without this Region.
         break;
@@ -50,16 +42,36 @@ pub fn propose(cluster: &Cluster, now: Duration) -> Found {
     found
 }
 
-fn is_worth_it(cluster: &Cluster, left: &Usage, right: &Usage, now: Duration) -> bool {
+/// Why two neighbours should merge, if they should.
+fn reason(
+    cluster: &Cluster,
+    shares: Option<&Shares<'_>>,
+    (left, right): (&Region, &Region),
+    now: Duration,
+) -> Option<String> {
     let wanted = cluster.settings.reshaping;
-    let quarters = if left.keys == 0 || right.keys == 0 { 3 } else { 1 };
-    let is_cold = left.load().saturating_add(right.load()) < COLD
-        && left.apply_busy.saturating_add(right.apply_busy) < SATURATED / 4;
+    let (one, other) = (cluster.usage.get(&left.id())?, cluster.usage.get(&right.id())?);
+    let bytes = one.size.saturating_add(other.size);
+    let quarters = if one.keys == 0 || other.keys == 0 { 3 } else { 1 };
+    let is_small = match shares {
+        Some(shares) => shares.fits_size(left, right, bytes),
+        None => bytes <= wanted.split_size / 4 * quarters,
+    };
+    let age = now.saturating_sub(one.stable_since.max(other.stable_since));
+    if !is_small || age < wanted.merge_delay {
+        return None;
+    }
+    let load = one.load().saturating_add(other.load());
+    let apply_busy = one.apply_busy.saturating_add(other.apply_busy);
     // Such a Region takes no load off its neighbour.
     let is_unused = |usage: &Usage| usage.keys == 0 && usage.load() == 0;
-    left.size.saturating_add(right.size) <= wanted.split_size / 4 * quarters
-        && (is_cold || is_unused(left) || is_unused(right))
-        && now.saturating_sub(left.stable_since.max(right.stable_since)) >= wanted.merge_delay
+    if (load < COLD && apply_busy < SATURATED / 4) || is_unused(one) || is_unused(other) {
+        return Some(format!("have low load and a combined size of {}", size(bytes)));
+    }
+    let shares = shares?;
+    let has_room = shares.busy_after_merge(left, right).is_some_and(|busy| busy < BUSY * 2 / 3);
+    (apply_busy < SATURATED / 2 && (has_room || shares.fits_load(load)))
+        .then(|| format!("serve {load} commands/s, which need fewer log entries in one Region"))
 }
 
 /// The steps that bring `right` to the stores of `left`, and merge it into that one.

@@ -7,7 +7,7 @@
 //! | [`drain`] | stores that are to be emptied get empty |
 //! | [`spread`] | replicas stand as far apart as the labels allow |
 //! | [`split`] | no Region is too big, or a bottleneck that others could share |
-//! | [`merge`] | small, cold neighbours become one |
+//! | [`merge`] | neighbours become one where size and load allow |
 //! | [`leaders`] | stores lead equally much |
 //! | [`balance`] | stores carry equally much, by count, size and writes |
 //!
@@ -20,7 +20,7 @@
 //! No rule undoes what a more urgent one did. Repair and drain end when there is nothing lost or
 //! leaving. Each proposal of `spread` lowers the overlap of a Region, and `balance` never raises
 //! it. Each proposal of `balance` and of `leaders` lowers the sum of the squares of the stores'
-//! weights. What `merge` makes is far from what `split` cuts.
+//! weights. What `merge` makes is far from what `split` cuts: see [`sizing`].
 
 pub mod asked;
 pub mod balance;
@@ -29,6 +29,8 @@ pub mod evict;
 pub mod leaders;
 pub mod merge;
 pub mod repair;
+#[doc(hidden)]
+pub mod sizing;
 pub mod split;
 pub mod spread;
 mod weights;
@@ -117,7 +119,7 @@ pub const ALL: &[(&str, Rule, &str)] = &[
     ("drain", drain::propose, "moves replicas off draining stores"),
     ("spread", spread::propose, "spreads replicas across failure domains by label"),
     ("split", split::propose, "splits Regions that are too large or too hot"),
-    ("merge", merge::propose, "merges small, cold adjacent Regions"),
+    ("merge", merge::propose, "merges adjacent Regions if size and load allow"),
     ("leaders", leaders::propose, "balances leaders by count and load"),
     ("balance", balance::propose, "balances replicas by count, size and write load"),
 ];

@@ -6,6 +6,8 @@
 //! * its apply thread is saturated, and its store has processors to spare;
 //! * it is most of the load of a busy store, and a store that is much less busy has some to spare.
 //!
+//! Unless a split size is set, [`sizing`](super::sizing) says what is too big.
+//!
 //! Both halves start on the same stores. [`leaders`](super::leaders) and
 //! [`balance`](super::balance) scatter them.
 
@@ -13,6 +15,7 @@ use std::time::Duration;
 
 use neokv_encoding::raft::Peer;
 
+use super::sizing::{Shares, max_size};
 use super::{Found, Proposal, is_sound};
 use crate::cluster::{Cluster, Counted, Region, State, Usage};
 use crate::operator::{Cut, Step};
@@ -22,7 +25,7 @@ use crate::words::size;
 pub(super) const SATURATED: u64 = 80;
 
 /// Percent of its processors from which a store is busy.
-const BUSY: u64 = 60;
+pub(super) const BUSY: u64 = 60;
 
 /// Percent of a machine's processors that must be idle for it to take more work.
 const SPARE: u64 = 30;
@@ -30,8 +33,8 @@ const SPARE: u64 = 30;
 /// How long a Region must have had its slots for its average load to mean something.
 const SETTLED: Duration = Duration::from_secs(30);
 
-/// Commands per second below which a Region is cold. Only cold ones merge, so one that was split
-/// for its load stays split while that lasts.
+/// Commands per second below which a Region is cold. With a fixed split size only cold ones merge,
+/// so one that was split for its load stays split while that lasts.
 pub(super) const COLD: u64 = 1000;
 
 /// The Regions that should split.
@@ -41,8 +44,10 @@ pub fn propose(cluster: &Cluster, now: Duration) -> Found {
         return found;
     }
     let counted = &Counted::new(cluster);
+    let oversized = Shares::new(cluster, now).map(|it| it.oversized()).unwrap_or_default();
     for region in cluster.regions.values() {
-        let Some((cut, why)) = reason(cluster, region, now) else { continue };
+        let limit = oversized.get(&region.id()).copied().unwrap_or(max_size(wanted));
+        let Some((cut, why)) = reason(cluster, region, limit, now) else { continue };
         let answer = match obstacle(cluster, region, cut, &why) {
             Some(why) => Err(why),
             None if may_split(counted, region, cut, now) => Ok(Proposal::new(
@@ -77,7 +82,7 @@ fn may_split(cluster: &Counted<'_>, region: &Region, cut: Cut, now: Duration) ->
 /// Why a Region would have to split and cannot, whatever the settings allow: one slot is too big or
 /// too hot.
 pub fn unsplittable(cluster: &Cluster, region: &Region, now: Duration) -> Option<String> {
-    let (cut, why) = reason(cluster, region, now)?;
+    let (cut, why) = reason(cluster, region, max_size(cluster.settings.reshaping), now)?;
     obstacle(cluster, region, cut, &why)
 }
 
@@ -89,9 +94,9 @@ fn obstacle(cluster: &Cluster, region: &Region, cut: Cut, why: &str) -> Option<S
     Some(format!("slot {slot} is too {what}, and a slot cannot be split: {why}"))
 }
 
-/// Where a Region should be cut and why, if it should.
-fn reason(cluster: &Cluster, region: &Region, now: Duration) -> Option<(Cut, String)> {
-    let (usage, limit) = (cluster.usage.get(&region.id())?, cluster.settings.reshaping.split_size);
+/// Where a Region with the split size `limit` should be cut and why, if it should.
+fn reason(cluster: &Cluster, region: &Region, limit: u64, now: Duration) -> Option<(Cut, String)> {
+    let usage = cluster.usage.get(&region.id())?;
     if usage.size > limit {
         return Some((
             Cut::BySize,
@@ -120,7 +125,8 @@ fn bottleneck(cluster: &Cluster, region: &Region, usage: &Usage, now: Duration) 
     // Otherwise it is enough to move some of the store's other Regions.
     let led = cluster.regions.values().filter(|other| other.leader_store() == Some(leader));
     let all: u128 = led.map(|other| u128::from(cluster.usage_of(other).load())).sum();
-    (u128::from(usage.load()) * 3 > all * 2).then(|| {
+    let stays_split = || Shares::new(cluster, now).is_none_or(|it| it.exceeds_load(usage.load()));
+    (u128::from(usage.load()) * 3 > all * 2 && stays_split()).then(|| {
         let (load, busy, less) = (usage.load(), own.busy, spare.busy);
         format!(
             "the Region serves {load} commands/s and store {leader} is {busy}% busy, while store \

@@ -20,6 +20,9 @@ const GONE_AFTER: Duration = Duration::from_secs(3);
 /// A heartbeat that arrives this long after a second process has asked was not just in flight.
 const IN_FLIGHT: Duration = Duration::from_millis(500);
 
+/// How long a process that has asked is remembered.
+const FORGET_AFTER: Duration = Duration::from_secs(60);
+
 /// Longest wait for a connection to the port of a store.
 const CONNECT: Duration = Duration::from_millis(250);
 
@@ -55,6 +58,13 @@ impl MetaService {
         };
         let up =
             routes::up(&records, &self.lead.lock().reports, self.settings(&records), self.now());
+        if let Some(other) = stores::using_address(&records, id, &store, &up) {
+            // It may be gone, with this store in its place. If it is not, `announce` refuses.
+            if !self.outlives_contender(other, request.lineage.as_ref()) {
+                let why = format!("store {other} may still be running at this store's address");
+                return Err(MetaError::Retry { why });
+            }
+        }
         let announce = |draft: &mut Draft<'_>| {
             // Here, because the level may be raised at this moment.
             check_level(request.max_level, draft.records())?;
@@ -66,7 +76,7 @@ impl MetaService {
             tracing::info!(store = id, address = store.client_address, "store joined");
         }
         let mut lead = self.lead.lock();
-        lead.contenders.remove(&id);
+        lead.contenders.retain(|(store, _), _| *store != id);
         mark.into_iter().for_each(|mark| lead.reports.marks.report(id, id, mark));
         Ok(api::JoinReply { cluster, store: id, notice: Some(self.notice(&records)) })
     }
@@ -80,7 +90,7 @@ impl MetaService {
         records: &Records,
     ) -> Result<(), MetaError> {
         let running = self.other_process(id, lineage, request, records).await;
-        let (mut lead, now) = (self.lead.lock(), self.now());
+        let mut lead = self.lead.lock();
         let missing = lead.reports.marks.missing(id, lineage, records);
         let found_before = Some(lineage.stale.clone()).filter(|why| !why.is_empty());
         if let Some(why) = found_before.or(missing.map(|mark| stale_reason(id, &mark))) {
@@ -96,13 +106,8 @@ impl MetaService {
             return Err(MetaError::Fenced(why));
         }
         let Some(address) = running else { return Ok(()) };
-        // Only a heartbeat after this process first asked proves that the other one lives.
-        let incarnation = lineage.mark(0).incarnation;
-        let contender = lead.contenders.entry(id).or_insert((incarnation, now));
-        if contender.0 != incarnation {
-            *contender = (incarnation, now);
-        }
-        if contender.1 + IN_FLIGHT < lead.reports.heard(id) {
+        drop(lead);
+        if self.outlives_contender(id, Some(lineage)) {
             let why = format!(
                 "store {id} is already running at {address}; this data directory is a clone of \
                  that store's directory"
@@ -110,6 +115,16 @@ impl MetaService {
             return Err(MetaError::Fenced(why));
         }
         Err(MetaError::Retry { why: format!("store {id} may still be running at {address}") })
+    }
+
+    /// Whether a store has sent a heartbeat since the process with this lineage first asked for its
+    /// id or address. Nothing else proves that it lives.
+    fn outlives_contender(&self, store: u64, lineage: Option<&Lineage>) -> bool {
+        let (mut lead, now) = (self.lead.lock(), self.now());
+        let incarnation = lineage.map_or(0, |lineage| lineage.mark(0).incarnation);
+        lead.contenders.retain(|_, asked| now.saturating_sub(*asked) < FORGET_AFTER);
+        let asked = *lead.contenders.entry((store, incarnation)).or_insert(now);
+        asked + IN_FLIGHT < lead.reports.heard(store)
     }
 
     /// The address at which another process may be running as this store.

@@ -118,9 +118,9 @@ struct Lead {
     planned: (Duration, Weak<Records>),
     /// Why Regions wait.
     waiting: BTreeMap<u64, String>,
-    /// Processes that wait to join as a store that may be running: their incarnations, and when
-    /// they first asked.
-    contenders: BTreeMap<u64, (u64, Duration)>,
+    /// Processes that wait for the id or address of a store that may be running, by that store and
+    /// their incarnations: when they first asked.
+    contenders: BTreeMap<(u64, u64), Duration>,
     marks_recorded: Duration,
     /// Stores whose records are still to be renewed after an outage of the meta servers.
     excused: BTreeSet<u64>,

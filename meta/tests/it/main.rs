@@ -6,6 +6,8 @@ mod agenda;
 #[cfg(test)]
 mod configuration;
 #[cfg(test)]
+mod growth;
+#[cfg(test)]
 #[path = "../../../tests/tests/it/length.rs"]
 mod length;
 #[cfg(test)]

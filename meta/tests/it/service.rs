@@ -286,7 +286,6 @@ async fn what_does_not_fit_is_refused_with_a_sentence() {
         refused(api::JoinRequest { cluster, store: 0, ..join("b") }).await,
         "a join request must have both a store id and a cluster id, or neither"
     );
-    assert!(refused(join("a")).await.starts_with("address a:16379 or a:8110 is already used"));
     // The same store, started again.
     let again = client.join(api::JoinRequest { cluster, store, ..join("a2") }).await.unwrap();
     assert_eq!((again.cluster, again.store), (cluster, store));
@@ -310,6 +309,37 @@ async fn what_does_not_fit_is_refused_with_a_sentence() {
     assert_eq!(none, MetaError::Refused("Region 5 has no operator".into()));
     // One store is too few for three replicas: there is a cluster, and it has not begun.
     assert!(client.describe().await.unwrap().regions.is_empty());
+    meta.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_address_is_refused_only_while_its_store_sends_heartbeats() {
+    let settings = Settings { disconnected_after: Duration::from_secs(5), ..Settings::default() };
+    let meta = Meta::begin(settings).await;
+    let client = meta.client();
+    let api::JoinReply { cluster, store, .. } = client.join(join("a")).await.unwrap();
+    let heartbeat = api::HeartbeatRequest { cluster, store, ..Default::default() };
+    client.heartbeat(heartbeat.clone()).await.unwrap();
+    let beating = async {
+        loop {
+            client.heartbeat(heartbeat.clone()).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let join_at = async |name| loop {
+        match client.join(join(name)).await {
+            Err(MetaError::Retry { .. }) => tokio::time::sleep(Duration::from_millis(50)).await,
+            outcome => return outcome,
+        }
+    };
+    let refused = tokio::select! { it = join_at("a") => it, () = beating => unreachable!() };
+    let why = "address a:16379 or a:8110 is already used by store 1; each store needs its own";
+    assert_eq!(refused, Err(MetaError::Refused(why.into())));
+
+    // The disk of another store is replaced, and it is started again at once.
+    let store = client.join(join("b")).await.unwrap().store;
+    client.heartbeat(api::HeartbeatRequest { store, ..heartbeat }).await.unwrap();
+    assert!(join_at("b").await.unwrap().store > store);
     meta.stop().await;
 }
 

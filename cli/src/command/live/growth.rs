@@ -3,6 +3,7 @@
 use neokv_inspect::doctor::{Finding, Severity};
 use neokv_meta::cluster::Settings;
 use neokv_meta::observe::troubles::name_regions;
+use neokv_meta::rules::sizing::max_size;
 
 use crate::model::ClusterModel;
 use crate::output::amount::{Age, Size};
@@ -13,7 +14,7 @@ const RECENT_SECONDS: u64 = 3600;
 /// Regions that exceed the split size while splitting is off.
 pub(super) fn of_sizes(known: &ClusterModel) -> Option<Finding> {
     let cluster = known.cluster().filter(|cluster| cluster.no_split)?;
-    let limit = Settings::default().of(cluster).reshaping.split_size;
+    let limit = max_size(Settings::default().of(cluster).reshaping);
     let mut large = known.regions_by_slot();
     large.retain(|region| region.report.usage.is_some_and(|usage| usage.size > limit));
     let ids: Vec<u64> = large.iter().map(|region| region.descriptor.id).collect();

@@ -66,7 +66,10 @@ pub(super) fn settings(asked: &ChangeSettings) -> Option<Plan> {
             .replicas
             .map(|replicas| format!("set the number of replicas per Region to {replicas}")),
         asked.labels.as_ref().map(|it| format!("spread replicas across the labels {:?}", it.names)),
-        asked.split_size.map(|size| format!("split Regions larger than {}", Size(size))),
+        asked.split_size.map(|size| match size {
+            0 => "restore the default split size".to_owned(),
+            size => format!("split Regions larger than {}", Size(size)),
+        }),
         asked.split.map(|is_on| switch("splitting", is_on)),
         asked.merge.map(|is_on| switch("merging", is_on)),
         asked.min_regions.map(|count| format!("set the minimum number of Regions to {count}")),

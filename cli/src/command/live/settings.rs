@@ -2,6 +2,7 @@
 
 use neokv_encoding::level;
 use neokv_meta::api::{ChangeSettings, LabelNames};
+use neokv_meta::rules::sizing::{MIN_SIZE, max_size};
 use serde::Serialize;
 
 use crate::args::Scheduling;
@@ -20,7 +21,9 @@ pub(super) struct Settings {
     labels: Vec<String>,
     /// Whether Regions split by themselves; never below the format level for that.
     split: bool,
+    /// The upper bound, if it is automatic.
     split_size: Number,
+    automatic_split_size: bool,
     merge: bool,
     min_regions: usize,
     store_limit: usize,
@@ -51,7 +54,8 @@ impl Settings {
             replicas: cluster.replicas,
             labels: cluster.labels,
             split: wanted.splits && wanted.is_supported,
-            split_size: Number(wanted.split_size),
+            split_size: Number(max_size(wanted)),
+            automatic_split_size: wanted.split_size == 0,
             merge: wanted.merges && wanted.is_supported,
             min_regions: wanted.min_regions,
             store_limit: all.limits.per_store,
@@ -77,6 +81,11 @@ impl Answer for Settings {
         }
         let (size, least) = (self.split_size.0, self.min_regions);
         page.text(&match self.split {
+            true if self.automatic_split_size => format!(
+                "Regions split by load, and at an automatic size of {} to {}.",
+                Size(MIN_SIZE),
+                Size(size)
+            ),
             true => format!(
                 "Regions split when larger than {}, or when their load makes them a bottleneck.",
                 Size(size)
@@ -84,6 +93,11 @@ impl Answer for Settings {
             false => "Splitting is off.".to_owned(),
         });
         page.text(&match self.merge {
+            true if self.automatic_split_size => {
+                format!(
+                    "Adjacent Regions merge if size and load allow. Minimum Region count: {least}."
+                )
+            }
             true => {
                 format!(
                     "Adjacent cold Regions merge when smaller than {}. Minimum Region count: \

@@ -35,6 +35,9 @@ fn settings_are_checked_and_need_their_format_level() {
     known.target_level = 4;
     cluster::tune(&mut known, &asked).unwrap();
     assert_eq!((known.split_size, known.no_split, known.no_merge), (2 << 20, false, true));
+    let automatic = ChangeSettings { split_size: Some(0), ..Default::default() };
+    cluster::tune(&mut known, &automatic).unwrap();
+    assert_eq!(known.split_size, 0);
     for wrong in [
         ChangeSettings { split_size: Some(1000), ..Default::default() },
         ChangeSettings { min_regions: Some(0), ..Default::default() },
