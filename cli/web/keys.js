@@ -69,7 +69,8 @@ function stored({ key, hashed, slot, region, type, state, expire, groups, packed
     ["Region", region ?? "none on this store"],
     ["Expires", expire?.utc ?? "never"],
   ]);
-  const rows = groups.flatMap(({ family, role, rows, more }, group) => [
+  const storedGroups = groups.filter((it) => !it.packed);
+  const rows = storedGroups.flatMap(({ family, role, rows, more }, group) => [
     ...rows.map(({ key, value }, at) => {
       const marks = [badge(role, role === "live" ? "" : "warn")];
       return row(

@@ -228,6 +228,7 @@ export interface Dump {
     role: string;
     rows: { key: Bytes; value: Bytes & { decoded: Field } }[];
     more: boolean;
+    packed?: boolean;
   }[];
   packed?: Packed;
 }

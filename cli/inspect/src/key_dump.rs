@@ -15,12 +15,14 @@
 //! end, a row in `expire` for a key that expires. A disagreement is a problem of the answer.
 //!
 //! A packed collection owns no rows in `subkey` or `zset_score`: those of any version are orphans.
+//! [`read`] gives its elements as the live rows that they stand for.
 //!
 //! The work is bounded by the limit, not by the size of the key: of each version at most that many
 //! rows are read, and the walk jumps over the rest.
 
 mod expiries;
 mod locks;
+mod packed;
 mod side_rows;
 
 use bytes::Bytes;
@@ -28,7 +30,7 @@ use neokv_encoding::chunk;
 use neokv_encoding::explain::{self, Explained};
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{ScoreRef, SubkeyFamilyRef, SubkeyRef, UserKey, prefix_end};
-use neokv_encoding::metadata::{KeyRecord, KeyType, Packed};
+use neokv_encoding::metadata::{KeyRecord, KeyType};
 use neokv_encoding::stream::Subkey;
 use neokv_encoding::{side, v1};
 use neokv_engine::{Direction, KeyRange};
@@ -62,19 +64,6 @@ pub struct KeyRows {
     pub groups: Vec<RowGroup>,
     /// What is damaged, and what does not agree, one sentence each.
     pub problems: Vec<String>,
-}
-
-impl KeyRows {
-    /// The collection, if its elements are stored in its metadata record.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn packed(&self) -> Option<Packed<&[u8]>> {
-        let group = self.groups.iter().find(|group| group.family == Family::Metadata)?;
-        match KeyRecord::decode(&group.rows.first()?.value) {
-            Ok(KeyRecord::Packed(packed)) => Some(packed),
-            _ => None,
-        }
-    }
 }
 
 /// Whether clients see a key.
@@ -220,13 +209,21 @@ impl KeyRow {
 
 /// Collects everything that is stored for a key, at most `limit` rows of each group.
 ///
+/// The elements of a packed collection come as rows too: see [`KeyRows::is_packed`].
+///
 /// # Errors
 /// The metadata record cannot be read. Damage elsewhere is a problem of the answer.
 pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyRows, InspectError> {
+    Ok(read_stored(source, user, limit)?.with_packed_rows(limit))
+}
+
+/// Like [`read`], with only the rows that are stored.
+#[doc(hidden)]
+pub fn read_stored(source: &Source, user: UserKey, limit: usize) -> Result<KeyRows, InspectError> {
     collect(source, user, limit, true)
 }
 
-/// Like [`read`]. Finding the key's expiries reads those of its whole slot.
+/// Like [`read_stored`]. Finding the key's expiries reads those of its whole slot.
 pub(crate) fn collect(
     source: &Source,
     user: UserKey,

@@ -70,10 +70,10 @@ pub enum Contents {
 /// The key's record cannot be read. Damage elsewhere is a problem of the answer.
 pub fn read(source: &Source, user: UserKey, limit: usize) -> Result<KeyValue, InspectError> {
     let limit = limit.max(1);
-    let mut dump = key_dump::read(source, user.clone(), limit)?;
+    let mut dump = key_dump::read_stored(source, user.clone(), limit)?;
     if let Some(length) = dump.size.filter(|_| dump.kind.is_some_and(KeyType::is_blob)) {
         let chunks = usize::try_from(chunk::number_of(length) + 1).unwrap_or(usize::MAX);
-        dump = key_dump::read(source, user, chunks)?;
+        dump = key_dump::read_stored(source, user, chunks)?;
     }
     assemble(source, dump, limit)
 }

@@ -146,6 +146,9 @@ struct GroupView<'a> {
     rows: Vec<RowView<'a>>,
     /// Whether rows were left out because of the limit.
     more: bool,
+    /// Only if the rows are not stored, but stand for the elements of a packed collection.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    packed: bool,
 }
 
 /// One record; serialised as it is printed, so that only one is decoded at a time.
@@ -173,13 +176,14 @@ impl Serialize for RowView<'_> {
     }
 }
 
-impl<'a> From<&'a RowGroup> for GroupView<'a> {
-    fn from(group: &'a RowGroup) -> GroupView<'a> {
+impl<'a> GroupView<'a> {
+    fn new(dump: &KeyRows, group: &'a RowGroup) -> GroupView<'a> {
         GroupView {
             family: group.family.name(),
             role: group.role.name(),
             rows: group.rows.iter().map(RowView).collect(),
             more: group.more,
+            packed: dump.is_packed(group),
         }
     }
 }
@@ -199,7 +203,7 @@ impl Serialize for Dump {
             expire: expire_ms.map(Timestamp),
             size: size.map(Number),
             version: version.map(Number),
-            groups: groups.iter().map(GroupView::from).collect(),
+            groups: groups.iter().map(|group| GroupView::new(&self.dump, group)).collect(),
             packed: self.dump.packed().map(PackedView::from),
         }
         .serialize(serializer)

@@ -2,7 +2,7 @@
 
 use neokv_encoding::key::UserKey;
 use neokv_encoding::slot::hash_tag;
-use neokv_encoding::spanning::TransactionId;
+use neokv_encoding::spanning::{TransactionId, region_lock_namespace};
 use neokv_encoding::tools::{LockReport, ToolRequest};
 use neokv_inspect::doctor::{Finding, Severity};
 use neokv_inspect::online::Session;
@@ -27,14 +27,16 @@ pub(super) fn examine(name: &str, session: &Session) -> Vec<Finding> {
 
 fn old_lock(name: &str, report: &LockReport) -> Option<Finding> {
     let lock = report.locks.first().filter(|_| report.oldest_ms >= OLD_MS)?;
-    let key = UserKey::decode_metadata(&lock.key).ok()?;
+    let held = match region_lock_namespace(&lock.key) {
+        Some(namespace) => format!("all keys of namespace {namespace} in a Region"),
+        None => named(&UserKey::decode_metadata(&lock.key).ok()?),
+    };
     let holder = TransactionId::decode(&lock.holder).ok()?;
     let what = format!(
-        "{name} has locks of up to {}: transaction {holder} of store {} holds {}, and the Region \
-         of slot {} decides it",
+        "{name} has locks of up to {}: transaction {holder} of store {} holds {held}, and the \
+         Region of slot {} decides it",
         Age(report.oldest_ms),
         holder.coordinator,
-        named(&key),
         holder.home
     );
     let next = "restore the quorum of that Region, or end a long script with SCRIPT KILL; the \
@@ -109,5 +111,11 @@ mod tests {
         let what = old_lock("store 1", &report).unwrap().what;
         assert!(what.contains("holds \"cart\", and the Region of slot 77"), "{what}");
         assert!(old_lock("store 1", &LockReport { oldest_ms: 900, ..report }).is_none());
+
+        let key = neokv_encoding::spanning::region_lock(0, 7, holder).into();
+        let locks = vec![Lock { key, holder: holder.encode().into() }];
+        let report = LockReport { locks, oldest_ms: OLD_MS, ..LockReport::default() };
+        let what = old_lock("store 1", &report).unwrap().what;
+        assert!(what.contains("holds all keys of namespace 7 in a Region,"), "{what}");
     }
 }

@@ -487,5 +487,5 @@ fn rows_of(source: &Source, user: UserKey) -> Result<(KeyRows, Option<KeyRow>), 
     let (family, key) =
         (Family::SlotStats, Bytes::copy_from_slice(&key::slot_stats(user.slot, user.namespace)));
     let count = source.get(family, &key)?.map(|value| KeyRow::new(family, key, value));
-    Ok((key_dump::read(source, user, COMPARED)?, count))
+    Ok((key_dump::read_stored(source, user, COMPARED)?, count))
 }

@@ -133,7 +133,7 @@ impl<'a> Class<'a> {
 
     /// What is stored for a key. The student does not see it.
     pub(super) fn dump(&self, key: &'static str) -> Result<KeyRows> {
-        Ok(key_dump::read(&self.source()?, UserKey::new(0, Bytes::from(key)), usize::MAX)?)
+        Ok(key_dump::read_stored(&self.source()?, UserKey::new(0, Bytes::from(key)), usize::MAX)?)
     }
 
     /// One store of a cluster, as it is now.
@@ -143,7 +143,11 @@ impl<'a> Class<'a> {
 
     /// What one store of a cluster has for a key. The student does not see it.
     pub(super) fn dump_on(&self, store: u64, key: &'static str) -> Result<KeyRows> {
-        Ok(key_dump::read(&self.store(store)?, UserKey::new(0, Bytes::from(key)), usize::MAX)?)
+        Ok(key_dump::read_stored(
+            &self.store(store)?,
+            UserKey::new(0, Bytes::from(key)),
+            usize::MAX,
+        )?)
     }
 
     /// How many rows a key has in a family, orphans too.

@@ -62,7 +62,7 @@ impl Quiz<'_> {
         drawn
             .into_iter()
             .map(|key| {
-                Ok(key_dump::read(
+                Ok(key_dump::read_stored(
                     &target.open(About::Slot(key.user.slot), now_ms)?.0,
                     key.user,
                     READ,

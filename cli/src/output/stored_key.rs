@@ -94,12 +94,18 @@ impl From<RowKey> for JournalKey {
 #[serde(tag = "kind", rename_all = "snake_case")]
 enum TransactionKey {
     Lock { slot: u16, namespace: u32, user_key: UserBytes },
+    RegionLock { slot: u16, namespace: u32 },
     TransactionRecord { slot: u16, transaction: String },
 }
 
 impl From<spanning::RowKey> for TransactionKey {
     fn from(key: spanning::RowKey) -> TransactionKey {
         match key {
+            spanning::RowKey::Lock(key)
+                if let Some(namespace) = spanning::region_lock_namespace(&key.metadata()) =>
+            {
+                TransactionKey::RegionLock { slot: key.slot, namespace }
+            }
             spanning::RowKey::Lock(UserKey { slot, namespace, key }) => {
                 TransactionKey::Lock { slot, namespace, user_key: UserBytes(key) }
             }

@@ -56,6 +56,11 @@ fn the_tools_follow_a_collection_across_the_limit() {
             assert_eq!(dump["size"], size);
             let packed = dump["packed"]["elements"].as_array().map(Vec::len);
             assert_eq!(packed, (size <= 2).then_some(size), "{dump:#}");
+            // Scripts of earlier releases read the elements here.
+            let group = &dump["groups"][1];
+            assert!(group["family"] == "subkey" && group["role"] == "live", "{dump:#}");
+            assert_eq!(group["rows"].as_array().map(Vec::len), Some(size));
+            assert_eq!(group["packed"].as_bool(), (size <= 2).then_some(true));
         }
     }
     real.redis("SADD small a");

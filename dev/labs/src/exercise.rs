@@ -13,8 +13,8 @@ use crate::table::{self, Lab, Task};
 /// What the panic of a function that is not written yet starts with. Its name follows.
 pub const UNWRITTEN: &str = "not yet implemented: lab task ";
 
-/// The file that lists the seeded bugs, each with its fix.
-const BUG_LIST: &str = "dev/simulation/src/bugs.rs";
+/// The files that list seeded bugs in the code of labs, each with its fix.
+const BUG_LISTS: [&str; 2] = ["dev/simulation/src/bugs.rs", "dev/simulation/src/spanning_bugs.rs"];
 
 /// The comment with which the book quotes a source file.
 const QUOTE: &str = "<!-- source: ";
@@ -65,11 +65,12 @@ pub fn sources(project: &Sources, lab: &Lab) -> Result<Sources> {
         sources.set(&edit.file, text);
     }
     sources.remove(table::PATH);
-    if let Ok(list) = project.text(BUG_LIST) {
+    for path in BUG_LISTS {
+        let Ok(list) = project.text(path) else { continue };
         let parts = list.split_once("[Bug] = &[\n");
         let parts = parts.and_then(|(head, rest)| Some((head, rest.split_once("\n];\n")?.1)));
-        let (head, tail) = parts.ok_or_else(|| format!("{BUG_LIST} has no list of bugs"))?;
-        sources.set(BUG_LIST, format!("{head}[Bug] = &[];\n{tail}"));
+        let (head, tail) = parts.ok_or_else(|| format!("{path} has no list of bugs"))?;
+        sources.set(path, format!("{head}[Bug] = &[];\n{tail}"));
     }
     // Under a seeded bug no quote stays, or the missing one would point to the bug.
     let hides = |file: &str| lab.bug.is_some() || edits.iter().any(|edit| edit.file == file);

@@ -463,7 +463,7 @@ pub const BUGS: &[Bug] = &[
     },
     Bug {
         name: "a plain push wakes no waiter",
-        seeds: (100, "queues"),
+        seeds: (200, "queues"),
         edits: &[[
             "redis/src/evaluate/interests.rs",
             "namespaces.any(|it| is_reached(*it))",

@@ -41,7 +41,7 @@ pub const FEED_BUGS: &[Bug] = &[
     },
     Bug {
         name: "feed: a merge forgets the clock",
-        seeds: (50, "UnreadMerges"),
+        seeds: (200, "UnreadMerges"),
         edits: &[[HEADS, "left.clock.max(right.clock)", "left.clock"]],
     },
     Bug {

@@ -3,13 +3,16 @@
 use crate::bugs::Bug;
 
 const TRANSACTION: &str = "redis/src/server/spanning/transaction.rs";
+const LOCKS: &str = "redis/src/server/spanning/transaction/locks.rs";
+const SHARING: &str = "redis/src/server/spanning/sharing.rs";
 const SETTLE: &str = "redis/src/server/spanning/settle.rs";
 const PARTICIPANT: &str = "redis/src/server/spanning/participant.rs";
+const STORED: &str = "redis/src/server/spanning/stored.rs";
 const STEPS: &str = "redis/commands/src/command/spanning.rs";
 const RUN: &str = "redis/src/evaluate/run.rs";
 
 /// A participant returns rows whoever has locked them.
-const ANY_HOLDER: [&str; 3] = [PARTICIPANT, "lock.as_deref() == holder", "true"];
+const ANY_HOLDER: [&str; 3] = [STORED, "lock.as_deref() == holder", "true"];
 
 const LISTS: (u64, &str) = (200, "untagged");
 const TRANSFERS: (u64, &str) = (200, "transfers");
@@ -67,13 +70,13 @@ pub const SPANNING_BUGS: &[Bug] = &[
         seeds: LISTS,
         edits: &[
             [
-                TRANSACTION,
+                LOCKS,
                 "taken.result.clock.is_some()",
-                "let it = &self.request.command; \
-                 let is_written = |key: &Bytes| crate::evaluate::has_script(it) \
-                     || it.calls().any(|(it, args)| it.is_write() && key.ends_with(&args[1])); \
+                "let is_written = |key: &Bytes| self.group.requests.commands.iter().any(|it| \
+                     crate::evaluate::has_script(it) \
+                     || it.calls().any(|(it, args)| it.is_write() && key.ends_with(&args[1]))); \
                  let read = keys.iter().filter(|key| !is_written(key)).cloned().collect(); \
-                 release(&self.participants, self.id, read).await?; \
+                 super::release(&self.participants, self.id, read).await?; \
                  !taken.result.clock.is_none()",
             ],
             ANY_HOLDER,
@@ -99,7 +102,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
     Bug {
         name: "spanning: Lock ignores watches",
         seeds: TRANSFERS,
-        edits: &[[TRANSACTION, "result.watched_until_ms?", "u64::MAX"]],
+        edits: &[[LOCKS, "result.watched_until_ms?", "u64::MAX"]],
     },
     Bug {
         name: "spanning: EXEC ignores locks of watched keys",
@@ -124,7 +127,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
         name: "spanning: a lost Lock is sent again",
         seeds: (1000, "LateSteps"),
         edits: &[[
-            TRANSACTION,
+            LOCKS,
             "to.take(call, bytes).await",
             "match to.take(call.clone(), bytes).await { \
                  Err(Failure::Unknown) => return Ok(None), \
@@ -136,14 +139,14 @@ pub const SPANNING_BUGS: &[Bug] = &[
         name: "spanning: rows come from any replica",
         seeds: LISTS,
         edits: &[[
-            TRANSACTION,
+            "redis/src/server/spanning/transaction/rows.rs",
             "leader.page(ReadRange { holder, ..call }).await",
             "use neokv_engine::{Direction, KeyRange, Read}; \
              let range = KeyRange::new(&*call.start, &*call.end); \
              let mut page = RowPage::default(); \
              let way = if call.is_reverse { Direction::Reverse } else { Direction::Forward }; \
              let family = neokv_encoding::family::Family::Subkey; \
-             let mut rows = self.request.context.engine.cursor(family, range, way).unwrap(); \
+             let mut rows = self.group.context.engine.cursor(family, range, way).unwrap(); \
              while let Some((key, value)) = rows.next().unwrap() { \
                  page.keys.push(key.to_vec().into()); \
                  page.values.push(value.to_vec().into()); \
@@ -156,11 +159,11 @@ pub const SPANNING_BUGS: &[Bug] = &[
         seeds: LISTS,
         edits: &[[
             SETTLE,
-            "all.at_home(id, &Step::Abort).await",
+            "attempts.await",
             "let row = id.record_key(); \
              let stored = all.context.engine.read_listed(&row).unwrap().is_some(); \
              if !stored { return Ok(Decision::NoRecord); } \
-             all.at_home(id, &Step::Abort).await",
+             attempts.await",
         ]],
     },
     Bug {
@@ -233,7 +236,7 @@ pub const SPANNING_BUGS: &[Bug] = &[
         seeds: (200, "LostCoordinators"),
         edits: &[
             ["redis/src/server/spanning/sweeper.rs", "is_running(&context, id).await", "true"],
-            [TRANSACTION, "self.id < *holder", "false"],
+            [LOCKS, "self.id.wounds(*holder)", "false"],
         ],
     },
     Bug {
@@ -292,6 +295,30 @@ pub const SPANNING_BUGS: &[Bug] = &[
         edits: &[["redis/src/server/spanning/evaluation.rs", "evaluated.has_read_time", "false"]],
     },
     Bug {
+        name: "spanning: a dry run's replies count",
+        seeds: LISTS,
+        edits: &[[
+            "redis/src/server/spanning/evaluation.rs",
+            "drop(evaluated)",
+            "source.lock_all(guessed).await?; return Ok(evaluated)",
+        ]],
+    },
+    Bug {
+        name: "spanning: a group with an unknown outcome is dissolved",
+        seeds: (1000, "LostAnswers"),
+        edits: &[[SHARING, "matches!(failure, Failure::Unknown)", "false"]],
+    },
+    Bug {
+        name: "spanning: a request runs in a group and alone",
+        seeds: (1000, "untagged, overloaded"),
+        edits: &[[SHARING, "ticket.withdraw()", "true"]],
+    },
+    Bug {
+        name: "spanning: a watch joins a group that writes its key",
+        seeds: TRANSFERS,
+        edits: &[["redis/src/evaluate/groups.rs", "are_keys_known && !keys.contains(key)", "true"]],
+    },
+    Bug {
         name: "spanning: a snapshot's locks are not listed",
         seeds: (400, "purge above 100 entries"),
         edits: &[["engine/src/transfer/ingest.rs", "self.index_locks()?", "()"]],
@@ -306,6 +333,46 @@ pub const SPANNING_BUGS: &[Bug] = &[
                 "()",
             ],
             ["redis/src/server/spanning/waits.rs", "databases.owner(it) == owner", "false"],
+            // Region locks would hide both. Database 1 goes without, as below level 8.
+            [
+                "redis/src/server/execution/flush.rs",
+                "context.services.may_lock_regions()",
+                "writer.origin().namespace >> 24 != 1",
+            ],
+        ],
+    },
+    Bug {
+        name: "spanning: a flush takes no Region locks",
+        seeds: (200, "flush"),
+        edits: &[["redis/src/server/execution/flush.rs", "locks.is_none()", "false"]],
+    },
+    Bug {
+        name: "spanning: a Region lock does not wait for locked keys",
+        seeds: (200, "flush"),
+        edits: &[
+            [PARTICIPANT, "self.drain(id, until).await", "Ok(None)"],
+            [STORED, "other_lock(read, place, id)?.is_some()", "false"],
+        ],
+    },
+    Bug {
+        name: "spanning: KEYS ignores a broken watch",
+        seeds: (200, "flush"),
+        edits: &[[
+            "redis/src/server/spanning/participant/pins.rs",
+            "keys.add_namespace(head.namespace)",
+            "()",
+        ]],
+    },
+    Bug {
+        name: "spanning: Lock ignores Region locks",
+        seeds: (200, "flush"),
+        edits: &[
+            [STEPS, "*it != own_lock", "false"],
+            [
+                "redis/src/server/spanning/waits.rs",
+                "region_locks(context, slots.start, namespace)",
+                "Vec::new()",
+            ],
         ],
     },
     Bug {

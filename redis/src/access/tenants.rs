@@ -124,6 +124,19 @@ impl Tenants {
         self.turn(stored, self.private(stored).map(|own| own.reads), places).await
     }
 
+    /// Like [`Tenants::read_turn`], for a further part of a read that has begun.
+    pub(crate) async fn further_turn<'p>(
+        &self,
+        stored: u32,
+        places: &'p Semaphore,
+    ) -> ReadTurn<'p> {
+        let _share = match self.private(stored) {
+            Some(own) => own.reads.acquire_owned().await.ok(),
+            None => None,
+        };
+        ReadTurn { _share, _place: places.acquire().await.ok() }
+    }
+
     /// Like [`Tenants::read_turn`], for the `places` of read-only scripts.
     pub(crate) async fn script_turn<'p>(
         &self,

@@ -61,6 +61,27 @@ const LONGEST_FOLLOW: Duration = Duration::from_secs(4);
 /// The routes that the replicas were last compared with, and when.
 type Followed = Option<(Weak<Routes>, Instant)>;
 
+/// The Regions that are led here, as of a generation of the store.
+#[derive(Default)]
+struct Led {
+    generation: u64,
+    regions: Vec<(u64, Epoch)>,
+}
+
+impl Led {
+    /// Brings the list up to date; `true` if it has changed.
+    fn refresh(&mut self, store: &Store<RedisMachine>) -> bool {
+        let generation = store.generation();
+        if std::mem::replace(&mut self.generation, generation) == generation {
+            return false;
+        }
+        let led = store.regions().into_iter().filter(|region| region.is_serving());
+        let led = led.map(|region| (region.id(), region.descriptor().epoch)).collect();
+        let before = std::mem::replace(&mut self.regions, led);
+        before != self.regions
+    }
+}
+
 /// How long clients wait for fresh namespaces at a start, when the meta servers have just answered.
 const FIRST_HEARTBEAT: Duration = Duration::from_secs(2);
 
@@ -186,9 +207,9 @@ impl Talk {
     }
 
     async fn talk(&self, mut has_joined: bool) {
-        let mut last = None;
+        let (mut last, mut led) = (None, Led::default());
         loop {
-            let led = self.led();
+            led.refresh(&self.store);
             let mut saying = pin!(async move {
                 match has_joined {
                     false => self.meta.join(self.announcement.clone()).await.map(drop),
@@ -219,7 +240,7 @@ impl Talk {
                     last = Some(error);
                 }
             }
-            self.wait(&led).await;
+            self.wait(&mut led).await;
         }
     }
 
@@ -251,22 +272,17 @@ impl Talk {
 
     /// Waits for the next heartbeat: for a second, or until what is led here has changed or the
     /// routes have proved stale.
-    async fn wait(&self, led: &[(u64, Epoch)]) {
+    async fn wait(&self, led: &mut Led) {
         let end = Instant::now() + HEARTBEAT;
         while Instant::now() < end {
-            // Each look visits every Region, so an idle store with many of them looks less often.
-            let pause = LOOK_PER_REGION.saturating_mul(led.len().try_into().unwrap_or(u32::MAX));
+            // Each report visits every Region, so a store with many of them looks less often.
+            let count = led.regions.len().try_into().unwrap_or(u32::MAX);
+            let pause = LOOK_PER_REGION.saturating_mul(count);
             tokio::time::sleep(pause.clamp(LOOK, HEARTBEAT / 2)).await;
-            if self.routes.take_stale() || self.led() != led {
+            if self.routes.take_stale() || led.refresh(&self.store) {
                 return;
             }
         }
-    }
-
-    /// The Regions that are led here.
-    fn led(&self) -> Vec<(u64, Epoch)> {
-        let led = self.store.regions().into_iter().filter(|region| region.is_serving());
-        led.map(|region| (region.id(), region.descriptor().epoch)).collect()
     }
 
     async fn request(&self) -> api::HeartbeatRequest {

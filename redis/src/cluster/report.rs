@@ -23,8 +23,8 @@ pub(super) async fn report(
         let space = store.engine().used_space().ok().zip(store.engine().free_space().ok());
         let (used, free) = space.unwrap_or_default();
         let used = if simulation::is_active() { (1 << 40) - free } else { used };
-        let mut led = store.regions();
-        led.retain(|region| region.is_serving());
+        let all = store.regions();
+        let led: Vec<_> = all.iter().filter(|region| region.is_serving()).collect();
         let statuses: Vec<Status> = led.iter().map(|region| region.status()).collect();
         let (measured, cpu) = meter.measure(&statuses);
         let regions = led.iter().zip(statuses).zip(measured);
@@ -36,8 +36,8 @@ pub(super) async fn report(
                 .map(|((region, status), it)| led_region(region, &status, it))
                 .collect(),
             // After the led ones: a parent is never reported without its child.
-            unrouted: unrouted(&store, &routes),
-            health: health(&store),
+            unrouted: unrouted(&store, &all, &routes),
+            health: health(&store, &all),
             cpu,
             takes_route_changes: true,
             ..api::HeartbeatRequest::default()
@@ -65,12 +65,16 @@ fn led_region(
 }
 
 /// The descriptors of the Regions here that the routes lack.
-fn unrouted(store: &Store<RedisMachine>, routes: &Routes) -> Vec<Bytes> {
+fn unrouted(
+    store: &Store<RedisMachine>,
+    all: &[Arc<Region<RedisMachine>>],
+    routes: &Routes,
+) -> Vec<Bytes> {
     let is_as_routed = |region: &Arc<Region<RedisMachine>>| {
         let (route, here) = (routes.regions.get(&region.id()), region.descriptor());
         here.slots.is_empty() || route.is_some_and(|it| it.descriptor.slots == here.slots)
     };
-    if store.regions().iter().all(is_as_routed) {
+    if all.iter().all(is_as_routed) {
         return Vec::new();
     }
     // From the records, which have a child before its group has started.
@@ -78,9 +82,9 @@ fn unrouted(store: &Store<RedisMachine>, routes: &Routes) -> Vec<Bytes> {
     here.filter(|it| !routes.regions.contains_key(&it.id)).map(|it| it.encode().into()).collect()
 }
 
-fn health(store: &Store<RedisMachine>) -> Option<api::Health> {
+fn health(store: &Store<RedisMachine>, all: &[Arc<Region<RedisMachine>>]) -> Option<api::Health> {
     let (fence, monitor) = (store.config().fence.as_ref()?, store.config().monitor.as_ref()?);
-    let active = store.regions().into_iter().filter(|region| region.is_in_contact());
+    let active = all.iter().filter(|region| region.is_in_contact());
     Some(api::Health {
         max_level: level::MAX,
         level: identity::format_level(store.engine()),

@@ -113,8 +113,7 @@ impl ClusterTopology {
 
     /// The store that leads a Region, as its replica here knows it.
     fn leader_of(&self, region: &Region<RedisMachine>) -> Option<u64> {
-        // The status is a copy of all that the group knows; a leader need not be asked.
-        if region.is_serving() { Some(self.store.id()) } else { region.status().leader_store }
+        if region.is_serving() { Some(self.store.id()) } else { region.leader_store() }
     }
 }
 
@@ -160,10 +159,7 @@ impl Topology for ClusterTopology {
 
     fn nodes(&self) -> Vec<NodeInfo> {
         let routes = self.routes.load();
-        let applied = || {
-            let regions = self.store.regions().into_iter();
-            regions.filter_map(|region| region.status().applied).map(|id| id.index).sum()
-        };
+        let applied = || self.store.regions().iter().map(|region| region.applied_index()).sum();
         // Routes that stand still do not tell that a store has come back.
         let monitor = self.store.config().monitor.as_ref().filter(|_| self.routes.is_outdated());
         let is_back = |store| monitor.is_some_and(|monitor| monitor.status(store).is_some());

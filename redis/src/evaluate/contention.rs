@@ -9,13 +9,15 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use neokv_encoding::key::decode_metadata_prefix;
 use neokv_encoding::slot::{SlotRange, slot_of};
-use neokv_encoding::spanning::TransactionId;
+use neokv_encoding::spanning::{TransactionId, region_lock_namespace, region_lock_prefix};
 use neokv_engine::lock_index::LockIndex;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedMutexGuard, RwLock};
 use tokio::time::Instant;
 
+use super::groups::Queue;
 use crate::command::declare::keys::keys;
 use crate::machine::LogCommand;
 
@@ -33,7 +35,11 @@ pub(crate) struct Contention {
     pub(crate) locks: OnceLock<Arc<LockIndex>>,
     /// The attempts that this store coordinates. The sweeper leaves their locks alone.
     pub(crate) running: Mutex<BTreeSet<TransactionId>>,
+    /// Those of them that move many rows. Reads wait for them without a limit.
+    pub(crate) large: Mutex<BTreeSet<TransactionId>>,
     latches: Mutex<BTreeMap<Bytes, Arc<tokio::sync::Mutex<()>>>>,
+    /// Those who wait for a latch, and may share the transaction that gets it.
+    pub(crate) queue: Queue,
     /// With the number of their claims.
     claimed: Mutex<BTreeMap<Claimed, usize>>,
     /// Notified when a claim ends.
@@ -46,6 +52,9 @@ pub(crate) struct Contention {
     pub(crate) commits: Arc<RwLock<()>>,
     /// Notified when a tool has its cut.
     pub(crate) cut_taken: Arc<Notify>,
+    /// Set by tests that count commits, which a pause of the machine must not add to.
+    #[cfg(test)]
+    pub(crate) has_no_time_slice: std::sync::atomic::AtomicBool,
     pub(crate) committed: AtomicU64,
     pub(crate) aborted: AtomicU64,
     pub(crate) waits: AtomicU64,
@@ -63,6 +72,18 @@ pub(crate) enum Claimed {
         since_us: u64,
     },
     Key(Bytes),
+}
+
+impl Claimed {
+    /// A key. That of a Region lock names its holder, but a claim holds against every later one.
+    pub(crate) fn key(key: &Bytes) -> Claimed {
+        match region_lock_namespace(key).zip(decode_metadata_prefix(key).ok()) {
+            Some((namespace, (slot, _))) => {
+                Claimed::Key(region_lock_prefix(slot, namespace).into())
+            }
+            None => Claimed::Key(key.clone()),
+        }
+    }
 }
 
 /// The claims of one request, until it is dropped.
@@ -109,7 +130,7 @@ impl Contention {
     /// Whether a request has claimed any of these keys.
     pub(crate) fn is_claimed(&self, keys: &[Bytes]) -> bool {
         let claimed = self.claimed.lock();
-        !claimed.is_empty() && keys.iter().any(|it| claimed.contains_key(&Claimed::Key(it.clone())))
+        !claimed.is_empty() && keys.iter().any(|it| claimed.contains_key(&Claimed::key(it)))
     }
 
     /// Whether a flush of a Region has waited since before this time.
@@ -136,6 +157,9 @@ impl Contention {
     /// Counts a wait for a key.
     pub(crate) fn count_wait(&self, key: &[u8]) {
         self.waits.fetch_add(1, Ordering::Relaxed);
+        if region_lock_namespace(key).is_some() {
+            return;
+        }
         let (key, now) = (key.get(..MAX_HINT_BYTES).unwrap_or(key), Instant::now());
         let mut contended = self.contended.lock();
         if contended.len() >= MAX_HINTS {

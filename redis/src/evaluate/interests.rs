@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use neokv_encoding::key::UserKey;
+use neokv_encoding::spanning::REGION_LOCK;
 use neokv_raftstore::EvaluationContext;
 use parking_lot::Mutex;
 
@@ -68,6 +69,12 @@ impl OfRegion {
 
     fn waiters(&self) -> Vec<Arc<Waiter>> {
         self.queues.values().flat_map(BTreeMap::values).flat_map(Queue::waiters).cloned().collect()
+    }
+
+    /// The keys that have waiters, in order.
+    fn awaited_keys(&self) -> Vec<UserKey> {
+        let keys = BTreeMap::from_iter(&self.queues).into_iter();
+        keys.flat_map(|(key, of)| of.keys().map(move |it| UserKey::new(*it, key.clone()))).collect()
     }
 
     fn queue(&mut self, key: &UserKey) -> Option<&mut Queue> {
@@ -278,6 +285,10 @@ impl Interests {
         }
         let touch = |of: &mut OfRegion| {
             changes.iter().for_each(|it| of.watches.touch(it.namespace, &it.key));
+            // Any waiter may have missed its turn while the Region was locked.
+            if wakeups.iter().any(|it| it.namespace == REGION_LOCK) {
+                return of.awaited_keys();
+            }
             wakeups.iter().filter(|it| of.queue(it).is_some()).cloned().collect()
         };
         self.change(region, touch).unwrap_or_default()

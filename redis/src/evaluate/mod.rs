@@ -18,6 +18,7 @@
 pub(crate) mod contention;
 mod events;
 mod fenced;
+pub(crate) mod groups;
 mod interests;
 mod observe;
 mod overtaken;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use neokv_engine::FrozenEngine;
 use neokv_engine::watches::KeyWatch;
 use neokv_raftstore::ReadPoint;
 use parking_lot::Mutex;
@@ -20,6 +21,8 @@ pub(crate) struct ReadWatch {
     /// The permission for all its reads.
     pub(crate) point: ReadPoint,
     pub(crate) keys: KeyWatch,
+    /// Of a pin: the rows as they were.
+    pub(crate) rows: Option<FrozenEngine>,
 }
 
 /// By token. Dropping the sender ends the watch's timer.
@@ -28,15 +31,28 @@ pub(super) type ReadWatches = Arc<Mutex<BTreeMap<u64, (Arc<ReadWatch>, oneshot::
 impl RedisEvaluator {
     /// Keeps a watch, and returns its token.
     pub(crate) fn keep_read_watch(&self, watch: Arc<ReadWatch>) -> u64 {
-        let (token, all) = (self.next_id(), Arc::clone(&self.read_watches));
-        let (sender, ended) = oneshot::channel();
-        all.lock().insert(token, (watch, sender));
+        let token = self.next_id();
+        let mut all = self.read_watches.lock();
+        all.insert(token, (watch, self.start_timer(token)));
+        token
+    }
+
+    /// Gives a watch a new lifetime, and returns it.
+    pub(crate) fn renew_read_watch(&self, token: u64) -> Option<Arc<ReadWatch>> {
+        let mut all = self.read_watches.lock();
+        let (watch, timer) = all.get_mut(&token)?;
+        *timer = self.start_timer(token);
+        Some(Arc::clone(watch))
+    }
+
+    fn start_timer(&self, token: u64) -> oneshot::Sender<()> {
+        let (all, (sender, ended)) = (Arc::clone(&self.read_watches), oneshot::channel());
         tokio::spawn(async move {
             if tokio::time::timeout(LIFETIME, ended).await.is_err() {
                 let _dropped_unlocked = all.lock().remove(&token);
             }
         });
-        token
+        sender
     }
 
     /// The watch with this token, unless it has ended.

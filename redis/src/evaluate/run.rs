@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -28,7 +27,7 @@ use crate::clients::pubsub::Message;
 use crate::command::declare::keys::keys;
 use crate::command::declare::{Role, Scope};
 use crate::command::table::Declared;
-use crate::command::{CommandResult, Handler, args, pubsub, scan};
+use crate::command::{CommandResult, Handler, args, pubsub};
 use crate::error::CommandError;
 use crate::machine::{Draft, LogCommand, Mark, Statement, TOO_LARGE, Transaction};
 use crate::namespace::{DATABASES, in_database};
@@ -147,7 +146,10 @@ impl<'e> Run<'e> {
         self.adopt_clocks(commands);
         let (start, mut deferred_until) = (self.draft.mark(), 0);
         for (index, command) in commands.iter().enumerate() {
-            if !outcomes.is_empty() && (self.draft.is_full() || began.elapsed() >= TIME_SLICE) {
+            if !outcomes.is_empty() && (self.draft.is_full() || self.has_used_slice(began)) {
+                break;
+            } else if self.is_spanning() && self.stopped.is_some() {
+                // Its coordinator must know which request was stopped.
                 break;
             }
             self.aborted = None;
@@ -158,7 +160,7 @@ impl<'e> Run<'e> {
                 outcomes.push(Outcome::Misrouted);
                 continue;
             }
-            let is_rerun = self.spanning.is_some_and(|it| it.has_run.swap(true, Ordering::Relaxed));
+            let is_rerun = self.spanning.is_some_and(|it| it.has_begun(index));
             let tenants = self.evaluator.services.tenants();
             let mut meter = match super::quota::begin(tenants, command, is_rerun) {
                 Ok(meter) => meter,
@@ -268,21 +270,8 @@ impl<'e> Run<'e> {
         if self.fenced.refuses(statement) {
             return Err(CommandError::custom(REFUSAL));
         }
-        let slots = self.cx.descriptor.slots;
-        let is_here = match statement.command.scope() {
-            Scope::EveryRegion(_) | Scope::Slot(_) if self.is_spanning() => false,
-            Scope::EveryRegion(_) => slots == SlotRange::ALL,
-            Scope::Slot(_) => scan::routed_slot(statement.command, &statement.args, self.cx.level)
-                .is_none_or(|slot| slots.contains(slot)),
-            Scope::Keys | Scope::Server => true,
-        };
-        if !is_here {
-            self.evaluator.services.count_cross_region();
-            let text = format!(
-                "ERR '{}' needs other Regions, so it cannot run in a transaction or script",
-                statement.command.name
-            );
-            return Err(CommandError::CrossRegion(text.into()));
+        if statement.command.scope.is_some() {
+            self.check_scope(statement)?;
         }
         if self.evaluator.services.feed().is_named(statement.command, &statement.args) {
             return Err(CommandError::custom(ONLY_XREAD));
@@ -429,6 +418,14 @@ impl<'e> Run<'e> {
     /// Sends a message if the entry takes effect.
     pub(super) fn publish(&mut self, message: Message) {
         self.send(message, false);
+    }
+
+    fn has_used_slice(&self, began: Instant) -> bool {
+        #[cfg(test)]
+        if self.evaluator.contention.has_no_time_slice.load(std::sync::atomic::Ordering::Relaxed) {
+            return false;
+        }
+        began.elapsed() >= TIME_SLICE
     }
 
     /// Like [`Run::publish`]. A message that `is_local` reaches only this node's subscribers.

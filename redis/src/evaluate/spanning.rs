@@ -1,7 +1,7 @@
 //! An evaluation's part in spanning requests: running one, taking its steps, and putting off the
 //! requests that it holds up.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,18 +17,22 @@ use neokv_resp::Reply;
 use parking_lot::Mutex;
 
 use super::RedisEvaluator;
+use super::groups::Requests;
 use super::run::{Checkpoint, Deferral, Run};
 use crate::catalog::fence::REFUSAL;
 use crate::clients::pubsub::Message;
-use crate::command::CommandResult;
+use crate::command::declare::{Role, Scope};
+use crate::command::table::Declared;
+use crate::command::{CommandResult, scan};
 use crate::error::CommandError;
 use crate::machine::{LogCommand, Statement};
 use crate::peers::rpc::Reroute;
 use crate::state::index_queue::IndexQueue;
 
-/// The result of a spanning request, before it is validated or committed.
+/// The result of spanning requests, before it is validated or committed.
 pub(crate) struct Evaluated {
-    pub(crate) reply: Reply,
+    /// Of the first requests, and at least one. The others have not run.
+    pub(crate) replies: Vec<Reply>,
     /// The latest deadline that it has taken for passed, and the earliest that it has not.
     pub(crate) expired_ms: u64,
     pub(crate) live_until_ms: u64,
@@ -40,8 +44,6 @@ pub(crate) struct Evaluated {
     pub(crate) effects: Bytes,
     /// The least shortage of space that refuses one of its commands.
     pub(crate) refused_from: Option<Shortage>,
-    /// Set by a kill or the time limit: its error if it would have to run again.
-    pub(crate) stopped: Option<Reply>,
     /// Its messages and keyspace events, in order.
     pub(crate) messages: Vec<Message>,
 }
@@ -54,20 +56,26 @@ pub(crate) struct RunNotes {
     /// The sorted sets that need a rank index. A build before the request's end would wait for
     /// its locks, or break its watches.
     pub(crate) unindexed: IndexQueue,
-    /// Whether one of them has begun.
-    pub(crate) has_run: AtomicBool,
+    /// The number of requests that one of them has begun.
+    begun: AtomicUsize,
     /// The seed of their random choices, so that a repeated run draws the keys that it has locked.
     seed: OnceLock<u64>,
 }
 
+impl RunNotes {
+    /// Notes that a request begins, and returns whether it has in an earlier run.
+    pub(super) fn has_begun(&self, index: usize) -> bool {
+        self.begun.fetch_max(index + 1, Ordering::Relaxed) > index
+    }
+}
+
 impl RedisEvaluator {
-    /// Runs a request on the rows of several Regions, at their clock. It may block.
+    /// Runs requests on the rows of several Regions, at their clock. It may block.
     pub(crate) fn run_spanning(
         &self,
         engine: &Engine,
         rows: &dyn ForeignRows,
-        request: &LogCommand,
-        requesters: &Attachments,
+        requests: &Requests,
         notes: &RunNotes,
     ) -> Option<Evaluated> {
         // To its commands the keyspace is one Region, with an ID that no real one has.
@@ -76,28 +84,31 @@ impl RedisEvaluator {
             Descriptor { id, epoch, peers, slots: SlotRange::ALL, state: RegionState::Normal };
         let mut cx = self.read_context(engine, Arc::new(all), 0);
         cx.stamp.seed = *notes.seed.get_or_init(|| cx.stamp.seed);
-        let mut run = Run::new(self, &cx, Unapplied::default(), requesters);
+        let requesters = Attachments::new(requests.requesters.iter().cloned());
+        let mut run = Run::new(self, &cx, Unapplied::default(), &requesters);
         (run.holds_writes, run.spanning) = (false, Some(notes));
         run.draft = run.draft.reporting(&notes.unindexed);
         run.draft.redirect(rows);
-        let Outcome::Reply(reply) = run.requests(std::slice::from_ref(request)).pop()? else {
-            return None;
-        };
+        let reply = |outcome| if let Outcome::Reply(reply) = outcome { Some(reply) } else { None };
+        let replies = Vec::from_iter(run.requests(&requests.commands).into_iter().map_while(reply));
+        let last = requests.stopped.get(replies.len().checked_sub(1)?)?;
+        if let Some(text) = run.stopped.take() {
+            last.get_or_init(|| Reply::Error(text));
+        }
         // None stays on this node, because no request spans Regions in cluster mode.
         let messages = run.effects.messages.drain(..).map(|(message, _)| message).collect();
-        let Run { draft, refused_from, stopped, .. } = run;
+        let Run { draft, refused_from, .. } = run;
         let (expired_ms, live_until_ms) = (draft.expired_ms(), draft.seen_live_until_ms());
         let has_read_time = draft.has_read_time();
         let (writes, effects) = draft.into_writes();
         Some(Evaluated {
-            reply,
+            replies,
             expired_ms,
             live_until_ms,
             has_read_time,
             writes,
             effects,
             refused_from,
-            stopped: stopped.map(Reply::Error),
             messages,
         })
     }
@@ -154,6 +165,45 @@ impl Run<'_> {
             self.effects.messages.extend(messages.iter().map(|it| (it.clone(), false)));
         }
         Ok(reply)
+    }
+
+    /// Fails if a command without keys needs more of the keyspace than this run has.
+    #[cold]
+    pub(super) fn check_scope(
+        &mut self,
+        Statement { command, args, .. }: &Statement,
+    ) -> Result<(), CommandError> {
+        let (slots, may_lock) =
+            (self.cx.descriptor.slots, self.evaluator.services.may_lock_regions());
+        let slot = scan::routed_slot(command, args, self.cx.level);
+        let is_here = match command.scope() {
+            Scope::EveryRegion(_) if self.is_spanning() => may_lock,
+            Scope::Slot(_) if self.is_spanning() => {
+                may_lock && (slot.is_none() || command.is(Role::ScansSlots))
+            }
+            Scope::EveryRegion(_) => slots == SlotRange::ALL,
+            Scope::Slot(_) => slot.is_none_or(|slot| slots.contains(slot)),
+            Scope::Keys | Scope::Server => true,
+        };
+        if is_here {
+            if matches!(command.scope(), Scope::EveryRegion(_)) {
+                self.draft.correct_counts()?;
+            }
+            return Ok(());
+        }
+        let name = command.name;
+        let text = format!(
+            "ERR '{name}' needs other Regions, so it cannot run in a transaction or script"
+        );
+        let error = CommandError::CrossRegion(text.into());
+        // Other commands would fail in a spanning request too.
+        let needs_all =
+            matches!(command.scope(), Scope::EveryRegion(_)) || command.is(Role::ScansSlots);
+        match may_lock && needs_all && !self.is_spanning() {
+            true => self.note_obstacle(&error),
+            false => self.evaluator.services.count_cross_region(),
+        }
+        Err(error)
     }
 
     /// Notes the error of a command, if its whole request must run later or elsewhere.

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use neokv_encoding::catalog::Catalog;
 use neokv_engine::Engine;
-use neokv_engine::reserve::Shortage;
 use neokv_raftstore::Store;
 use neokv_raftstore::transport::Transport;
 use tokio::sync::Semaphore;
@@ -23,12 +22,11 @@ use crate::clients::Clients;
 use crate::clients::pubsub::PubSub;
 use crate::command::acl::check::apply_users;
 use crate::command::info::config::apply_settings;
-use crate::command::table::{self, Declared};
+use crate::command::table;
 use crate::config::{Config, EventClasses, ParameterStore, Settings, Source};
-use crate::error::CommandError;
 use crate::evaluate::RedisEvaluator;
 use crate::keyspace::CursorTable;
-use crate::machine::{Bounds, LogCommand, RedisMachine};
+use crate::machine::{Bounds, RedisMachine};
 use crate::peers::Peers;
 use crate::peers::topology::Topology;
 use crate::process::budget::{self, Shares};
@@ -175,23 +173,6 @@ impl Context {
     /// Whether the disk has had reads for seconds, and finished none.
     pub(crate) fn is_disk_stalled(&self) -> bool {
         self.store.read_pool().stats().stalled > self.store.config().stall_timeout
-    }
-
-    /// Whether a Region that is led here takes a write now.
-    ///
-    /// # Errors
-    /// It may need more space on a disk that is nearly full, a script has the Region busy, or a
-    /// restore has begun since the write was accepted.
-    pub(crate) fn admit(&self, region: u64, write: &LogCommand) -> Result<(), CommandError> {
-        if self.schema.is_loading() {
-            return Err(CommandError::custom(crate::access::schema::LOADING));
-        }
-        if self.disk.shortage() > Shortage::None
-            && let Some(least) = write.calls().filter_map(|(it, _)| it.refused_from()).min()
-        {
-            self.disk.check_below(least)?;
-        }
-        self.services.scripts.check_not_busy(region)
     }
 
     /// Whether expired keys may be removed: not during a restore, nor while writes are paused.

@@ -1,16 +1,26 @@
-//! The one loop that tries a command again while its Regions change, and its time limit.
+//! The one loop that tries a request again while Regions change, and its time limits.
 //!
-//! Reads, writes, flushes, scans, blocking commands and the server's own writes each describe one
-//! attempt, as a [`Task`]. [`drive`] decides whether there is another one, and when. A request
-//! across Regions is one such attempt, and repeats the steps of its protocol itself.
+//! Work describes one attempt, and says by a [`Retry`] why that failed. [`repeat`] decides whether
+//! there is another one, and when.
+//!
+//! | work | enters by | its limit |
+//! | --- | --- | --- |
+//! | a command or an unattended write: a [`Task`] | [`drive`] | its batch's [`RouteWait`] |
+//! | a step of a request across Regions | [`Deadline::repeat`] | its request's [`Deadline`] |
+//!
+//! The [feed](super::feed) follows Regions without a limit, so it waits by itself.
+
+mod deadline;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use neokv_raftstore::ReadError;
 use neokv_resp::Reply;
 use tokio::time::Instant;
 
+pub(crate) use self::deadline::Deadline;
 use super::connection::link::{CloseReason, Link};
 use super::routing::{NoRoute, Router};
 
@@ -61,31 +71,91 @@ pub(crate) trait Task {
     fn batch(&mut self) -> (&mut Routes, Option<&Link>);
 }
 
-/// Makes attempts until one succeeds. The inner error is the refusal for the client.
-pub(crate) async fn drive<T: Task>(task: &mut T) -> Result<Result<T::Output, Reply>, CloseReason> {
+/// What follows a failed attempt. The error is the result if no other attempt is made.
+pub(crate) enum Retry<E> {
+    /// It has made progress, or has waited by itself.
+    Now,
+    /// A Region is changing, is about to serve, or has no quorum.
+    Soon(E),
+    /// Another request needs this much time to get out of the way.
+    After(Duration, E),
+    /// Waiting would not help.
+    Never(E),
+}
+
+impl<E> From<E> for Retry<E> {
+    fn from(error: E) -> Retry<E> {
+        Retry::Never(error)
+    }
+}
+
+/// Work, with the limit on its attempts.
+trait Attempts {
+    type Output;
+    type Error;
+
+    async fn attempt(&mut self) -> Result<Self::Output, Retry<Self::Error>>;
+
+    /// Gives the Regions a moment to change. Returns false at once if the time is over.
+    async fn pause(&mut self) -> bool;
+
+    fn is_over(&mut self) -> bool;
+}
+
+/// Makes attempts until one succeeds, another would not help, or the time is over.
+async fn repeat<A: Attempts>(mut attempts: A) -> Result<A::Output, A::Error> {
     loop {
-        let failed = match task.attempt().await {
-            Ok(output) => return Ok(Ok(output)),
+        let retry = match attempts.attempt().await {
+            Ok(output) => return Ok(output),
+            Err(retry) => retry,
+        };
+        match retry {
+            Retry::Now => {}
+            Retry::Soon(_) if attempts.pause().await => {}
+            Retry::After(time, _) if !attempts.is_over() => tokio::time::sleep(time).await,
+            Retry::Soon(error) | Retry::After(_, error) | Retry::Never(error) => return Err(error),
+        }
+    }
+}
+
+/// Repeats a task. The inner error is the refusal for the client.
+pub(crate) fn drive<T: Task>(
+    task: &mut T,
+) -> impl Future<Output = Result<Result<T::Output, Reply>, CloseReason>> {
+    repeat(task).map(|ended| ended.map(Ok).or_else(|refusal| refusal.map(Err)))
+}
+
+impl<T: Task> Attempts for &mut T {
+    type Output = T::Output;
+    /// The refusal for the client, unless its connection ends.
+    type Error = Result<Reply, CloseReason>;
+
+    async fn attempt(&mut self) -> Result<T::Output, Retry<Self::Error>> {
+        let failed = match T::attempt(self).await {
+            Ok(output) => return Ok(output),
             Err(failed) => failed,
         };
-        let (routes, link) = task.batch();
+        let (routes, link) = self.batch();
         // The routes may be the cause.
         routes.router.forget();
-        match failed {
-            Failed::Close(reason) => return Err(reason),
-            // Another node serves it, or none does. Waiting would not help.
-            Failed::NoRoute(NoRoute::Refused(reply)) => return Ok(Err(reply)),
+        Err(match failed {
+            Failed::Close(reason) => Retry::Never(Err(reason)),
+            // Another node serves it, or none does.
+            Failed::NoRoute(NoRoute::Refused(reply)) => Retry::Never(Ok(reply)),
             _ if link.is_some_and(|link| link.client.is_killed()) => {
-                return Err(CloseReason::Killed);
+                Retry::Never(Err(CloseReason::Killed))
             }
-            Failed::Again => {}
-            // Its Region is changing, is about to serve, or has no quorum.
-            Failed::NoRoute(NoRoute::NotYet(reply)) => {
-                if !routes.wait.pause().await {
-                    return Ok(Err(reply));
-                }
-            }
-        }
+            Failed::Again => Retry::Now,
+            Failed::NoRoute(NoRoute::NotYet(reply)) => Retry::Soon(Ok(reply)),
+        })
+    }
+
+    async fn pause(&mut self) -> bool {
+        self.batch().0.wait.pause().await
+    }
+
+    fn is_over(&mut self) -> bool {
+        self.batch().0.wait.is_over()
     }
 }
 

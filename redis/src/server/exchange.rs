@@ -58,7 +58,8 @@ impl Exchange {
         let (origin, access) = (Origin::of(context, session), Access::of(session));
         let request = Request { context, call, args, origin, access, seed: session.seed() };
         let (handler, mode) = how;
-        Reader { request, handler, mode, scan_slots: None, link, routes, state, loaded }
+        let (scan_slots, keeps_reply) = (None, false);
+        Reader { request, handler, mode, scan_slots, keeps_reply, link, routes, state, loaded }
     }
 
     /// What runs writes, and the words of the current command.

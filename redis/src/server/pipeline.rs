@@ -38,7 +38,7 @@ use super::execution::immediate::{self, Attempt};
 use super::execution::reads::Routed;
 use super::execution::{flush, local, messages, scan, statement, sync, transaction, writes};
 use super::responder::{Outcome, count_slot};
-use super::routing::{Access, scope};
+use super::routing::Access;
 use super::{Context, blocking, feed, tracking};
 use crate::clients::Client;
 use crate::command::Handler;
@@ -337,10 +337,10 @@ impl Pipeline {
         }
         if how.1 == ReadMode::Blocking
             && call.command.is(Role::ScansSlots)
-            && !scope::is_whole(&self.exchange.context)
+            && scan::is_divided(&self.exchange.context)
         {
             self.answer_waiting().await?;
-            let outcome = Box::pin(scan::scan_led(self.exchange.reader(call, how))).await?;
+            let outcome = Box::pin(scan::scan(self.exchange.reader(call, how))).await?;
             self.exchange.finish(call, outcome);
             return Ok(());
         }

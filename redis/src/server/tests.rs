@@ -8,6 +8,8 @@ mod cluster;
 mod contention;
 mod feed;
 mod fields;
+mod groups;
+mod keyspace;
 mod locks;
 mod nested;
 mod newer;

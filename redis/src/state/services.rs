@@ -72,6 +72,11 @@ impl Services {
             && self.level.get() >= neokv_encoding::level::SPANNING
     }
 
+    /// Whether such a request may also need all keys of its namespace.
+    pub(crate) fn may_lock_regions(&self) -> bool {
+        self.may_span() && self.level.get() >= neokv_encoding::level::REGION_LOCKS
+    }
+
     /// The quotas and shares of the namespaces.
     #[inline]
     pub(crate) fn tenants(&self) -> &Tenants {

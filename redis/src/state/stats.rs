@@ -392,7 +392,8 @@ impl ConnectionStats {
         }
     }
 
-    fn flush_command(&mut self, stats: &ServerStats) {
+    /// Adds the calls to the shared counters.
+    pub(crate) fn flush_command(&mut self, stats: &ServerStats) {
         let Some(row) = stats.commands.get(self.position) else { return };
         if let Some(mean) = self.nanos.checked_div(self.calls) {
             row.latencies.record(mean, self.calls);

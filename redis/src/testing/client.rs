@@ -54,6 +54,17 @@ impl Client {
         self.receive().await
     }
 
+    /// Like [`Client::ask`], for lines that are sent in one go.
+    pub async fn ask_all(&mut self, lines: &[impl AsRef<str>]) -> Vec<String> {
+        lines.iter().for_each(|it| self.0.queue(&split_args(it.as_ref().as_bytes()).unwrap()));
+        self.0.flush().await.unwrap();
+        let mut replies = Vec::new();
+        for _ in lines {
+            replies.push(self.receive().await);
+        }
+        replies
+    }
+
     /// Asks and compares, line by line. An expectation that ends with `…` is a prefix.
     pub async fn check(&mut self, lines: &[(&str, &str)]) {
         for (line, expected) in lines {

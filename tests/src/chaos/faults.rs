@@ -14,7 +14,7 @@ use super::meta_faults::{
 };
 use super::stage::Stage;
 use super::upgrade::upgrade;
-use super::zones::{isolate_zone, kill_zone, replace};
+use super::zones::{grow, isolate_zone, kill_zone, replace};
 use crate::client::Connection;
 use crate::cluster::client::{Client, Outcome, key_in};
 use crate::cluster::meta::Wish;
@@ -68,6 +68,7 @@ pub const FAULTS: &[Fault] = &[
     fault("pause", "the store that leads most Regions stands still for a while", pause),
     fault("transfer", "the store that leads most Regions hands them over", transfer),
     fault("replace", "a store is added, another one is emptied, and one is killed", replace),
+    fault("grow", "the cluster grows from three stores to five, and back", grow),
     fault("fall-behind", "a store is away until the log that it needs is gone", fall_behind),
     fault("hibernate", "all Regions hibernate, and then a store stops", hibernate),
     fault("stale-copy", "a store is started on an old copy of its directory", stale_copy),

@@ -41,7 +41,8 @@
 //! | Category | Faults |
 //! | --- | --- |
 //! | processes | `kill-leader`, `kill-any`, `kill-all`, `slow`, `pause`, `fall-behind`, `hibernate` |
-//! | operators | `transfer`, `replace`, `replace-meta`, `stale-copy`, `clone`, `mixed-releases` |
+//! | operators | `transfer`, `replace`, `replace-meta`, `grow`, `mixed-releases` |
+//! | copies | `stale-copy`, `clone` |
 //! | network | `isolate`, `mute`, `deafen`, `part` |
 //! | meta servers | `kill-meta`, `kill-any-meta`, `pause-meta`, `isolate-meta`, `part-meta` |
 //! | zones | `kill-zone`, `isolate-zone` |

@@ -19,7 +19,7 @@ use crate::cluster::client::key_in;
 pub const LIMIT: Duration = Duration::from_secs(10);
 
 /// Most stores that are members at one time.
-const STORES: usize = 4;
+const STORES: usize = 5;
 
 /// A Region that has taken a write this recently is not probed, which saves load.
 const FRESH: Duration = Duration::from_millis(700);

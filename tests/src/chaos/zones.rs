@@ -19,6 +19,20 @@ pub(super) fn replace(stage: &mut Stage<'_>) -> io::Result<()> {
     })
 }
 
+/// Two zones get a second store, which takes all their replicas and gives them back.
+///
+/// The first stores stay, because the client of a proxy hears of no others.
+pub(super) fn grow(stage: &mut Stage<'_>) -> io::Result<()> {
+    let old = Vec::from_iter(stage.cluster.running().into_iter().take(2));
+    let new = old.iter().map(|it| add_beside(stage, *it)).collect::<io::Result<Vec<_>>>()?;
+    stage.wait(&[])?;
+    wish(stage, &old, Wish::Drain)?;
+    old.iter().try_for_each(|store| wait_until_empty(stage, *store))?;
+    wish(stage, &old, Wish::Serve)?;
+    wish(stage, &new, Wish::Drain)?;
+    new.into_iter().try_for_each(|store| remove_when_empty(stage, store))
+}
+
 /// It comes as soon as the new store votes, when a Region may have two voters in the zone.
 pub(super) fn kill_zone(stage: &mut Stage<'_>) -> io::Result<()> {
     replacing(stage, |stage, new| {
@@ -58,15 +72,33 @@ fn replacing(
     meanwhile: fn(&mut Stage<'_>, usize) -> io::Result<()>,
 ) -> io::Result<()> {
     let old = stage.any()?;
-    let (id, address) = (stage.cluster.id(old)?, stage.cluster.address(old)?.to_string());
-    let new = stage.cluster.add_store_in(stage.cluster.zone(Node::Store(old))?, &[])?;
-    stage.watch_running()?;
-    stage.cluster.meta().wish(id, Wish::Drain)?;
+    let new = add_beside(stage, old)?;
+    wish(stage, &[old], Wish::Drain)?;
     meanwhile(stage, new)?;
+    remove_when_empty(stage, old)
+}
+
+/// Adds a store to the zone of another.
+fn add_beside(stage: &mut Stage<'_>, other: usize) -> io::Result<usize> {
+    let new = stage.cluster.add_store_in(stage.cluster.zone(Node::Store(other))?, &[])?;
+    stage.watch_running()?;
+    Ok(new)
+}
+
+fn wish(stage: &Stage<'_>, stores: &[usize], wish: Wish) -> io::Result<()> {
+    stores.iter().try_for_each(|it| stage.cluster.meta().wish(stage.cluster.id(*it)?, wish))
+}
+
+fn wait_until_empty(stage: &Stage<'_>, store: usize) -> io::Result<()> {
+    let address = stage.cluster.address(store)?.to_string();
     // Each split would give it another replica, as fast as they are moved away.
     let is_empty = || Ok(stage.cluster.meta().store(&address)?.replicas == 0);
-    stage.reshaper.holding(|| stage.cluster.wait_until("the store is empty", is_empty))?;
-    stage.cluster.meta().leave(id)?;
+    stage.reshaper.holding(|| stage.cluster.wait_until("the store is empty", is_empty))
+}
+
+fn remove_when_empty(stage: &mut Stage<'_>, old: usize) -> io::Result<()> {
+    wait_until_empty(stage, old)?;
+    stage.cluster.meta().leave(stage.cluster.id(old)?)?;
     stage.cluster.kill(old)?;
     stage.watch_running()?;
     // Its disk is a part of the machine's memory.

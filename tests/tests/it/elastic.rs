@@ -192,21 +192,21 @@ fn doctor(cluster: &Cluster) -> String {
 
 #[test]
 fn a_cluster_that_stands_in_for_one_server_splits_only_when_asked() {
-    let cluster = Scenario::start(1, &["--proxy", "--cluster-mode=no"]);
+    // Without `--proxy`, no request spans Regions.
+    let cluster = Scenario::start(1, &["--cluster-mode=no"]);
     cluster.neoctl("meta settings --split-size 2mb").unwrap();
     fill(&cluster, "key:", 3);
     until("doctor reports the size", || {
         assert_eq!(cluster.regions().unwrap().len(), 1);
         doctor(&cluster).contains("larger than the split size of 2")
     });
-    assert_eq!(cluster.reply(0, "MSET a 1 b 2"), "OK");
+    assert_eq!(cluster.call("MSET a 1 b 2"), "OK");
 
     cluster.neoctl("meta settings --split on").unwrap();
     cluster.wait_for_regions(2).unwrap();
     assert!(!doctor(&cluster).contains("different Regions"));
     let count = "EVAL return(redis.call('dbsize')) 0";
     until("a script is refused", || cluster.reply(0, count).contains("needs other Regions"));
-    assert_eq!(cluster.reply(0, "MSET a 1 b 2"), "OK");
     assert!(doctor(&cluster).contains("different Regions: 1 since"), "{}", doctor(&cluster));
 
     // The remedy that doctor names.

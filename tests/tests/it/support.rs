@@ -243,3 +243,11 @@ pub fn one_of_each(connection: &mut Connection) {
 
 /// The types, which are also the names of the keys that [`one_of_each`] makes.
 pub const TYPES: [&str; 5] = ["string", "hash", "list", "set", "zset"];
+
+/// The size of the open files that have no name. The server counts them as free.
+pub fn ballast_bytes(server: &Server) -> u64 {
+    use std::os::unix::fs::MetadataExt;
+    let open = std::fs::read_dir(format!("/proc/{}/fd", server.pid().unwrap())).unwrap().flatten();
+    let files = open.filter_map(|it| std::fs::metadata(it.path()).ok());
+    files.filter(|it| it.is_file() && it.nlink() == 0).map(|it| it.len()).sum()
+}

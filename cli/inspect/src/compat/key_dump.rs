@@ -30,7 +30,7 @@ pub struct KeyDump {
     pub size: Option<u64>,
     /// Version that live parts carry; `None` for strings that stand in their record.
     pub version: Option<u64>,
-    /// The rows, by family and role. The elements of a packed collection are in its metadata row.
+    /// The rows, by family and role. The elements of a packed collection come as rows too.
     pub groups: Vec<Group>,
     /// What is damaged, and what does not agree, one sentence each.
     pub problems: Vec<String>,

@@ -54,6 +54,22 @@ fn a_value_is_the_same_in_both_layouts() {
 }
 
 #[test]
+fn the_live_rows_of_a_dump_are_the_same_in_both_layouts() {
+    let (rows, packed) = (open(stores::small), open(stores::packed));
+    for name in COLLECTIONS {
+        for limit in [0, 1, 2, usize::MAX] {
+            let live = |source: &Source| {
+                let mut groups = key_dump::read(source, user(name), limit).unwrap().groups;
+                groups.retain(|it| matches!(it.family, Family::Subkey | Family::ZsetScore));
+                groups.retain(|it| it.role == Role::Live);
+                groups
+            };
+            assert_eq!(live(&packed.0), live(&rows.0), "{name}, {limit}");
+        }
+    }
+}
+
+#[test]
 fn a_sorted_set_is_ordered_by_score_before_it_is_cut() {
     let (source, _dir) = with_board(&board());
     let read = value::read(&source, user("board"), 2).unwrap();
@@ -65,7 +81,7 @@ fn a_sorted_set_is_ordered_by_score_before_it_is_cut() {
 fn rows_of_the_same_version_are_orphans() {
     let (source, _dir) = open(stores::packed);
     for name in COLLECTIONS {
-        let dump = key_dump::read(&source, user(name), 9).unwrap();
+        let dump = key_dump::read_stored(&source, user(name), 9).unwrap();
         assert_eq!((dump.state, dump.problems.len()), (KeyState::Live, 0), "{dump:?}");
         assert_eq!(dump.size, Some(dump.packed().unwrap().elements().count() as u64));
         assert_eq!(dump.groups[1].role, Role::Orphan);

@@ -30,7 +30,7 @@ pub(super) fn write(dump: &KeyRows, annotate: Annotate, is_behind: bool, page: &
             "Nothing is stored for this key."
         });
     }
-    for group in &dump.groups {
+    for group in dump.groups.iter().filter(|group| !dump.is_packed(group)) {
         page.blank();
         write_group(group, dump, annotate, page);
         if group.family == Family::Metadata

@@ -153,6 +153,8 @@ impl Replay {
 
     pub(super) fn dump(&self, user: &UserKey) -> Result<Option<KeyRows>, CliError> {
         let source = self.source(user, hlc::ms(self.clock))?;
-        Ok(source.map(|source| key_dump::read(&source, user.clone(), COMPARED)).transpose()?)
+        Ok(source
+            .map(|source| key_dump::read_stored(&source, user.clone(), COMPARED))
+            .transpose()?)
     }
 }

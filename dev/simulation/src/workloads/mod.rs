@@ -9,7 +9,7 @@
 //! | [`queues`] | no job is lost or given twice, and no waiter sleeps beside one |
 //! | [`model`] | the commands of every type reply as a simple model does |
 //! | [`cache`] | a client's cache is invalidated in time |
-//! | [`flush`] | FLUSHDB removes what was written before it, and nothing else |
+//! | [`flush`] | FLUSHDB removes what was written before it, and nothing else; KEYS sees one instant |
 //! | [`feed`] | the change feed has every acknowledged write once, and replays to the keyspace |
 
 mod append;

@@ -45,7 +45,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Generic;
         scope: Some(EveryRegion(join_arrays)),
         arguments: &[pattern("pattern")],
         tips: &["request_policy:all_shards", "nondeterministic_output_order"],
-        categories: &["@dangerous"];
+        categories: &["@dangerous"],
+        +roles: &[ListsKeys];
 };
 
 /// The slot that SCAN goes on with.

@@ -10,7 +10,9 @@ use neokv_encoding::hlc;
 use neokv_encoding::journal::Effect;
 use neokv_encoding::key::UserKey;
 use neokv_encoding::level::SPANNING;
-use neokv_encoding::spanning::{TransactionId, Writes, is_committed, pending_record};
+use neokv_encoding::spanning::{
+    TransactionId, Writes, is_committed, pending_record, region_lock, region_lock_namespace,
+};
 use neokv_resp::Reply;
 
 use super::declare::{Role, specs};
@@ -59,7 +61,8 @@ pub(crate) const SPECS: &[CommandSpec] = specs! { Server, level: SPANNING;
 pub enum Step {
     /// At the home: writes the pending record, and locks keys. Refused if one is locked.
     Begin(Vec<Bytes>),
-    /// Locks further keys. Refused if one is locked.
+    /// Locks further keys. Refused if one is locked, or another transaction has a Region lock.
+    /// A Region lock is taken whatever keys are locked, and may be taken again.
     Lock(Vec<Bytes>),
     /// At the home: the decision. Refused unless the record is pending.
     Commit(Writes, Journaled),
@@ -205,8 +208,18 @@ fn begin(tx: &mut Tx<'_>, id: TransactionId, keys: &[Bytes]) -> Result<bool, Com
 }
 
 fn lock(tx: &mut Tx<'_>, id: TransactionId, keys: &[Bytes]) -> Result<bool, CommandError> {
+    let Some(first) = keys.first() else { return Ok(true) };
+    // All keys of a transaction belong to databases of one namespace.
+    let whole = region_lock_namespace(first);
+    let namespace = whole.unwrap_or(own_key(tx, first)?.namespace);
+    let own_lock = region_lock(tx.view().slots().start, namespace, id);
+    if whole.is_some() && keys != [&own_lock[..]] {
+        return Err(CommandError::Syntax);
+    } else if tx.view().region_locks(namespace)?.iter().any(|it| *it != own_lock) {
+        return Ok(false);
+    }
     let keys = keys.iter().map(|key| own_key(tx, key)).collect::<Result<Vec<_>, _>>()?;
-    for key in &keys {
+    for key in keys.iter().filter(|_| whole.is_none()) {
         if tx.view().holder(key)?.is_some() {
             return Ok(false);
         }
@@ -274,3 +287,6 @@ fn own_key(tx: &Tx<'_>, row: &[u8]) -> Result<UserKey, CommandError> {
     let key = UserKey::decode_metadata(row).ok();
     key.filter(|key| tx.view().slots().contains(key.slot)).ok_or(CommandError::Syntax)
 }
+
+#[cfg(test)]
+mod tests;

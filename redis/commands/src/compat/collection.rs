@@ -10,6 +10,9 @@ use crate::command::{Args, CommandResult, hash};
 use crate::error::CommandError;
 use crate::keyspace::{OpenKey, ScoreSpan, Scores, Subkeys, Survivors, Tx, View};
 
+const PACKED: &str = "ERR the collection is packed and has no subkey rows; use View::record, or \
+                      View::open and View::parts";
+
 /// An [`OpenKey`] with the released form of its header.
 #[deprecated(note = "use `OpenKey`")]
 #[derive(Clone, Debug)]
@@ -52,6 +55,11 @@ impl Collection {
         self.open().is_empty()
     }
 
+    /// See [`OpenKey::is_packed`].
+    pub(super) fn is_packed(&self) -> bool {
+        self.opened.is_packed()
+    }
+
     /// See [`OpenKey::behind`].
     pub fn behind(&self, index: u64) -> Result<u64, CommandError> {
         self.open().behind(index)
@@ -84,7 +92,8 @@ impl Collection {
 }
 
 impl<'a> View<'a> {
-    /// [`View::record`] for the released types.
+    /// [`View::record`] for the released types. A packed collection is an error: its header would
+    /// name rows that do not exist.
     #[deprecated(note = "use `record`")]
     pub fn lookup(&self, key: &Bytes) -> Result<Option<Metadata>, CommandError> {
         let released = match self.record(key)? {
@@ -92,11 +101,11 @@ impl<'a> View<'a> {
             Some(KeyRecord::Inline { kind, expire_ms, value, .. }) => {
                 (kind == KeyType::String).then_some(Metadata::String { expire_ms, value })
             }
-            Some(record) => record
-                .header()
-                .as_ref()
-                .and_then(metadata::Collection::of)
-                .map(Metadata::Collection),
+            Some(KeyRecord::Parts(header)) => {
+                metadata::Collection::of(&header).map(Metadata::Collection)
+            }
+            Some(KeyRecord::Packed(_)) => return Err(CommandError::Custom(PACKED.into())),
+            Some(_) => None,
         };
         released.ok_or(CommandError::WrongType).map(Some)
     }
@@ -308,12 +317,42 @@ pub fn collection_page(
 
 #[cfg(test)]
 mod tests {
+    use neokv_encoding::family::Family;
     use neokv_encoding::key::list_subkey;
     use neokv_encoding::slot::SlotRange;
 
     use super::*;
     use crate::keyspace::TxSource;
     use crate::testing::Bench;
+
+    #[test]
+    fn a_packed_key_does_not_look_empty() -> Result<(), CommandError> {
+        let (mut bench, key) = (Bench::new(), Bytes::from("hash"));
+        bench.run("HSET hash f 1");
+        let view = bench.view();
+        assert_eq!(view.lookup(&key).unwrap_err().to_string(), PACKED);
+        let hash = view.collection(&key, DataType::Hash)?.unwrap();
+        assert_eq!(view.subkey(&hash, b"f")?.unwrap(), "1");
+        let row = [hash.prefix(), &b"f"[..]].concat();
+        let mut batch = bench.engine.batch();
+        // No write would update a cached row of a packed key.
+        bench.view_over(&batch).keep_subkey(&hash, b"f", b"1");
+        assert!(view.read().get(Family::Subkey, &row)?.is_none());
+        // A transaction gives it the rows that its handler expects.
+        let mut tx = Tx::new(TxSource {
+            batch: &mut batch,
+            now_ms: bench.now_ms,
+            version: bench.clock,
+            seed: 0,
+            namespace: 0,
+            slots: SlotRange::ALL,
+            max_bytes: u64::MAX,
+        });
+        assert!(!tx.existing(&key, DataType::Hash)?.unwrap().is_packed());
+        assert_eq!(tx.view().read().get(Family::Subkey, &row)?.as_deref(), Some(&b"1"[..]));
+        assert!(matches!(tx.view().lookup(&key)?, Some(Metadata::Collection(_))));
+        Ok(())
+    }
 
     #[test]
     fn a_handler_of_an_earlier_release_changes_public_fields() -> Result<(), CommandError> {

@@ -32,7 +32,10 @@ impl<'a> View<'a> {
     /// Keeps a subkey's value in memory: see [`neokv_engine::Read::keep`].
     #[deprecated(note = "use `View::parts_between`: scans use and fill the cache")]
     pub fn keep_subkey(&self, c: &Collection, subkey: &[u8], value: &[u8]) {
-        self.read().keep(Family::Subkey, &[c.prefix(), subkey].concat(), value);
+        // A packed key has no such row, so no write would update or remove it.
+        if !c.is_packed() {
+            self.read().keep(Family::Subkey, &[c.prefix(), subkey].concat(), value);
+        }
     }
 }
 

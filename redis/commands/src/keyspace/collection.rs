@@ -52,8 +52,8 @@ impl OpenKey {
         Some(OpenKey { packed, ..OpenKey::new(key, meta, stored, true) })
     }
 
-    /// Whether its elements were in its record when it was opened.
-    pub(crate) fn is_packed(&self) -> bool {
+    /// Whether its elements were in its record when it was opened. It then has no rows.
+    pub fn is_packed(&self) -> bool {
         self.packed.is_some()
     }
 
@@ -106,7 +106,8 @@ impl OpenKey {
         behind.ok_or_else(wrong_size)
     }
 
-    /// The first byte string that all rows of this collection start with.
+    /// The first byte string that all rows of this collection start with. A
+    /// [packed](OpenKey::is_packed) one has none; [`super::View::parts`] reads both layouts.
     pub fn prefix(&self) -> &[u8] {
         &self.prefix
     }

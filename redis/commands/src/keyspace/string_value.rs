@@ -123,14 +123,18 @@ impl HeaderRow<'_> {
 impl View<'_> {
     /// The string under `key` with its expiry, all of it; WRONGTYPE if there is something else.
     pub fn string(&self, key: &Bytes) -> Result<Option<(Bytes, u64)>, CommandError> {
-        Ok(match self.find_string(key)? {
-            // Slicing it would allocate a reference count.
-            Some((Blob::Whole(value), expire_ms)) => Some((value, expire_ms)),
-            Some((value, expire_ms)) => {
-                Some((self.blob_bytes(&value, 0..value.length())?, expire_ms))
-            }
-            None => None,
-        })
+        let user = self.user_key(key);
+        let Some((row, _, deadlines)) = self.live_row(&user)? else { return Ok(None) };
+        // The usual case needs no `Blob`, which is large to move.
+        if let HeaderRow::Record(bytes) = &row
+            && let KeyRecord::Inline { kind: KeyType::String, value, .. } =
+                KeyRecord::decode(bytes)?
+        {
+            return Ok(Some((Bytes::copy_from_slice(value), deadlines.expire_ms)));
+        }
+        let value = row.blob(KeyType::String, &user, row.stored(deadlines, true))?;
+        let value = value.ok_or(CommandError::WrongType)?;
+        Ok(Some((self.blob_bytes(&value, 0..value.length())?, deadlines.expire_ms)))
     }
 
     /// The string under `key` with its expiry, without its chunks; WRONGTYPE if there is something

@@ -232,7 +232,11 @@ impl<'a> Tx<'a> {
         if found != kind {
             return Err(CommandError::WrongType);
         }
-        OpenKey::of_record(user, row.metadata()?, stored).ok_or(CommandError::WrongType)
+        let record = row.metadata()?;
+        drop(row);
+        let mut c = OpenKey::of_record(user, record, stored).ok_or(CommandError::WrongType)?;
+        self.ensure_rows(&mut c)?;
+        Ok(c)
     }
 
     /// A fresh collection that replaces whatever is under `key` when it is saved.
@@ -248,7 +252,9 @@ impl<'a> Tx<'a> {
         key: &Bytes,
         kind: KeyType,
     ) -> Result<Option<OpenKey>, CommandError> {
-        self.view().open(key, kind)
+        let mut opened = self.view().open(key, kind)?;
+        opened.iter_mut().try_for_each(|c| self.ensure_rows(c))?;
+        Ok(opened)
     }
 
     /// Stores a subkey. The handler counts: only it changes `size`.

@@ -53,6 +53,7 @@ mod flush;
 pub mod loads;
 mod purge;
 mod ranges;
+mod region_locks;
 mod request;
 mod restore;
 mod scratch;
@@ -229,6 +230,7 @@ impl StateMachine for RedisMachine {
     }
 
     fn adapt(&self, batch: &mut Batch<'_>, to: RegionEvent) -> Result<(), ApplyError> {
+        region_locks::adapt(batch, to).map_err(fault)?;
         journal::adapt(batch, to).map_err(fault)
     }
 

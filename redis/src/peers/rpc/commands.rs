@@ -23,7 +23,7 @@ pub(crate) enum Forwarded<W = Vec<Bytes>> {
 }
 
 /// What a leader must know of the client of one request. It is attached to the request.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Requester {
     /// Set if the calls of its scripts must be checked.
     pub(crate) user: Option<Box<User>>,

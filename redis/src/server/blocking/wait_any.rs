@@ -26,7 +26,7 @@ use crate::server::execution::state::Writer;
 use crate::server::leader::Leader;
 use crate::server::remote::Origin;
 use crate::server::routing::NoRoute;
-use crate::server::spanning::coordinator::{self, Request};
+use crate::server::spanning::coordinator;
 use crate::server::{Context, tracking};
 
 /// The command's waiter in one Region.
@@ -60,10 +60,9 @@ pub(super) async fn take(
         refusal = looks.into_iter().find_map(refusal_of);
     }
     let Statement { namespace, command, args } = statement.clone();
-    let request =
-        Request::new(writer.context, origin, LogCommand::Client { namespace, command, args });
+    let request = (origin, LogCommand::Client { namespace, command, args });
     writer.state.written.insert(SlotRange::ALL);
-    match coordinator::run(writer.link, request, &mut RouteWait::default()).await {
+    match coordinator::run_one(writer.link, request, &mut RouteWait::default()).await {
         // It could not wait either, and would only come back here.
         Ok(Ok(Reply::Nil | Reply::NilArray)) if let Some(reply) = refusal => {
             Attempt::Served { reply, waited: false }

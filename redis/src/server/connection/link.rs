@@ -194,6 +194,8 @@ impl Link {
 
     /// Sends as much as the socket takes now. A client that takes replies is not idle.
     pub(crate) fn flush(&mut self) -> Result<(), CloseReason> {
+        // A client that has its reply may ask for INFO on another connection at once.
+        self.stats.flush_command(&self.context.stats);
         let before = self.output.len();
         self.output.flush(&mut self.stream, &mut self.stats)?;
         if self.output.len() < before {

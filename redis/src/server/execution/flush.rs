@@ -7,6 +7,9 @@
 //! A Region may still refuse, for example because its leader has just changed. Only its slots are
 //! tried again. A second flush of the others would erase writes that were acknowledged after a
 //! client had seen them empty.
+//!
+//! Where requests may span Regions, it first locks them all. Otherwise an element that moves from a
+//! Region that is still to be flushed to one that has been would survive.
 
 use std::time::{Duration, Instant};
 
@@ -30,6 +33,7 @@ use crate::server::leader::proposal::{Fate, Proposal, WriteError};
 use crate::server::responder::Outcome;
 use crate::server::routing::scope::{self, SlotSet};
 use crate::server::routing::{NoRoute, changing, check_replica, regions_of, write_refused};
+use crate::server::spanning::coordinator::{self, Keyspace};
 
 /// How far a flush has come.
 struct Flush<'a> {
@@ -39,6 +43,7 @@ struct Flush<'a> {
     left: Option<SlotSet>,
     /// The replies of the Regions that are.
     replies: Vec<Reply>,
+    locks: Option<Keyspace>,
     began: Instant,
 }
 
@@ -60,10 +65,21 @@ pub(crate) async fn write_every(
         args.extend(["DATABASES".into(), databases.to_string().into()]);
     }
     let command = LogCommand::Client { namespace, command: call.command, args };
-    let (replies, began) = (Vec::new(), Instant::now());
-    let mut flush = Flush { writer: writer.reborrow(), command, left: None, replies, began };
-    let (ended, replies) = (drive(&mut flush).await?, flush.replies);
+    let ((left, replies, locks), began) = (Default::default(), Instant::now());
+    let mut flush = Flush { writer: writer.reborrow(), command, left, replies, locks, began };
+    let ended = drive(&mut flush).await?;
+    let Flush { replies, locks, .. } = flush;
+    let is_atomic = match locks.filter(|_| matches!(ended, Ok(None))) {
+        Some(locks) => writer.link.while_open(locks.unlock()).await?,
+        None => true,
+    };
+    let topology = &*writer.context.topology;
+    let unknown =
+        |why: &str| write_refused(topology, 0, &ProposeError::Unknown { why: why.into() });
     let reply = match ended {
+        Ok(None) if !is_atomic => {
+            unknown("all Regions were flushed, but other writes may have come in between")
+        }
         Ok(failure) => {
             // A flush has its entries to itself. A longer time was spent waiting for a leader.
             if let Some(quota) = writer.session.quota() {
@@ -73,11 +89,9 @@ pub(crate) async fn write_every(
         }
         Err(refusal) if replies.is_empty() => return Ok(Outcome::Rejected(refusal)),
         // It is neither done nor undone, which must not look like a refusal.
-        Err(_) => {
-            let why = "the flush may be partial because some Regions are being reconfigured or \
-                have stopped";
-            write_refused(&*writer.context.topology, 0, &ProposeError::Unknown { why: why.into() })
-        }
+        Err(_) => unknown(
+            "the flush may be partial because some Regions are being reconfigured or have stopped",
+        ),
     };
     Ok(Outcome::Reply(Ok(reply)))
 }
@@ -87,7 +101,7 @@ impl Task for Flush<'_> {
     type Output = Option<Reply>;
 
     async fn attempt(&mut self) -> Result<Option<Reply>, Failed> {
-        let Flush { writer, command, left, replies, began } = self;
+        let Flush { writer, command, left, replies, locks, began } = self;
         let context = writer.context;
         let left = match left {
             Some(left) => left,
@@ -104,7 +118,11 @@ impl Task for Flush<'_> {
         }
         let leaders = Vec::from_iter(regions.into_iter().map(|to| Leader::new(context, to)));
         // Where one refuses already, none is asked: so nothing happens.
-        check_serve(writer, &leaders).await?;
+        check_serve(writer, &leaders, command).await?;
+        if locks.is_none() && leaders.len() > 1 && context.services.may_lock_regions() {
+            let (flush, wait) = ((writer.origin(), command.clone()), &mut writer.routes.wait);
+            *locks = Some(coordinator::lock_keyspace(writer.link, flush, wait).await??);
+        }
         let mut terms = writes::terms(writer, began.elapsed()).map_err(NoRoute::Refused)?;
         if writer.routes.wait.waited().is_zero() {
             // A first attempt has the proposer's deadline, which allows for a slow apply.
@@ -158,13 +176,15 @@ impl Task for Flush<'_> {
     }
 }
 
-/// Checks that all these leaders serve writes now, as far as they know.
-async fn check_serve(writer: &mut Writer<'_>, leaders: &[Leader<'_>]) -> Result<(), Failed> {
+/// Checks that all these leaders take the flush now, as far as they know.
+async fn check_serve(
+    writer: &mut Writer<'_>,
+    leaders: &[Leader<'_>],
+    flush: &LogCommand,
+) -> Result<(), Failed> {
+    let admitted = leaders.iter().try_for_each(|leader| leader.admit(flush));
+    admitted.map_err(|error| NoRoute::Refused(error.reply()))?;
     let (context, origin) = (writer.context, writer.origin());
-    for leader in leaders {
-        let busy = context.services.scripts.check_not_busy(leader.descriptor().id);
-        busy.map_err(|error| NoRoute::Refused(error.reply()))?;
-    }
     let asking = Vec::from_iter(leaders.iter().map(|leader| leader.check_serves(origin)));
     let answers = writer.link.while_open(join_all(asking)).await?;
     for (leader, answer) in leaders.iter().zip(answers) {

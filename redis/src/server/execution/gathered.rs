@@ -12,6 +12,7 @@ use super::state::Writer;
 use crate::command::acl::check::ScriptUser;
 use crate::command::declare::Role;
 use crate::command::table::Declared;
+use crate::evaluate::groups::Requests;
 use crate::keyspace::reply_limit::reply_bytes;
 use crate::machine::{LogCommand, Statement};
 use crate::peers::rpc::{Requester, Reroute};
@@ -20,7 +21,7 @@ use crate::server::connection::link::CloseReason;
 use crate::server::leader::proposal::Proposal;
 use crate::server::responder::Outcome;
 use crate::server::routing::{Access, NoRoute};
-use crate::server::spanning::coordinator;
+use crate::server::spanning::coordinator::{self, Group};
 use crate::server::{Context, ServerLimits};
 use crate::session::Session;
 
@@ -49,6 +50,10 @@ pub struct WritesInOrder {
     pub(super) moves_left: u8,
     /// Copies of the requests on their way that may turn out to need other Regions, by place.
     pub(super) kept: Vec<(usize, LogCommand)>,
+    /// Whether the next round runs the first open commands as a spanning group, wherever they go.
+    pub(super) is_scattered: bool,
+    /// Whether its commands no longer form such groups.
+    pub(super) runs_alone: bool,
 }
 
 /// One write.
@@ -131,6 +136,7 @@ impl GatheredWrites {
         writes.kept.clear();
         writes.next = 0;
         writes.held = 0;
+        (writes.is_scattered, writes.runs_alone) = (false, false);
         self.in_order = writes;
     }
 }
@@ -181,49 +187,74 @@ impl WritesInOrder {
         self.open.push(self.kept.swap_remove(kept));
     }
 
-    /// Runs the first open command as a spanning request. False if it must be tried again.
+    /// Runs the first open commands as a spanning group. False if the first must be tried again.
     pub(super) async fn run_spanning(
         &mut self,
         writer: &mut Writer<'_>,
+        count: usize,
     ) -> Result<bool, CloseReason> {
-        let Some((place, command)) = self.open.first().cloned() else { return Ok(true) };
-        let Write { call, slots, .. } = self.writes.get(place).ok_or(CloseReason::Panicked)?;
-        let (call, session) = (*call, &*writer.session);
-        let user = ScriptUser::of_request((session, &OnceCell::new()), &command, call.command.name);
-        let may_publish = writer.context.services.may_publish(std::slice::from_ref(&command));
-        let mut request = coordinator::Request::new(writer.context, writer.origin(), command);
-        request.requesters = Attachments::new([Requester::new(user, self.report_keys)]);
-        request.slot = slots.first().copied().unwrap_or(0);
+        let (mut group, session) = (self.group(writer, count)?, &*writer.session);
+        let may_publish = writer.context.services.may_publish(&group.requests.commands);
         let mut is_guarded = true;
-        if let LogCommand::Transaction(transaction) = &mut request.command {
-            request.watches.clone_from(&session.watched_rows);
+        if let [LogCommand::Transaction(transaction)] = &mut group.requests.commands[..] {
             // A watch without its keys has failed, or is from before the first split.
-            is_guarded = mem::take(&mut transaction.watches).len() == request.watches.len();
+            is_guarded = mem::take(&mut transaction.watches).len() == session.watched_rows.len();
+            group.requests.watch(&session.watched_rows);
         }
-        let wait = &mut writer.routes.wait;
+        let (stopped, wait) = (group.requests.stopped.clone(), &mut writer.routes.wait);
         let outcome = match is_guarded {
-            true => coordinator::run(writer.link, request, wait).await?,
-            false => Ok(Reply::NilArray),
+            true => coordinator::run(writer.link, group, wait).await?,
+            false => Ok(vec![Reply::NilArray]),
         };
-        let answer = match outcome {
-            Ok(reply) => {
-                writer.responder().count(call);
+        let answers = match outcome {
+            Ok(replies) => {
                 writer.state.written.insert(SlotRange::ALL);
                 writer.session.has_unacknowledged |= may_publish;
-                WriteAnswer::Called(reply)
+                replies.into_iter().map(WriteAnswer::Called).collect()
             }
-            Err(NoRoute::NotYet(_)) if wait.spanning.is_none() && !wait.is_over() => {
-                return Ok(false);
+            Err(NoRoute::NotYet(_)) if wait.spanning.is_none() && !wait.is_over() => Vec::new(),
+            Err(NoRoute::NotYet(reply) | NoRoute::Refused(reply)) => {
+                vec![WriteAnswer::Rejected(reply)]
             }
-            Err(NoRoute::NotYet(reply) | NoRoute::Refused(reply)) => WriteAnswer::Rejected(reply),
         };
+        // The group was dissolved, and the next one would probably fail too.
+        self.runs_alone |= count > 1 && answers.len() <= 1;
+        let (is_progress, mut answers) = (!answers.is_empty(), answers.into_iter());
+        for (index, (place, command)) in self.take_open().into_iter().enumerate() {
+            // A script that was stopped has had no effect, and never runs again.
+            let stopped = || stopped.get(index)?.get().cloned().map(WriteAnswer::Called);
+            match answers.next().or_else(stopped) {
+                Some(answer) => self.end_spanning(writer, place, answer),
+                None => self.open.push((place, command)),
+            }
+        }
+        Ok(is_progress)
+    }
+
+    /// The first open commands, as a group.
+    fn group(&self, writer: &Writer<'_>, count: usize) -> Result<Group, CloseReason> {
+        let (mut requests, rules, mut slot) = (Requests::default(), OnceCell::new(), None);
+        for (place, command) in self.open.iter().take(count) {
+            let Write { call, slots, .. } = self.writes.get(*place).ok_or(CloseReason::Panicked)?;
+            let user = ScriptUser::of_request((writer.session, &rules), command, call.command.name);
+            requests.push(command.clone(), Requester::new(user, self.report_keys));
+            slot = slot.or(slots.first().copied());
+        }
+        let mut group = Group::new(writer.context, writer.origin(), requests);
+        group.slot = slot.unwrap_or(0);
+        Ok(group)
+    }
+
+    fn end_spanning(&mut self, writer: &mut Writer<'_>, place: usize, answer: WriteAnswer) {
+        let Some(&Write { call, .. }) = self.writes.get(place) else { return };
+        if matches!(answer, WriteAnswer::Called(_)) {
+            writer.responder().count(call);
+        }
         if call.command.is(Role::RunsTransaction) {
             // Their leaders have only checked them.
             writer.session.unwatch();
         }
-        self.open.remove(0);
         self.answer(place, answer);
-        Ok(true)
     }
 
     /// Takes the open commands out, in order.

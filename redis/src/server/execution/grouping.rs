@@ -1,25 +1,35 @@
 //! Dividing the open writes of a connection among their Regions, for one round.
 
-use neokv_encoding::slot::{SlotRange, slot_of};
+use std::collections::BTreeSet;
+use std::mem;
+
+use neokv_encoding::slot::{SLOTS, SlotRange, slot_of};
 
 use super::gathered::{WriteAnswer, WritesInOrder};
 use super::state::Writer;
+use crate::command::declare::Scope;
 use crate::command::declare::keys::keys;
 use crate::command::table::Declared;
+use crate::evaluate::groups::{MAX_KEYS, MAX_REQUESTS};
 use crate::evaluate::{has_script, is_read_only};
 use crate::machine::LogCommand;
 use crate::server::Context;
 use crate::server::leader::Leader;
 use crate::server::leader::proposal::{Proposal, Terms};
 use crate::server::leader::snapshot::is_for_snapshot;
-use crate::server::routing::{NoRoute, Router, Target, changing, unnamed_slots};
+use crate::server::routing::{
+    NoRoute, Router, Target, changing, leader_of_slot, needs_all_keys, unnamed_slots,
+};
+
+/// A spanning group ends before this many writes in a row that need none.
+const MAX_GAP: usize = 16;
 
 /// What a round does.
 pub(super) enum Plan<'c> {
     /// Each Region gets its writes.
     Propose(Vec<Proposal<'c>>),
-    /// The first open command spans Regions, and runs alone.
-    Coordinate,
+    /// So many of the first open commands run as a spanning group.
+    Coordinate(usize),
 }
 
 /// Routes the open commands. If one must wait for the next round, so do all after it, because they
@@ -30,11 +40,13 @@ pub(super) fn plan<'c>(
     is_last: bool,
     terms: &Terms,
 ) -> Plan<'c> {
+    if mem::take(&mut writes.is_scattered) && writes.open().next().is_some_and(may_join) {
+        return coordinate(writes);
+    }
     let (context, mut open) = (writer.context, writes.take_open().into_iter());
     let mut groups = Vec::<Proposal<'c>>::new();
     // The Region of a request that may still need others. Later commands must not overtake it.
-    let mut confined = None;
-    let mut is_spanning = false;
+    let (mut confined, mut is_spanning) = (None, false);
     writes.kept.clear();
     let waiting = loop {
         let Some((place, command)) = open.next() else { break None };
@@ -87,9 +99,57 @@ pub(super) fn plan<'c>(
     if let Some(first) = waiting {
         writes.reopen([first]);
         writes.reopen(open);
+        writes.is_scattered = confined.is_some() && is_scattered(writer, writes);
     }
     // A spanning request waits for the writes before it.
-    if is_spanning && groups.is_empty() { Plan::Coordinate } else { Plan::Propose(groups) }
+    if is_spanning && groups.is_empty() { coordinate(writes) } else { Plan::Propose(groups) }
+}
+
+fn coordinate<'c>(writes: &WritesInOrder) -> Plan<'c> {
+    Plan::Coordinate(if writes.runs_alone { 1 } else { group_len(writes.open()) })
+}
+
+/// How many of these open commands form the group of the first.
+fn group_len<'a>(open: impl Iterator<Item = &'a LogCommand>) -> usize {
+    let (mut len, mut key_count) = (1, 0);
+    for (index, command) in open.take(MAX_REQUESTS).enumerate() {
+        let count = slots(command).count();
+        key_count += count;
+        if !may_join(command) || key_count > MAX_KEYS || index >= len + MAX_GAP {
+            break;
+        } else if count > 1 || has_script(command) {
+            len = index + 1;
+        }
+    }
+    len
+}
+
+/// Whether a command may share a group with the others of its pipeline.
+fn may_join(request: &LogCommand) -> bool {
+    matches!(request, LogCommand::Client { command, .. } if matches!(command.scope(), Scope::Keys))
+        && !is_read_only(request)
+}
+
+/// Whether the open commands change Regions so often that a spanning group costs less. Each script
+/// must end before the next one in another Region begins, so it has an entry to itself.
+#[cold]
+fn is_scattered(writer: &Writer<'_>, writes: &WritesInOrder) -> bool {
+    let context = writer.context;
+    if writes.runs_alone || writer.routes.wait.spanning.is_some() || !context.services.may_span() {
+        return false;
+    }
+    let group = writes.open().take(group_len(writes.open())).filter(|it| has_script(it));
+    let region = |request| leader_of_slot(context, slots(request).next()?).ok();
+    let mut route = Vec::from_iter(group.filter_map(region).map(|it| it.descriptor.id));
+    route.dedup();
+    // A transaction has two entries in each Region and one more, which cost about twice as much.
+    let entries = 2 * BTreeSet::from_iter(&route).len() + 1;
+    route.len() > 2 * entries
+}
+
+/// The slots of the keys that a request declares.
+fn slots(request: &LogCommand) -> impl Iterator<Item = u16> {
+    request.calls().flat_map(|(command, args)| keys(command.keys, args)).map(|key| slot_of(key))
 }
 
 /// Where one write goes.
@@ -112,11 +172,13 @@ fn route<'r>(
             {
                 let sorts = command.calls().filter(|(it, _)| it.keys.len() > 1);
                 write.slots.extend(sorts.flat_map(|(it, args)| unnamed_slots(it, args)));
+                if context.services.may_lock_regions()
+                    && command.calls().any(|(it, _)| needs_all_keys(it))
+                {
+                    write.slots.extend([0, SLOTS - 1]);
+                }
             }
-            let slots = || {
-                let keys = command.calls().flat_map(|(command, args)| keys(command.keys, args));
-                keys.map(|key| slot_of(key)).chain(write.slots.iter().copied())
-            };
+            let slots = || slots(command).chain(write.slots.iter().copied());
             let allows_follower = write.access.readonly && is_read_only(command);
             router.target_of_slots(context, declared, slots, allows_follower)?
         }

@@ -17,8 +17,8 @@
 //! A read of keys in several Regions is [spanning](crate::server::spanning).
 //!
 //! A read without keys runs on the blocking pool, one Region after the other, and its
-//! replies become one. Each part sees its own Region at one instant; there is no instant that all
-//! share, as there is none in a cluster of Redis.
+//! replies become one. Each part sees its own Region at one instant, as in a cluster of Redis. Only
+//! KEYS sees all at the same one, wherever requests may span Regions.
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -28,13 +28,12 @@ use futures_util::future::{Either, join_all};
 use neokv_engine::simulation;
 use neokv_raftstore::{ReadError, SplitMix64};
 use neokv_resp::Reply;
-use tokio::sync::Mutex;
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
 use super::scan_cursors::confine;
 use super::state::ReadState;
-use crate::command::declare::{Merge, ReadHandler, ReadMode};
+use crate::command::declare::{Merge, ReadHandler, ReadMode, Role};
 use crate::command::table::Declared;
 use crate::command::{Args, Command, CommandResult};
 use crate::error::CommandError;
@@ -46,11 +45,12 @@ use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::{Failed, RouteWait, Routes, Task, drive};
 use crate::server::leader::Leader;
 use crate::server::leader::loads::{self, Loaded};
-use crate::server::leader::read::{LocalRead, Part, Reads, Tried};
+use crate::server::leader::read::{LocalRead, Part, Reads, Tried, Turns};
+use crate::server::remote::Origin;
 use crate::server::request::Request;
 use crate::server::responder::{Outcome, error_reply};
 use crate::server::routing::destination::Destination;
-use crate::server::routing::scope::SlotSet;
+use crate::server::routing::scope::{self, SlotSet};
 use crate::server::routing::{NoRoute, Place, Target, forwards, read_refused};
 use crate::server::spanning::coordinator;
 use crate::state::host::Host;
@@ -65,6 +65,8 @@ pub(crate) struct Reader<'a> {
     pub(crate) mode: ReadMode,
     /// Of a SCAN that does not cover the whole keyspace: its slots.
     pub(crate) scan_slots: Option<&'a SlotSet>,
+    /// Whether its caller needs the reply itself, so that it is not encoded at once.
+    pub(crate) keeps_reply: bool,
     pub(crate) link: &'a mut Link,
     pub(crate) routes: &'a mut Routes,
     pub(crate) state: &'a mut ReadState,
@@ -72,18 +74,21 @@ pub(crate) struct Reader<'a> {
 }
 
 /// A read, and where its first attempt goes if that is known.
-struct Attempts<'a> {
-    reader: Reader<'a>,
+struct Attempts<'r, 'a> {
+    reader: &'r mut Reader<'a>,
     route: Option<Result<Routed, NoRoute>>,
 }
 
-impl Task for Attempts<'_> {
+impl Task for Attempts<'_, '_> {
     type Output = Outcome;
 
     async fn attempt(&mut self) -> Result<Outcome, Failed> {
         let Attempts { reader, route } = self;
         let outcome = match route.take().unwrap_or_else(|| reader.route())? {
             Routed::One(part) => reader.read_one(part).await?,
+            Routed::Every(regions, merge) if reader.needs_one_instant() => {
+                Box::pin(reader.list_keys(regions, merge)).await?
+            }
             Routed::Every(regions, merge) => reader.read_every(regions, merge).await?,
             Routed::Spanning => Box::pin(reader.read_spanning()).await?,
         };
@@ -107,18 +112,41 @@ impl Reader<'_> {
 
     /// Runs it where its mode says. It goes first where `route` leads, if there is one.
     pub(crate) async fn run(
-        self,
+        &mut self,
         route: Option<Result<Routed, NoRoute>>,
     ) -> Result<Outcome, CloseReason> {
         Ok(drive(&mut Attempts { reader: self, route }).await?.unwrap_or_else(Outcome::Rejected))
     }
 
-    async fn read_spanning(&mut self) -> Result<Outcome, Failed> {
-        let Request { context, call, args, origin, .. } = &self.request;
+    /// The read, as a request across Regions.
+    fn spanning(&self) -> (Origin, LogCommand) {
+        let Request { call, args, origin, .. } = &self.request;
         let (namespace, command, args) = (origin.namespace, call.command, args.to_vec());
-        let request = LogCommand::Client { namespace, command, args };
-        let request = coordinator::Request::new(context, *origin, request);
-        Ok(Outcome::Reply(Ok(coordinator::run(self.link, request, &mut self.routes.wait).await??)))
+        (*origin, LogCommand::Client { namespace, command, args })
+    }
+
+    async fn read_spanning(&mut self) -> Result<Outcome, Failed> {
+        let request = self.spanning();
+        let reply = coordinator::run_one(self.link, request, &mut self.routes.wait).await??;
+        Ok(Outcome::Reply(Ok(reply)))
+    }
+
+    fn needs_one_instant(&self) -> bool {
+        let Request { context, call, .. } = &self.request;
+        call.command.is(Role::ListsKeys)
+            && context.services.may_lock_regions()
+            && scope::is_whole(context)
+    }
+
+    async fn list_keys(
+        &mut self,
+        regions: Vec<Destination>,
+        merge: Merge,
+    ) -> Result<Outcome, Failed> {
+        let (request, seed) = (self.spanning(), self.request.seed);
+        let parts =
+            coordinator::list_keys(self.link, request, regions, &mut self.routes.wait).await??;
+        self.on_blocking_pool(0, move |_, _| Ok(Ok(merge(parts, seed)))).await
     }
 
     /// Gets the permission of one Region, and reads it.
@@ -187,9 +215,9 @@ impl Reader<'_> {
         // With one seed for all, the choice within a Region would depend on the choice among them.
         let mut seeds = SplitMix64::new(self.request.seed);
         // All Regions are asked before the first answer is waited for.
-        let turns = Turns { limit: self.request.context.max_reply_bytes(), bytes: Mutex::new(0) };
+        let turns = Turns::new(self.request.context.max_reply_bytes());
         let asking = join_all(regions.into_iter().map(|destination| {
-            let is_large = self.mode == ReadMode::Blocking && destination.is_elsewhere();
+            let is_large = Turns::are_needed(&destination, self.mode);
             let part = RoutedRead::whole(destination);
             let asking = ask(&self.request, &self.routes.wait, part, seeds.next_u64());
             if is_large { Either::Left(turns.take(asking)) } else { Either::Right(asking) }
@@ -247,12 +275,15 @@ impl Reader<'_> {
         work: impl FnOnce(&Context, &Args) -> Result<CommandResult, ReadError> + Send + 'static,
     ) -> Result<Outcome, Failed> {
         let protocol = self.request.origin.protocol;
-        let command = self.request.call.command;
+        let (command, keeps_reply) = (self.request.call.command, self.keeps_reply);
         let context = self.request.context.clone();
         // Arguments and output buffer go to the other thread and come back with the outcome.
         let (args, mut buffer) = (std::mem::take(self.request.args), self.link.output.lend());
         let task = move || -> (Vec<Bytes>, BytesMut, Result<Outcome, ReadError>) {
             let outcome = simulation::with_stalls(|| work(&context, &args)).map(|result| {
+                if keeps_reply {
+                    return Outcome::Reply(result);
+                }
                 let reply = result.unwrap_or_else(|error| error_reply(&error));
                 let reply = command.spec().reshape(&reply, protocol).unwrap_or(reply);
                 let before = buffer.len();
@@ -346,30 +377,5 @@ impl RoutedRead {
     fn whole(destination: Destination) -> RoutedRead {
         let slot = destination.descriptor.slots.start;
         RoutedRead { destination, slot }
-    }
-}
-
-/// Replies of other nodes that may be large, to one command: they come one after the other, until
-/// they are together as large as one reply may be.
-struct Turns {
-    limit: u64,
-    /// What has come so far.
-    bytes: Mutex<u64>,
-}
-
-impl Turns {
-    async fn take(
-        &self,
-        asking: impl Future<Output = Result<Part, NotPermitted>>,
-    ) -> Result<Part, NotPermitted> {
-        let mut bytes = self.bytes.lock().await;
-        if *bytes > self.limit {
-            return Ok(Part::Replied(CommandError::LimitExceeded.reply()));
-        }
-        let part = asking.await?;
-        if let Part::Replied(reply) = &part {
-            *bytes += reply_bytes(reply);
-        }
-        Ok(part)
     }
 }

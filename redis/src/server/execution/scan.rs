@@ -1,20 +1,72 @@
-//! SCAN over the slots that this node leads.
+//! SCAN over several Regions: the whole keyspace, or the slots that this node leads.
 //!
-//! Cursor 0 fixes the slots of the scan. If a Region's leader moves afterwards, its pages are
-//! fetched from the new leader, and Regions that this node gains are left out. So a client that
-//! scans every master sees each key once.
+//! Cursor 0 fixes those slots. If a Region's leader moves afterwards, its pages are fetched from
+//! the new leader, and Regions that this node gains are left out. So a client that scans every
+//! master sees each key once.
+
+use neokv_encoding::slot::SlotRange;
+use neokv_resp::Reply;
 
 use super::reads::Reader;
 use super::scan_cursors::resolve;
 use crate::command::scan::page::{ScanOptions, page_reply, parse_cursor};
 use crate::keyspace::cursor_table::CursorForm;
+use crate::server::Context;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::{Failed, Routes, Task, drive};
 use crate::server::responder::Outcome;
 use crate::server::routing::scope::{self, SlotSet};
 
+/// Whether a SCAN is more than a read of one Region.
+pub(crate) fn is_divided(context: &Context) -> bool {
+    let first = context.store.region_of_slot(0);
+    !scope::is_whole(context) || first.is_none_or(|it| it.descriptor().slots != SlotRange::ALL)
+}
+
+/// Runs such a SCAN.
+pub(crate) async fn scan(reader: Reader<'_>) -> Result<Outcome, CloseReason> {
+    match scope::is_whole(reader.request.context) {
+        true => scan_whole(Reader { keeps_reply: true, ..reader }).await,
+        false => scan_led(reader).await,
+    }
+}
+
+/// Joins the pages of neighbouring Regions, until one ends inside its Region or COUNT keys are
+/// found. A small keyspace then takes one call, as in Redis.
+async fn scan_whole(mut reader: Reader<'_>) -> Result<Outcome, CloseReason> {
+    let count = ScanOptions::parse(reader.request.args, 2, true).map_or(0, |it| it.count);
+    let (sent, level) = (reader.request.args.clone(), reader.request.context.level());
+    let (mut cursor, mut keys) = match into_page(reader.run(None).await?) {
+        Ok(page) => page,
+        Err(outcome) => return Ok(outcome),
+    };
+    let form = CursorForm::issued_at(level);
+    while cursor != 0 && cursor == form.slot_cursor(form.slot(cursor)) && count > keys.len() as u64
+    {
+        reader.request.args.splice(1..2, [cursor.to_string().into()]);
+        // The next call meets this failure again.
+        let Ok((next, more)) = into_page(reader.run(None).await?) else { break };
+        cursor = next;
+        keys.extend(more);
+    }
+    // For the slow log.
+    *reader.request.args = sent;
+    Ok(Outcome::Reply(Ok(page_reply(cursor, keys))))
+}
+
+/// The cursor and the keys of a page.
+fn into_page(mut outcome: Outcome) -> Result<(u64, Vec<Reply>), Outcome> {
+    if let Outcome::Reply(Ok(Reply::Array(parts))) = &mut outcome
+        && let [Reply::Bulk(cursor), Reply::Array(keys)] = &mut parts[..]
+        && let Ok(cursor) = parse_cursor(cursor)
+    {
+        return Ok((cursor, std::mem::take(keys)));
+    }
+    Err(outcome)
+}
+
 /// Runs a SCAN over the slots that this node led when the scan began.
-pub(crate) async fn scan_led(reader: Reader<'_>) -> Result<Outcome, CloseReason> {
+async fn scan_led(reader: Reader<'_>) -> Result<Outcome, CloseReason> {
     let args = &mut *reader.request.args;
     // The handler refuses a cursor that is no number.
     let given = args.get(1).and_then(|word| parse_cursor(word).ok());

@@ -143,7 +143,7 @@ fn check_queued(
 fn check_flush(context: &Context, command: &Command) -> Result<(), Reply> {
     let needs = if context.level() < level::CORRECTIONS {
         "format level 5"
-    } else if context.topology.regions().len() > 1 {
+    } else if !context.services.may_lock_regions() && context.topology.regions().len() > 1 {
         "a keyspace of one Region"
     } else {
         return Ok(());

@@ -178,9 +178,9 @@ impl<'a> Rounds<'a> {
         }
         let is_progress = match terms(writer, *spent).map(|it| plan(writer, writes, is_last, &it)) {
             Ok(Plan::Propose(groups)) => self.propose(groups, began).await?,
-            Ok(Plan::Coordinate) if Box::pin(writes.run_spanning(writer)).await? => true,
+            Ok(Plan::Coordinate(len)) if Box::pin(writes.run_spanning(writer, len)).await? => true,
             // It has counted its own time as waited.
-            Ok(Plan::Coordinate) => return Ok(Some(Duration::ZERO)),
+            Ok(Plan::Coordinate(_)) => return Ok(Some(Duration::ZERO)),
             Err(reply) => {
                 writes.reject_open(&reply);
                 false

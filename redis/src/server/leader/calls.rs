@@ -3,11 +3,16 @@
 use neokv_raftstore::{ProposeError, ReadError};
 
 use super::Leader;
-use crate::peers::rpc::{Body, Head, Response};
+use crate::peers::rpc::{Body, Head, MOST_BYTES, Response};
 use crate::server::routing::destination::{Destination, Replica};
 use crate::server::spanning::participant;
 
 impl Leader<'_> {
+    /// How much of this room one answer may fill. One that crosses the network has a limit too.
+    pub(crate) fn reply_room(&self, room: u64) -> u64 {
+        if self.to.is_elsewhere() { room.min(MOST_BYTES) } else { room }
+    }
+
     /// Makes a call that changes no data.
     pub(crate) async fn ask(&self, head: Head, body: Body) -> Result<Response, ReadError> {
         let Destination { replica, descriptor } = &self.to;

@@ -8,14 +8,20 @@
 //!
 //! The cheapest comes first, and the wait for locks last, because a claim holds up transactions. A
 //! leader in another store checks when the writes arrive there.
+//!
+//! A flush and a step of a transaction load nothing, so they only ask [`Leader::admit`].
 
 use neokv_commands::machine::loads::add_request;
 use neokv_engine::read_pool::Purpose;
+use neokv_engine::reserve::Shortage;
 use neokv_raftstore::loader::Plan;
 
+use super::Leader;
 use super::loads::{self, Loaded};
 use super::proposal::Proposal;
+use crate::command::table::Declared;
 use crate::error::CommandError;
+use crate::machine::LogCommand;
 
 /// The checks of a batch of writes, over all its attempts.
 #[derive(Default)]
@@ -32,6 +38,29 @@ pub(crate) struct Refused {
     pub(crate) place: usize,
     pub(crate) region: u64,
     pub(crate) error: CommandError,
+}
+
+impl Leader<'_> {
+    /// Whether it takes a write now. One in another store decides when the write arrives.
+    ///
+    /// # Errors
+    /// It may need more space on a disk that is nearly full, a script has the Region busy, or a
+    /// restore has begun since the write was accepted.
+    pub(crate) fn admit(&self, write: &LogCommand) -> Result<(), CommandError> {
+        let context = self.context;
+        if self.to.is_elsewhere() {
+            return Ok(());
+        }
+        if context.schema.is_loading() {
+            return Err(CommandError::custom(crate::access::schema::LOADING));
+        }
+        if context.disk.shortage() > Shortage::None
+            && let Some(least) = write.calls().filter_map(|(it, _)| it.refused_from()).min()
+        {
+            context.disk.check_below(least)?;
+        }
+        context.services.scripts.check_not_busy(self.descriptor().id)
+    }
 }
 
 impl Checks {
@@ -51,7 +80,7 @@ impl Checks {
     ) -> Result<(), CommandError> {
         for proposal in proposals.iter_mut() {
             // What runs on a snapshot writes nothing, and passes a busy script.
-            if !(self.admits_all || proposal.is_for_snapshot || proposal.leader.to.is_elsewhere()) {
+            if !(self.admits_all || proposal.is_for_snapshot) {
                 self.admit(proposal);
             }
         }
@@ -66,12 +95,12 @@ impl Checks {
     fn admit(&mut self, proposal: &mut Proposal<'_>) {
         let Proposal { leader, places, commands, .. } = proposal;
         assert_eq!(places.len(), commands.len(), "a reply would reach the wrong command");
-        let (context, region) = (leader.context, leader.descriptor().id);
-        if commands.iter().all(|command| context.admit(region, command).is_ok()) {
+        let region = leader.descriptor().id;
+        if commands.iter().all(|command| leader.admit(command).is_ok()) {
             return;
         }
         for (place, command) in std::mem::take(places).into_iter().zip(std::mem::take(commands)) {
-            match context.admit(region, &command) {
+            match leader.admit(&command) {
                 Ok(()) => {
                     places.push(place);
                     commands.push(command);

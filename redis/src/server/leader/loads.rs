@@ -164,6 +164,15 @@ pub(crate) async fn read_turn(
     context: &Context,
     namespace: u32,
 ) -> Result<ReadTurn<'_>, CommandError> {
+    let turn = context.services.tenants().read_turn(namespace, &context.blocking_reads);
+    unless_stalled(context, turn).await?
+}
+
+/// Waits for something, unless the disk has stalled.
+pub(crate) async fn unless_stalled<T>(
+    context: &Context,
+    wait: impl Future<Output = T>,
+) -> Result<T, CommandError> {
     let stalled = async {
         loop {
             tokio::time::sleep(timeout(context) / 2).await;
@@ -174,7 +183,7 @@ pub(crate) async fn read_turn(
     };
     tokio::select! {
         biased;
-        turn = context.services.tenants().read_turn(namespace, &context.blocking_reads) => turn,
+        ended = wait => Ok(ended),
         error = stalled => Err(error),
     }
 }

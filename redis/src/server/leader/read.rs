@@ -17,6 +17,7 @@ use futures_util::future::Either;
 use neokv_engine::read_pool::Purpose;
 use neokv_raftstore::ReadError;
 use neokv_resp::Reply;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::Leader;
@@ -27,6 +28,7 @@ use crate::command::declare::{ReadHandler, ReadMode};
 use crate::command::{Args, Command, CommandResult};
 use crate::error::CommandError;
 use crate::evaluate::contention::Claims;
+use crate::keyspace::reply_limit::reply_bytes;
 use crate::peers::rpc::{Head, Kind};
 use crate::server::Context;
 use crate::server::remote::Origin;
@@ -84,6 +86,41 @@ impl Leader<'_> {
             Replica::Here(region) => region.read_now(descriptor.epoch).map(drop),
             Replica::There(leader) => leader.check(descriptor, origin).await,
         }
+    }
+}
+
+/// Replies of other stores that may be large, to one command: they come one after the other, until
+/// they are together as large as one reply may be.
+pub(crate) struct Turns {
+    limit: u64,
+    /// What has come so far.
+    bytes: Mutex<u64>,
+}
+
+impl Turns {
+    pub(crate) fn new(limit: u64) -> Turns {
+        Turns { limit, bytes: Mutex::new(0) }
+    }
+
+    /// Whether the answer to such a read may be large. A permission never is.
+    pub(crate) fn are_needed(to: &Destination, mode: ReadMode) -> bool {
+        mode == ReadMode::Blocking && to.is_elsewhere()
+    }
+
+    /// Asks once the earlier replies have come.
+    pub(crate) async fn take<E>(
+        &self,
+        asking: impl Future<Output = Result<Part, E>>,
+    ) -> Result<Part, E> {
+        let mut bytes = self.bytes.lock().await;
+        if *bytes > self.limit {
+            return Ok(Part::Replied(CommandError::LimitExceeded.reply()));
+        }
+        let part = asking.await?;
+        if let Part::Replied(reply) = &part {
+            *bytes += reply_bytes(reply);
+        }
+        Ok(part)
     }
 }
 

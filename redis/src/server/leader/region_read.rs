@@ -10,7 +10,7 @@ use neokv_commands::machine::loads::NOW;
 use neokv_encoding::region::{Descriptor, Epoch};
 use neokv_engine::read_pool::Load;
 use neokv_engine::simulation::{self, Place};
-use neokv_engine::{Read, ReadBudget};
+use neokv_engine::{FrozenEngine, Read, ReadBudget};
 use neokv_raftstore::delay_at;
 use neokv_raftstore::{ReadError, ReadPoint, Region};
 use tokio::time::Instant;
@@ -87,6 +87,11 @@ impl RegionRead {
         Some(RegionRead { region: Arc::clone(region), point, slot: 0, namespace: 0, seed: 0 })
     }
 
+    /// A read by an earlier permission, in this stored namespace.
+    pub(crate) fn at(region: Arc<Region<RedisMachine>>, point: ReadPoint, namespace: u32) -> Self {
+        RegionRead { region, point, slot: 0, namespace, seed: 0 }
+    }
+
     /// Whether it is for this Region, at this epoch.
     pub fn is_for(&self, descriptor: &Descriptor) -> bool {
         let own = &self.point.descriptor;
@@ -120,9 +125,11 @@ impl RegionRead {
         if !waits::has_locks(context) {
             return Ok(context.evaluator.contention.claims());
         }
-        let (slots, call) = (self.point.descriptor.slots, (self.namespace, command, args));
+        let place = (self.point.descriptor.slots, self.namespace);
+        let keys = Vec::from_iter(waits::keys_of((self.namespace, command, args)));
+        let keys = (!command.keys.is_empty()).then_some(&keys[..]);
         let deadline = passed.unwrap_or_else(|| waits::deadline(context));
-        let waited = Box::pin(waits::before_read(context, slots, call, deadline)).await;
+        let waited = Box::pin(waits::before_read(context, place, keys, deadline)).await;
         self.renew();
         waited.inspect_err(|_| *passed = Some(deadline))
     }
@@ -195,14 +202,29 @@ impl RegionRead {
         handler: ReadHandler,
         args: &Args,
     ) -> Result<CommandResult, ReadError> {
+        self.run_on(None, context, handler, args)
+    }
+
+    /// The same, on the rows that were `pinned` with its permission if there are such.
+    pub(crate) fn run_on(
+        &self,
+        pinned: Option<&FrozenEngine>,
+        context: &Context,
+        handler: ReadHandler,
+        args: &Args,
+    ) -> Result<CommandResult, ReadError> {
         let (expired, tenants) = (AtomicU64::new(0), context.services.tenants());
         let (_meter, own) = (tenants.meter(self.namespace), tenants.cursors(self.namespace));
         let cursors = own.as_deref().unwrap_or(&context.cursors);
         let lookups = Lookups::default();
-        let outcome = self.region.read_snapshot(&self.point, |read, now| {
+        let work = |read: &dyn Read, now| {
             let view = self.view(context, cursors, read, now);
             handler(&view.noting(&expired).counting(&lookups), args)
-        })?;
+        };
+        let outcome = match pinned {
+            Some(rows) => work(rows.snapshot(), self.point.now_ms),
+            None => self.region.read_snapshot(&self.point, work)?,
+        };
         self.check_unlocked(Some(&outcome))?;
         context.services.admin.keyspace.add(&lookups);
         self.found_expired(context, args, expired.into_inner()).map(|()| outcome)

@@ -116,14 +116,18 @@ pub(crate) async fn answer_in_turn(
         }
         let Some(WaitingRead { call, how, args, part }) = reads.pop_front() else { break };
         exchange.args = args;
+        let mut reader = exchange.reader(call, how);
+        let next = next_part(&mut granted, &part, reader.request.seed);
         let following = || {
             let count = if reads.len() < unloaded { LOOK_AHEAD } else { 0 };
             unloaded = unloaded.min(reads.len().saturating_sub(count));
-            let here = reads.iter().take(count).filter(|it| !it.part.destination.is_elsewhere());
-            here.map(|it| (it.call.command, &it.args[..])).collect()
+            let is_permitted = |read: &&WaitingRead| {
+                matches!(granted.get(&read.region()), Some(Some(Granted::Permission(_))))
+            };
+            let permitted = reads.iter().take(count).filter(is_permitted);
+            permitted.map(|it| (it.call.command, &it.args[..])).collect()
         };
-        let mut reader = exchange.reader(call, how);
-        let attempt = match next_part(&mut granted, &part, reader.request.seed) {
+        let attempt = match next {
             Some(part) => reader.run_permitted(part, following).await,
             None => Err(Failed::Again),
         };

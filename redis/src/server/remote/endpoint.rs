@@ -175,10 +175,16 @@ async fn dispatch(
         Body::Resync(counts) => Some(notices::resync(context, &counts)),
         Body::Query(Query { question: Some(question) }) => notices::answer(context, question).await,
         Body::Query(_) => None,
-        Body::ReadRecords(_) | Body::ReadRange(_) | Body::EndWatch(_) | Body::TakeStep(_) => {
+        Body::ReadRecords(_)
+        | Body::ReadRange(_)
+        | Body::EndWatch(_)
+        | Body::TakeStep(_)
+        | Body::PinRows(_)
+        | Body::ReadPinned(_) => {
             return Ok(participant::answer(context, head, request).await.map(Unencoded::Ready));
         }
         Body::IsRunning(id) => Some(Response::ack(participant::is_running(context, &id))),
+        Body::IsLarge(id) => Some(Response::ack(participant::is_large(context, &id))),
         Body::PollHeads(_) | Body::ReadPage(_) | Body::AdvanceHeads(_) => {
             Some(feed::leader::answer(context, request).await)
         }

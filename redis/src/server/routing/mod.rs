@@ -219,6 +219,11 @@ pub fn forwards(context: &Context, command: &Command) -> bool {
     context.proxy || matches!(command.scope(), Scope::Slot(_) | Scope::EveryRegion(_))
 }
 
+/// Whether a command is about all keys of a database, as KEYS, SCAN and the flushes are.
+pub(crate) fn needs_all_keys(command: &Command) -> bool {
+    matches!(command.scope(), Scope::EveryRegion(_)) || command.is(Role::ScansSlots)
+}
+
 /// The lowest and the highest slot of the keys that a call's patterns may name.
 pub(crate) fn unnamed_slots(command: &Command, args: &Args) -> impl Iterator<Item = u16> + use<> {
     let names_keys = command.spec().unnamed_keys.is_some_and(|denial| denial(args).is_some());

@@ -1,25 +1,26 @@
 //! The calls of a coordinator, and how they find their participants.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use neokv_commands::command::spanning::Step;
 use neokv_encoding::journal::Head as JournalHead;
 use neokv_encoding::slot::SlotRange;
 use neokv_encoding::spanning::TransactionId;
 use neokv_engine::simulation::{Place, chooses};
-use neokv_raftstore::{Caller, ProposeError, ReadError, delay_at};
+use neokv_raftstore::{ProposeError, ReadError, delay_at};
 use neokv_resp::Reply;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::participant;
 use super::rows::Record;
 use super::waits::slot_of_row;
 use crate::peers::rpc::{Body, Head, Kind, ReadRange, Response, RowPage, StepResult, TakeStep};
 use crate::server::Context;
+use crate::server::driver::{Deadline, Retry};
 use crate::server::leader::Leader;
 use crate::server::remote::Origin;
 use crate::server::routing::destination::Destination;
@@ -29,9 +30,7 @@ use crate::server::routing::{self, NoRoute, changing, read_refused, write_refuse
 /// The longest wait for a participant's rows, or for a thread.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The pause before a Region that is changing is asked again.
-const PAUSE: Duration = Duration::from_millis(10);
-
+pub(super) const CRASHED: &str = "ERR internal error in a request across Regions; see the log";
 const SILENT: &str = "TRYAGAIN the leader of one of the keys did not answer";
 
 /// Why an attempt has no reply.
@@ -42,6 +41,8 @@ pub(crate) enum Failure {
     NoRoute(NoRoute),
     /// It needs a thread, and must wait for one without locks. Nothing has happened.
     NoThread,
+    /// A watched key has changed, and nothing has happened.
+    BrokenWatch,
     /// Another attempt would fail too.
     Error(Reply),
     /// A step may or may not have been taken.
@@ -49,6 +50,9 @@ pub(crate) enum Failure {
 }
 
 pub(super) type Outcome<T> = Result<T, Failure>;
+
+/// The outcome of one attempt of a step.
+pub(super) type Attempted<T> = Result<T, Retry<Failure>>;
 
 pub(super) fn error(text: &'static str) -> Failure {
     Failure::Error(Reply::error(text))
@@ -58,21 +62,21 @@ pub(super) fn not_yet(reply: Reply) -> Failure {
     Failure::NoRoute(NoRoute::NotYet(reply))
 }
 
+/// Has a step repeated once its Regions have had a moment to change.
+pub(super) fn soon() -> Retry<Failure> {
+    Retry::Soon(not_yet(stalled()))
+}
+
 pub(super) fn garbled() -> Failure {
     error("ERR another store sent a malformed reply; run the same release on all nodes")
 }
 
-/// The way to all participants, on behalf of one client.
+/// The way to all participants, on behalf of one group of requests.
 #[derive(Clone)]
 pub(super) struct Participants {
     pub(super) context: Arc<Context>,
     pub(super) origin: Origin,
-    /// When steps are no longer repeated.
-    pub(super) deadline: Instant,
-    /// The client whose departure also ends the steps, and when its request began.
-    client: Option<(Caller, Instant)>,
-    /// Whether the request has waited for another transaction.
-    has_waited: Arc<AtomicBool>,
+    pub(super) deadline: Deadline,
 }
 
 /// The way to one of them.
@@ -85,41 +89,17 @@ pub(super) struct Participant {
 impl Participants {
     /// With the write timeout ahead.
     pub(super) fn new(context: Arc<Context>, origin: Origin) -> Participants {
-        let deadline = Instant::now() + context.settings.config.write_timeout;
-        Participants { context, origin, deadline, client: None, has_waited: Arc::default() }
-    }
-
-    pub(super) fn with_client(self, client: Option<(Caller, Instant)>) -> Participants {
-        Participants { client, ..self }
-    }
-
-    /// Whether the client has left, and may have sent its request again by now.
-    pub(super) fn is_abandoned(&self) -> bool {
-        let client = self.client.as_ref();
-        client.is_some_and(|(caller, began)| caller.has_left() && began.elapsed() >= Caller::GRACE)
-    }
-
-    /// Whether steps are no longer repeated.
-    pub(super) fn is_late(&self) -> bool {
-        Instant::now() >= self.deadline || self.is_abandoned()
-    }
-
-    /// Notes a wait for another transaction.
-    pub(super) fn note_wait(&self) {
-        self.has_waited.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether the time is over because a call that was sent then has no answer. After waits for
-    /// locks, a call that had less than half of the time says nothing about its Region.
-    pub(super) fn has_hung(&self, sent: Instant) -> bool {
-        let is_long = sent.elapsed() >= self.context.settings.config.write_timeout / 2;
-        self.is_late() && (is_long || !self.has_waited.load(Ordering::Relaxed))
+        Participants { deadline: Deadline::new(Arc::clone(&context)), context, origin }
     }
 
     /// The leader of a slot.
     pub(super) fn leader(&self, slot: u16) -> Outcome<Participant> {
         let destination = routing::leader_of_slot(&self.context, slot).map_err(Failure::NoRoute)?;
-        Ok(Participant { all: self.clone(), destination })
+        Ok(self.of(destination))
+    }
+
+    pub(super) fn of(&self, destination: Destination) -> Participant {
+        Participant { all: self.clone(), destination }
     }
 
     /// Takes out of `items` those whose keys have a leader, by Region. Neighbours stay together.
@@ -141,15 +121,6 @@ impl Participants {
         groups
     }
 
-    /// Gives the Regions a moment to change. Fails if the time is over.
-    pub(super) async fn pause(&self) -> Outcome<()> {
-        if self.is_late() || self.context.services.scripts.is_stopping() {
-            return Err(not_yet(stalled()));
-        }
-        sleep(PAUSE).await;
-        Ok(())
-    }
-
     /// Has the home take a step, at most once. Returns the slots of its Region too.
     pub(super) async fn at_home(&self, id: TransactionId, step: &Step) -> Outcome<Taken> {
         self.call_home(id, TakeStep { words: step.words(id), ..TakeStep::default() }).await
@@ -157,35 +128,46 @@ impl Participants {
 
     /// The same, for a step that carries more than its words.
     pub(super) async fn call_home(&self, id: TransactionId, call: TakeStep) -> Outcome<Taken> {
-        loop {
-            match async { self.leader(id.home)?.take(call.clone(), 0).await }.await {
-                Err(Failure::NoRoute(NoRoute::NotYet(_))) => self.pause().await?,
-                outcome => return outcome,
-            }
+        let deadline = self.deadline.clone();
+        deadline.repeat(self, |all| all.try_home(id, call.clone()).boxed()).await
+    }
+
+    async fn try_home(&self, id: TransactionId, call: TakeStep) -> Attempted<Taken> {
+        match async { self.leader(id.home)?.take(call, 0).await }.await {
+            Err(Failure::NoRoute(NoRoute::NotYet(_))) => Err(soon()),
+            outcome => Ok(outcome?),
         }
     }
 
     /// Has a step taken for each item, at least once, wherever its key is by then.
-    pub(super) async fn for_each_key<T: Clone>(
+    pub(super) async fn for_each_key<T: Clone + Send + Sync>(
         &self,
         id: TransactionId,
-        (mut items, key): (Vec<T>, fn(&T) -> &Bytes),
-        step: impl Fn(Vec<T>) -> Step,
+        (items, key): (Vec<T>, fn(&T) -> &Bytes),
+        step: impl Fn(Vec<T>) -> Step + Send + Sync,
     ) -> Outcome<()> {
-        loop {
-            let groups = self.by_region(&mut items, key);
-            let taking = groups.iter().map(|(leader, group)| {
-                let words = step(group.clone()).words(id);
-                leader.take(TakeStep { words, ..TakeStep::default() }, 0)
-            });
-            let outcomes = join_all(taking).await;
-            let failed = groups.into_iter().zip(outcomes).filter(|(_, it)| it.is_err());
-            items.extend(failed.flat_map(|((_, group), _)| group));
-            if items.is_empty() {
-                return Ok(());
-            }
-            self.pause().await?;
-        }
+        let attempts = self.deadline.clone().repeat((self, items, step), |(all, items, step)| {
+            all.try_each_key(id, (items, key), &*step).boxed()
+        });
+        attempts.await
+    }
+
+    /// Asks each Region once, and leaves the items whose step may not have been taken.
+    async fn try_each_key<T: Clone>(
+        &self,
+        id: TransactionId,
+        (items, key): (&mut Vec<T>, fn(&T) -> &Bytes),
+        step: impl Fn(Vec<T>) -> Step,
+    ) -> Attempted<()> {
+        let groups = self.by_region(items, key);
+        let taking = groups.iter().map(|(leader, group)| {
+            let words = step(group.clone()).words(id);
+            leader.take(TakeStep { words, ..TakeStep::default() }, 0)
+        });
+        let outcomes = join_all(taking).await;
+        let failed = groups.into_iter().zip(outcomes).filter(|(_, it)| it.is_err());
+        items.extend(failed.flat_map(|((_, group), _)| group));
+        if items.is_empty() { Ok(()) } else { Err(soon()) }
     }
 }
 
@@ -200,6 +182,10 @@ pub(super) struct Taken {
 impl Participant {
     pub(super) fn slots(&self) -> SlotRange {
         self.destination.descriptor.slots
+    }
+
+    pub(super) fn leader(&self) -> Leader<'_> {
+        Leader::new(&self.all.context, self.destination.clone())
     }
 
     /// Has it take a step. Only [`Failure::Unknown`] leaves open whether it has.
@@ -219,20 +205,20 @@ impl Participant {
 
     async fn send(&self, step: TakeStep, reply_bytes: u64) -> Outcome<Taken> {
         delay_at(Place::Step).await;
-        let Participants { context, origin, deadline, .. } = &self.all;
+        let Participants { context, origin, .. } = &self.all;
         let descriptor = &self.destination.descriptor;
         let head = Head { reply_bytes, ..Head::new(Kind::Write, descriptor, *origin) };
         // A step that is sent just before the deadline, or is large, must have time to finish.
         let bytes = step.words.iter().map(|word| word.len() as u64).sum::<u64>();
         let grace = (context.settings.config.write_timeout / 8).max(2 * participant::LOCK_WAIT)
             + Duration::from_micros(bytes / 8);
-        let leader = Leader::new(context, self.destination.clone());
+        let leader = self.leader();
         let asking = leader.tell(head, Body::TakeStep(step));
-        let until = Instant::now().max(*deadline) + grace;
+        let until = Instant::now().max(self.all.deadline.at()) + grace;
         match timeout_at(until, asking).await.map_err(|_| Failure::Unknown)? {
             Ok(Some(Response::StepResult(result))) => {
                 if !result.holder.is_empty() {
-                    self.all.note_wait();
+                    self.all.deadline.note_wait();
                 }
                 let journal = JournalHead::decode(&result.journal).map_err(|_| Failure::Unknown)?;
                 // A journal that a rewind has switched off still has the wrong time.
@@ -250,18 +236,22 @@ impl Participant {
 
     /// Makes a call that changes no data.
     pub(super) async fn ask(&self, body: Body, reply_bytes: u64) -> Outcome<Response> {
+        let answer = timeout(CALL_TIMEOUT, self.ask_and_wait(body, reply_bytes)).await;
+        answer.map_err(|_| not_yet(Reply::error(SILENT)))?
+    }
+
+    /// The same, for as long as the store leads the Region.
+    pub(super) async fn ask_and_wait(&self, body: Body, reply_bytes: u64) -> Outcome<Response> {
         let Participants { context, origin, .. } = &self.all;
-        let leader = Leader::new(context, self.destination.clone());
+        let leader = self.leader();
         let head = Head { reply_bytes, ..Head::new(Kind::Read, leader.descriptor(), *origin) };
-        let asking = leader.ask(head, body);
-        Err(match timeout(CALL_TIMEOUT, asking).await {
-            Ok(Ok(Response::Ack(ack))) if !ack.has_effect => Failure::Conflict,
-            Ok(Ok(Response::Error(it))) => Failure::Error(Reply::error(it.text)),
-            Ok(Ok(response)) => return Ok(response),
+        Err(match leader.ask(head, body).await {
+            Ok(Response::Ack(ack)) if !ack.has_effect => Failure::Conflict,
+            Ok(Response::Error(it)) => Failure::Error(Reply::error(it.text)),
+            Ok(response) => return Ok(response),
             // No store has all the keys, so MOVED would not help.
-            Ok(Err(ReadError::NotLeader { .. })) => not_yet(changing()),
-            Ok(Err(error)) => not_yet(read_refused(&*context.topology, 0, &error)),
-            Err(_) => not_yet(Reply::error(SILENT)),
+            Err(ReadError::NotLeader { .. }) => not_yet(changing()),
+            Err(error) => not_yet(read_refused(&*context.topology, 0, &error)),
         })
     }
 

@@ -9,44 +9,67 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::calls::{Failure, Outcome, Participants};
-pub(crate) use super::evaluation::Request;
+use super::group::CONTENDED;
+pub(crate) use super::group::Group;
+use super::listing::Pins;
 use super::read::SpanningRead;
-use super::transaction::{self, Closed};
+use super::sharing::{self, Closed};
+pub(crate) use super::transaction::region_locks::Keyspace;
 use crate::command::{Command, Handler};
+use crate::evaluate::groups::Requests;
 use crate::evaluate::is_read_only;
 use crate::machine::LogCommand;
 use crate::server::connection::link::{CloseReason, Link};
 use crate::server::driver::RouteWait;
+use crate::server::remote::Origin;
+use crate::server::routing::destination::Destination;
 use crate::server::routing::{NoRoute, changing, write_refused};
 
 /// After this many conflicts, a read locks its keys.
 const READ_ATTEMPTS: usize = 2;
 
-/// Runs a request. After [`NoRoute::NotYet`] nothing has happened, and the caller may try again.
-pub(crate) async fn run(
+/// Runs one request. After [`NoRoute::NotYet`] nothing has happened, and the caller may try again.
+pub(crate) async fn run_one(
     link: &Link,
-    request: Request,
+    (origin, command): (Origin, LogCommand),
     wait: &mut RouteWait,
 ) -> Result<Result<Reply, NoRoute>, CloseReason> {
+    match run(link, Group::new(&link.context, origin, Requests::one(command)), wait).await? {
+        Ok(mut replies) => replies.pop().map(Ok).ok_or(CloseReason::Panicked),
+        Err(refusal) => Ok(Err(refusal)),
+    }
+}
+
+/// Runs a client's requests in order. Returns the replies of the first ones, or the refusal of the
+/// first. The others have had no effect.
+pub(crate) async fn run(
+    link: &Link,
+    mut group: Group,
+    wait: &mut RouteWait,
+) -> Result<Result<Vec<Reply>, NoRoute>, CloseReason> {
     if let Some(refusal) = &wait.spanning {
         return Ok(Err(NoRoute::Refused(Reply::clone(refusal))));
     }
     let (context, began) = (&link.context, Instant::now());
-    let blocks =
-        matches!(&request.command, LogCommand::Client { command, .. } if command.blocks.is_some());
+    let blocks = matches!(
+        &group.requests.commands[..],
+        [LogCommand::Client { command, .. }] if command.blocks.is_some()
+    );
     let (_until_return, closed) = oneshot::channel();
+    group.requests.clients = vec![(link.caller.clone(), began)];
     // In a task of its own, which cleans up even if the client leaves.
-    let request = Request { caller: link.caller.clone(), ..request };
-    let running = tokio::spawn(coordinate(request, closed));
+    let running = tokio::spawn(coordinate(group, closed));
     // What a blocking command has popped for a client that has left must be put back.
     let ended = if blocks { running.await } else { link.while_open(running).await? };
-    Ok(match ended.map_err(|_| CloseReason::Panicked)? {
-        Ok(reply) => {
+    let (outcome, count) = ended.map_err(|_| CloseReason::Panicked)?;
+    Ok(match outcome {
+        Ok(replies) => {
             wait.renew();
-            Ok(reply)
+            Ok(replies)
         }
-        Err(Failure::Error(reply)) => Ok(reply),
+        Err(Failure::Error(reply)) => Ok(vec![reply]),
         Err(Failure::Conflict | Failure::NoThread) => Err(NoRoute::NotYet(changing())),
+        Err(Failure::BrokenWatch) => Ok(vec![Reply::NilArray]),
         Err(Failure::NoRoute(NoRoute::NotYet(refusal))) => {
             wait.came_back(began.elapsed());
             if wait.is_over() || began.elapsed() >= context.settings.config.write_timeout {
@@ -61,38 +84,83 @@ pub(crate) async fn run(
         }
         Err(Failure::Unknown) => {
             let why = "the commit was not confirmed; all of its keys have changed, or none".into();
-            Ok(write_refused(&*context.topology, 0, &ProposeError::Unknown { why }))
+            Ok(vec![write_refused(&*context.topology, 0, &ProposeError::Unknown { why }); count])
         }
     })
 }
 
-async fn coordinate(mut request: Request, closed: Closed) -> Outcome<Reply> {
-    request.watches.sort_by(|one, other| one.1.first().cmp(&other.1.first()));
-    let request = Arc::new(request);
-    let outcome = attempts(&request, closed).await;
-    // Also after a failure, whose cause may be the long scan.
-    request.notes.unindexed.move_to(request.context.evaluator.index_queue());
-    outcome
+/// Locks a namespace in all Regions, for a flush. After a refusal nothing has happened.
+pub(crate) async fn lock_keyspace(
+    link: &Link,
+    (origin, flush): (Origin, LogCommand),
+    wait: &mut RouteWait,
+) -> Result<Result<Keyspace, NoRoute>, CloseReason> {
+    let (group, began) = (Group::new(&link.context, origin, Requests::one(flush)), Instant::now());
+    let all = Participants::new(Arc::clone(&link.context), origin);
+    let locked = link.while_open(Keyspace::lock(group, all, 0)).await?;
+    Ok(locked.map_err(|failure| without_effect(failure, wait, began)))
 }
 
-async fn attempts(request: &Arc<Request>, closed: Closed) -> Outcome<Reply> {
-    let participants = Participants::new(Arc::clone(&request.context), request.origin);
-    let is_read = |(command, _): (&Command, _)| matches!(command.handler, Handler::Read(..));
-    let only_reads = is_read_only(&request.command)
-        || matches!(request.command, LogCommand::Client { .. })
-            && request.command.calls().all(is_read);
-    if only_reads && request.watches.is_empty() {
-        let counts = request.context.services.state();
-        let mut read = SpanningRead::new(participants.clone());
-        for _ in 0..READ_ATTEMPTS {
-            match read.attempt(request).await {
-                Err(Failure::Conflict) => counts.spanning_conflicts.fetch_add(1, Ordering::Relaxed),
-                outcome => {
-                    counts.spanning_reads.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
-                    return outcome;
-                }
-            };
+/// Runs KEYS in all these Regions as of one instant. Returns the reply of each.
+pub(crate) async fn list_keys(
+    link: &Link,
+    (origin, keys): (Origin, LogCommand),
+    regions: Vec<Destination>,
+    wait: &mut RouteWait,
+) -> Result<Result<Vec<Reply>, NoRoute>, CloseReason> {
+    let (group, began) = (Group::new(&link.context, origin, Requests::one(keys)), Instant::now());
+    let pins = match link.while_open(Pins::of_one_instant(&group, regions)).await? {
+        Ok(pins) => pins,
+        Err(failure) => return Ok(Err(without_effect(failure, wait, began))),
+    };
+    // The time of the scans is no wait.
+    let listed = link.while_open(pins.scan(&group)).await?;
+    Ok(listed.map_err(|failure| without_effect(failure, wait, Instant::now())))
+}
+
+/// The refusal of a request that has changed nothing, whatever became of its steps.
+fn without_effect(failure: Failure, wait: &mut RouteWait, began: Instant) -> NoRoute {
+    wait.came_back(began.elapsed());
+    match failure {
+        Failure::Error(reply) => NoRoute::Refused(reply),
+        Failure::NoRoute(why) => why,
+        Failure::Conflict | Failure::NoThread | Failure::BrokenWatch | Failure::Unknown => {
+            NoRoute::NotYet(Reply::error(CONTENDED))
         }
     }
-    transaction::run(request, participants, closed).await
+}
+
+/// Returns the outcome, and the number of requests that an unknown one concerns.
+async fn coordinate(mut group: Group, mut closed: Closed) -> (Outcome<Vec<Reply>>, usize) {
+    let participants = Participants::new(Arc::clone(&group.context), group.origin);
+    let outcome = match read_without_locks(&group, &participants).await {
+        Some(outcome) => outcome,
+        None => sharing::run(&mut group, &participants, &mut closed).await,
+    };
+    // Also after a failure, whose cause may be the long scan.
+    group.notes.unindexed.move_to(group.context.evaluator.index_queue());
+    (outcome, group.requests.len())
+}
+
+/// Runs a request that only reads. `None` if it needs locks.
+async fn read_without_locks(group: &Group, all: &Participants) -> Option<Outcome<Vec<Reply>>> {
+    let [request] = &group.requests.commands[..] else { return None };
+    let is_read = |(command, _): (&Command, _)| matches!(command.handler, Handler::Read(..));
+    let only_reads = is_read_only(request)
+        || matches!(request, LogCommand::Client { .. }) && request.calls().all(is_read);
+    if !only_reads || group.requests.has_watches() {
+        return None;
+    }
+    let (counts, group) = (group.context.services.state(), Arc::new(group.clone()));
+    let mut read = SpanningRead::new(all.clone());
+    for _ in 0..READ_ATTEMPTS {
+        match read.attempt(&group).await {
+            Err(Failure::Conflict) => counts.spanning_conflicts.fetch_add(1, Ordering::Relaxed),
+            outcome => {
+                counts.spanning_reads.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
+                return Some(outcome);
+            }
+        };
+    }
+    None
 }

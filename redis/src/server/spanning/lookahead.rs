@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use neokv_encoding::slot::SlotRange;
 
-use super::waits::{declared_keys, slot_of_row};
-use crate::machine::LogCommand;
+use super::waits::slot_of_row;
 
 /// Bytes of records that all participants together return at once.
 pub(super) const RECORD_BYTES: u64 = 1 << 20;
@@ -26,8 +25,8 @@ pub(super) struct Lookahead {
 }
 
 impl Lookahead {
-    pub(super) fn new(request: &LogCommand) -> Lookahead {
-        let mut sorted = Vec::from_iter(declared_keys(request).into_iter().zip(0..));
+    pub(super) fn new(declared: Vec<Bytes>) -> Lookahead {
+        let mut sorted = Vec::from_iter(declared.into_iter().zip(0..));
         sorted.sort_unstable();
         sorted.dedup_by(|later, first| later.0 == first.0);
         Lookahead { sorted, regions: BTreeMap::new() }

@@ -1,5 +1,7 @@
 //! What the leader of a Region does for a spanning request.
 
+mod pins;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,20 +10,19 @@ use neokv_commands::command::spanning::Step;
 use neokv_commands::command::table;
 use neokv_encoding::family::Family;
 use neokv_encoding::journal::Head as JournalHead;
-use neokv_encoding::key::UserKey;
 use neokv_encoding::level;
-use neokv_encoding::spanning::{TransactionId, lock_key};
+use neokv_encoding::spanning::{TransactionId, region_lock_namespace};
 use neokv_engine::read_pool::Purpose;
 use neokv_engine::reserve::Shortage;
 use neokv_engine::simulation::{self, Place};
-use neokv_engine::watches::owner_of;
-use neokv_engine::{Direction, KeyRange, Read, ReadBudget, RowKeys};
+use neokv_engine::{Read, ReadBudget, RowKeys};
 use neokv_raftstore::loader::Plan;
 use neokv_raftstore::{Attachments, Caller, Done, ReadError, ReadPoint, Region, delay_at};
 use neokv_resp::Reply;
 use tokio::time::{Instant, sleep};
 
-use super::waits::{self, slot_of_row};
+use super::stored::{check_region_unlocked, other_lock, page, records};
+use super::waits;
 use crate::error::CommandError;
 use crate::evaluate::ReadWatch;
 use crate::keyspace::journal;
@@ -32,6 +33,7 @@ use crate::peers::rpc::{
     RowPage, StepResult, TakeStep,
 };
 use crate::server::Context;
+use crate::server::leader::Leader;
 use crate::server::leader::loads::{self, Loaded};
 use crate::server::remote::refusal::led_region;
 use crate::server::responder::error_reply;
@@ -39,9 +41,6 @@ use crate::state::stats::Use;
 
 /// What a call may read without the blocking pool.
 const BUDGET: ReadBudget = ReadBudget { rows: 1024, bytes: 256 << 10 };
-
-/// A page ends with the row that reaches this size.
-const PAGE_BYTES: usize = 256 << 10;
 
 /// How long validation waits for this Region's clock to pass a deadline.
 const CLOCK_WAIT: Duration = Duration::from_millis(250);
@@ -72,6 +71,7 @@ pub(crate) async fn answer(
 ) -> Result<Response, Refusal> {
     // A watch ends whatever has become of its Region.
     let ended = match &call {
+        Body::EndWatch(end) if end.keeps => context.evaluator.renew_read_watch(end.watch),
         Body::EndWatch(end) => context.evaluator.take_read_watch(end.watch),
         _ => None,
     };
@@ -83,6 +83,10 @@ pub(crate) async fn answer(
             leader.validate(ended, call).await.map(|()| Response::ack(true))
         }
         Body::TakeStep(call) => Box::pin(leader.step(call)).await.map(Response::StepResult),
+        Body::PinRows(call) => Box::pin(leader.pin(call)).await.map(Response::Records),
+        Body::ReadPinned(call) => {
+            Box::pin(leader.read_pinned(Arc::clone(context), call)).await.map(Response::Results)
+        }
         _ => Err(Failure::Changed),
     };
     answered.or_else(|failure| match failure {
@@ -102,9 +106,15 @@ pub(crate) fn is_running(context: &Context, id: &[u8]) -> bool {
         .is_ok_and(|id| context.evaluator.contention.running.lock().contains(&id))
 }
 
+/// Whether it does, and that transaction moves many rows.
+pub(crate) fn is_large(context: &Context, id: &[u8]) -> bool {
+    TransactionId::decode(id)
+        .is_ok_and(|id| context.evaluator.contention.large.lock().contains(&id))
+}
+
 /// A participant whose Region this store leads.
 struct Local<'a> {
-    context: &'a Context,
+    context: &'a Arc<Context>,
     region: Arc<Region<RedisMachine>>,
     head: Head,
 }
@@ -115,8 +125,8 @@ impl Local<'_> {
         let TakeStep { words, watches, wounds, messages } = call;
         let Local { context, region, head } = self;
         let (id, step) = Step::parse(&words).ok_or(Failure::Command(CommandError::Syntax))?;
-        let mut result =
-            StepResult { journal: JournalHead::default().encode().into(), ..StepResult::default() };
+        let request = self.admit(&step, words)?;
+        let mut result = self.refused(None);
         let keys: Arc<[Bytes]> = match &step {
             Step::Begin(keys) | Step::Lock(keys) => keys[..].into(),
             _ => Arc::default(),
@@ -127,10 +137,9 @@ impl Local<'_> {
             && let Err(holder) =
                 waits::before_lock(context, place, (id, wounds), &keys, until).await
         {
-            result.holder = holder.map(TransactionId::encode).unwrap_or_default().into();
-            return Ok(result);
+            return Ok(self.refused(holder));
         }
-        match self.propose(&step, words, &messages).await? {
+        match self.propose(&step, request, &messages).await? {
             Reply::Integer(clock) => result.clock = Some(clock.unsigned_abs()),
             Reply::Bulk(record) => result.record = record,
             Reply::Error(text) => return Err(Failure::Command(CommandError::Custom(text))),
@@ -139,26 +148,67 @@ impl Local<'_> {
         if matches!(step, Step::Resolve(..) | Step::Release(_) | Step::Forget) {
             return Ok(result);
         }
+        // The step is taken, so no failure may look like a refusal from here on.
+        let lost = |_| Failure::Refused(Refusal::Unknown("the Region has changed".into()));
+        if keys.first().is_some_and(|key| region_lock_namespace(key).is_some())
+            && let Some(holder) = self.drain(id, until).await.map_err(lost)?
+        {
+            return Ok(self.refused(Some(holder)));
+        }
         result.has_published = !messages.is_empty();
         if result.has_published || context.services.notifies() {
             // The next step may publish on another store, and must not overtake this one's events.
             let owner = context.services.databases.owner(head.namespace);
             context.services.peers.acknowledged(owner).await;
         }
-        // The step is taken, so no failure may look like a refusal from here on.
-        let lost = |_| Failure::Refused(Refusal::Unknown("the Region has changed".into()));
         self.report(result, (id, keys), &watches).await.map_err(lost)
     }
 
-    /// Has a step evaluated and applied. Those that end a transaction pass all admission checks.
-    async fn propose(&self, step: &Step, args: Vec<Bytes>, messages: &[Item]) -> Outcome<Reply> {
+    /// The result of a step that has not got its locks.
+    fn refused(&self, holder: Option<TransactionId>) -> StepResult {
+        let slots = self.region.descriptor().slots;
+        StepResult {
+            journal: JournalHead::default().encode().into(),
+            holder: holder.map(TransactionId::encode).unwrap_or_default().into(),
+            held_keys: holder.map(|it| waits::held_by(self.context, slots, it)).unwrap_or_default(),
+            ..StepResult::default()
+        }
+    }
+
+    /// Waits until only the holder of a new Region lock has keys here. That lock keeps others from
+    /// taking more. Returns a transaction that is still in the way.
+    async fn drain(&self, id: TransactionId, until: Instant) -> Outcome<Option<TransactionId>> {
+        let (Local { context, region, head }, namespace) = (self, self.head.namespace);
+        loop {
+            let point = region.read_applied(head.epoch)?;
+            let slots = point.descriptor.slots;
+            let work = move |read: &dyn Read| other_lock(read, (slots, namespace), id);
+            let Some((key, other)) = self.read(&point, &[], work).await?.0 else { return Ok(None) };
+            if id.wounds(other)
+                || waits::until_released(context, &key, Some(other), until).await.is_err()
+            {
+                return Ok(Some(other));
+            }
+        }
+    }
+
+    /// The request for a step. Those that end a transaction skip the checks.
+    fn admit(&self, step: &Step, args: Vec<Bytes>) -> Outcome<LogCommand> {
         let Local { context, region, head } = self;
         let found = table::find(&args).ok().filter(|_| context.level() >= level::SPANNING);
         let (_, command) = found.ok_or(Failure::Refused(Refusal::NotReady))?;
         let request = LogCommand::Client { namespace: head.namespace, command, args };
+        if is_for_client(step) {
+            Leader::local(context, region, head.epoch).admit(&request).map_err(Failure::Command)?;
+        }
+        Ok(request)
+    }
+
+    /// Has a step evaluated and applied.
+    async fn propose(&self, step: &Step, request: LogCommand, messages: &[Item]) -> Outcome<Reply> {
+        let Local { context, region, head } = self;
         let mut caller = None;
-        if matches!(step, Step::Begin(_) | Step::Lock(_) | Step::Commit(..)) {
-            context.admit(region.id(), &request).map_err(Failure::Command)?;
+        if is_for_client(step) {
             let owner = context.services.databases.owner(head.namespace);
             caller.insert(Caller::default().of_tenant(owner)).attach(attached(messages));
         }
@@ -210,7 +260,13 @@ impl Local<'_> {
             (self, call);
         let (keys, max_bytes) = (Arc::<[Bytes]>::from(keys), head.reply_bytes);
         let (own, is_locked) = (Arc::clone(&keys), holder.is_some());
-        let work = move |read: &dyn Read| records(read, (&own, holder.as_deref()), max_bytes);
+        let place = (region.descriptor().slots, head.namespace);
+        let work = move |read: &dyn Read| {
+            if !is_locked {
+                check_region_unlocked(read, place)?;
+            }
+            records(read, (&own, holder.as_deref()), max_bytes)
+        };
         if is_locked {
             return Ok(self.read(&region.read_applied(head.epoch)?, &keys, work).await?.0);
         }
@@ -222,7 +278,7 @@ impl Local<'_> {
                 // Validation would show that these rows were stale.
                 let point = region.read_applied(head.epoch)?;
                 delay_at(Place::Permitted).await;
-                Arc::new(ReadWatch { point, keys: context.engine.watch_keys() })
+                Arc::new(ReadWatch { point, keys: context.engine.watch_keys(), rows: None })
             }
         };
         for (index, key) in keys.iter().enumerate() {
@@ -241,11 +297,14 @@ impl Local<'_> {
     async fn range(&self, call: ReadRange) -> Outcome<RowPage> {
         if call.holder.is_some() {
             let point = self.region.read_applied(self.head.epoch)?;
-            return Ok(self.read(&point, &[], move |read| page(read, &call)).await?.0);
+            let place = (point.descriptor.slots, self.head.namespace);
+            return Ok(self.read(&point, &[], move |read| page(read, &call, place)).await?.0);
         }
         let watch = self.context.evaluator.read_watch(call.watch).ok_or(Failure::Changed)?;
         slot_in(&watch, &call.start)?;
-        Ok(unchanged(&watch, self.read(&watch.point, &[], move |read| page(read, &call)).await)?.0)
+        let place = (watch.point.descriptor.slots, self.head.namespace);
+        let work = move |read: &dyn Read| page(read, &call, place);
+        Ok(unchanged(&watch, self.read(&watch.point, &[], work).await)?.0)
     }
 
     /// Checks that the watched keys are as they were read, and that the same deadlines have passed.
@@ -315,6 +374,11 @@ impl Local<'_> {
 
 type Outcome<T> = Result<T, Failure>;
 
+/// Whether a step does a client's work. The others only end a transaction.
+fn is_for_client(step: &Step) -> bool {
+    matches!(step, Step::Begin(_) | Step::Lock(_) | Step::Commit(..))
+}
+
 /// The messages of a Commit, as its evaluation finds them.
 fn attached(messages: &[Item]) -> Attachments {
     let messages = Vec::from_iter(messages.iter().filter_map(|item| match item.notice()? {
@@ -331,61 +395,9 @@ fn unchanged<T>(watch: &ReadWatch, read: Outcome<T>) -> Outcome<T> {
     if watch.keys.has_changed() { Err(Failure::Changed) } else { read }
 }
 
-/// Fails unless a key has exactly this lock, or none. A deposed leader that has the lock has the
-/// key's current rows.
-fn check_holder(read: &dyn Read, key: &[u8], holder: Option<&[u8]>) -> Result<(), CommandError> {
-    let may_be_locked = read.may_be_locked(slot_of_row(key));
-    let lock = if may_be_locked { read.get(Family::Expire, &lock_key(key))? } else { None };
-    if lock.as_deref() == holder { Ok(()) } else { Err(CommandError::Locked(Bytes::new())) }
-}
-
 /// The slot of a row, which must be in the watch's Region.
 fn slot_in(watch: &ReadWatch, row: &[u8]) -> Outcome<u16> {
     let slot = row.first_chunk().map(|slot| u16::from_be_bytes(*slot));
     let slot = slot.filter(|slot| watch.point.descriptor.slots.contains(*slot));
     slot.ok_or(Failure::Refused(Refusal::Changed))
-}
-
-/// The records of the first keys, up to the one that reaches `max_bytes`.
-fn records(
-    read: &dyn Read,
-    (keys, holder): (&[Bytes], Option<&[u8]>),
-    max_bytes: u64,
-) -> Result<Records, CommandError> {
-    let (mut records, mut bytes) = (Records::default(), 0);
-    for key in keys {
-        check_holder(read, key, holder)?;
-        let record = read.get(Family::Metadata, key)?;
-        let legacy = match record {
-            Some(_) => None,
-            None => read.get(Family::Subkey, &UserKey::decode_metadata(key)?.v1_string())?,
-        };
-        for (row, list) in [(record, &mut records.values), (legacy, &mut records.legacy_values)] {
-            let value = row.as_deref().unwrap_or_default();
-            bytes += (value.len() + size_of::<Bytes>()) as u64;
-            list.push(Bytes::copy_from_slice(value));
-        }
-        if bytes >= max_bytes {
-            break;
-        }
-    }
-    Ok(records)
-}
-
-fn page(read: &dyn Read, call: &ReadRange) -> Result<RowPage, CommandError> {
-    let family = if call.is_by_score { Family::ZsetScore } else { Family::Subkey };
-    let (prefix, name) = owner_of(family, &call.start).ok_or(CommandError::Syntax)?;
-    check_holder(read, &[prefix, name].concat(), call.holder.as_deref())?;
-    let direction = if call.is_reverse { Direction::Reverse } else { Direction::Forward };
-    let mut rows = read.cursor(family, KeyRange::new(&*call.start, &*call.end), direction)?;
-    let (mut page, mut bytes) = (RowPage::default(), 0);
-    while let Some((key, value)) = rows.next()? {
-        page.keys.push(Bytes::copy_from_slice(key));
-        page.values.push(Bytes::copy_from_slice(value));
-        bytes += key.len() + value.len();
-        if bytes >= PAGE_BYTES || page.keys.len() as u64 >= call.max_rows {
-            return Ok(page);
-        }
-    }
-    Ok(RowPage { is_last: true, ..page })
 }

@@ -30,12 +30,13 @@ use futures_util::future::join_all;
 use neokv_encoding::hlc;
 use neokv_resp::Reply;
 
-use super::calls::{self, Failure, Outcome, Participant, Participants, error, garbled};
-use super::evaluation::{CRASHED, Request, RowSource};
+use super::calls::{self, CRASHED, Failure, Outcome, Participant, Participants, error, garbled};
+use super::evaluation::RowSource;
+use super::group::Group;
 use super::limits::{MAX_KEYS, TOO_MANY_KEYS};
 use super::lookahead::{RECORD_BYTES, with_following};
 use super::rows::Record;
-use super::waits::{declared_keys, slot_of_row};
+use super::waits::slot_of_row;
 use crate::evaluate::Evaluated;
 use crate::peers::rpc::{Body, EndWatch, ReadRange, ReadRecords, Response, RowPage};
 
@@ -65,29 +66,29 @@ impl SpanningRead {
     }
 
     /// Makes one attempt.
-    pub(super) async fn attempt(&mut self, request: &Arc<Request>) -> Outcome<Reply> {
-        let outcome = self.steps(request).await;
+    pub(super) async fn attempt(&mut self, group: &Arc<Group>) -> Outcome<Vec<Reply>> {
+        let outcome = self.steps(group).await;
         self.release();
-        request.conclude(outcome)
+        group.conclude(outcome)
     }
 
-    async fn steps(&mut self, request: &Arc<Request>) -> Outcome<Reply> {
-        let records = self.watch(request).await?;
-        let evaluated = request.evaluate(self, records, &mut None).await?;
+    async fn steps(&mut self, group: &Arc<Group>) -> Outcome<Vec<Reply>> {
+        let records = self.watch(group).await?;
+        let evaluated = group.evaluate(self, records, &mut None).await?;
         assert!(evaluated.writes.changes.is_empty(), "a spanning read has written");
         self.validate(&evaluated).await?;
-        Ok(evaluated.reply)
+        Ok(evaluated.replies)
     }
 
     /// Step 1: watches the declared keys, and returns the first records.
-    async fn watch(&mut self, request: &Request) -> Outcome<Vec<Record>> {
-        for key in declared_keys(&request.command) {
+    async fn watch(&mut self, group: &Group) -> Outcome<Vec<Record>> {
+        for key in group.declared_keys() {
             if self.add_key(&key)? {
                 self.part_of(&key)?.keys.push(key);
             }
         }
         if self.parts.is_empty() {
-            self.now_ms = self.now_ms.max(request.context.store.config().clock.now_ms());
+            self.now_ms = self.now_ms.max(group.context.store.config().clock.now_ms());
         }
         let max_bytes = self.record_bytes();
         let asking = self.parts.iter_mut().map(|part| part.records(part.keys.clone(), max_bytes));
@@ -105,8 +106,13 @@ impl SpanningRead {
         let Evaluated { expired_ms, live_until_ms, .. } = *evaluated;
         let asking = self.parts.iter_mut().map(async |part| {
             let watch = part.watch.take().ok_or_else(|| error(CRASHED))?;
-            let end =
-                Body::EndWatch(EndWatch { watch, validates: true, expired_ms, live_until_ms });
+            let end = Body::EndWatch(EndWatch {
+                watch,
+                validates: true,
+                expired_ms,
+                live_until_ms,
+                keeps: false,
+            });
             if part.leader.ask(end, 0).await?.has_effect() { Ok(()) } else { Err(garbled()) }
         });
         join_all(asking).await.into_iter().collect()
@@ -151,8 +157,8 @@ impl RowSource for SpanningRead {
         hlc::from_ms(self.now_ms)
     }
 
-    fn key_count(&self) -> usize {
-        self.watched.len()
+    fn keys(&self) -> &BTreeSet<Bytes> {
+        &self.watched
     }
 
     fn has_journal(&self) -> bool {
@@ -171,6 +177,10 @@ impl RowSource for SpanningRead {
     }
 
     async fn page(&mut self, call: ReadRange) -> Outcome<RowPage> {
+        // A watch cannot see the keys that are created, so a scan needs locks.
+        if call.is_of_records || call.is_of_counts {
+            return Err(Failure::Conflict);
+        }
         let part = self.part_of(&call.start)?;
         // A key's rows are found through its record, so the key is watched.
         let watch = part.watch.ok_or_else(|| error(CRASHED))?;

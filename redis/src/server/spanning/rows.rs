@@ -32,7 +32,7 @@ const OVERHEAD: usize = 128;
 const PAGE_ROWS: (u64, u64) = (64, 4096);
 
 /// Ends an evaluation whose attempt has failed. The coordinator knows why.
-const INTERRUPTED: EngineError = EngineError::BudgetExceeded;
+pub(super) const INTERRUPTED: EngineError = EngineError::BudgetExceeded;
 
 /// A key's row in `metadata`, and else its string of the older format. Empty means absent.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub(super) struct Record {
 pub(super) enum Fetch {
     /// A record. Those of further keys may come with it, and so does the latest clock.
     Record(Bytes, oneshot::Sender<(Vec<Record>, u64)>),
-    /// Rows of a key whose record it has read.
+    /// Rows of a key whose record it has read, or the records or counts of some slots.
     Range(ReadRange, oneshot::Sender<RowPage>),
 }
 
@@ -54,7 +54,8 @@ pub(super) enum Fetch {
 pub(super) struct FetchedRows(Mutex<Cache>);
 
 struct Cache {
-    coordinator: mpsc::UnboundedSender<Fetch>,
+    /// Set while an evaluation runs.
+    coordinator: Option<mpsc::UnboundedSender<Fetch>>,
     records: BTreeMap<Bytes, Record>,
     /// By the start of their ranges.
     pages: BTreeMap<(Family, Vec<u8>), Page>,
@@ -76,13 +77,9 @@ struct Page {
 }
 
 impl FetchedRows {
-    pub(super) fn new(
-        (first, clock): (Vec<Record>, u64),
-        has_journal: bool,
-        coordinator: mpsc::UnboundedSender<Fetch>,
-    ) -> Self {
+    pub(super) fn new(first: Vec<Record>, has_journal: bool) -> Self {
         let mut cache = Cache {
-            coordinator,
+            coordinator: None,
             records: BTreeMap::new(),
             pages: BTreeMap::new(),
             record_bytes: 0,
@@ -90,16 +87,37 @@ impl FetchedRows {
             min_rows: PAGE_ROWS.0,
             hits: 0,
             has_missed: false,
-            clock,
+            clock: 0,
             has_journal,
         };
         cache.add_records(first);
         FetchedRows(Mutex::new(cache))
     }
 
+    /// Begins an evaluation at this clock. The coordinator serves it until the result is dropped.
+    pub(super) fn connect(&self, to: mpsc::UnboundedSender<Fetch>, clock: u64) -> Connected<'_> {
+        let mut cache = self.0.lock();
+        (cache.coordinator, cache.clock) = (Some(to), clock);
+        Connected(self)
+    }
+
+    /// Adds records, between two evaluations.
+    pub(super) fn add(&self, records: Vec<Record>) {
+        self.0.lock().add_records(records);
+    }
+
     /// Whether the first records did not suffice.
     pub(super) fn has_missed(&self) -> bool {
         self.0.lock().has_missed
+    }
+}
+
+/// An evaluation's connection to its coordinator.
+pub(super) struct Connected<'a>(&'a FetchedRows);
+
+impl Drop for Connected<'_> {
+    fn drop(&mut self) {
+        self.0.0.lock().coordinator = None;
     }
 }
 
@@ -128,9 +146,13 @@ impl ForeignRows for FetchedRows {
         if !cache.is_stored(family, collection)? {
             return Ok(None);
         }
-        // The rows after it come too, because look-ups often follow the order of another key.
-        let rest = KeyRange::new(key, prefix_end(collection));
-        let row = cache.page(family, &rest, Direction::Forward)?.first(&rest, Direction::Forward);
+        // The rows after it come too, because look-ups often follow the order of another key. Pops
+        // from the tail of a list need those before it.
+        let (range, direction) = match cache.precedes_pages(family, collection, key) {
+            true => (KeyRange::new(collection, [key, &[0]].concat()), Direction::Reverse),
+            false => (KeyRange::new(key, prefix_end(collection)), Direction::Forward),
+        };
+        let row = cache.page(family, &range, direction)?.first(&range, direction);
         Ok(row.filter(|row| row.0 == key).map(|row| row.1))
     }
 
@@ -140,13 +162,18 @@ impl ForeignRows for FetchedRows {
         mut range: KeyRange,
         direction: Direction,
     ) -> Result<Option<(Bytes, Bytes)>> {
-        if !matches!(family, Family::Subkey | Family::ZsetScore) || range.end.is_empty() {
-            return Err(no_key(family));
-        }
         let mut cache = self.0.lock();
-        let collection = collection_of(family, &range.start).ok_or_else(|| no_key(family))?;
-        if !cache.is_stored(family, collection)? {
-            return Ok(None);
+        match family {
+            _ if range.end.is_empty() => return Err(no_key(family)),
+            Family::Metadata | Family::SlotStats if direction == Direction::Forward => {}
+            Family::Subkey | Family::ZsetScore => {
+                let collection =
+                    collection_of(family, &range.start).ok_or_else(|| no_key(family))?;
+                if !cache.is_stored(family, collection)? {
+                    return Ok(None);
+                }
+            }
+            _ => return Err(no_key(family)),
         }
         while !range.is_empty() {
             let page = cache.page(family, &range, direction)?;
@@ -199,6 +226,14 @@ impl Cache {
         }
     }
 
+    /// Whether a collection has pages, and all of them start after this row.
+    fn precedes_pages(&self, family: Family, collection: &[u8], row: &[u8]) -> bool {
+        let first = self.pages.range((family, collection.to_vec())..).next();
+        first.is_some_and(|((of, start), _)| {
+            *of == family && start.starts_with(collection) && row < start.as_slice()
+        })
+    }
+
     /// A page that covers the edge at which a scan enters a range.
     fn page(&mut self, family: Family, range: &KeyRange, direction: Direction) -> Result<&Page> {
         self.hits += 1;
@@ -235,6 +270,8 @@ impl Cache {
             watch: 0,
             holder: None,
             is_by_score: family == Family::ZsetScore,
+            is_of_records: family == Family::Metadata,
+            is_of_counts: family == Family::SlotStats,
             start: range.start.clone().into(),
             end: range.end.clone().into(),
             is_reverse: to == Direction::Reverse,
@@ -277,7 +314,8 @@ impl Cache {
             self.evict();
         }
         let (sender, answer) = oneshot::channel();
-        self.coordinator.send(request(sender)).map_err(|_| INTERRUPTED)?;
+        let coordinator = self.coordinator.as_ref().ok_or(INTERRUPTED)?;
+        coordinator.send(request(sender)).map_err(|_| INTERRUPTED)?;
         block_on(&Handle::current(), answer).and_then(|it| it.ok()).ok_or(INTERRUPTED)
     }
 }
@@ -291,5 +329,54 @@ impl Page {
             Direction::Reverse => before(&range.end).checked_sub(1)?,
         };
         self.rows.get(at).filter(|(key, _)| range.contains(key)).cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use neokv_encoding::key::{UserKey, list_subkey};
+    use neokv_encoding::metadata::{Header, KeyType};
+
+    use super::*;
+
+    /// Looks up these elements of a list of 1,000, and returns the number of pages that this took.
+    async fn pages(positions: Vec<u64>) -> usize {
+        let list = UserKey::new(0, "list".into());
+        let element = |it| Bytes::from(list.subkey(7, &list_subkey(it)));
+        let stored = Vec::from_iter((0..1000).map(element));
+        let wanted = Vec::from_iter(positions.into_iter().map(element));
+        let mut header = Header::new(KeyType::List, 7);
+        header.set_positions(0..1000);
+        let value = header.encode().into();
+        let record = Record { key: list.metadata().into(), value, legacy_value: Bytes::new() };
+        let (sender, mut fetches) = mpsc::unbounded_channel();
+        let thread = tokio::task::spawn_blocking(move || {
+            let rows = FetchedRows::new(vec![record], false);
+            let _connected = rows.connect(sender, 0);
+            for row in wanted {
+                assert_eq!(rows.get(Family::Subkey, &row).unwrap(), Some(row));
+            }
+        });
+        let mut count = 0;
+        while let Some(Fetch::Range(call, reply)) = fetches.recv().await {
+            let mut keys = stored.clone();
+            keys.retain(|it| (&call.start..&call.end).contains(&it));
+            if call.is_reverse {
+                keys.reverse();
+            }
+            let max_rows = usize::try_from(call.max_rows).unwrap();
+            let is_last = keys.len() <= max_rows;
+            keys.truncate(max_rows);
+            reply.send(RowPage { values: keys.clone(), keys, is_last }).unwrap();
+            count += 1;
+        }
+        thread.await.unwrap();
+        count
+    }
+
+    #[tokio::test]
+    async fn pops_from_either_end_of_a_list_share_pages() {
+        assert_eq!(pages(Vec::from_iter(0..1000)).await, 3);
+        assert_eq!(pages(Vec::from_iter((0..1000).rev())).await, 4);
     }
 }

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use neokv_commands::command::spanning::Step;
 use neokv_encoding::spanning::{TransactionId, Writes};
 use tokio::time::sleep;
 
-use super::calls::{Failure, Outcome, Participants, Taken, garbled};
+use super::calls::{Attempted, Failure, Outcome, Participants, Taken, garbled, soon};
 
 /// A busy coordinator sends Forget at multiples of this time, so that several share an entry.
 const FORGET_TICK_US: u64 = 20_000;
@@ -34,17 +35,21 @@ pub(super) async fn settle(all: &Participants, id: TransactionId, keys: Vec<Byte
 
 /// Aborts a transaction unless it has committed.
 pub(super) async fn abort(all: &Participants, id: TransactionId) -> Outcome<Decision> {
-    let Taken { result, journal, .. } = loop {
-        match all.at_home(id, &Step::Abort).await {
-            Err(Failure::Unknown) => all.pause().await?,
-            outcome => break outcome?,
-        }
-    };
+    let attempts = all.deadline.clone().repeat(all, |all| try_abort(all, id).boxed());
+    let Taken { result, journal, .. } = attempts.await?;
     if result.record.is_empty() {
         return Ok(if result.clock.is_some() { Decision::Aborted } else { Decision::NoRecord });
     }
     let writes = Writes::decode(&result.record).ok().flatten().ok_or_else(garbled)?;
     Ok(Decision::Committed(Unresolved(writes, journal.clock)))
+}
+
+/// Abort may be taken any number of times, so it is sent again if its answer is lost.
+async fn try_abort(all: &Participants, id: TransactionId) -> Attempted<Taken> {
+    match all.at_home(id, &Step::Abort).await {
+        Err(Failure::Unknown) => Err(soon()),
+        outcome => Ok(outcome?),
+    }
 }
 
 /// Steps 5 and 6: has every key take its change, and then deletes the record.

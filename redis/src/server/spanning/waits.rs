@@ -7,18 +7,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use neokv_encoding::family::Family;
-use neokv_encoding::key::{UserKey, decode_metadata_prefix};
+use neokv_encoding::key::{UserKey, decode_metadata_prefix, prefix_end};
+use neokv_encoding::level;
 use neokv_encoding::slot::SlotRange;
-use neokv_encoding::spanning::{TransactionId, lock_bounds, lock_key, locked_key};
+use neokv_encoding::spanning::{
+    TransactionId, lock_bounds, lock_key, locked_key, region_lock_namespace, region_lock_prefix,
+};
 use neokv_engine::Read;
+use neokv_engine::lock_index::ANY_REGION;
 use neokv_raftstore::Region;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::command::declare::keys::keys;
 use crate::command::{Args, Command};
 use crate::error::CommandError;
 use crate::evaluate::contention::{Claimed, Claims};
 use crate::machine::{LogCommand, RedisMachine};
+use crate::peers::rpc::{Body, Call};
 use crate::server::Context;
 
 /// Why a request has not run.
@@ -26,6 +31,9 @@ pub(crate) const LOCKED: &str = "a key is locked by a transaction across Regions
 
 /// How long a transaction gives way to claims. Their owner may be waiting for its other locks.
 const GIVE_WAY: Duration = Duration::from_millis(50);
+
+/// How long a coordinator may take to say that its transaction is large.
+const ANSWER_WAIT: Duration = Duration::from_secs(1);
 
 /// The claims to keep while the request runs, or the error if its time is over.
 pub(crate) type Waited<'c> = Result<Claims<'c>, CommandError>;
@@ -36,7 +44,7 @@ pub(crate) fn has_locks(context: &Context) -> bool {
     !context.engine.locks().is_empty()
 }
 
-/// Until when a request waits. A proxy must hear of the refusal before its own timeout.
+/// Until when a request waits.
 pub(crate) fn deadline(context: &Context) -> Instant {
     Instant::now() + context.settings.config.write_timeout / 2
 }
@@ -54,7 +62,10 @@ pub(super) fn declared_keys(request: &LogCommand) -> Vec<Bytes> {
     statements.iter().flat_map(|it| keys_of((it.namespace, it.command, &it.args))).collect()
 }
 
-fn keys_of((namespace, command, args): (u32, &Command, &Args)) -> impl Iterator<Item = Bytes> {
+/// The rows in `metadata` of a call's keys.
+pub(crate) fn keys_of(
+    (namespace, command, args): (u32, &Command, &Args),
+) -> impl Iterator<Item = Bytes> {
     keys(command.keys, args).map(move |key| UserKey::new(namespace, key.clone()).metadata().into())
 }
 
@@ -83,18 +94,58 @@ pub(crate) async fn before_request<'c>(
     }
 }
 
-/// Waits before a read. One without keys must see all that has committed, so it waits for the
-/// locks that the Region has now.
+/// Waits before a read of these keys, or of all in a stored namespace.
+///
+/// A large transaction, such as the RENAME of a long list, needs its locks for longer than a write
+/// may take. A read waits for that as long as its coordinator works on it.
 pub(crate) async fn before_read<'c>(
     context: &'c Context,
-    slots: SlotRange,
-    call: (u32, &Command, &Args),
-    deadline: Instant,
+    place: (SlotRange, u32),
+    keys: Option<&[Bytes]>,
+    mut until: Instant,
 ) -> Waited<'c> {
-    if !call.1.keys.is_empty() {
-        return claim(context, &Vec::from_iter(keys_of(call)), deadline).await;
+    // An earlier read of its pipeline has waited in vain.
+    let has_given_up = until <= Instant::now();
+    loop {
+        let waited = match keys {
+            Some(keys) => claim(context, keys, until).await,
+            None => before_scan(context, place, until).await,
+        };
+        match &waited {
+            Err(CommandError::Locked(key))
+                if !has_given_up && has_large_holder(context, key).await =>
+            {
+                until = deadline(context);
+            }
+            _ => return waited,
+        }
     }
-    let locked = locked_keys(context, slots, |namespace| namespace == call.0);
+}
+
+/// Whether a key's holder is large and running, or has released it while it was asked.
+async fn has_large_holder(context: &Context, key: &[u8]) -> bool {
+    let Some(id) = holder(context, key) else { return false };
+    let is_large = if id.coordinator == context.store.id() {
+        context.evaluator.contention.large.lock().contains(&id)
+    } else if context.level() >= level::REGION_LOCKS {
+        let call = Call::new(context.level(), None, Body::IsLarge(id.encode().into()));
+        let answer = timeout(ANSWER_WAIT, call.send(&*context.transport, id.coordinator)).await;
+        matches!(answer, Ok(Ok(response)) if response.has_effect())
+    } else {
+        false
+    };
+    is_large || holder(context, key).is_none()
+}
+
+/// A read without keys must see all that has committed, so it waits for the locks that the Region
+/// has now.
+async fn before_scan(
+    context: &Context,
+    (slots, stored): (SlotRange, u32),
+    deadline: Instant,
+) -> Waited<'_> {
+    let mut locked = locked_keys(context, slots, |it| it == stored);
+    locked.extend(region_locks(context, slots.start, stored));
     let holders = Vec::from_iter(locked.iter().map(|key| holder(context, key)));
     for (key, holder) in locked.iter().zip(holders) {
         until_released(context, key, holder, deadline).await?;
@@ -112,6 +163,12 @@ async fn before_flush(context: &Context, slots: SlotRange, namespace: u32) -> Wa
     while let Some(key) = locked_keys(context, slots, |it| databases.owner(it) == owner).pop() {
         until_released(context, &key, holder(context, &key), deadline).await?;
     }
+    // A flush of a single Region has taken no Region lock, so a scan may have one.
+    for key in region_locks(context, slots.start, owner) {
+        if let Some(scan) = holder(context, &key).filter(|it| !it.is_flush()) {
+            until_released(context, &key, Some(scan), deadline).await?;
+        }
+    }
     Ok(claims)
 }
 
@@ -124,7 +181,7 @@ pub(super) fn holds_up_flush(context: &Context, key: &[u8]) -> bool {
     })
 }
 
-/// Waits for those of the keys that are locked.
+/// Waits for those of a Region's keys that are locked, alone or with the Region.
 pub(super) async fn claim<'c>(
     context: &'c Context,
     keys: &[Bytes],
@@ -132,8 +189,11 @@ pub(super) async fn claim<'c>(
 ) -> Waited<'c> {
     let contention = &context.evaluator.contention;
     let mut claims = contention.claims();
-    let locked = Vec::from_iter(keys.iter().filter(|key| holder(context, key).is_some()));
-    locked.iter().for_each(|key| claims.add(Claimed::Key(Bytes::clone(key))));
+    let first = keys.first().and_then(|key| decode_metadata_prefix(key).ok());
+    let whole = first.map(|(slot, it)| region_locks(context, slot, it)).unwrap_or_default();
+    let locked = keys.iter().chain(&whole).filter(|key| holder(context, key).is_some());
+    let locked = Vec::from_iter(locked);
+    locked.iter().for_each(|key| claims.add(Claimed::key(key)));
     for key in locked {
         // The next holder may have been on its way before the claim.
         while let Some(holder) = holder(context, key) {
@@ -157,9 +217,13 @@ pub(super) async fn before_lock(
     let (owner, mut gives_way_until) = (context.services.databases.owner(namespace), None);
     loop {
         let unclaimed = contention.unclaimed.notified();
-        if let Some((key, other)) = keys.iter().find_map(|it| Some((it, holder(context, it)?))) {
+        let whole = region_locks(context, slots.start, namespace);
+        let mut held = keys.iter().chain(&whole).filter_map(|it| Some((it, holder(context, it)?)));
+        // A transaction may lock keys under its Region lock, or take that again.
+        let is_own = |key: &[u8], other| other == id && region_lock_namespace(key).is_some();
+        if let Some((key, other)) = held.find(|(key, other)| !is_own(key, *other)) {
             contention.count_wait(key);
-            if wounds && id < other {
+            if wounds && id.wounds(other) {
                 return Err(Some(other));
             }
             until_released(context, key, Some(other), deadline).await.map_err(|_| other)?;
@@ -183,6 +247,26 @@ pub(super) fn holder(context: &Context, key: &[u8]) -> Option<TransactionId> {
     TransactionId::decode(&read.get(Family::Expire, &lock_key(key)).ok()??).ok()
 }
 
+/// The keys of the Region locks that may cover a slot of a stored namespace.
+fn region_locks(context: &Context, slot: u16, namespace: u32) -> Vec<Bytes> {
+    let locks = context.engine.locks();
+    let region = locks.may_be_locked(ANY_REGION).then(|| context.store.region_of_slot(slot));
+    let Some(region) = region.flatten() else { return Vec::new() };
+    let start = lock_key(&region_lock_prefix(region.descriptor().slots.start, namespace));
+    let rows = locks.rows((start.clone(), prefix_end(&start)));
+    rows.iter().filter_map(|row| locked_key(row)).map(Bytes::copy_from_slice).collect()
+}
+
+/// The keys that a transaction holds in some slots, if the store has a Region lock. Without one, it
+/// can be in the way only with the keys that were asked for.
+pub(super) fn held_by(context: &Context, slots: SlotRange, id: TransactionId) -> Vec<Bytes> {
+    if !context.engine.locks().may_be_locked(ANY_REGION) {
+        return Vec::new();
+    }
+    let keys = locked_keys(context, slots, |_| true).into_iter();
+    keys.filter(|key| holder(context, key) == Some(id)).collect()
+}
+
 /// The keys of some slots that may be locked, in the chosen stored namespaces.
 pub(super) fn locked_keys(
     context: &Context,
@@ -196,7 +280,7 @@ pub(super) fn locked_keys(
 }
 
 /// Waits until a key has another holder, or none. If that is not known, it waits for the latter.
-async fn until_released(
+pub(super) async fn until_released(
     context: &Context,
     key: &Bytes,
     by: Option<TransactionId>,

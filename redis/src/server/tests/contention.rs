@@ -10,7 +10,7 @@ use crate::testing::client::Client;
 use crate::testing::cluster::Cluster;
 
 /// Waits until a condition holds.
-async fn once(holds: impl Fn() -> bool) {
+pub(super) async fn once(holds: impl Fn() -> bool) {
     let polling = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -20,13 +20,13 @@ async fn once(holds: impl Fn() -> bool) {
 }
 
 /// Locks `key:0` and `key:1`, once all earlier transactions have ended.
-async fn hold(cluster: &Cluster, age_us: u64) -> Stalled<'_> {
+pub(super) async fn hold(cluster: &Cluster, age_us: u64) -> Stalled<'_> {
     once(|| (1..=3).all(|node| cluster.context(node).engine.locks().is_empty())).await;
     Stalled::lock(cluster, age_us).await
 }
 
 /// Ends when a node has begun this many more waits for a lock. Those of a transaction take 200 ms.
-fn waits(cluster: &Cluster, node: u64, count: u64) -> impl Future<Output = ()> {
+pub(super) fn waits(cluster: &Cluster, node: u64, count: u64) -> impl Future<Output = ()> {
     let waits = &cluster.context(node).evaluator.contention.waits;
     let before = waits.load(Ordering::Relaxed);
     once(move || waits.load(Ordering::Relaxed) >= before + count)
@@ -130,11 +130,11 @@ async fn no_script_finds_a_stored_time_that_is_later_than_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_script_that_uses_its_time_runs_again_and_at_most_twice() {
+async fn a_script_runs_again_for_its_undeclared_keys_and_at_most_twice() {
     let (node, port, _dir) = standalone(3, &[]).await;
     let mut client = Client::connect(port).await;
     let now = "table.concat(redis.call('time'))";
-    for (key, runs) in [("'key:3'", 1), (&format!("'key:3', {now}"), 3)] {
+    for (key, runs) in [("KEYS[2]", 1), ("'key:3'", 2), (&format!("'key:3', {now}"), 3)] {
         // The loop lets the clock advance.
         let script =
             format!("for i = 1, 2e6 do end redis.call('del', {key}) redis.call('incr', KEYS[1])");

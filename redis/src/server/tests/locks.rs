@@ -45,7 +45,7 @@ fn journal_of(cluster: &Cluster, node: u64) -> Head {
 }
 
 /// A transaction on `key:0` and `key:1` whose steps the test takes. It counts as running on node 3.
-pub(super) struct Stalled<'a>(&'a Cluster, TransactionId);
+pub(super) struct Stalled<'a>(&'a Cluster, pub(super) TransactionId);
 
 impl Stalled<'_> {
     pub(super) async fn lock(cluster: &Cluster, age_us: u64) -> Stalled<'_> {
@@ -62,7 +62,7 @@ impl Stalled<'_> {
         it
     }
 
-    async fn take(&self, node: u64, step: Step) -> bool {
+    pub(super) async fn take(&self, node: u64, step: Step) -> bool {
         let version = self.0.region(node, node).descriptor().epoch.version;
         let head = Target { region: node, version, ..Target::default() }.head(Kind::Write);
         let call = TakeStep { words: step.words(self.1), ..TakeStep::default() };
@@ -73,7 +73,7 @@ impl Stalled<'_> {
     }
 
     /// Decides to delete both keys.
-    async fn commit(&self) -> bool {
+    pub(super) async fn commit(&self) -> bool {
         let delete = |key| {
             let rows = vec![(Family::Metadata, row(key), None)];
             Change { key: row(key), breaks_watches: true, rows }
@@ -451,10 +451,15 @@ async fn a_command_may_read_more_collections_than_its_coordinator_keeps() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_script_that_is_killed_while_it_waits_for_a_lock_does_not_run_again() {
-    let cluster = cluster(&["--write-timeout=5s"]).await;
+    let cluster = cluster(&["--write-timeout=15s"]).await;
     let (mut client, mut other) = (cluster.client(1).await, cluster.client(1).await);
     let older = Stalled::lock(&cluster, 1).await;
-    client.send("EVAL redis.call([[incr]],[[key:1]]) 2 {key:0}n key:3").await;
+    // The long names end both dry runs, so the third run waits for the lock itself.
+    let script = "for i = 1, 80 do redis.call('get', string.rep('x', 6e4) .. '{key:3}' .. i) end \
+        redis.call('incr', 'key:1')";
+    let waiting = super::contention::waits(&cluster, 2, 1);
+    client.send(&format!("EVAL \"{script}\" 2 {{key:0}}n key:3")).await;
+    waiting.await;
     until(&mut other, "SCRIPT KILL", |reply| reply == "OK").await;
     let reply = client.receive().await;
     assert!(reply.starts_with("ERR Script killed"), "{reply}");

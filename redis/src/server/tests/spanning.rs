@@ -90,7 +90,7 @@ async fn a_leader_validates_only_with_its_quorum_and_at_the_time_of_the_read() {
         records.watch
     };
     let holds = async |watch, expired_ms, live_until_ms| {
-        let end = EndWatch { watch, validates: true, expired_ms, live_until_ms };
+        let end = EndWatch { watch, validates: true, expired_ms, live_until_ms, keeps: false };
         answer(context, head, Body::EndWatch(end)).await.is_ok_and(|it| it.has_effect())
     };
     let (past, future, first) = (region.now_ms() - 1000, region.now_ms() + 600_000, watch().await);

@@ -82,7 +82,7 @@ fn a_restore_says_when_its_users_or_its_time_may_be_wrong() {
     let (place, (_server, mut client, dir)) = (Place::new(), source(&[]));
     say(&mut client, JOURNAL_ON);
     say(&mut client, "ACL SETUSER ada on >green");
-    let (follower, watched) = (place.follow(&dir), between());
+    let (follower, watched) = (place.follow(&dir), place.catch_up());
     follower.stop();
     say(&mut client, "ACL DELUSER ada");
     let unwatched = between();

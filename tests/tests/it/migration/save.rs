@@ -15,7 +15,9 @@ use super::{
 };
 use crate::permissions::exposed;
 use crate::small_disk::small_disk;
-use crate::support::{array, ask, check, info, neokv, noise, number, send, text, until};
+use crate::support::{
+    array, ask, ballast_bytes, check, info, neokv, noise, number, send, text, until,
+};
 
 const STARTED: &str = "Background saving started";
 
@@ -225,7 +227,8 @@ fn a_save_that_does_not_fit_leaves_the_reserve_and_the_old_file() {
     assert!(!client.call(&[b"SET", &b"noise"[..], &noise(1, 20 << 20)]).unwrap().is_error());
     succeed(&server, &["compact", "--write"]);
     let stat = rustix::fs::statvfs(&disk).unwrap();
-    let spare = usize::try_from(stat.f_bavail * stat.f_frsize).unwrap() - (60 << 20);
+    let free = stat.f_bavail * stat.f_frsize + ballast_bytes(&server);
+    let spare = usize::try_from(free).unwrap() - (60 << 20);
     fs::write(disk.join("filler"), vec![1; spare]).unwrap();
     assert!(ask(client, "BGSAVE").contains("not enough disk space"));
     assert_eq!(info(client, "persistence", "rdb_saves_consecutive_failures"), 3);

@@ -14,6 +14,9 @@ use neokv_encoding::slot::slot_of;
 use crate::session::Call;
 use crate::workloads::{Checked, leaves, violation};
 
+/// How long a write may stay hidden from a reader, which may ask a leader that was just replaced.
+const HIDDEN_MS: u64 = 1000;
+
 /// An ID that can be sorted. Its order means something only within a generation.
 type Point = (u8, Position);
 
@@ -51,6 +54,8 @@ pub struct Read {
     call: Call,
     /// Whether it has asked for `$`.
     is_mark: bool,
+    /// Whether nothing excuses it from reading to the end: no COUNT, no BLOCK and no fault.
+    pub is_unlimited: bool,
     entries: Vec<Entry>,
 }
 
@@ -64,7 +69,7 @@ impl Read {
             Some(cursor) => cursor,
         };
         entries.retain(|entry| entry.op != "progress");
-        Some(Read { after, end, call, is_mark: cursor.is_none(), entries })
+        Some(Read { after, end, call, is_mark: cursor.is_none(), is_unlimited: false, entries })
     }
 }
 
@@ -87,6 +92,8 @@ pub struct History {
     pub reads: Vec<Read>,
     pub writes: Vec<Write>,
     pub looks: Vec<Look>,
+    /// Whether requests across Regions may share a unit, as a group.
+    pub has_groups: bool,
 }
 
 /// An entry, and a call that has returned it.
@@ -242,13 +249,21 @@ impl<'a> Feed<'a> {
                 None => self.span_start((generation, at.1.previous()), at).is_none(),
             }
         };
-        entry.has_more == (number + 1 < commands.len()) && (first..).zip(commands).all(is_there)
+        let is_last = number + 1 == commands.len();
+        (entry.has_more != is_last || is_last && self.history.has_groups)
+            && (first..).zip(commands).all(is_there)
     }
 
     fn check_order(&self, call: &Call, id: Id) -> Checked {
         let before = self.history.before(call, id.generation);
         let mark = self.history.mark(call).filter(|it| it.after.generation == id.generation);
-        if let Some(read) = before.filter(|it| id.position <= it.end.position) {
+        let is_short = |it: &&Read| {
+            let is_later = call.is_done() && call.ended + HIDDEN_MS < it.call.called;
+            it.is_unlimited && is_later && point(it.end) < point(id)
+        };
+        if let Some(read) = self.history.reads.iter().find(is_short) {
+            violation(&format!("a reply ends before an old write: {id}"), [call, &read.call])
+        } else if let Some(read) = before.filter(|it| id.position <= it.end.position) {
             violation(&format!("a write is behind an earlier cursor: {id}"), [&read.call, call])
         } else if let Some(mark) = mark.filter(|it| it.after.position < id.position) {
             violation(&format!("`$` is before an acknowledged write: {id}"), [call, &mark.call])
@@ -320,7 +335,7 @@ mod tests {
         let commands = vec!["set k a".into(), "append k b".into()];
         let writes = vec![Write { commands, call: call(10..11, reply) }];
         let looks = vec![Look { key: "k".into(), call: call(20..21, &format!("{value:?}")) }];
-        History { start: id(2, 0), reads, writes, looks }.check().map(drop)
+        History { start: id(2, 0), reads, writes, looks, has_groups: false }.check().map(drop)
     }
 
     #[test]

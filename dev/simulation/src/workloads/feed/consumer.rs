@@ -9,7 +9,7 @@ use neokv_resp::client::Value;
 
 use super::check::{Entry, Read};
 use crate::clients::any_store;
-use crate::scenario::{Kind, Scenario, pick};
+use crate::scenario::{Kind, Plot, Scenario, pick};
 use crate::session::{Call, Request, Session, back_off, shorten, show};
 use crate::workloads::{Checked, unexpected, violation};
 use crate::{clock, pace, trace};
@@ -147,7 +147,9 @@ impl<'a> Consumer<'a> {
             }
             Some(reply) => {
                 let read = entries(reply).and_then(|it| Read::new(self.last.clone(), cursor, it));
-                let Some(read) = read else { return unexpected(&self.last) };
+                let Some(mut read) = read else { return unexpected(&self.last) };
+                let has_no_faults = self.scenario.plot == Some(Plot::UnreadMerges);
+                read.is_unlimited = options.is_empty() && has_no_faults;
                 let end = read.end;
                 self.reads.push(read);
                 return Ok(Some(end));

@@ -50,7 +50,7 @@ pub async fn run(scenario: &Scenario) -> Checked {
     let ((writes, looks, samples), (), ()) =
         tokio::try_join!(biased; writing, follower.follow(start, &end), roamer.roam(start))?;
     let reads = [marker, follower, roamer].into_iter().flat_map(|it| it.reads).collect();
-    let history = History { start, reads, writes, looks };
+    let history = History { start, reads, writes, looks, has_groups: scenario.is_proxy };
     let summary = history.check()?;
     let replayed = effects::replay(&mut session, &history, &samples).await?;
     trace::note("feed", format!("{summary}; {replayed} samples of effects are replayed"));

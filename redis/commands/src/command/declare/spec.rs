@@ -85,6 +85,8 @@ pub enum Role {
     DescribesNode,
     /// Walks the slots by a cursor, whose form depends on the format level.
     ScansSlots,
+    /// Lists the keys of all Regions as of one instant.
+    ListsKeys,
     /// Concerns every database of the namespace.
     AllDatabases,
     /// Refused in cluster mode, whichever database it names.

@@ -32,6 +32,16 @@ impl<'a> Tx<'a> {
         result
     }
 
+    /// Moves a packed collection to rows for a handler of another crate, which may read them.
+    #[inline]
+    pub(super) fn ensure_rows(&mut self, c: &mut OpenKey) -> Result<(), CommandError> {
+        if self.pack_limit.is_none() && c.is_packed() {
+            self.unpack(c)?;
+            c.packed = None;
+        }
+        Ok(())
+    }
+
     /// The elements of a collection that are about to change; `None` if the change goes to rows.
     #[inline]
     pub(super) fn edit(&mut self, c: &OpenKey) -> Result<Option<&mut Elements>, CommandError> {

@@ -47,7 +47,9 @@ impl<'a> Tx<'a> {
         budget: &mut usize,
     ) -> Result<Removed, CommandError> {
         let user = self.view().user_key(key);
-        if expire_ms == 0 || self.view().holder(&user)?.is_some() {
+        // The holder of a Region lock fetches records and key counts at different times.
+        let is_region_locked = !self.view().region_locks(user.namespace)?.is_empty();
+        if expire_ms == 0 || is_region_locked || self.view().holder(&user)?.is_some() {
             return Ok(Removed::Nothing);
         }
         let stored = self.stored(&user)?.0;

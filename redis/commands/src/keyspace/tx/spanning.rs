@@ -4,7 +4,7 @@
 
 use neokv_encoding::family::Family;
 use neokv_encoding::key::UserKey;
-use neokv_encoding::spanning::{Change, TransactionId, lock_key};
+use neokv_encoding::spanning::{Change, REGION_LOCK, TransactionId, lock_key};
 
 use super::Tx;
 use crate::error::CommandError;
@@ -26,7 +26,9 @@ impl Tx<'_> {
     /// Locks a key. Clients drop their copies now, because its change may arrive much later.
     pub(crate) fn lock(&mut self, key: &UserKey, id: TransactionId) {
         self.put_row(Family::Expire, &lock_key(&key.metadata()), id.encode());
-        self.list_change(key);
+        if key.namespace != REGION_LOCK {
+            self.list_change(key);
+        }
     }
 
     /// Unlocks a key, and gives its waiters the turn that they may have missed.

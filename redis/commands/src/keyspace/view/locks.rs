@@ -3,11 +3,14 @@
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::key::{UserKey, decode_metadata_prefix};
-use neokv_encoding::spanning::{TransactionId, lock_bounds, lock_key, locked_key};
-use neokv_engine::{Direction, KeyRange};
+use neokv_encoding::spanning::{
+    TransactionId, lock_bounds, lock_key, locked_key, region_lock_namespace, region_lock_prefix,
+};
+use neokv_engine::{Direction, KeyRange, region_locks};
 
 use super::View;
 use crate::error::CommandError;
+use crate::namespace::in_database;
 
 impl View<'_> {
     /// The transaction that has locked a key.
@@ -19,14 +22,23 @@ impl View<'_> {
         Ok(lock.as_deref().map(TransactionId::decode).transpose()?)
     }
 
-    /// Fails if a key is locked.
+    /// The keys of the Region locks that cover a stored namespace.
+    pub(crate) fn region_locks(&self, namespace: u32) -> Result<Vec<Bytes>, CommandError> {
+        Ok(region_locks(self.read(), &region_lock_prefix(self.slots().start, namespace))?)
+    }
+
+    /// Fails if a key is locked, alone or with its Region.
     #[doc(hidden)]
     #[cold]
     pub fn check_lock(&self, key: &UserKey) -> Result<(), CommandError> {
-        self.holder(key)?.map_or(Ok(()), |_| Err(CommandError::Locked(key.metadata().into())))
+        let locked = match self.holder(key)? {
+            Some(_) => Some(key.metadata().into()),
+            None => self.region_locks(key.namespace)?.pop(),
+        };
+        locked.map_or(Ok(()), |key| Err(CommandError::Locked(key)))
     }
 
-    /// Fails if the Region has a lock in any of these namespaces.
+    /// Fails if the Region has a lock in any of these namespaces, other than that of a flush.
     #[doc(hidden)]
     pub fn check_all_locks(&self, namespaces: &[u32]) -> Result<(), CommandError> {
         if !(self.slots().start..self.slots().end).any(|slot| self.read().may_be_locked(slot)) {
@@ -35,8 +47,16 @@ impl View<'_> {
         let (start, end) = lock_bounds(self.slots());
         let range = KeyRange::new(start, end);
         let mut locks = self.read().cursor(Family::Expire, range, Direction::Forward)?;
-        while let Some(key) = locks.next()?.and_then(|(row, _)| locked_key(row)) {
-            if namespaces.contains(&decode_metadata_prefix(key)?.1) {
+        while let Some((row, id)) = locks.next()? {
+            let key = locked_key(row).unwrap_or_default();
+            let is_in_the_way = match region_lock_namespace(key) {
+                Some(owner) => {
+                    namespaces.iter().any(|it| in_database(*it, 0) == owner)
+                        && !TransactionId::decode(id)?.is_flush()
+                }
+                None => namespaces.contains(&decode_metadata_prefix(key)?.1),
+            };
+            if is_in_the_way {
                 return Err(CommandError::Locked(Bytes::copy_from_slice(key)));
             }
         }

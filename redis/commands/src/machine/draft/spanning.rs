@@ -6,14 +6,17 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use neokv_encoding::family::Family;
 use neokv_encoding::hlc;
-use neokv_encoding::key::{ExpireKey, UserKey};
+use neokv_encoding::key::{self, ExpireKey, UserKey};
+use neokv_encoding::slot::SlotRange;
+use neokv_encoding::slot_stats::SlotStats;
 use neokv_encoding::spanning::{Change, Writes};
-use neokv_engine::ForeignRows;
 use neokv_engine::watches::owner_of;
+use neokv_engine::{Direction, ForeignRows, KeyRange};
 
 use super::Draft;
 use crate::command::CommandResult;
 use crate::command::spanning::predates_rewind;
+use crate::error::CommandError;
 use crate::machine::Statement;
 
 impl<'e> Draft<'e> {
@@ -53,6 +56,32 @@ impl<'e> Draft<'e> {
             }
             self.rollback(mark);
         }
+    }
+
+    /// Corrects the key counts of the slots that it has written to, before a command reads them.
+    /// Its writes have counted from zero, because fetching a count takes a Region lock.
+    #[doc(hidden)]
+    pub fn correct_counts(&mut self) -> Result<(), CommandError> {
+        let Some(rows) = self.foreign else { return Ok(()) };
+        let (written, mut changes) = (self.scratch.overlay.writes(), BTreeMap::<_, i64>::new());
+        for (_, row, value) in written.iter().filter(|it| it.0 == Family::Metadata) {
+            let (slot, namespace) = key::decode_metadata_prefix(row)?;
+            let existed = rows.get(Family::Metadata, row)?.is_some();
+            *changes.entry(key::slot_stats(slot, namespace)).or_default() +=
+                i64::from(value.is_some()) - i64::from(existed);
+        }
+        for (row, change) in changes {
+            // The following counts come in the same page.
+            let rest = KeyRange::new(&row[..], key::slot_bounds(SlotRange::ALL).1);
+            let stored = match rows.first(Family::SlotStats, rest, Direction::Forward)? {
+                Some((found, value)) if found[..] == row[..] => SlotStats::decode(&value)?.keys,
+                _ => 0,
+            };
+            let keys = stored.saturating_add_signed(change);
+            let value = (keys > 0).then(|| SlotStats { keys }.encode());
+            self.scratch.overlay.write(Family::SlotStats, &row, value);
+        }
+        Ok(())
     }
 
     /// The changes of the keys that it has written, and their effects if the journal is on.

@@ -411,6 +411,20 @@ async fn asking_holds_for_one_command_also_if_that_is_refused() {
 }
 
 #[tokio::test]
+async fn a_command_is_counted_before_its_reply_leaves() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = Node::open(settings(&dir, &[]), Deployment::standalone(1)).await.unwrap();
+    let context = Arc::clone(node.context());
+    let (mut connection, _theirs) = connect(&context).await;
+    arrive(&mut connection, &["GET a"]);
+    connection.run_batch().await.unwrap();
+    connection.exchange.link.flush().unwrap();
+    assert_eq!(context.stats.calls(), 1);
+    drop((connection, context));
+    node.stop().await;
+}
+
+#[tokio::test]
 async fn a_flush_reaches_all_regions_at_the_same_time() {
     let stores = TwoStores::open().await;
     let context = Arc::clone(stores.node.context());
@@ -433,6 +447,35 @@ async fn a_flush_reaches_all_regions_at_the_same_time() {
 /// The outcome of one Region is unknown, the others are empty: that is neither done nor undone.
 #[tokio::test]
 async fn a_flush_that_is_done_in_part_says_once_that_its_outcome_is_unknown() {
+    let stores = TwoStores::open().await;
+    let context = Arc::clone(stores.node.context());
+    let (mut connection, _theirs) = connect(&context).await;
+    let (set, get) = (format!("SET {} v", KEYS[1]), format!("GET {}", KEYS[1]));
+    assert_eq!(run(&mut connection, &[&set]).await, ["OK"]);
+
+    let (mut flushing, _their_end) = connect(&context).await;
+    // The first Region stops at an entry before the flush, but only when both have reached it.
+    stores.cut();
+    let region = context.store.region(1).unwrap();
+    let fatal = region.propose_some(region.descriptor().epoch, vec![inapplicable(KEYS[0])]);
+    let healing = async {
+        while run(&mut connection, &[&get]).await != ["nil"] {
+            tokio::task::yield_now().await;
+        }
+        stores.heal();
+    };
+    let both = async { tokio::join!(run(&mut flushing, &["FLUSHALL"]), healing).0 };
+    let replies = tokio::time::timeout(FOR_EVER, both).await.expect("the second is not flushed");
+    assert!(fatal.await.is_err());
+    assert!(replies[0].starts_with("ERR outcome unknown: the flush may"), "{replies:?}");
+    assert_eq!(replies[0].matches("outcome unknown").count(), 1, "{replies:?}");
+
+    drop((region, connection, flushing, context));
+    stores.stop().await;
+}
+
+#[tokio::test]
+async fn a_flush_that_fails_to_lock_a_region_deletes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::open(settings(&dir, &[]), Deployment::standalone(2)).await.unwrap();
     let context = Arc::clone(node.context());
@@ -445,11 +488,10 @@ async fn a_flush_that_is_done_in_part_says_once_that_its_outcome_is_unknown() {
     let fatal = region.propose_some(region.descriptor().epoch, vec![inapplicable(KEYS[1])]);
     let replies = run(&mut connection, &["FLUSHALL"]).await;
     assert!(fatal.await.is_err());
-    let expected = "ERR outcome unknown: the flush may have been applied in some Regions";
-    assert!(replies[0].starts_with(expected), "{replies:?}");
-    assert_eq!(replies[0].matches("outcome unknown").count(), 1, "{replies:?}");
+    // It stops before or after the lock reaches it.
+    assert!(["CLUSTERDOWN", "TRYAGAIN"].iter().any(|it| replies[0].starts_with(it)), "{replies:?}");
     let exists = format!("EXISTS {}", KEYS[0]);
-    assert_eq!(run(&mut connection, &[&exists]).await, ["0"]);
+    assert_eq!(run(&mut connection, &[&exists]).await, ["1"]);
 
     drop((region, connection, context));
     node.stop().await;
