@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use neokv_tests::bench::arguments::{counts, names, positive, scale, time, value};
 use neokv_tests::bench::cluster::elastic::MEASURES;
-use neokv_tests::bench::cluster::{Plan, TESTS, measure, spanning};
+use neokv_tests::bench::cluster::{Plan, TESTS, grown, measure, spanning};
 use neokv_tests::cluster::relay::parse_rtt;
 use neokv_tests::process::prefer_programs_in;
 
@@ -32,13 +32,14 @@ struct Options {
 }
 
 fn options() -> Result<Options, String> {
-    let (mut plan, mut factor, mut only, mut rtt) = (Plan::default(), 1.0, None, None);
+    let (mut plan, mut factor, mut rtt) = (Plan::default(), 1.0, None);
+    let mut only: Option<Vec<&str>> = None;
     let words = &mut std::env::args().skip(1);
     while let Some(option) = words.next() {
         let option = option.as_str();
         match option {
             "--rtt" => rtt = Some(value(option, words, parse_rtt)?),
-            "--only" => only = Some(value(option, words, |it| names(it, &tests()))?),
+            "--only" => only = Some(value(option, words, |it| names(it, &all_tests()))?),
             "--clients" => plan.clients = Some(value(option, words, counts)?),
             "--regions" => plan.regions = Some(value(option, words, counts)?),
             "--rounds" => plan.rounds = value(option, words, positive)?,
@@ -50,7 +51,10 @@ fn options() -> Result<Options, String> {
             _ => return Err(format!("unknown option {option}")),
         }
     }
-    plan.turn = plan.turn.mul_f64(factor);
+    // Less data is no reason for shorter turns there.
+    if only.as_deref() != Some(&[grown::NAME][..]) {
+        plan.turn = plan.turn.mul_f64(factor);
+    }
     plan.tests = only.unwrap_or_else(|| if rtt.is_some() { LATENCY_TESTS.into() } else { tests() });
     if let Some(rtt) = rtt {
         plan.rtt = rtt;
@@ -63,6 +67,11 @@ fn options() -> Result<Options, String> {
 }
 
 /// What `--only` takes.
+fn all_tests() -> Vec<&'static str> {
+    tests().into_iter().chain([grown::NAME]).collect()
+}
+
+/// What runs without `--only`.
 fn tests() -> Vec<&'static str> {
     let measures = MEASURES.iter().map(|(name, _)| *name);
     TESTS.iter().map(|test| test.name).chain([spanning::NAME]).chain(measures).collect()
@@ -72,6 +81,9 @@ fn run(Options { plan, scale }: &Options) -> std::io::Result<()> {
     measure(plan, |line| println!("{line}"))?;
     if plan.tests.contains(&spanning::NAME) {
         spanning::measure(plan, |line| println!("{line}"))?;
+    }
+    if plan.tests.contains(&grown::NAME) {
+        println!("{}", grown::measure(plan, *scale)?);
     }
     let stores: Vec<&str> = plan.stores.iter().map(String::as_str).collect();
     for (_, measure) in MEASURES.iter().filter(|(name, _)| plan.tests.contains(name)) {
@@ -88,7 +100,7 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
         Err(error) => {
-            eprintln!("bench-cluster: {error}\n{USAGE}\nTEST: {}", tests().join(", "));
+            eprintln!("bench-cluster: {error}\n{USAGE}\nTEST: {}", all_tests().join(", "));
             ExitCode::from(2)
         }
     }

@@ -216,7 +216,7 @@ fn idle(arguments: &[&str], scale: f64) -> io::Result<Vec<Figure>> {
     cluster.resume(leader)?;
     Ok(vec![
         early,
-        figure(&format!("{regions} idle Regions, at rest"), busy, 10.0, "% of a core"),
+        figure(&format!("{regions} idle Regions, at rest"), busy, 3.0, "% of a core"),
         figure("failover of hibernating Regions, store killed", killed, 3.0, "s"),
         figure("failover of hibernating Regions, store silent", silent, 3.0, "s"),
     ])

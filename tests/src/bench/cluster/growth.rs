@@ -68,7 +68,7 @@ pub(super) fn growth(arguments: &[&str], scale: f64) -> io::Result<Vec<Figure>> 
 }
 
 /// Writes so many bytes that cannot be compressed much.
-fn load(cluster: &Cluster, bytes: u64) -> io::Result<()> {
+pub(super) fn load(cluster: &Cluster, bytes: u64) -> io::Result<()> {
     let keys = bytes / VALUE as u64 / u64::from(CLIENTS);
     let fill = async |(number, client): (u64, &mut Client)| {
         let mut random = fastrand::Rng::with_seed(number);

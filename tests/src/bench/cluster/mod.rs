@@ -22,11 +22,13 @@
 //! | [`systems`] | the processes |
 //! | `report` | the table and its targets |
 //! | [`elastic`], `growth` | splits, merges, more stores and hibernation |
+//! | [`grown`] | a default cluster with much data, against one Region |
 //! | [`spanning`] | requests across Regions |
 
 pub mod client;
 pub mod elastic;
 pub mod etcd;
+pub mod grown;
 mod growth;
 pub mod load;
 mod report;

@@ -1,6 +1,8 @@
 //! What requests across Regions cost, beside those within one, on three proxies with 16 Regions.
 
 use std::io;
+use std::path::Path;
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -17,7 +19,7 @@ use crate::cluster::{Cluster, Options};
 pub const NAME: &str = "spanning";
 
 /// BullMQ's jobs for each second of a turn, with a hash tag and without.
-const JOBS: (f64, f64) = (2000.0, 100.0);
+const JOBS: (f64, f64) = (2000.0, 1000.0);
 
 /// A cluster, and two keys whose Regions are led by stores 1 and 2.
 struct Subject<'a> {
@@ -36,6 +38,7 @@ pub fn measure(plan: &Plan, mut tell: impl FnMut(String)) -> io::Result<()> {
     let mut subject = Subject { plan, keys: [key(1)?, key(2)?], cluster };
     subject.commands(&mut tell)?;
     subject.queues(&mut tell)?;
+    subject.entries(&mut tell)?;
     tell(subject.backups()?.line());
     tell(subject.lost_coordinator()?.line());
     Ok(())
@@ -52,6 +55,17 @@ fn start(plan: &Plan, regions: usize) -> io::Result<Cluster> {
     cluster.wait_until_whole()?;
     cluster.wait_until_at_rest(QUIET)?;
     Ok(cluster)
+}
+
+fn run_python_queue(python: &Path, framework: &str, port: u16, jobs: u32) -> io::Result<()> {
+    let mut command = Command::new(python);
+    command.args(["-c", include_str!("../../../applications/queues_bench.py"), framework]);
+    let output = command.args([port.to_string(), jobs.to_string()]).output()?;
+    if !output.status.success() {
+        let errors = String::from_utf8_lossy(&output.stderr);
+        return Err(io::Error::other(format!("{framework} failed: {errors}")));
+    }
+    Ok(())
 }
 
 impl Subject<'_> {
@@ -147,7 +161,47 @@ impl Subject<'_> {
             "BullMQ jobs/s: {one:.0} on one Region, {tagged:.0} tagged, {untagged:.0} untagged"
         ));
         tell(figure("time per tagged job, against one Region", one / tagged, 1.11, "times").line());
+        tell(
+            figure("time per untagged job, against one Region", one / untagged, 3.33, "times")
+                .line(),
+        );
         Ok(())
+    }
+
+    /// Counts the log entries that a job takes, from being added until it is done.
+    fn entries(&self, tell: &mut impl FnMut(String)) -> io::Result<()> {
+        let server = self.cluster.server(1)?;
+        let jobs = self.plan.turn.mul_f64(JOBS.1).as_secs().max(1).try_into().unwrap_or(u32::MAX);
+        let home = std::env::var_os("HOME").unwrap_or_default();
+        let python = Path::new(&home).join(".cache/neokv/clients/long/python/bin/python");
+        for (name, target) in [("BullMQ", 4.0), ("Celery", 8.0), ("RQ", 8.0)] {
+            let before = self.last_indexes()?;
+            if name == "BullMQ" {
+                run_bullmq(server, jobs, "bull")?;
+            } else if python.exists() {
+                run_python_queue(&python, &name.to_lowercase(), server.port(), jobs)?;
+            } else {
+                tell(format!("{name} is skipped; `dev/scripts/setup long` installs it"));
+                continue;
+            }
+            let each = (self.last_indexes()? - before) / f64::from(jobs);
+            tell(
+                figure(&format!("log entries per untagged job of {name}"), each, target, "").line(),
+            );
+        }
+        Ok(())
+    }
+
+    /// The sum over all Regions, on the store that has most.
+    fn last_indexes(&self) -> io::Result<f64> {
+        let mut most = 0.0;
+        for store in 0..self.cluster.stores() {
+            let info = self.cluster.ask(store, "INFO raft")?;
+            let mut lines = info.as_text().unwrap_or_default().lines();
+            let sum = lines.find_map(|line| line.strip_prefix("raft_last_index:")?.parse().ok());
+            most = f64::max(most, sum.ok_or_else(|| io::Error::other("INFO has no last index"))?);
+        }
+        Ok(most)
     }
 
     fn backups(&self) -> io::Result<Figure> {

@@ -98,6 +98,14 @@ impl System {
         }
     }
 
+    /// The cluster, if the system is one of NeoKV.
+    pub(super) fn cluster(&self) -> Option<&Cluster> {
+        match &self.processes {
+            Processes::Cluster(cluster) => Some(cluster.as_ref()),
+            Processes::Others(..) => None,
+        }
+    }
+
     /// So many clients, connected.
     pub async fn clients(&self, count: u32) -> io::Result<Vec<Client>> {
         let mut clients = Vec::new();

@@ -26,6 +26,9 @@ const ALLOCATORS: [&str; 8] = [
 const BY_THE_CLOCK: [&str; 6] =
     ["write-behind", "compactor", "rocksdb:", "jemalloc", "disk-guard", "node"];
 
+/// The search for deleted data also runs by the clock, but on the threads of slow reads.
+const RECLAIM: &str = "neokv_engine::reclaim::*Engine>::reclaim";
+
 /// Functions that make no system call without valgrind, which hides the vDSO.
 const VDSO: [&str; 3] = ["clock_gettime", "gettimeofday", "getcpu"];
 
@@ -58,7 +61,8 @@ impl Callgrind {
         // The first script waits for seconds while valgrind translates its code.
         let fixed = format!(
             "env NEOKV_WRITE_TIMEOUT=60s valgrind --tool=callgrind --collect-systime=yes \
-             --separate-threads=yes --instr-atstart={}",
+             --separate-threads=yes --toggle-collect={RECLAIM} --collect-atstart=yes \
+             --instr-atstart={}",
             if counts_at_once { "yes" } else { "no" }
         );
         let profile = format!("--callgrind-out-file={}/%p", self.0.path().display());

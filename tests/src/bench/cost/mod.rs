@@ -7,8 +7,8 @@
 //!
 //! Each workload runs twice: under callgrind for instructions, allocations and system calls, and
 //! natively for context switches, because valgrind adds its own. Work that runs by the clock is
-//! left out: write-behind, compaction, heartbeats to the meta servers and the search for expired
-//! keys. Raft's own heartbeats share a thread with the entries, so they are counted.
+//! left out: write-behind, compaction, heartbeats to the meta servers, and the search for expired
+//! keys and deleted data. Raft's heartbeats share a thread with the entries, so they are counted.
 //!
 //! Clusters run with `--follower-pause 0ms`, so every entry and commit notice goes to both
 //! followers; under load the default sends fewer messages. Valgrind slows the server down, so
