@@ -491,10 +491,11 @@ fn idle_clients_are_closed_and_busy_ones_are_not() {
 }
 
 /// One command may look up a million keys. The threads that serve connections only parse it, which
-/// is about a tenth of the work. Shares of processor time do not depend on what else runs.
+/// is about 25% of the work. Shares of processor time do not depend on what else runs.
 #[test]
 fn commands_over_many_keys_do_not_hold_up_other_clients() {
-    let server = neokv(&["--threads", "2"]);
+    // In a packed collection the lookups would cost little more than the parsing.
+    let server = neokv(&["--threads", "2", "--packed-bytes", "0"]);
     // Before the first command: threads for long reads come later, and have the same name.
     let named = || procfs::threads_named(&server, "front").unwrap();
     until("both threads", || named().len() == 2);
@@ -516,7 +517,8 @@ fn commands_over_many_keys_do_not_hold_up_other_clients() {
     ] {
         let command = [start, &names.iter().map(String::as_str).collect::<Vec<_>>()].concat();
         let before = used();
-        for _ in 0..short_or_long(1, 4) {
+        // The kernel counts in ticks of 10 ms, and rounds each of six counters down.
+        while used().1 - before.1 < Duration::from_millis(short_or_long(600, 2000)) {
             assert!(!c.call(&command).unwrap().is_error());
         }
         let after = used();
