@@ -25,6 +25,11 @@ impl Engine {
     /// # Errors
     /// The file could not be written.
     pub fn flush_family(&self, family: Family) -> Result<()> {
+        // A flush closes the write-ahead log. If a full disk has failed that log, RocksDB takes the
+        // second error for fatal, and never resumes.
+        if self.0.health.is_full() {
+            self.resume()?;
+        }
         let mut options = FlushOptions::default();
         options.set_wait(true);
         Ok(self.0.db.raw().flush_cf_opt(self.0.db.handle(family), &options)?)
@@ -105,5 +110,19 @@ impl Engine {
     /// A damaged file, by name.
     pub fn verify(&self) -> Result<()> {
         Ok(self.0.db.raw().verify_checksum()?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{Engine, EngineError, Options};
+
+    #[test]
+    fn a_flush_resumes_a_full_store_first() {
+        let dir = tempfile::tempdir().unwrap();
+        let engine = Engine::open(dir.path(), &Options::default()).unwrap();
+        engine.note_failure(&EngineError::NoSpace { detail: "test".into() });
+        engine.flush_family(super::Family::Default).unwrap();
+        assert!(!engine.0.health.is_full());
     }
 }
